@@ -14,6 +14,7 @@ import gc
 import logging
 import os
 import ssl
+import sys
 from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
@@ -127,6 +128,14 @@ def logging_as_it_was() -> Iterator[None]:
     yield
     root.handlers[:], root.propagate = handlers, propagate
     root.setLevel(level)
+
+
+@pytest.fixture(scope="module", autouse=True)
+def forgotten_tls_contexts():
+    """A service reports the certificates of its whole process, which must not include those that an earlier file left behind."""
+    yield
+    if (module := sys.modules.get("odradek.net.renewing_tls")) is not None:
+        module._contexts.clear()
 
 
 @pytest.fixture(autouse=True)

@@ -125,6 +125,12 @@ groups:
         annotations:
           summary: "{{ $labels.component }} at {{ $labels.instance }} cannot reach its brokers."
           description: Its /readyz has the error. Check the brokers, the network and its credentials. It reconnects without a restart.
+      - alert: OdradekCertificateExpiring
+        expr: odradek_certificate_expiry_timestamp_seconds - time() < 21 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "The certificate {{ $labels.subject }} at {{ $labels.instance }} expires within 21 days, or has expired."
+          description: "Replace it in {{ $labels.store }}; no restart is needed. `odradek cluster secret` replaces the CA of `up --secure`."
       - alert: OdradekServiceStalled
         expr: odradek_service_stalled == 1
         labels: {severity: critical}

@@ -20,6 +20,7 @@ from tests.support.shell_line import run_line
 
 # What asks for a broker later, or never.
 NOT_ASKED = {
+    **{f"cluster secret {verb}": "it reads its security folder first" for verb in ("use", "retire", "cancel", "status")},
     "connect try": "it reads its connector first",
     "console": "it starts, and its pages report the outage",
     "context add": "it saves the address",

@@ -51,7 +51,7 @@ class Authority:
         self._digest = None if has_fixed_sizes else hashes.SHA256()
         self._key = self._new_key()
         self._name = named("test authority")
-        self.certificate = self._sign(self._name, self._key.public_key(), days=2, host=None, is_authority=True)
+        self.certificate = self._sign(self._name, self._key.public_key(), days=90, host=None, is_authority=True)
 
     def pem(self) -> str:
         return self.certificate.public_bytes(Encoding.PEM).decode()
@@ -61,7 +61,7 @@ class Authority:
         return str(path)
 
     def issue(
-        self, name: str | x509.Name = "odradek", *, host: str = LOOPBACK, days: int = 2, begins: datetime.timedelta = -10 * DAY
+        self, name: str | x509.Name = "odradek", *, host: str = LOOPBACK, days: int = 90, begins: datetime.timedelta = -10 * DAY
     ) -> Certificate:
         """A certificate for `host`; one that has expired where `days` is negative, and is not valid yet where `begins` is not."""
         key = self._new_key()

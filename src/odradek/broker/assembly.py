@@ -274,6 +274,9 @@ class NodeRun:
                 # The other controllers must be able to reach this one before a leader can be elected.
                 self._server.open(self._behind_logins(self._dispatcher(foundation.node, {}, tasks)), for_controllers=True)
                 await self._probes.open(foundation.node, stop, tasks)
+                if self._entrance is not None:
+                    foundation.node.credentials = self._entrance.credentials
+                    self._entrance.credentials.start(tasks)
                 space_watch = tasks.keep(foundation.space.run, name="disk space") if foundation.space.is_enabled else None
                 try:
                     is_opened = await self._open_node(foundation, tasks, stop, on_recovery)
@@ -289,6 +292,8 @@ class NodeRun:
                     self._control.cancel()
                 if space_watch is not None:
                     space_watch.cancel()
+                if self._entrance is not None:
+                    self._entrance.credentials.stop()
                 # The task group would otherwise wait for idle probe connections.
                 self._probes.close()
         finally:

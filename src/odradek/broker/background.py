@@ -74,6 +74,7 @@ TASKS: Final[Mapping[str, Failure]] = {
     "tiering": Failure(GIVEN_UP, "one check of a partition's remote segments, until the next interval"),
     "remote log metadata": Failure(GIVEN_UP, "one broker's partitions of __remote_log_metadata are read at the next poll"),
     "tables": Failure(AGAIN, "Iceberg tables of topics are brought up to date a second later"),
+    "credentials": Failure(AGAIN, "an expiring certificate or a rotated cluster secret is noticed a second later"),
     "audit": Failure(AGAIN, "pending lines are lost, and the next line does not report the gap"),
     "re-authentication": Failure(GIVEN_UP, "one request to another node times out, and the connection is reopened"),
     "schema lookup": Failure(GIVEN_UP, "one Produce request fails, and its client retries"),

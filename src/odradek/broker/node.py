@@ -21,6 +21,7 @@ from odradek.config.settings import Settings
 if TYPE_CHECKING:
     from odradek.broker.access.mutation_quotas import MutationQuotas
     from odradek.broker.access.permissions import Access
+    from odradek.broker.authentication.credential_watch import CredentialWatch
     from odradek.broker.cluster_view.auto_topic_creation import AutoTopicCreation
     from odradek.broker.cluster_view.client_endpoints import ClientEndpoints
     from odradek.broker.configs.dynamic import DynamicConfiguration
@@ -82,6 +83,8 @@ class Node:
     schemas: SchemaEnforcement | None = field(init=False, default=None)
     # None until the first check of the closed segments.
     scrubber: Scrubber | None = field(init=False, default=None)
+    # None without TLS and SASL.
+    credentials: CredentialWatch | None = field(init=False, default=None)
     # The other brokers.
     brokers: BrokerPeers = field(init=False)
     moves: ReplicaMoves = field(init=False)

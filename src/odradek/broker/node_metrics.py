@@ -90,6 +90,8 @@ class NodeMetrics:
             self._sources.append(at_hand(lambda: disk_families(node.logs.directories, upkeep.disks.slow_paths)))
             withdrawals, staleness = upkeep.withdrawals, upkeep.staleness
             self._sources.append(at_hand(lambda: withdrawal_families(withdrawals.withdrawn_count, is_stale=staleness.is_stale)))
+        if node.credentials is not None:
+            self._sources.append(at_hand(node.credentials.families))
         if balancing is not None:
             from odradek.broker.metrics.self_balancing import self_balancing_families
 

@@ -10,6 +10,7 @@ from odradek.console.application import Console
 from odradek.console.http.sessions import Sessions
 from odradek.console.settings import ConsoleSettings
 from odradek.net.loopback import is_loopback
+from odradek.net.renewing_tls import warn_of_expiries
 from odradek.web.access.access import Access
 from odradek.web.access.audit import Audit
 from odradek.web.access.kafka_logins import VERIFY_S
@@ -40,6 +41,7 @@ async def serving_console(settings: ConsoleSettings, audit: Audit | None = None)
     async with (
         repeating(sessions.expire, VERIFY_S),
         repeating(sessions.reauthenticate, VERIFY_S),
+        repeating(_check_certificates, VERIFY_S),
         hosting(Console(settings, sessions, access.audit), host, access) as served,
     ):
         try:
@@ -51,3 +53,7 @@ async def serving_console(settings: ConsoleSettings, audit: Audit | None = None)
         finally:
             # This ends the open streams, which the server would otherwise wait for.
             await sessions.close()
+
+
+async def _check_certificates() -> None:
+    warn_of_expiries()

@@ -11,6 +11,7 @@ from odradek.config.settings import Settings
 from odradek.net.cipher_suites import limit_suites, limit_versions
 from odradek.net.key_store import KeyStore, read_store
 from odradek.net.renewing_tls import RenewingContext
+from odradek.security.certificate_expiry import CertificateExpiry, expiries_in
 from odradek.security.pem import certificates_in, private_key_in
 
 
@@ -21,7 +22,18 @@ def tls_context(settings: Settings) -> RenewingContext:
         Misuse: a file cannot be read or is neither PEM nor PKCS12, or the settings contradict each other.
     """
     files = settings[setting.SSL_TRUSTSTORE_LOCATION], settings[setting.SSL_KEYSTORE_LOCATION]
-    return RenewingContext(partial(_load_context, settings), files)
+    return RenewingContext(partial(_load_context, settings), files, partial(client_expiries, settings))
+
+
+def client_expiries(settings: Settings) -> list[CertificateExpiry]:
+    """The certificates in a client's truststore and keystore. Raises SettingError."""
+    truststore = settings[setting.SSL_TRUSTSTORE_LOCATION] or setting.SSL_TRUSTSTORE_CERTIFICATES.name
+    chain = settings[setting.SSL_KEYSTORE_CERTIFICATE_CHAIN] or ""
+    if path := settings[setting.SSL_KEYSTORE_LOCATION]:
+        passwords = settings[setting.SSL_KEYSTORE_PASSWORD], settings[setting.SSL_KEY_PASSWORD]
+        chain = read_store(path, setting.SSL_KEYSTORE_LOCATION, "PEM", *passwords).certificates
+    trusted = expiries_in(truststore_certificates(settings), truststore)
+    return trusted + expiries_in(chain, path or setting.SSL_KEYSTORE_CERTIFICATE_CHAIN.name)
 
 
 def truststore_certificates(settings: Settings) -> str:

@@ -1,6 +1,7 @@
 """TLS contexts that pick up renewed certificates, keys and certificate authorities without a restart.
 
 The files are checked whenever a connection is made. If the new files are unusable, one error is logged and the old ones stay in use.
+The services report when the certificates of all contexts in their process expire.
 """
 
 from __future__ import annotations
@@ -9,15 +10,25 @@ import logging
 import os
 import ssl
 import threading
+import time
+import weakref
 from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
+from pathlib import Path
 from typing import Any, Self, final
 
 from odradek.base.errors import OdradekError, StartRefused
 from odradek.net.cipher_suites import forward_secret_suites
+from odradek.security.certificate_expiry import CertificateExpiry, ExpiryWarnings, expiries_in
 
 log = logging.getLogger("odradek.net.tls")
 
 FilePath = str | os.PathLike[str]
+ReadExpiries = Callable[[], list[CertificateExpiry]]
+
+_contexts: weakref.WeakSet[RenewingContext] = weakref.WeakSet()
+_contexts_lock = threading.Lock()
+_warnings = ExpiryWarnings()
 
 
 @final
@@ -25,13 +36,18 @@ class RenewingContext(ssl.SSLContext):
     """An `SSLContext` for any library. Each connection uses the result of `build`, which is called again after one of `files` has changed.
 
     `build` must do all configuration except ALPN. The constructor raises the errors of its first call.
+    `read_expiries` is needed if some certificates are not in PEM files.
     """
 
-    def __new__(cls, build: Callable[[], ssl.SSLContext], files: Iterable[FilePath | None]) -> Self:
+    def __new__(
+        cls, build: Callable[[], ssl.SSLContext], files: Iterable[FilePath | None], read_expiries: ReadExpiries | None = None
+    ) -> Self:
         # A library that bypassed the two `wrap` methods would get a context that trusts no peer and has no certificate.
         return super().__new__(cls, ssl.PROTOCOL_TLS_CLIENT)
 
-    def __init__(self, build: Callable[[], ssl.SSLContext], files: Iterable[FilePath | None]) -> None:
+    def __init__(
+        self, build: Callable[[], ssl.SSLContext], files: Iterable[FilePath | None], read_expiries: ReadExpiries | None = None
+    ) -> None:
         self._build = build
         self._files = [os.fspath(one) for one in files if one]
         self._lock = threading.Lock()
@@ -41,6 +57,23 @@ class RenewingContext(ssl.SSLContext):
         # Libraries read these two.
         self.check_hostname = self._context.check_hostname
         self.verify_mode = self._context.verify_mode
+        self._read_expiries = read_expiries
+        self._expiries: list[CertificateExpiry] = []
+        self._expiries_context: ssl.SSLContext | None = None
+        with _contexts_lock:
+            _contexts.add(self)
+
+    def expiries(self) -> list[CertificateExpiry]:
+        """The certificates of the current context. They are read once per renewal."""
+        if not all(map(os.path.isfile, self._files)):
+            # The context may be unused, with its files deleted.
+            return self._expiries
+        if (context := self.current()) is not self._expiries_context:
+            # `current` reports unusable files.
+            with suppress(OSError, OdradekError):
+                self._expiries = self._read_expiries() if self._read_expiries else _expiries_in_files(self._files)
+                self._expiries_context = context
+        return self._expiries
 
     def current(self) -> ssl.SSLContext:
         """The context for the next connection."""
@@ -69,6 +102,22 @@ class RenewingContext(ssl.SSLContext):
             log.error("renewed certificate cannot be used; keeping the old one", extra={"files": files, "reason": str(error)})
         else:
             log.info("certificates were reloaded", extra={"files": files})
+
+
+def process_expiries() -> set[CertificateExpiry]:
+    """The certificates of every `RenewingContext` in this process."""
+    with _contexts_lock:
+        contexts = list(_contexts)
+    return {expiry for context in contexts for expiry in context.expiries()}
+
+
+def warn_of_expiries() -> None:
+    """Log the certificates in this process that expire soon, each at most once a day."""
+    _warnings.check(process_expiries(), time.time_ns() // 1_000_000)
+
+
+def _expiries_in_files(files: Iterable[str]) -> list[CertificateExpiry]:
+    return [one for file in files for one in expiries_in(Path(file).read_text(encoding="latin-1"), file)]
 
 
 def server_context(certificate: str, key: str | None, password: str | None) -> RenewingContext:

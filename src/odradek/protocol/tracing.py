@@ -37,3 +37,6 @@ STALLED_TABLES_KEY: Final = "odradek.iceberg.stalled"
 STALLED_TABLES_MAX: Final = 5
 # Another such key. Its value is the number of corrupt segments that the broker has found.
 CORRUPT_SEGMENTS_KEY: Final = "odradek.log.corrupt.segments"
+# Another such key, on a broker with TLS or SASL. Its value is a JSON object: `certificates` lists those that expire first, and `uses` and
+# `accepts` have ids of cluster secrets.
+CREDENTIALS_KEY: Final = "odradek.credentials"

@@ -11,9 +11,11 @@ from typing import Final, final
 from odradek.base.errors import OdradekError
 from odradek.client.services.core.progress import STALL_S
 from odradek.client.services.health import BROKERS, READY, REQUEST_S_MAX
+from odradek.net.renewing_tls import process_expiries, warn_of_expiries
 from odradek.protocol.headers import RequestHeader, encode_request_header
 from odradek.protocol.messages.api_versions import ApiVersionsRequest
 from odradek.rest.callers import Callers
+from odradek.security.certificate_expiry import expiry_families
 from odradek.web.metrics import COUNTER, Family, Metric
 
 log = logging.getLogger("odradek.health")
@@ -34,6 +36,7 @@ class Health:
         return [] if self._problem is None else [self._problem]
 
     async def check(self) -> None:
+        warn_of_expiries()
         request, reasons = bytearray(), []
         encode_request_header(request, RequestHeader(ApiVersionsRequest.API_KEY, 0, 0, "odradek-rest"))
         for address in self._callers.settings.addresses:
@@ -59,3 +62,4 @@ class Health:
         yield RECORDS, [((result,), count) for result, count in self._callers.records.items()]
         yield CONSUMERS, [(("instance",), sum(len(one.instances) for one in callers)), (("stream",), sum(one.streams for one in callers))]
         yield USERS, [((), len(callers))]
+        yield from expiry_families(process_expiries())

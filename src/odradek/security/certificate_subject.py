@@ -1,11 +1,12 @@
 """Formats the subject of an X.509 certificate exactly as Java does (RFC 2253, `X500Principal.getName`), because ACLs compare it as text.
 
 The last RDN of the encoded name comes first, as in `CN=anna,OU=shop,O=Example`. This module parses the DER itself, because libraries drop
-the ASN.1 types of the values, and Java's format depends on them.
+the ASN.1 types of the values, and Java's format depends on them. It also reads the expiry, which then needs no library.
 """
 
 from __future__ import annotations
 
+import datetime
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
@@ -27,6 +28,7 @@ _ESCAPED: Final = frozenset(',=+<>#;"\\')
 _VERSION_TAG: Final = 0xA0
 # Serial number, signature algorithm, issuer and validity come before the subject.
 _FIELDS_BEFORE_SUBJECT: Final = 4
+_UTC_TIME_TAG: Final = 0x17
 
 
 class _Element(NamedTuple):
@@ -44,12 +46,28 @@ def certificate_subject(certificate: bytes) -> str:
         ProtocolViolation: the certificate is malformed.
     """
     try:
-        (signed,) = _elements(certificate)
-        fields = [one for one in _elements(next(_elements(signed.content)).content) if one.tag != _VERSION_TAG]
-        parts = list(_elements(fields[_FIELDS_BEFORE_SUBJECT].content))
+        parts = list(_elements(_fields(certificate)[_FIELDS_BEFORE_SUBJECT].content))
         return ",".join("+".join(_attribute(one) for one in _elements(part.content)) for part in reversed(parts))
     except (IndexError, ValueError, StopIteration) as error:
         raise ProtocolViolation("the certificate cannot be read") from error
+
+
+def certificate_expiry_ms(certificate: bytes) -> int:
+    """Return the `notAfter` time of a DER certificate. Raises ProtocolViolation if the certificate is malformed."""
+    try:
+        _, not_after = _elements(_fields(certificate)[_FIELDS_BEFORE_SUBJECT - 1].content)
+        text = not_after.content.decode("ascii")
+        if not_after.tag == _UTC_TIME_TAG:
+            # Its years have two digits, and range from 1950 to 2049 (RFC 5280, 4.1.2.5.1).
+            text = ("19" if text >= "50" else "20") + text
+        return int(datetime.datetime.fromisoformat(f"{text[:8]}T{text[8:]}").timestamp()) * 1_000
+    except (IndexError, ValueError, StopIteration) as error:
+        raise ProtocolViolation("the certificate cannot be read") from error
+
+
+def _fields(certificate: bytes) -> list[_Element]:
+    (signed,) = _elements(certificate)
+    return [one for one in _elements(next(_elements(signed.content)).content) if one.tag != _VERSION_TAG]
 
 
 def _attribute(element: _Element) -> str:

@@ -5,8 +5,10 @@ In a properties file, a backslash at the end of each line joins the lines of a P
 
 from __future__ import annotations
 
+import binascii
 import re
 from collections.abc import Iterator
+from contextlib import suppress
 from typing import Final
 
 _BLOCK: Final = re.compile(r"-----BEGIN ([A-Z ]+)-----(.*?)-----END \1-----", re.DOTALL)
@@ -16,6 +18,16 @@ _LINE_LENGTH: Final = 64
 def certificates_in(text: str) -> str:
     """Return all certificates in `text` as PEM, or an empty string."""
     return "".join(_blocks(text, "CERTIFICATE"))
+
+
+def der_certificates_in(text: str) -> list[bytes]:
+    """Decode the certificates in `text`, and skip those that are not base64."""
+    found = []
+    for label, body in _BLOCK.findall(text):
+        if label.endswith("CERTIFICATE"):
+            with suppress(ValueError):
+                found.append(binascii.a2b_base64(body))
+    return found
 
 
 def private_key_in(text: str) -> str:

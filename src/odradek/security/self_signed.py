@@ -28,6 +28,8 @@ AUTHORITY_VALID: Final = datetime.timedelta(days=3650)
 # The longest validity that browsers accept.
 VALID: Final = datetime.timedelta(days=398)
 RENEWED_DAYS_BEFORE: Final = 30
+# A running node renews earlier, so that the warnings of the last 30 days appear only if it cannot.
+RENEWAL_LEAD: Final = datetime.timedelta(days=60)
 _NAME: Final = "odradek"
 
 
@@ -56,7 +58,7 @@ def new_authority(now: datetime.datetime) -> tuple[str, str]:
 
 
 def issued(
-    authority: bytes, hosts: Collection[str], now: datetime.datetime, *, name: str = _NAME, valid: datetime.timedelta = VALID
+    authority: bytes, hosts: Collection[str], now: datetime.datetime, *, name: str | x509.Name = _NAME, valid: datetime.timedelta = VALID
 ) -> tuple[str, str]:
     """Return a new key and certificate in PEM, for a node at `hosts`, or for a user if `hosts` is empty.
 
@@ -79,8 +81,9 @@ def issued(
     key = ec.generate_private_key(ec.SECP256R1())
     # Nodes are clients of each other.
     purposes = [ExtendedKeyUsageOID.CLIENT_AUTH, *([ExtendedKeyUsageOID.SERVER_AUTH] if hosts else [])]
+    subject = _subject(name) if isinstance(name, str) else name
     builder = (
-        _builder(_subject(name), issuer.subject, key.public_key(), now, min(now + valid, issuer.not_valid_after_utc))
+        _builder(subject, issuer.subject, key.public_key(), now, min(now + valid, issuer.not_valid_after_utc))
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
         .add_extension(_usage(signs_certificates=False), critical=True)
         .add_extension(x509.ExtendedKeyUsage(purposes), critical=False)
@@ -89,6 +92,26 @@ def issued(
     if hosts:
         builder = builder.add_extension(x509.SubjectAlternativeName([_named(host) for host in hosts]), critical=False)
     return _key_text(key), _text(builder.sign(signing, hashes.SHA256()))
+
+
+def renewed_if_due(keystore: bytes, authority: bytes, now: datetime.datetime) -> str | None:
+    """Return the successor of a PEM key and certificate, or None if it is too early or the CA expires no later. Raises ValueError."""
+    current, issuer = x509.load_pem_x509_certificate(keystore), x509.load_pem_x509_certificate(authority)
+    if current.not_valid_after_utc - now > RENEWAL_LEAD or issuer.not_valid_after_utc <= current.not_valid_after_utc:
+        return None
+    if current.issuer != issuer.subject:
+        raise ValueError(f"another CA issued it: {current.issuer.rfc4514_string()}")
+    return reissued(keystore, authority, now)
+
+
+def reissued(keystore: bytes, authority: bytes, now: datetime.datetime) -> str:
+    """Return a new key and certificate for the subject and hosts of the PEM certificate in `keystore`. Raises ValueError."""
+    current = x509.load_pem_x509_certificate(keystore)
+    hosts = []
+    for extension in current.extensions:
+        if isinstance(names := extension.value, x509.SubjectAlternativeName):
+            hosts += [*names.get_values_for_type(x509.DNSName), *map(str, names.get_values_for_type(x509.IPAddress))]
+    return "".join(issued(authority, hosts, now, name=current.subject))
 
 
 def expiry_of(certificate: str) -> datetime.datetime:

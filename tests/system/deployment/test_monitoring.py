@@ -38,6 +38,7 @@ BY_SAMPLES = {
     "ServiceDown": {"up": (1, 0), READY.name: (1, "_")},
     "SourceStale": {SOURCE_STALENESS.name: (2, 50), VIEW_STALENESS.name + '{view="V"}': (5, 55), STALENESS_LIMIT.name: (30, 30)},
     "ViewStale": {SOURCE_STALENESS.name: (2, 2), VIEW_STALENESS.name + '{view="V"}': (5, 55), STALENESS_LIMIT.name: (30, 30)},
+    "CertificateExpiring": {"odradek_certificate_expiry_timestamp_seconds": (22 * 86_400, 20 * 86_400)},
     "MirrorDiffers": {REWOUND.name: ("_", 5)},
 }
 

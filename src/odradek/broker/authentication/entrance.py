@@ -7,9 +7,10 @@ from collections.abc import Callable
 from typing import final
 
 from odradek.base.clock import Clock
+from odradek.broker.authentication.credential_watch import CredentialWatch
 from odradek.broker.authentication.known_tokens import KnownTokens
 from odradek.broker.authentication.login_rules import ListenerLogins
-from odradek.broker.authentication.node_network import check_node_networks, node_networks
+from odradek.broker.authentication.node_network import SecuredNetwork, check_node_networks, node_networks
 from odradek.broker.authentication.own_clients import own_client_settings
 from odradek.broker.authentication.sasl_gate import Doorkeeper
 from odradek.broker.authentication.tls_contexts import TlsContexts, listener_context
@@ -37,7 +38,10 @@ class Entrance:
     ) -> None:
         """Raises SettingError if the certificates or credentials for connections to other nodes are missing."""
         self.to_controllers, self.to_brokers = node_networks(network, readiness, settings_now, clock)
-        self.tls_of = TlsContexts(settings_now, clock).terms_of
+        listening = TlsContexts(settings_now, clock)
+        dialling = [one.contexts for one in (self.to_controllers, self.to_brokers) if isinstance(one, SecuredNetwork) and one.contexts]
+        self.tls_of = listening.terms_of
+        self.credentials = CredentialWatch(settings_now(), [listening, *dialling], clock)
         self._settings = settings = settings_now()
         self._settings_now = settings_now
         self._clock = clock
@@ -45,10 +49,11 @@ class Entrance:
         self._logins = ListenerLogins(
             settings_now,
             lambda mechanism, user: image_now().scram.credential(mechanism, user),
-            KnownTokens(settings, lambda: image_now().delegation_tokens.tokens).find,
+            KnownTokens(settings, lambda: image_now().delegation_tokens.tokens, self.credentials.secrets).find,
             clock,
             lambda work: loop.run_in_executor(None, work),
             loop.call_later,
+            self.credentials.secrets.verify,
         )
 
     def check(self) -> None:

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import hmac
 import secrets
 from collections.abc import Callable, Mapping
 from typing import Final, final
 
+from odradek.broker.authentication.accepted_secrets import AcceptedSecrets
 from odradek.config.broker.table import DELEGATION_TOKEN_SECRET_KEY
 from odradek.config.settings import Settings
 from odradek.metadata.delegation_tokens import DelegationToken
@@ -22,22 +24,42 @@ SALT_SIZE: Final = 24
 class KnownTokens:
     """`tokens_now` returns the current tokens by id."""
 
-    __slots__ = ("_credentials", "_secret_key", "_tokens_now")
+    __slots__ = ("_accepted", "_credentials", "_salt_key", "_secret_key", "_tokens_now")
 
-    def __init__(self, settings: Settings, tokens_now: Callable[[], Mapping[str, DelegationToken]]) -> None:
+    def __init__(
+        self, settings: Settings, tokens_now: Callable[[], Mapping[str, DelegationToken]], accepted: AcceptedSecrets | None = None
+    ) -> None:
+        self._salt_key = secrets.token_bytes(SALT_SIZE)
         self._secret_key = settings[DELEGATION_TOKEN_SECRET_KEY]
         self._tokens_now = tokens_now
-        self._credentials: dict[tuple[str, str], ScramCredential] = {}
+        self._accepted = AcceptedSecrets(None)
+        # A key that the operator has set is not part of the cluster secret, and then no other key is valid.
+        if accepted is not None and any(secret.token_secret == self._secret_key for secret in accepted.by_id.values()):
+            self._accepted = accepted
+        self._credentials: dict[tuple[str, str, str], ScramCredential] = {}
 
     def find(self, mechanism: str, token_id: str) -> TokenCredential | None:
         """Return the token's credential for `mechanism`, or None if the token does not exist."""
         token = self._tokens_now().get(token_id)
         if token is None or self._secret_key is None:
             return None
-        key = (mechanism, token_id)
-        credential = self._credentials.get(key)
-        if credential is None:
+        alternatives = tuple(
+            (self._credential(mechanism, secret.token_secret, token_id), self._accepted.revocation_check(secret_id))
+            for secret_id, secret in self._accepted.by_id.items()
+            if secret.token_secret != self._secret_key
+        )
+        return TokenCredential(
+            credential=self._credential(mechanism, self._secret_key, token_id),
+            owner=token.owner.partition(":")[2],
+            expires_ms=token.expiration_timestamp_ms,
+            alternatives=alternatives,
+        )
+
+    def _credential(self, mechanism: str, secret_key: str, token_id: str) -> ScramCredential:
+        key = (mechanism, secret_key, token_id)
+        if key not in self._credentials:
             if len(self._credentials) >= CREDENTIALS_MAX:
                 self._credentials.clear()
-            credential = self._credentials[key] = token_credential(mechanism, self._secret_key, token_id, secrets.token_bytes(SALT_SIZE))
-        return TokenCredential(credential=credential, owner=token.owner.partition(":")[2], expires_ms=token.expiration_timestamp_ms)
+            salt = hmac.digest(self._salt_key, token_id.encode(), "sha256")[:SALT_SIZE]
+            self._credentials[key] = token_credential(mechanism, secret_key, token_id, salt)
+        return self._credentials[key]

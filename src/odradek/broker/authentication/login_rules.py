@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 import secrets
 from collections.abc import Callable, Mapping
+from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import Final, final
 
@@ -14,18 +15,21 @@ from odradek.broker.authentication.login_modules import jaas_name, login_options
 from odradek.broker.authentication.sasl_gate import CallLater, LoginRules
 from odradek.broker.authentication.token_validation import OAUTHBEARER, TokenValidators
 from odradek.config.broker.listeners import security_protocols
+from odradek.config.broker.own_settings import PLAIN_ACCEPTS_SCRAM_USERS
 from odradek.config.broker.table import (
     CONNECTION_FAILED_AUTHENTICATION_DELAY_MS,
     CONNECTIONS_MAX_REAUTH_MS,
+    CONTROLLER_LISTENER_NAMES,
     SASL_ENABLED_MECHANISMS,
     SASL_KERBEROS_PRINCIPAL_TO_LOCAL_RULES,
     SOCKET_REQUEST_MAX_BYTES,
 )
 from odradek.config.settings import Settings
 from odradek.security.sasl.exchange import Mechanism
-from odradek.security.sasl.plain import PlainExchange, passwords_of
+from odradek.security.sasl.plain import PlainExchange, VerifyRevocable, passwords_of
 from odradek.security.sasl.scram import ScramExchange, TokenCredential
 from odradek.security.sasl.scram_credential import DIGEST_BY_MECHANISM, ScramCredential
+from odradek.security.sasl.stored_passwords import StoredPasswords
 
 log = logging.getLogger("odradek.broker.authentication")
 
@@ -51,7 +55,9 @@ class ListenerLogins:
         "_rules_by_listener",
         "_settings",
         "_settings_now",
+        "_stored",
         "_validators",
+        "_verify_revocable",
     )
 
     def __init__(
@@ -62,11 +68,16 @@ class ListenerLogins:
         clock: Clock,
         in_background: Callable[[Callable[[], None]], object],
         call_later: CallLater,
+        verify_revocable: VerifyRevocable | None = None,
     ) -> None:
         """`in_background` runs blocking work, such as fetching a JWKS."""
         self._validators = TokenValidators(clock, in_background, call_later)
         self._find_credential = find_credential
         self._find_token = find_token
+        self._verify_revocable = verify_revocable
+        # One thread bounds the CPU time that wrong passwords can take.
+        hashing = ThreadPoolExecutor(1, thread_name_prefix="odradek-passwords")
+        self._stored = StoredPasswords(find_credential, hashing, secrets.token_bytes(SECRET_SIZE))
         self._settings_now = settings_now
         self._settings: Settings | None = None
         self._rules_by_listener: dict[str, LoginRules | None] = {}
@@ -100,58 +111,45 @@ class ListenerLogins:
         return rules
 
     def _rules(self, settings: Settings, listener_name: str) -> LoginRules | None:
-        return login_rules(settings, listener_name, self._find_credential, self._find_token, self._validators)
-
-
-def login_rules(
-    settings: Settings, listener_name: str, find_credential: FindCredential, find_token: FindToken, validators: TokenValidators
-) -> LoginRules | None:
-    """Build the rules of one listener. Returns None if it does not use SASL.
-
-    Raises:
-        SettingError: a mechanism is not supported, or its configuration is incomplete.
-    """
-    if not security_protocols(settings)[listener_name].has_sasl:
-        return None
-    names = [name.upper() for name in settings.of_listener(listener_name, SASL_ENABLED_MECHANISMS)]
-    sessions = {name: settings.of_listener(listener_name, CONNECTIONS_MAX_REAUTH_MS, name) for name in names}
-    return LoginRules(
-        mechanisms={name: _mechanism(settings, listener_name, name, find_credential, find_token, validators) for name in names},
-        session_ms_max={name: lifetime_ms for name, lifetime_ms in sessions.items() if lifetime_ms > 0},
-        failure_delay_ms=settings[CONNECTION_FAILED_AUTHENTICATION_DELAY_MS],
-        frame_size_max=settings[SOCKET_REQUEST_MAX_BYTES],
-    )
-
-
-def _mechanism(
-    settings: Settings,
-    listener_name: str,
-    name: str,
-    find_credential: FindCredential,
-    find_token: FindToken,
-    validators: TokenValidators,
-) -> Mechanism:
-    if name not in SUPPORTED:
-        raise SettingError(
-            f"Invalid value {name} for configuration {SASL_ENABLED_MECHANISMS.name}: listener {listener_name} does not support it; "
-            f"choose from {', '.join(SUPPORTED)}"
+        """Raises SettingError if a mechanism is not supported, or its configuration is incomplete."""
+        if not security_protocols(settings)[listener_name].has_sasl:
+            return None
+        names = [name.upper() for name in settings.of_listener(listener_name, SASL_ENABLED_MECHANISMS)]
+        sessions = {name: settings.of_listener(listener_name, CONNECTIONS_MAX_REAUTH_MS, name) for name in names}
+        return LoginRules(
+            mechanisms={name: self._mechanism(settings, listener_name, name) for name in names},
+            session_ms_max={name: lifetime_ms for name, lifetime_ms in sessions.items() if lifetime_ms > 0},
+            failure_delay_ms=settings[CONNECTION_FAILED_AUTHENTICATION_DELAY_MS],
+            frame_size_max=settings[SOCKET_REQUEST_MAX_BYTES],
         )
-    options = login_options(settings, listener_name, name)
-    if name in DIGEST_BY_MECHANISM:
-        secret = secrets.token_bytes(SECRET_SIZE)
-        users, tokens = partial(find_credential, name), partial(find_token, name)
-        return lambda: ScramExchange(name, users, secrets.token_urlsafe(SECRET_SIZE), secret, tokens)
-    if name == OAUTHBEARER:
-        return validators.mechanism(settings, listener_name)
-    if name == GSSAPI:
-        return _kerberos(settings, listener_name, options)
-    passwords = passwords_of(options)
-    if not passwords:
-        raise SettingError(
-            f"PLAIN has no users on listener {listener_name}: give each user a password with "
-            f'{jaas_name(listener_name, name)}=PlainLoginModule required user_anna="...";'
-        )
-    return lambda: PlainExchange(passwords)
+
+    def _mechanism(self, settings: Settings, listener_name: str, name: str) -> Mechanism:
+        if name not in SUPPORTED:
+            raise SettingError(
+                f"Invalid value {name} for configuration {SASL_ENABLED_MECHANISMS.name}: listener {listener_name} does not support it; "
+                f"choose from {', '.join(SUPPORTED)}"
+            )
+        options = login_options(settings, listener_name, name)
+        if name in DIGEST_BY_MECHANISM:
+            secret = secrets.token_bytes(SECRET_SIZE)
+            users, tokens = partial(self._find_credential, name), partial(self._find_token, name)
+            return lambda: ScramExchange(name, users, secrets.token_urlsafe(SECRET_SIZE), secret, tokens)
+        if name == OAUTHBEARER:
+            return self._validators.mechanism(settings, listener_name)
+        if name == GSSAPI:
+            return _kerberos(settings, listener_name, options)
+        passwords = passwords_of(options)
+        has_scram_users = settings[PLAIN_ACCEPTS_SCRAM_USERS] and _is_for_clients_with_tls(settings, listener_name)
+        if not passwords and not has_scram_users:
+            raise SettingError(
+                f"PLAIN has no users on listener {listener_name}: give each user a password with "
+                f'{jaas_name(listener_name, name)}=PlainLoginModule required user_anna="...";'
+            )
+        return partial(PlainExchange, passwords, self._stored if has_scram_users else None, self._verify_revocable)
+
+
+def _is_for_clients_with_tls(settings: Settings, listener_name: str) -> bool:
+    return security_protocols(settings)[listener_name].has_tls and listener_name not in settings[CONTROLLER_LISTENER_NAMES]
 
 
 def _kerberos(settings: Settings, listener_name: str, options: Mapping[str, str]) -> Mechanism:

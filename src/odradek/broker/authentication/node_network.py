@@ -48,10 +48,10 @@ class SecuredNetwork:
         self._clock = clock
         self._settings = settings_now()
         self._listener_name, _ = target(self._settings)
-        self._contexts: TlsContexts | None = None
+        self.contexts: TlsContexts | None = None
         if _protocol(self._settings, target).has_tls:
-            self._contexts = TlsContexts(settings_now, clock, dialling_context)
-            self._contexts.context_of(self._listener_name)
+            self.contexts = TlsContexts(settings_now, clock, dialling_context)
+            self.contexts.context_of(self._listener_name)
         self._login = _login(self._settings, target)
         self._failure_logged_ms: dict[str, int] = {}
 
@@ -71,7 +71,7 @@ class SecuredNetwork:
 
     async def connect_with_session(self, host: str, port: int) -> tuple[Socket, SaslSession | None]:
         """Like `connect`, for callers that re-authenticate."""
-        context = None if self._contexts is None else self._contexts.context_of(self._listener_name)
+        context = None if self.contexts is None else self.contexts.context_of(self._listener_name)
         connected = await self._network.connect(host, port, verifies_name=context is not None and context.check_hostname)
         session = NodeSession(self._login_now, host, self._clock)
         try:

@@ -2,7 +2,7 @@
 
 `security.sasl.login` makes the decisions, and this module applies them to a connection. A failure is reported after a delay, which slows
 down password guessing. After authentication, frames go directly to the dispatcher, unless the session expires (`connections.max.reauth.ms`,
-or a token's lifetime). Listeners without SASL bypass this module.
+or a token's lifetime) or can be revoked. Listeners without SASL bypass this module.
 """
 
 from __future__ import annotations
@@ -128,7 +128,7 @@ class _Client:
         connection.identity = connection.identity.authenticated_as(session.principal, is_by_token=session.is_by_token)
         connection.frame_size_max = self._rules.frame_size_max
         if session.ends_at_ms is None:
-            connection.handler = self._handler
+            connection.handler = self._handler if session.is_revoked is None else self._on_revocable_frame
         else:
             now_ms = self._clock.monotonic_ms()
             self._logged_in_at_ms = now_ms
@@ -146,10 +146,16 @@ class _Client:
             self.on_login_frame(connection, data, start, end)
         elif now_ms > self._ends_at_ms:
             connection.close(f"the session of {connection.identity.principal} expired, and the client did not re-authenticate")
-        elif self._is_revoked is not None and self._is_revoked():
+        else:
+            self._on_revocable_frame(connection, data, start, end)
+
+    def _on_revocable_frame(self, connection: FrameConnection, data: bytes, start: int, end: int) -> None:
+        if self._is_revoked is None or not self._is_revoked():
+            self._handler(connection, data, start, end)
+        elif self._session is not None and self._session.mechanism == "OAUTHBEARER":
             connection.close(f"the identity provider has withdrawn the key that signed the token of {connection.identity.principal}")
         else:
-            self._handler(connection, data, start, end)
+            connection.close(f"{connection.identity.principal} authenticated with a cluster secret that has been retired")
 
     def _turn_away(self, connection: FrameConnection, outcome: Failed) -> None:
         """Send the error and close the connection after the failure delay."""

@@ -31,6 +31,7 @@ from odradek.net.key_store import KeyStore
 from odradek.net.listener import TlsTerms
 from odradek.net.renewing_tls import file_versions
 from odradek.net.tls_refusal import TlsFailure
+from odradek.security.certificate_expiry import CertificateExpiry, expiries_in
 from odradek.security.certificate_subject import certificate_subject
 from odradek.security.client_identity import ANONYMOUS, USER_TYPE
 from odradek.security.principal_mapping import PrincipalMapping
@@ -40,9 +41,12 @@ log = logging.getLogger("odradek.broker.tls")
 LOOKED_AT_INTERVAL_MS: Final = 5_000
 _CLIENT_AUTHENTICATION: Final = {"none": ssl.CERT_NONE, "requested": ssl.CERT_OPTIONAL, "required": ssl.CERT_REQUIRED}
 
+# A keystore and a truststore.
+Stores = tuple[KeyStore | None, KeyStore | None]
 
-def listener_context(settings: Settings, listener_name: str) -> tuple[ssl.SSLContext, tuple[str, ...]]:
-    """Return a listener's server context, and the files that it was read from.
+
+def listener_context(settings: Settings, listener_name: str) -> tuple[ssl.SSLContext, Stores]:
+    """Return a listener's server context, and the stores that it was read from.
 
     Raises:
         SettingError: a file is unusable, or settings are missing.
@@ -61,11 +65,11 @@ def listener_context(settings: Settings, listener_name: str) -> tuple[ssl.SSLCon
     if wanted is not ssl.CERT_NONE:
         _trust(context, trusted)
     context.verify_mode = wanted
-    return context, _files(own, trusted)
+    return context, (own, trusted)
 
 
-def dialling_context(settings: Settings, listener_name: str) -> tuple[ssl.SSLContext, tuple[str, ...]]:
-    """Return the context for connections to `listener_name` of other nodes, and the files that it was read from.
+def dialling_context(settings: Settings, listener_name: str) -> tuple[ssl.SSLContext, Stores]:
+    """Return the context for connections to `listener_name` of other nodes, and the stores that it was read from.
 
     Raises:
         SettingError: a file cannot be used.
@@ -79,11 +83,7 @@ def dialling_context(settings: Settings, listener_name: str) -> tuple[ssl.SSLCon
     _trust(context, trusted)
     if own is not None:
         own.load_into(context)
-    return context, _files(own, trusted)
-
-
-def _files(*stores: KeyStore | None) -> tuple[str, ...]:
-    return tuple(store.path for store in stores if store is not None and store.path)
+    return context, (own, trusted)
 
 
 def _limit(context: ssl.SSLContext, settings: Settings, listener_name: str) -> None:
@@ -111,7 +111,7 @@ def _trust(context: ssl.SSLContext, trusted: KeyStore | None) -> None:
         context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
 
 
-BuildContext = Callable[[Settings, str], tuple[ssl.SSLContext, tuple[str, ...]]]
+BuildContext = Callable[[Settings, str], tuple[ssl.SSLContext, Stores]]
 
 
 @dataclass(slots=True)
@@ -121,6 +121,7 @@ class _Loaded:
     files: tuple[str, ...]
     state: object
     looked_at_ms: int
+    expiries: list[CertificateExpiry]
 
 
 @final
@@ -160,17 +161,36 @@ class TlsContexts:
         if loaded is None:
             loaded = self._loaded[name] = self._load(settings, name, now_ms)
         elif settings is not loaded.settings or now_ms - loaded.looked_at_ms >= LOOKED_AT_INTERVAL_MS:
-            loaded.looked_at_ms = now_ms
-            state = file_versions(loaded.files)
-            is_renewed = state != loaded.state
-            if is_renewed or settings is not loaded.settings:
-                loaded.settings, loaded.state = settings, state
-                self._renew(settings, name, now_ms, is_renewed=is_renewed)
+            self._check_files(settings, name, now_ms)
         return self._loaded[name].context
 
+    def reload(self) -> None:
+        """Check the files now, without waiting for a connection."""
+        for name in self._loaded:
+            self._check_files(self._settings_now(), name, self._clock.monotonic_ms())
+
+    def expiries(self) -> list[CertificateExpiry]:
+        """The certificates in use. They differ from the files if those are unusable."""
+        return [expiry for loaded in self._loaded.values() for expiry in loaded.expiries]
+
+    def _check_files(self, settings: Settings, name: str, now_ms: int) -> None:
+        loaded = self._loaded[name]
+        loaded.looked_at_ms = now_ms
+        state = file_versions(loaded.files)
+        is_renewed = state != loaded.state
+        if is_renewed or settings is not loaded.settings:
+            loaded.settings, loaded.state = settings, state
+            self._renew(settings, name, now_ms, is_renewed=is_renewed)
+
     def _load(self, settings: Settings, name: str, now_ms: int) -> _Loaded:
-        context, files = self._build(settings, name)
-        return _Loaded(settings, context, files, file_versions(files), now_ms)
+        context, stores = self._build(settings, name)
+        present = [store for store in stores if store is not None]
+        files = tuple(store.path for store in present if store.path)
+        expiries = [one for store in present for one in expiries_in(store.certificates, store.path or f"the settings of listener {name}")]
+        previous = self._loaded.get(name)
+        # The versions from before the reading count, so that a file that changed meanwhile is read again.
+        state = previous.state if previous is not None and previous.files == files else file_versions(files)
+        return _Loaded(settings, context, files, state, now_ms, expiries)
 
     def _renew(self, settings: Settings, name: str, now_ms: int, *, is_renewed: bool) -> None:
         try:

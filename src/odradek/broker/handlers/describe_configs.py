@@ -30,7 +30,7 @@ from odradek.protocol.messages.describe_configs import (
     DescribeConfigsResponse,
     DescribeConfigsResult,
 )
-from odradek.protocol.tracing import CORRUPT_SEGMENTS_KEY, STALLED_TABLES_KEY, TRACE_RESOURCES
+from odradek.protocol.tracing import CORRUPT_SEGMENTS_KEY, CREDENTIALS_KEY, STALLED_TABLES_KEY, TRACE_RESOURCES
 from odradek.security.acl import AclOperation, ResourceKind
 
 # In a request with more resources, topics with the same overrides share their encoded entries. A topic takes about a millisecond.
@@ -97,6 +97,8 @@ def _result(
         entries = [_stalled_tables(node, context)]
     if resource.resource_type == ResourceType.BROKER and resource.resource_name and wanted.keys == {CORRUPT_SEGMENTS_KEY}:
         entries = [_corrupt_segments(node)]
+    if resource.resource_type == ResourceType.BROKER and resource.resource_name and wanted.keys == {CREDENTIALS_KEY} and node.credentials:
+        entries = [DescribeConfigsResourceResult(name=CREDENTIALS_KEY, value=node.credentials.describe(), read_only=True)]
     result.configs = entries
     return result
 

@@ -22,6 +22,41 @@ COMMAND: Final = Entry(
             "odradek.cli.cluster.rebuild",
             examples=("odradek cluster rebuild --data data --dry-run", "odradek cluster rebuild -c server.properties --keep 4 5"),
         ),
+        "secret": Entry(
+            "rotate the CA and the passwords of `up --secure`",
+            verbs={
+                "create": Entry(
+                    "step 1, on one machine: generate a new secret, and accept it too",
+                    "odradek.cli.cluster.secret.create",
+                    examples=("odradek cluster secret create", "odradek cluster secret create --data kafka-1"),
+                ),
+                "add": Entry(
+                    "step 2, on the other machines: accept the new secret too",
+                    "odradek.cli.cluster.secret.add",
+                    examples=("odradek cluster secret add next.secret", "odradek cluster secret add next.secret --data kafka-2"),
+                ),
+                "use": Entry(
+                    "step 3, on each machine: switch to the new secret; then restart it",
+                    "odradek.cli.cluster.secret.use",
+                    examples=("odradek cluster secret use --data kafka-1 -b 127.0.0.1:9093", "odradek cluster secret use --force"),
+                ),
+                "retire": Entry(
+                    "step 4, on each machine: reject the old secret",
+                    "odradek.cli.cluster.secret.retire",
+                    examples=("odradek cluster secret retire --data kafka-1 -b 127.0.0.1:9093", "odradek cluster secret retire --force"),
+                ),
+                "cancel": Entry(
+                    "undo create or add on this machine",
+                    "odradek.cli.cluster.secret.cancel",
+                    examples=("odradek cluster secret cancel --data kafka-1 -b 127.0.0.1:9093", "odradek cluster secret cancel --force"),
+                ),
+                "status": Entry(
+                    "show each broker's secrets and its next step",
+                    "odradek.cli.cluster.secret.status",
+                    examples=("odradek cluster secret status --data kafka-1 -b 127.0.0.1:9093", "odradek cluster secret status -o json"),
+                ),
+            },
+        ),
         "moves": Entry(
             "list and cancel the reassignments in progress",
             verbs={

@@ -14,6 +14,7 @@ from odradek.cli.doctor.port_inspection import Spoken, first_response, is_certif
 from odradek.client.connection.connector import Connector, connect_plaintext
 from odradek.client.connection.core.address import Address
 from odradek.protocol.messages.api_versions import ApiVersionsRequest
+from odradek.security.certificate_expiry import CertificateExpiry
 
 # Hints for OpenSSL's certificate verification errors (X509_V_ERR_...).
 _UNKNOWN_AUTHORITY: Final = "set ssl.truststore.location to a PEM file with the CA certificate that signed the broker's certificate"
@@ -37,6 +38,7 @@ class ClientLogin:
     connector: Connector
     protocol: str
     mechanism: str = ""
+    certificates: tuple[CertificateExpiry, ...] = ()
 
     @property
     def is_tls(self) -> bool:

@@ -21,6 +21,7 @@ from odradek.protocol.message import Message
 from odradek.protocol.messages.api_versions import ApiVersion, ApiVersionsRequest, ApiVersionsResponse
 from odradek.protocol.messages.metadata import MetadataRequest
 from odradek.protocol.messages.sasl_handshake import SaslHandshakeRequest, SaslHandshakeResponse
+from odradek.security.certificate_expiry import CertificateExpiry, expiries_in
 
 CLIENT_ID: Final = "odradek-doctor"
 # The version that every broker since 0.10 understands.
@@ -59,6 +60,17 @@ async def inspect_port(address: Address, timeout_s: float) -> Spoken | Stranger:
     """Identify the listener at `address`, trying plaintext first and then TLS."""
     plain = await _inspected(address, None, timeout_s)
     return plain if plain is not Stranger.SILENT else await _inspected(address, _trusting(), timeout_s)
+
+
+async def presented_certificate(address: Address, timeout_s: float) -> list[CertificateExpiry]:
+    """The certificate of a TLS listener, or nothing if the handshake fails."""
+    try:
+        async with _connected(address, _trusting(), timeout_s) as (_, writer):
+            session = writer.get_extra_info("ssl_object")
+            certificate = session and session.getpeercert(binary_form=True)
+    except OSError:
+        return []
+    return expiries_in(ssl.DER_cert_to_PEM_cert(certificate), str(address)) if certificate else []
 
 
 async def first_response(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, request: Message, timeout_s: float) -> bytes:

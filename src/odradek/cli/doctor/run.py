@@ -17,6 +17,7 @@ from odradek.cli.common.chosen_cluster import connector_of
 from odradek.cli.common.cluster_command import add_cluster_arguments
 from odradek.cli.doctor.authentication_checks import OPEN, ClientLogin
 from odradek.cli.doctor.cluster_checks import check_cluster
+from odradek.cli.doctor.credential_checks import check_credentials, client_certificates, expiry_findings
 from odradek.cli.doctor.finding import Finding
 from odradek.cli.doctor.network_checks import check_port
 from odradek.cli.doctor.port_inspection import CLIENT_ID
@@ -48,7 +49,9 @@ def _login_of(options: argparse.Namespace) -> ClientLogin:
     """Return the context's security configuration."""
     protocol = options.client_settings.get("security.protocol", OPEN.protocol).upper()
     mechanism = options.client_settings.get("sasl.mechanism", DEFAULT_MECHANISM).upper() if protocol.startswith("SASL") else ""
-    return ClientLogin(connector_of(options), protocol, mechanism)
+    connector = connector_of(options)
+    certificates = client_certificates(options.client_settings) if protocol.endswith("SSL") else []
+    return ClientLogin(connector, protocol, mechanism, tuple(certificates))
 
 
 async def _examine(addresses: Sequence[Address], timeout_s: float, login: ClientLogin, *, is_json: bool) -> int:
@@ -71,7 +74,7 @@ def _line(finding: Finding) -> str:
 async def findings(addresses: Sequence[Address], timeout_s: float, login: ClientLogin = OPEN) -> AsyncIterator[Finding]:
     """Run the checks in the order of a client's steps, and stop where a client would fail."""
     ports = [await check_port(address, timeout_s, login) for address in addresses]
-    for finding in ports:
+    for finding in (*ports, *expiry_findings("this client", login.certificates)):
         yield finding
     if not any(finding.is_well for finding in ports):
         return
@@ -88,6 +91,9 @@ async def findings(addresses: Sequence[Address], timeout_s: float, login: Client
                 yield finding
             if is_way_clear:
                 async for finding in check_cluster(admin, await admin.describe_cluster()):
+                    yield finding
+                advertised = {node_id: broker.address for node_id, broker in brokers.items()}
+                async for finding in check_credentials(admin, advertised, timeout_s, is_tls=login.is_tls):
                     yield finding
     except ClientError as error:
         yield Finding(f"cannot fetch the cluster metadata: {error}", "check the brokers' logs")

@@ -18,7 +18,6 @@ from odradek.broker.authentication.own_clients import own_client_settings
 from odradek.broker.loopback import dialable
 from odradek.cli.node.companion_choice import chosen_ports, default_postgres_port
 from odradek.cli.node.exposure import requires_authentication
-from odradek.cli.node.secured_node import NODE_USER
 from odradek.cli.node.security_folder import USER, SecurityFolder, read_node_password, read_user_password
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.config.broker.listeners import WILDCARD_HOSTS, broker_listeners
@@ -27,6 +26,7 @@ from odradek.config.broker.precedence import metadata_log_directory
 from odradek.config.broker.security_settings import AUTHORIZER_CLASS_NAME
 from odradek.config.settings import Settings
 from odradek.net.loopback import is_loopback
+from odradek.security.cluster_secret import NODE_USER
 from odradek.storage.directories.meta_properties import read_meta_properties
 from odradek.storage.files.filesystem import RealFileSystem
 from odradek.supervisor.client_listener import HOST_DEFAULT

@@ -1,7 +1,7 @@
 """`odradek up --secure`: TLS, SASL and ACLs for clients and between nodes, without a configuration file.
 
-`admin` and the nodes are super users. All other clients authenticate with SCRAM or a delegation token and need ACLs. A node that was
-secured once never falls back to plaintext while its `security_folder` exists: settings that conflict with it stop the start.
+`admin` and the nodes are super users. All other clients authenticate as SCRAM users or with a delegation token, and need ACLs. A node that
+was secured once never falls back to plaintext while its `security_folder` exists: settings that conflict with it stop the start.
 """
 
 from __future__ import annotations
@@ -20,10 +20,10 @@ from odradek.config.broker.listeners import WILDCARD_HOSTS, listeners
 from odradek.config.broker.security_settings import AUTHORIZER_CLASS_NAME, STANDARD_AUTHORIZER
 from odradek.config.broker.table import BROKER_SETTINGS
 from odradek.config.settings import Settings
+from odradek.security.cluster_secret import NODE_USER
 
 LISTENER: Final = "SASL_SSL"
 PLAIN_LISTENER: Final = "PLAINTEXT"
-NODE_USER: Final = "node"
 NODE_MECHANISM: Final = "PLAIN"
 MECHANISMS: Final = ("PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512")
 # `--secure` generates these settings, so the operator cannot set them too.
@@ -33,6 +33,7 @@ OWN_SETTINGS: Final = (
     "ssl.keystore.location",
     "ssl.truststore.location",
     "security.inter.broker.protocol",
+    "odradek.cluster.secret.folder",
 )
 
 
@@ -80,12 +81,15 @@ def secured(properties: Mapping[str, str], data: Path, host: str | None) -> tupl
         f'PlainLoginModule required username="{NODE_USER}" password="{known.node_password}" '
         f'user_{NODE_USER}="{known.node_password}" user_{USER}="{known.user_password}";'
     )
-    controllers = [name.strip() for name in properties["controller.listener.names"].split(",")]
+    controllers = [name.strip() for name in properties.get("controller.listener.names", "").split(",") if name.strip()]
     super_users = [f"User:{USER}", f"User:{NODE_USER}", properties.get("super.users", "")]
     has_oauth = any(name.endswith("sasl.oauthbearer.jwks.endpoint.url") for name in properties)
     completed = {
         "authorizer.class.name": STANDARD_AUTHORIZER,
         "delegation.token.secret.key": known.token_secret,
+        "odradek.sasl.plain.accepts.scram.users": "true",
+        "odradek.ssl.renewal.authority": str(folder.authority),
+        "odradek.cluster.secret.folder": str(folder.directory),
         **({f"listener.name.{LISTENER.lower()}.sasl.enabled.mechanisms": ",".join((*MECHANISMS, "OAUTHBEARER"))} if has_oauth else {}),
         **properties,
         **{name: _with_logins(properties[name]) for name in ("listeners", "advertised.listeners") if name in properties},

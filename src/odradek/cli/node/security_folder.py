@@ -1,8 +1,8 @@
 """`DIR.security`, the folder next to the data directory in which `odradek up --secure` keeps certificates and credentials.
 
 The files are generated once and reused. `cluster.secret`, or a copy of the whole folder, lets another machine join the cluster: it has the
-shared secrets, and each node issues its own certificate from the shared certificate authority (CA). A certificate that is about to expire
-is reissued.
+shared secrets, and each node issues its own certificate from the shared certificate authority (CA). A node's certificate that is about to
+expire is reissued. The CA is replaced only by `odradek cluster secret`, because other machines and clients trust it.
 """
 
 from __future__ import annotations
@@ -21,14 +21,12 @@ from odradek.base.quick_dataclass import dataclass
 from odradek.cli.problems import CommandFailed
 from odradek.config.properties import format_properties
 from odradek.config.properties_file import parse_properties_file
+from odradek.net.credential_files import PUBLIC, remove_credentials, replace_credentials
+from odradek.security.cluster_secret import ADMIN_USER, CURRENT_FILE, NEXT_FILE, NODE_PASSWORD, PREVIOUS_FILE, TOKEN_SECRET, ClusterSecret
 
-USER: Final = "admin"
+USER: Final = ADMIN_USER
 PASSWORD_BYTES: Final = 24
-_NODE_PASSWORD: Final = "password"
-_TOKEN_SECRET: Final = "delegation.token.secret.key"
-_USER_PASSWORD: Final = "admin.password"
-_AUTHORITY: Final = "authority"
-_CERTIFICATE_START: Final = "-----BEGIN CERTIFICATE-----"
+_COPY_SECRET: Final = "copy DATA.security/cluster.secret from a node that runs `odradek up --secure`"
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,7 +72,22 @@ class SecurityFolder:
     @property
     def cluster_secret(self) -> Path:
         """Everything that a joining node needs, in one file: the CA with its private key, and the passwords."""
-        return self.directory / "cluster.secret"
+        return self.directory / CURRENT_FILE
+
+    @property
+    def next_secret(self) -> Path:
+        """During a rotation: the secret that this machine accepts, but does not use yet."""
+        return self.directory / NEXT_FILE
+
+    @property
+    def previous_secret(self) -> Path:
+        """During a rotation: the secret that this machine still accepts, but no longer uses."""
+        return self.directory / PREVIOUS_FILE
+
+    @property
+    def retired_secrets(self) -> Path:
+        """The ids of the secrets that rotations have replaced."""
+        return self.directory / "retired.txt"
 
     @property
     def users(self) -> Path:
@@ -96,6 +109,7 @@ def complete_folder(folder: SecurityFolder, hosts: Sequence[str]) -> NodeSecrets
     """
     try:
         folder.directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+        install_next_secret(folder)
         _renew_certificates(folder, hosts)
         user_password = read_user_password(folder)
         node_password, token_secret = _node_secrets(folder)
@@ -116,70 +130,114 @@ def import_secret(folder: SecurityFolder, path: Path) -> None:
     Raises:
         CommandFailed: the file is unusable, or the folder belongs to another cluster.
     """
-    # Imported late, because it is slow to load and an unsecured node does not need it.
-    import ssl
-
     if folder.authority.exists() and not os.path.exists(path):
         return
-    help_line = "copy DATA.security/cluster.secret from a node that runs `odradek up --secure`"
-    try:
-        found = _properties(path)
-        authority, user_password = found[_AUTHORITY], found[_USER_PASSWORD]
-        shared = {name: found[name] for name in (_NODE_PASSWORD, _TOKEN_SECRET)}
-        certificate = authority[authority.index(_CERTIFICATE_START) :]
-        # This raises ValueError for a truncated certificate.
-        ssl.PEM_cert_to_DER_cert(certificate)
-    except OSError as error:
-        raise CommandFailed(f"cannot read {path}: {(error.strerror or str(error)).lower()}", help_line=help_line) from error
-    except (KeyError, ValueError) as error:
-        raise CommandFailed(f"{path} is not a cluster secret", help_line=help_line) from error
+    secret = read_secret(path)
     try:
         if folder.authority.exists():
-            if folder.authority.read_bytes() != authority.encode():
+            if not _is_known(folder, secret):
                 raise CommandFailed(
                     f"{folder.directory} has the credentials of another cluster than {path}",
-                    help_line="check --secret, or move that folder away if its cluster is no longer needed",
+                    help_line="check --secret, or move that folder away if its cluster is no longer needed. "
+                    "If this machine missed a rotation, see `odradek cluster secret`",
                 )
             return
         folder.directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-        folder.certificate.write_text(certificate, encoding="utf-8")
-        _write_client_properties(folder, user_password)
-        _write_secret(folder.secrets, format_properties(shared))
-        # The CA comes last, so that an interrupted import is repeated.
-        _write_secret(folder.authority, authority)
+        replace_credentials(folder.certificate, secret.certificate, PUBLIC)
+        _store(folder, secret)
     except OSError as error:
         raise CommandFailed(f"{folder.directory} cannot be written: {(error.strerror or str(error)).lower()}") from error
 
 
+def read_secret(path: Path, *, help_line: str = _COPY_SECRET) -> ClusterSecret:
+    """Raises CommandFailed."""
+    try:
+        return ClusterSecret.parse(path.read_bytes())
+    except OSError as error:
+        raise CommandFailed(f"cannot read {path}: {(error.strerror or str(error)).lower()}", help_line=help_line) from error
+    except ValueError as error:
+        raise CommandFailed(f"{path} is not a cluster secret", help_line=help_line) from error
+
+
+def current_secret(folder: SecurityFolder) -> ClusterSecret:
+    """The secret that the next start uses."""
+    shared = _properties(folder.secrets)
+    return ClusterSecret(
+        node_password=shared[NODE_PASSWORD],
+        token_secret=shared[TOKEN_SECRET],
+        admin_password=read_user_password(folder),
+        authority=folder.authority.read_text(encoding="utf-8"),
+    )
+
+
+def retired_ids(folder: SecurityFolder) -> set[str]:
+    return set(folder.retired_secrets.read_text(encoding="utf-8").split()) if folder.retired_secrets.exists() else set()
+
+
+def install_next_secret(folder: SecurityFolder) -> None:
+    """Complete the switch that `odradek cluster secret use` has started, if there is one."""
+    if not (folder.previous_secret.exists() and folder.next_secret.exists()):
+        return
+    from odradek.security.self_signed import reissued
+
+    secret = read_secret(folder.next_secret)
+    if folder.users.exists():
+        _change_in_users_file(folder.users, secret.admin_password)
+    _store(folder, secret)
+    if folder.node.exists():
+        now = datetime.datetime.now(datetime.UTC)
+        replace_credentials(folder.node, reissued(folder.node.read_bytes(), secret.authority.encode(), now))
+    _export_secret(folder)
+    remove_credentials(folder.next_secret)
+
+
+def set_trusted_certificates(folder: SecurityFolder, certificates: str) -> None:
+    replace_credentials(folder.certificate, certificates, PUBLIC)
+    # The client configuration embeds them.
+    _write_client_properties(folder, read_user_password(folder) if folder.properties.exists() else secrets.token_urlsafe(PASSWORD_BYTES))
+
+
+def _is_known(folder: SecurityFolder, secret: ClusterSecret) -> bool:
+    """Whether `secret` belongs to the folder's cluster. A machine's `--secret` may still name the copy that it joined with."""
+    rotating = [read_secret(path).id for path in (folder.next_secret, folder.previous_secret) if path.exists()]
+    return folder.authority.read_bytes() == secret.authority.encode() or secret.id in (*rotating, *retired_ids(folder))
+
+
+def _store(folder: SecurityFolder, secret: ClusterSecret) -> None:
+    _write_client_properties(folder, secret.admin_password)
+    replace_credentials(folder.secrets, format_properties({NODE_PASSWORD: secret.node_password, TOKEN_SECRET: secret.token_secret}))
+    # The CA comes last, so that an interrupted import is repeated.
+    replace_credentials(folder.authority, secret.authority)
+
+
 def _export_secret(folder: SecurityFolder) -> None:
     """Bring `cluster.secret` up to date. A node also runs from a read-only folder, which then lacks the file."""
-    # The CA comes last, so that a truncated copy has no valid certificate.
-    content = format_properties({**_properties(folder.secrets), _USER_PASSWORD: read_user_password(folder)})
-    content += format_properties({_AUTHORITY: folder.authority.read_text(encoding="utf-8")})
+    content = current_secret(folder).text()
     is_current = folder.cluster_secret.exists() and folder.cluster_secret.read_bytes() == content.encode()
     if not is_current and os.access(folder.directory, os.W_OK):
-        _write_secret(folder.cluster_secret, content)
+        replace_credentials(folder.cluster_secret, content)
 
 
 def _renew_certificates(folder: SecurityFolder, hosts: Sequence[str]) -> None:
     try:
-        from odradek.security.self_signed import is_good, issued, new_authority
+        from odradek.security.self_signed import expiry_of, is_good, issued, new_authority
     except ImportError as error:
         raise CommandFailed(
             "--secure creates a certificate, which needs a library that is not installed", help_line=install_command("security")
         ) from error
     now = datetime.datetime.now(datetime.UTC)
-    is_renewed = not folder.authority.exists() or not is_good(folder.authority.read_bytes(), (), now)
-    if is_renewed:
+    is_new = not folder.authority.exists()
+    if is_new:
         key, certificate = new_authority(now)
-        _write_secret(folder.authority, key + certificate)
-        folder.certificate.write_text(certificate, encoding="ascii")
-        # The client configuration embeds the CA certificate.
-        _write_client_properties(
-            folder, read_user_password(folder) if folder.properties.exists() else secrets.token_urlsafe(PASSWORD_BYTES)
+        set_trusted_certificates(folder, certificate)
+        replace_credentials(folder.authority, key + certificate)
+    if (expiry := expiry_of(folder.authority.read_text(encoding="utf-8"))) <= now:
+        raise CommandFailed(
+            f"{folder.directory} cannot be used: its CA expired on {expiry:%Y-%m-%d}",
+            help_line="check this machine's clock, or replace the CA with the steps of `odradek cluster secret` and --force",
         )
-    if is_renewed or not folder.node.exists() or not is_good(folder.node.read_bytes(), hosts, now):
-        _write_secret(folder.node, "".join(issued(folder.authority.read_bytes(), hosts, now)))
+    if is_new or not folder.node.exists() or not is_good(folder.node.read_bytes(), hosts, now):
+        replace_credentials(folder.node, "".join(issued(folder.authority.read_bytes(), hosts, now)))
 
 
 def read_user_password(folder: SecurityFolder) -> str:
@@ -201,19 +259,19 @@ def _write_client_properties(folder: SecurityFolder, password: str) -> None:
         "sasl.jaas.config": f'{module} required username="{USER}" password="{password}";',
     }
     # Unlike Java's writer, this does not escape `=`, because users copy the password from the file.
-    _write_secret(folder.properties, "".join(f"{name}={value}\n" for name, value in settings.items()))
+    replace_credentials(folder.properties, "".join(f"{name}={value}\n" for name, value in settings.items()))
 
 
 def _node_secrets(folder: SecurityFolder) -> tuple[str, str]:
     if not folder.secrets.exists():
-        made = {name: secrets.token_urlsafe(PASSWORD_BYTES) for name in (_NODE_PASSWORD, _TOKEN_SECRET)}
-        _write_secret(folder.secrets, format_properties(made))
+        made = {name: secrets.token_urlsafe(PASSWORD_BYTES) for name in (NODE_PASSWORD, TOKEN_SECRET)}
+        replace_credentials(folder.secrets, format_properties(made))
     found = _properties(folder.secrets)
-    return found[_NODE_PASSWORD], found[_TOKEN_SECRET]
+    return found[NODE_PASSWORD], found[TOKEN_SECRET]
 
 
 def read_node_password(folder: SecurityFolder) -> str:
-    return _properties(folder.secrets)[_NODE_PASSWORD]
+    return _properties(folder.secrets)[NODE_PASSWORD]
 
 
 def change_user_password(folder: SecurityFolder, password: str) -> None:
@@ -239,14 +297,8 @@ def _change_in_users_file(path: Path, password: str) -> None:
         if user["username"] == USER:
             user["salt"] = secrets.token_urlsafe(PASSWORD_BYTES)
             user["password_hash"] = password_hash(password, user["salt"], user["algorithm"])
-    _write_secret(path, json.dumps(data, indent=2) + "\n")
+    replace_credentials(path, json.dumps(data, indent=2) + "\n")
 
 
 def _properties(path: Path) -> dict[str, str]:
     return dict(parse_properties_file(str(path), path.read_bytes()).properties)
-
-
-def _write_secret(path: Path, text: str) -> None:
-    """Write a file that only its owner can read, from the time it is created."""
-    with os.fdopen(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "w", encoding="utf-8") as file:
-        file.write(text)

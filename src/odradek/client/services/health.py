@@ -24,6 +24,8 @@ from odradek.client.connection.core.cluster import NO_LEADER, Cluster
 from odradek.client.connection.requester import Deadline, Requester
 from odradek.client.errors import ClientError
 from odradek.client.services.core.progress import STALL_S, LogEnd, PartPositions, ProgressWatch
+from odradek.net.renewing_tls import process_expiries, warn_of_expiries
+from odradek.security.certificate_expiry import expiry_families
 
 log = logging.getLogger("odradek.health")
 
@@ -109,6 +111,7 @@ class ServiceHealth:
             next_s = loop.time() + INTERVAL_S
             try:
                 await self.check()
+                warn_of_expiries()
             except Exception as error:  # a monitor that ended would report the service as ready forever
                 self._broker_error = f"the health check failed with {error!r}"
             problems = self.problems()
@@ -144,3 +147,4 @@ def health_families(services: Sequence[ServiceHealth]) -> Iterator[Family]:
     yield READY, [((escaped(one.service),), int(not one.problems())) for one in services]
     yield BROKERS, [((escaped(one.service),), int(one.has_brokers)) for one in services]
     yield STALLED, [((escaped(one.service), escaped(part)), 1) for one in services for part in one.stalled]
+    yield from expiry_families(process_expiries())

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from typing import Any, Final, final
+from typing import Any, Final, NamedTuple, final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.client.admin.admin_client import AdminClient
@@ -17,7 +17,8 @@ from odradek.client.errors import BrokerError, ConnectionLost, NoBrokersAvailabl
 from odradek.config.resource_type import ResourceType
 from odradek.protocol.message import Message
 from odradek.protocol.messages.describe_configs import DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResponse
-from odradek.protocol.tracing import CORRUPT_SEGMENTS_KEY, STALLED_TABLES_KEY
+from odradek.protocol.tracing import CORRUPT_SEGMENTS_KEY, CREDENTIALS_KEY, STALLED_TABLES_KEY
+from odradek.security.certificate_expiry import CertificateExpiry
 
 POLL_INTERVAL_S: Final = 0.25
 # One broker that is down must not hold up the view of the others for long.
@@ -126,3 +127,20 @@ async def stalled_tables(admin: AdminClient, broker_id: int) -> dict[str, str]:
     call = _TraceCall(str(broker_id), [STALLED_TABLES_KEY])
     entries = (await admin.requester.ask(call, [broker_id], Deadline.after(BROKER_TIMEOUT_S))).single()
     return dict(dict(entries or ()).get(STALLED_TABLES_KEY, {}))
+
+
+class BrokerCredentials(NamedTuple):
+    """The secrets are ids, and only a node of `odradek up --secure` has them. Its next start uses the first accepted one."""
+
+    certificates: list[CertificateExpiry]
+    used_secret: str | None
+    accepted_secrets: list[str]
+
+
+async def broker_credentials(admin: AdminClient, broker_id: int) -> BrokerCredentials | None:
+    """None from a broker that does not report them. Raises ClientError."""
+    call = _TraceCall(str(broker_id), [CREDENTIALS_KEY])
+    entries = (await admin.requester.ask(call, [broker_id], Deadline.after(BROKER_TIMEOUT_S))).single()
+    if (found := dict(entries or ()).get(CREDENTIALS_KEY)) is None:
+        return None
+    return BrokerCredentials([CertificateExpiry(*one) for one in found["certificates"]], found["uses"], found["accepts"])

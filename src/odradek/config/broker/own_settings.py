@@ -25,6 +25,23 @@ FENCE_ENDED_BROKERS = boolean(
     "Whether a broker whose process has exited is fenced immediately instead of after broker.session.timeout.ms.",
 )
 
+PLAIN_ACCEPTS_SCRAM_USERS = boolean(
+    "odradek.sasl.plain.accepts.scram.users",
+    False,
+    "Whether SCRAM users can also authenticate with PLAIN, on a broker's listeners with TLS. `odradek up --secure` enables it.",
+)
+
+SSL_RENEWAL_AUTHORITY = optional_string(
+    "odradek.ssl.renewal.authority",
+    "A PEM file with the key and certificate of the CA that issued the PEM file in ssl.keystore.location. The node then renews that file "
+    "60 days before it expires. `odradek up --secure` sets it.",
+)
+
+CLUSTER_SECRET_FOLDER = optional_string(
+    "odradek.cluster.secret.folder",
+    "The security folder, whose cluster secrets the node accepts during a rotation. `odradek up --secure` sets it.",
+)
+
 UNCLEAN_RECOVERY_TIMEOUT_MS = integer(
     "odradek.unclean.recovery.timeout.ms",
     30_000,

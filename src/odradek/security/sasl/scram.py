@@ -34,11 +34,15 @@ _BINDINGS: Final = ("n,", "y,")
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TokenCredential:
-    """A delegation token's credential, its owner (without `User:`) and its expiry time."""
+    """A delegation token's credential, its owner (without `User:`) and its expiry time.
+
+    While the token key is rotated, `alternatives` has the credential for each other key, with the same salt, and its revocation check.
+    """
 
     credential: ScramCredential
     owner: str
     expires_ms: int
+    alternatives: tuple[tuple[ScramCredential, Callable[[], bool]], ...] = ()
 
 
 class _Stage(Enum):
@@ -124,16 +128,23 @@ class ScramExchange:
         except binascii.Error:
             return self._refused()
         signed = f"{self._first},{found['unsigned']}".encode()
-        signature = hmac.digest(self._credential.stored_key, signed, self._digest)
-        if not binding.startswith(_BINDINGS) or len(proof) != len(signature):
+        if not binding.startswith(_BINDINGS):
             return self._refused()
+        token = self._token
+        for credential, is_revoked in ((self._credential, None), *(token.alternatives if token else ())):
+            if self._is_proven(credential, signed, proof):
+                data = b"v=" + base64.b64encode(hmac.digest(credential.server_key, signed, self._digest))
+                if token is None:
+                    return Accepted(user=self._user, data=data)
+                return Accepted(user=token.owner, data=data, is_by_token=True, valid_until_ms=token.expires_ms, is_revoked=is_revoked)
+        return self._refused()
+
+    def _is_proven(self, credential: ScramCredential, signed: bytes, proof: bytes) -> bool:
+        signature = hmac.digest(credential.stored_key, signed, self._digest)
+        if len(proof) != len(signature):
+            return False
         client_key = bytes(left ^ right for left, right in zip(proof, signature, strict=True))
-        if not hmac.compare_digest(hashlib.new(self._digest, client_key).digest(), self._credential.stored_key):
-            return self._refused()
-        own = base64.b64encode(hmac.digest(self._credential.server_key, signed, self._digest))
-        if self._token is not None:
-            return Accepted(user=self._token.owner, data=b"v=" + own, is_by_token=True, valid_until_ms=self._token.expires_ms)
-        return Accepted(user=self._user, data=b"v=" + own)
+        return hmac.compare_digest(hashlib.new(self._digest, client_key).digest(), credential.stored_key)
 
     def _known(self, extensions: str, now_ms: int) -> ScramCredential | None:
         if TOKEN_EXTENSION not in extensions.lower().split(","):

@@ -1,0 +1,80 @@
+"""Finds when the certificates of a keystore or truststore expire, for the warnings, the metric and `odradek doctor`."""
+
+from __future__ import annotations
+
+import datetime
+import logging
+from collections.abc import Iterable, Iterator
+from typing import Final, NamedTuple, final
+
+from odradek.base.errors import ProtocolViolation
+from odradek.base.prometheus import Family, Metric, escaped
+from odradek.security.certificate_subject import certificate_expiry_ms, certificate_subject
+from odradek.security.pem import der_certificates_in
+
+log = logging.getLogger("odradek.net.tls")
+
+DAY_MS: Final = 86_400_000
+WARNING_MS: Final = 30 * DAY_MS
+# A larger store is a bundle of public CAs, in which some root is always about to expire.
+STORE_CERTIFICATES_MAX: Final = 50
+
+EXPIRY: Final = Metric(
+    "odradek_certificate_expiry_timestamp_seconds", ("store", "subject"), "When a certificate that this process presents or trusts expires."
+)
+
+
+class CertificateExpiry(NamedTuple):
+    """`store` is a file, or the name of an inline setting."""
+
+    expires_ms: int
+    store: str
+    subject: str
+
+    @property
+    def date(self) -> str:
+        return f"{datetime.datetime.fromtimestamp(self.expires_ms // 1_000, datetime.UTC):%Y-%m-%d %H:%M} UTC"
+
+    def is_near(self, now_ms: int) -> bool:
+        return self.expires_ms - now_ms < WARNING_MS
+
+
+def expiries_in(pem: str, store: str) -> list[CertificateExpiry]:
+    """One entry per subject: a renewed certificate supersedes its predecessor in the same store."""
+    certificates = der_certificates_in(pem)
+    if len(certificates) > STORE_CERTIFICATES_MAX:
+        return []
+    latest: dict[str, int] = {}
+    for certificate in certificates:
+        try:
+            subject, expires_ms = certificate_subject(certificate), certificate_expiry_ms(certificate)
+        except ProtocolViolation:
+            # OpenSSL decides whether a store is usable.
+            continue
+        latest[subject] = max(expires_ms, latest.get(subject, expires_ms))
+    return [CertificateExpiry(expires_ms, store, subject) for subject, expires_ms in latest.items()]
+
+
+def expiry_families(expiries: Iterable[CertificateExpiry]) -> Iterator[Family]:
+    """The metric, unless there are no certificates."""
+    earliest = {(escaped(one.store), escaped(one.subject)): one.expires_ms // 1_000 for one in sorted(expiries, reverse=True)}
+    if earliest:
+        yield EXPIRY, list(earliest.items())
+
+
+@final
+class ExpiryWarnings:
+    """Logs each certificate once a day when its expiry is near or past."""
+
+    def __init__(self) -> None:
+        self._logged: set[tuple[CertificateExpiry, int]] = set()
+
+    def check(self, expiries: Iterable[CertificateExpiry], now_ms: int) -> None:
+        due = {(one, (one.expires_ms - now_ms) // DAY_MS) for one in expiries if one.is_near(now_ms)}
+        for one, days_left in sorted(due - self._logged):
+            extra = {"store": one.store, "subject": one.subject, "expiry": one.date}
+            if days_left < 0:
+                log.error("certificate has expired", extra=extra)
+            else:
+                log.warning("certificate expires soon", extra=extra)
+        self._logged = due
