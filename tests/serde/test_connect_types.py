@@ -7,6 +7,8 @@ from decimal import Decimal
 import pytest
 
 from odradek.serde import AvroSerde, SerdeError
+from odradek.serde.resolution import Resolver
+from odradek.values.model import Type
 from tests.serde.scripted_registry import ScriptedRegistry
 
 AT = datetime(2026, 3, 1, 10, tzinfo=UTC)
@@ -83,3 +85,8 @@ def test_placeholder_is_reported_once(url, caplog):
     for text in ("short", "__debezium_unavailable_value", "__debezium_unavailable_value"):
         serde.deserialize("toasted", serde.serialize("toasted", {"after": {"a": text}}))
     assert [one.column for one in caplog.records if "REPLICA IDENTITY FULL" in one.message] == ["a"]
+
+
+def test_tools_convert_a_unit_that_a_migration_has_changed():
+    written, wanted = (Type("int", encoding="long", properties=marked("long", name)) for name in ("time.Timestamp", "time.MicroTimestamp"))
+    assert Resolver().resolution(written, wanted)(AT_MS) == AT_MS * 1_000

@@ -13,7 +13,7 @@ from typing import Any, Final, final
 
 from odradek.changes.column_types import connect_name, exact_decimal, logical_type
 from odradek.changes.placeholders import DEFAULT_PLACEHOLDER
-from odradek.serde.resolution import branches, closest_branch, time_conversion
+from odradek.serde.resolution import branches, closest_branch, marked_unit_change, time_conversion
 from odradek.values.conversion import Convert, chained
 from odradek.values.model import TIME_KINDS, Type
 from odradek.values.scalars import to_python
@@ -42,10 +42,11 @@ def marked_conversion(written: Type, wanted: Type) -> Convert | None:
         return None
     closest = closest_branch(written, wanted)
     if closest is not None and not _is_reinterpreted(mark, closest.type):
-        return _unit_change(written, closest.type)
+        rescale = marked_unit_change(written, closest.type)
+        return rescale and partial(_converted, rescale, mark, logical_type(closest.type))
     # A date prefers a date to a timestamp.
     meaning = logical_type(written)
-    for branch in sorted(branches(wanted), key=lambda one: one.type.kind != meaning.kind):
+    for branch in sorted(branches(wanted), key=lambda branch: branch.type.kind != meaning.kind):
         if convert := _PARSERS.get((mark, branch.type.kind)) or _logical_conversion(meaning, branch.type):
             return partial(_converted, convert, mark, branch.type)
     return partial(_reject, mark, wanted)
@@ -73,13 +74,6 @@ def _is_reinterpreted(mark: str, wanted: Type) -> bool:
     return mark == _BITS and wanted.kind == "string"
 
 
-def _unit_change(written: Type, wanted: Type) -> Convert | None:
-    """A migration can change a column's unit between the writer's schema version and the reader's."""
-    old, new = logical_type(written), logical_type(wanted)
-    convert = time_conversion(old, new) if old.kind in TIME_KINDS and new.kind in TIME_KINDS else None
-    return convert and partial(_converted, convert, connect_name(written), new)
-
-
 def _logical_conversion(meaning: Type, wanted: Type) -> Convert | None:
     if meaning.kind == wanted.kind == "decimal":
         return partial(exact_decimal, scale=meaning.scale)
@@ -98,5 +92,5 @@ def _converted(convert: Convert, mark: str, wanted: Type, value: Any) -> Any:
 
 
 def _reject(mark: str, wanted: Type, _value: Any) -> Any:
-    expected = " or ".join(one.type.kind for one in branches(wanted))
+    expected = " or ".join(branch.type.kind for branch in branches(wanted))
     raise UnreadableColumn(f"{mark} was written, and the reader expects {expected}")

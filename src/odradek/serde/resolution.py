@@ -14,6 +14,7 @@ from copy import deepcopy
 from decimal import Decimal
 from typing import Any, Final, final
 
+from odradek.changes.column_types import logical_type
 from odradek.values.conversion import Convert, chained
 from odradek.values.defaults import default_value
 from odradek.values.model import NULL, PER_SECOND, TIME_KINDS, Field, Type
@@ -116,6 +117,8 @@ class Resolver:
     def scalar(self, written: Type, wanted: Type) -> Convert | None:
         if written.kind in TIME_KINDS and wanted.kind in TIME_KINDS:
             return time_conversion(written, wanted)
+        if written.kind == wanted.kind == "int" and (rescale := marked_unit_change(written, wanted)):
+            return rescale
         if written.kind == wanted.kind == "decimal":
             scale = wanted.scale
             return None if scale is None or scale == written.scale else lambda value: Decimal(f"{unscaled(value, scale)}E{-scale}")
@@ -224,6 +227,12 @@ def time_conversion(written: Type, wanted: Type) -> Convert | None:
         return whole
 
     return None if is_possible and old == new else convert
+
+
+def marked_unit_change(written: Type, wanted: Type) -> Convert | None:
+    """Convert between two times that only `connect.name` marks. A migration can change a column's unit between schema versions."""
+    old, new = logical_type(written), logical_type(wanted)
+    return time_conversion(old, new) if old.kind in TIME_KINDS and new.kind in TIME_KINDS else None
 
 
 def _integers(type_: Type) -> range:

@@ -11,10 +11,10 @@ from odradek.sql.types import sql_types as t
 from odradek.sql.types.schema import Column
 
 READERS = {
-    "dicts": lambda result: list(result.dicts()),
-    "arrow": lambda result: result.to_arrow().to_pylist(),
-    "pandas": lambda result: result.to_pandas().to_dict("records"),
-    "polars": lambda result: result.to_polars().to_dicts(),
+    "dicts": lambda result, **options: list(result.dicts()),
+    "arrow": lambda result, **options: result.to_arrow(**options).to_pylist(),
+    "pandas": lambda result, **options: result.to_pandas(**options).to_dict("records"),
+    "polars": lambda result, **options: result.to_polars(**options).to_dicts(),
 }
 
 
@@ -25,11 +25,22 @@ def result_of(types, *batches):
 @pytest.mark.parametrize("read", READERS.values(), ids=READERS)
 def test_removal_differs_from_an_update_to_null(read):
     types = {"id": t.INTEGER, "owner": t.STRING}
-    rows = read(result_of(types, [(1, None)], [], [Tombstone((1, None)), (2, "a")]))
+    rows = read(result_of(types, [(1, None)], [], [Tombstone((1, None)), (2, "a")]), tombstones=True)
     assert [(row["id"], row.get("_tombstone", False)) for row in rows] == [(1, False), (1, True), (2, False)]
     assert read(result_of(types, [(1, "a")])) == [{"id": 1, "owner": "a"}]
     with pytest.raises(Misuse, match="rename it"):
-        read(result_of({"_tombstone": t.INTEGER}, [Tombstone((1,))]))
+        read(result_of({"_tombstone": t.INTEGER}, [Tombstone((1,))]), tombstones=True)
+
+
+@pytest.mark.parametrize("reader", ["arrow", "pandas", "polars"])
+def test_frame_warns_if_it_omits_a_removal(reader):
+    with pytest.warns(UserWarning, match="tombstones=True"):
+        assert READERS[reader](result_of({"id": t.INTEGER}, [(1,), Tombstone((1,))])) == [{"id": 1}]
+
+
+def test_dicts_warns_if_a_repeated_name_hides_a_value():
+    with pytest.warns(UserWarning, match="same name"):
+        assert list(Result([Column("id", t.INTEGER)] * 2, iter([[(1, 2)]])).dicts()) == [{"id": 2}]
 
 
 @pytest.mark.parametrize("reader", ["dicts", "arrow", "polars"])

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import warnings
 from collections.abc import Callable, Iterator, Sequence
 from datetime import UTC, tzinfo
 from importlib import import_module
@@ -84,6 +85,8 @@ class Result:
         names = self.names
         for row in self:
             values = dict(zip(names, row, strict=True))
+            if len(values) < len(names) and any(values[name] != value for name, value in zip(names, row, strict=True)):
+                warnings.warn("several columns have the same name, and dicts() keeps only the last; rename them with AS", stacklevel=2)
             if type(row) is Tombstone:
                 values[self._tombstone_name()] = True
             yield values
@@ -93,33 +96,46 @@ class Result:
             raise Misuse(f"the column {_TOMBSTONE} hides the mark of a deleted row; rename it with AS")
         return _TOMBSTONE
 
-    def to_arrow(self) -> pa.Table:
-        """Return all rows. If any of them deletes a key, the boolean column `_tombstone` is added. This needs pyarrow."""
+    def to_arrow(self, *, tombstones: bool | None = None) -> pa.Table:
+        """Return all rows. This needs pyarrow.
+
+        With `tombstones=True`, the boolean column `_tombstone` marks the rows that delete a key. Otherwise they are omitted, with a
+        warning unless `tombstones` is False.
+        """
         with import_hint("to_arrow", "tables"):
+            import pyarrow as pa
+
             from odradek.sql.duck.arrow_results import from_rows, from_storage, result_table
 
         is_tombstone: list[bool] = []
         if self._use_arrow is not None:
             self._use_arrow()
             tables = [from_storage(one, self.columns) for batch in self.raw_batches() for one in batch]
+            is_tombstone = [False] * sum(map(len, tables)) if tombstones else []
         else:
             tables = []
             for batch in filter(None, self.raw_batches()):
                 tables.append(from_rows(batch, self.columns))
                 is_tombstone += (type(row) is Tombstone for row in batch)
         table = result_table(tables, self.columns, self.zone)
-        return table.append_column(self._tombstone_name(), [is_tombstone]) if any(is_tombstone) else table
+        if tombstones:
+            return table.append_column(pa.field(self._tombstone_name(), pa.bool_()), pa.array(is_tombstone, pa.bool_()))
+        if not any(is_tombstone):
+            return table
+        if tombstones is None:
+            warnings.warn("the result omits the rows that delete a key; pass tombstones=True to keep them, or False", stacklevel=2)
+        return table.filter([not is_removal for is_removal in is_tombstone])
 
-    def to_pandas(self) -> Any:
+    def to_pandas(self, *, tombstones: bool | None = None) -> Any:
         """Return all rows as a pandas DataFrame with Arrow's types, so that integers stay exact beside NULLs. This needs pandas."""
-        return self.to_arrow().to_pandas(types_mapper=import_module("pandas").ArrowDtype)
+        return self.to_arrow(tombstones=tombstones).to_pandas(types_mapper=import_module("pandas").ArrowDtype)
 
-    def to_polars(self) -> Any:
+    def to_polars(self, *, tombstones: bool | None = None) -> Any:
         """Return all rows as a Polars DataFrame. This needs Polars."""
         with import_hint("to_polars", "tables"):
             from odradek.sql.duck.arrow_results import without_wide_decimals
 
-        return import_module("polars").from_arrow(without_wide_decimals(self.to_arrow()))
+        return import_module("polars").from_arrow(without_wide_decimals(self.to_arrow(tombstones=tombstones)))
 
     def close(self) -> None:
         close, self._close = self._close, None
