@@ -119,3 +119,12 @@ def test_the_check_warns_of_the_binlog_retention_of_amazon_rds(shop):
         assert problems(shop, "warnings") == ""
     finally:
         shop.sql("DROP TABLE mysql.rds_configuration")
+
+
+@only_mariadb
+def test_a_table_whose_binlog_cannot_be_decoded_does_not_fail_the_source(shop):
+    shop.sql("CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE packed (id int PRIMARY KEY, note text COMPRESSED, more text)")
+    shop.start()
+    shop.settled()
+    shop.sql("BEGIN", "INSERT INTO packed VALUES (1, 'a', 'b')", "INSERT INTO t VALUES (1)", "COMMIT")
+    shop.assert_equal("t", "packed")

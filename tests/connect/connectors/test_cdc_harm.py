@@ -1,6 +1,7 @@
 """What a CDC source must not do to the application that shares its database."""
 
 import asyncio
+import gc
 import shutil
 import subprocess
 from contextlib import closing, contextmanager, suppress
@@ -101,7 +102,7 @@ def test_a_snapshot_takes_no_predicate_locks(shop):
 
 
 @only_mariadb
-# PyMySQL's finalizers try to read the rest of a result from the lost connection.
+# PyMySQL's finalizers try to read the rest of a result from the lost connection. They must run within this test.
 @pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
 def test_a_stalled_snapshot_yields_to_a_migration_and_resumes(shop):
     shop.sql("CREATE TABLE t (id int PRIMARY KEY, note mediumtext)")
@@ -114,4 +115,5 @@ def test_a_stalled_snapshot_yields_to_a_migration_and_resumes(shop):
         while len(records) < 100:
             with suppress(RetriableError):
                 records += poll()
+    gc.collect()
     assert [record.key["id"] for record in records] == list(range(100))

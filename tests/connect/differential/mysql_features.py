@@ -110,6 +110,18 @@ def test_a_stalled_snapshot_yields_to_a_migration(shop):
     test_cdc_harm.test_a_stalled_snapshot_yields_to_a_migration_and_resumes(shop)
 
 
+@pytest.mark.parametrize("compression", ["OFF", "ON"])
+def test_a_vector_is_published_as_its_bytes(shop, compression):
+    if shop.sql("SELECT @@version < '9'") == [[1]]:
+        pytest.skip("VECTOR needs MySQL 9")
+    insert = "INSERT INTO t VALUES (%d, 'é', STRING_TO_VECTOR('[1.5, -2]'), NULL, 'é')"
+    shop.sql("CREATE TABLE t (id INT PRIMARY KEY, a TEXT, v VECTOR(2), w VECTOR(300), b VARCHAR(3) CHARSET latin1)", insert % 1)
+    records = list(shop.read(1))
+    shop.sql(f"SET binlog_transaction_compression = {compression}", insert % 2)
+    records += shop.read(1)
+    assert [list(record.value["after"].values()) for record in records] == shop.sql("SELECT id, a, CAST(v AS BINARY), w, b FROM t")
+
+
 def test_partial_json_is_rejected_at_startup(shop):
     shop.sql("SET GLOBAL binlog_row_value_options = PARTIAL_JSON")
     try:

@@ -13,7 +13,8 @@ from pymysqlreplication import event as events
 from odradek.connect.connectors.cdc.capture import WAKE_S
 from odradek.connect.connectors.cdc.selection import Table
 from odradek.connect.connectors.mysql_changes.binlog_table import BinlogTable, primary_key_of, redeclare_columns
-from odradek.connect.connectors.mysql_changes.compressed import TRANSACTION_PAYLOAD, inner_events, insert_events
+from odradek.connect.connectors.mysql_changes.compressed import TRANSACTION_PAYLOAD, inner_events
+from odradek.connect.connectors.mysql_changes.event_feed import EventFeed
 from odradek.connect.connectors.mysql_changes.history import BinlogHistory
 from odradek.connect.connectors.mysql_changes.position import Origin, Position, file_number, with_mariadb_gtid, with_mysql_gtid
 from odradek.connect.connectors.mysql_changes.server import Server
@@ -105,7 +106,10 @@ class Binlog:
         # The captured tables by name, with the columns of their last table maps.
         self._tables: dict[Table, tuple[object, BinlogTable]] = {}
         self._connections: list[Any] = []
+        self._feed: EventFeed | None = None
         self._table_name: str | None = None
+        # The captured table whose event the library is decoding.
+        self._decoded_table: Table | None = None
         self._heartbeat_s = min(settings.poll_interval_ms / 1_000, WAKE_S if settings.table_catalog else HEARTBEAT_S_MAX)
         start = {"auto_position": position.gtids, "is_mariadb": server.is_mariadb} if is_by_gtids else {}
         self._reader = BinLogStreamReader(
@@ -131,7 +135,11 @@ class Binlog:
     def _has_noted_table(self, database: str) -> bool:
         """The library checks a table's name and then its database. It must skip other tables, because it fails on some column types."""
         name, self._table_name = self._table_name, None
-        return name is None or self._is_captured(Table(0, database, name))
+        if name is None:
+            return True
+        table = Table(0, database, name)
+        self._decoded_table = table if self._is_captured(table) else None
+        return self._decoded_table is not None
 
     def _connect(self, **options: Any) -> Any:
         # The library opens one connection for events and one for queries. If it reconnected, it would repeat events without notice.
@@ -152,16 +160,14 @@ class Binlog:
             self._end_transaction()
             return None
         started_s = time.monotonic()
+        self._decoded_table = None
         try:
             event = self._reader.fetchone()
         except (ValueError, IndexError, AssertionError) as error:
-            raise ConnectError(
-                f"cannot decode the binlog after {self.position.file}:{self.position.pos}: {error}. "
-                "Tagged GTIDs are not supported. If a captured table has a COMPRESSED or VECTOR column, or a column name or a label of "
-                "more than 127 bytes, add it to table.exclude.list."
-            ) from error
+            raise self._decoding_failure(error) from error
         if event is None:
             raise ConnectionError("the server ended the binlog stream")
+        self._feed = self._feed or EventFeed(self._connections[0])
         if isinstance(event, events.HeartbeatLogEvent):
             return Idle(is_queued=time.monotonic() - started_s < self._heartbeat_s / 2)
         if self.gtid is None and not self._is_in_transaction and time.monotonic() - started_s > _WAITED_S_MIN:
@@ -188,13 +194,21 @@ class Binlog:
             case events.FormatDescriptionEvent():
                 self._file_created_s = event.timestamp
             case _ if event.event_type == TRANSACTION_PAYLOAD:
-                insert_events(self._connections[0], inner_events(event.packet.get_all_data()[1:]))
+                self._feed.inserted = inner_events(event.packet.get_all_data()[1:])
             case _ if event.event_type not in _HARMLESS_EVENT_TYPES:
                 raise ConnectError(
                     f"the binlog has an event of the unsupported type {event.event_type} after {self.position.file}:{self.position.pos}. "
                     "The server must use binlog_format=ROW, without log_bin_compress or tagged GTIDs."
                 )
         return None
+
+    def _decoding_failure(self, error: Exception) -> ConnectError:
+        problem = f"cannot decode the binlog after {self.position.file}:{self.position.pos}: {error}"
+        if (table := self._decoded_table) is None:
+            return ConnectError(f"{problem}. Tagged GTIDs are not supported.")
+        self._tables.pop(table, None)
+        cause = "a COMPRESSED column, or a column name or a label of more than 127 bytes"
+        return UndecodableTable(table, f"{problem}. If {table} has {cause}, add it to table.exclude.list.")
 
     def _end_transaction(self) -> None:
         file, pos, is_mariadb = self._reader.log_file, self._reader.log_pos, self._server.is_mariadb

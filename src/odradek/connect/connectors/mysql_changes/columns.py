@@ -64,6 +64,8 @@ class ColumnType(NamedTuple):
     default: Any = None
     is_point: bool = False
     collation: str = ""
+    # Only a query needs this, because the driver would decode the bytes as text.
+    is_vector: bool = False
 
 
 def column_of(kind: ColumnType, settings: MySqlSettings) -> Column:

@@ -9,8 +9,6 @@ from typing import Any, Final
 
 import zstandard
 
-from odradek.connect.connectors.mysql_changes.server import pymysql
-
 TRANSACTION_PAYLOAD: Final = 40
 # The timestamp, the type, the server's ID, the size, the end position and the flags.
 _HEADER: Final = struct.Struct("<IBIIIH")
@@ -27,8 +25,8 @@ def inner_events(event: bytes) -> Iterator[bytes]:
     """
     body, fields = BytesIO(event), {}
     body.seek(_HEADER.size)
-    while field := _integer(body):
-        fields[field] = _integer(BytesIO(body.read(_integer(body))))
+    while field := packed_integer(body):
+        fields[field] = packed_integer(BytesIO(body.read(packed_integer(body))))
     if (compression := fields.get(_COMPRESSION_FIELD)) not in (_ZSTD, _UNCOMPRESSED):
         raise ValueError(f"a transaction has the unknown compression type {compression}")
     stream: Any = BytesIO(body.read(fields[_SIZE_FIELD]))
@@ -46,21 +44,6 @@ def inner_events(event: bytes) -> Iterator[bytes]:
         raise ValueError(f"cannot decompress a transaction: {error}") from error
 
 
-def insert_events(connection: Any, events: Iterator[bytes]) -> None:
-    """Make a replication connection return these events before the server's next one.
-
-    mysql-replication neither decodes payload events nor accepts events from its caller, so this replaces the method that it reads with.
-    """
-
-    def read_packet() -> Any:
-        if (event := next(events, None)) is not None:
-            return pymysql.protocol.MysqlPacket(b"\0" + event, connection.encoding)
-        del connection._read_packet
-        return connection._read_packet()
-
-    connection._read_packet = read_packet
-
-
-def _integer(stream: BytesIO) -> int:
+def packed_integer(stream: BytesIO) -> int:
     first = stream.read(1)[0]
     return int.from_bytes(stream.read(_INTEGER_BYTES[first]), "little") if first in _INTEGER_BYTES else first

@@ -373,6 +373,7 @@ def _definition(connection: Any, table: Table) -> Definition:
         column = ColumnType(kind, nullable == "YES", " unsigned" in declared, *digits, tuple(map(unescaped, labels)), length, charset)
         columns[name] = column._replace(
             default=default_value(column, default, extra, is_padded=data_type == "binary", is_mariadb=is_mariadb),
+            is_vector=data_type == "vector",
             is_point=data_type == "point",
             collation=collation or "",
         )
@@ -392,6 +393,8 @@ def quoted(name: str) -> str:
 def _expression(name: str, kind: ColumnType) -> str:
     if kind.name in FIXED_BINARY_SIZES:
         return f"CAST({quoted(name)} AS BINARY({FIXED_BINARY_SIZES[kind.name]}))"
+    if kind.is_vector:
+        return f"CAST({quoted(name)} AS BINARY)"
     # The server prints a FLOAT with only six digits.
     return f"{quoted(name)} + 0e0" if kind.name == "float" else quoted(name)
 
