@@ -10,6 +10,7 @@ includes the `ready_offsets` of the topic with the `topic_id`. One more record h
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from enum import StrEnum
 from typing import Final, final
 
@@ -81,11 +82,30 @@ class CatalogTable(msgspec.Struct, frozen=True, omit_defaults=True):
     is_retried: bool = False
     # Why the running snapshot will not be enough, so that the table has to be read again.
     setback: str = ""
+    # Set if the repair is a *fill*: the lower-case names of the columns that were added, dropped or renamed. All others are ready.
+    filling: tuple[str, ...] = ()
+    # After a fill, these refine `ready_offsets`: the end offsets with which each filled column became ready, and those for all others.
+    filled_offsets: dict[str, tuple[int, ...]] = {}
+    base_offsets: tuple[int, ...] | None = None
 
     @property
     def collection(self) -> str:
         """The table's name in the source's transaction metadata and routes."""
         return f"{self.schema}.{self.name}"
+
+    def offsets_for(self, used: Collection[str] | None) -> tuple[int, ...] | None:
+        """The `ready_offsets` for a reader of the columns with these upper-case names or fields, or of all. None unless they are ready."""
+        if self.status is not TableStatus.READY and not self.filling:
+            return None
+        base = self.ready_offsets if self.base_offsets is None else self.base_offsets
+        if not (self.filling or self.filled_offsets):
+            return base
+        names = {
+            column.name.lower() for column in self.columns if used is None or column.name.upper() in used or column.field.upper() in used
+        }
+        if not names.isdisjoint(self.filling):
+            return None
+        return max([base, *(offsets for name, offsets in self.filled_offsets.items() if name in names)])
 
     @property
     def is_settling(self) -> bool:

@@ -6,11 +6,11 @@ It depends only on the typed fields of the reports, never on a text. *Staleness*
 from __future__ import annotations
 
 import time
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from enum import Enum, IntEnum, auto
 from typing import Final, NamedTuple
 
-from odradek.changes.catalog import Catalog, CatalogTable, SourcePhase, TableStatus
+from odradek.changes.catalog import Catalog, CatalogTable, SourcePhase
 
 # Every reader is warned of a higher staleness. It is longer than a restart or a rebalance of the source's task.
 STALENESS_WARNING_MS: Final = 30_000
@@ -159,13 +159,13 @@ def source_report(catalog: Catalog) -> SourceReport | None:
     return SourceReport(source.connector, progress.polled_ms, progress.complete_ms, has_failed=progress.phase is SourcePhase.FAILED)
 
 
-def table_condition(table: CatalogTable | None) -> Condition:
-    """A table that its source has not listed counts as different."""
+def table_condition(table: CatalogTable | None, used: Collection[str] | None = None) -> Condition:
+    """For a reader of the `used` columns, as in `offsets_for`. A table that its source has not listed counts as different."""
     if table is None:
         return Condition.DIFFERENT
-    if table.is_settling:
-        return Condition.SETTLING
-    return Condition.EQUAL if table.status is TableStatus.READY else Condition.DIFFERENT
+    if table.offsets_for(used) is not None:
+        return Condition.EQUAL
+    return Condition.SETTLING if table.is_settling else Condition.DIFFERENT
 
 
 def difference_warning(topic: str, reason: str) -> str:

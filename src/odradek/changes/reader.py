@@ -21,6 +21,8 @@ from odradek.values.model import ANY, Field, Type
 
 # A source's repair deletes keys with the schemas that they were written with.
 REPAIR_HEADER: Final = "__odradek.repair"
+# Its value for a row that differs from the key's previous record only in columns that were added, dropped or renamed.
+FILL_MARK: Final = "fill"
 # ByLogicalTableRouter adds this key field when a topic has several tables.
 _ROUTED_KEY: Final = "__dbz__physicalTableIdentifier"
 

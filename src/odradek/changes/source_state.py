@@ -11,7 +11,7 @@ from typing import Final, NamedTuple, final
 
 from msgspec.structs import replace
 
-from odradek.changes.catalog import CatalogProgress, SourcePhase, TableStatus
+from odradek.changes.catalog import CatalogProgress, CatalogTable, SourcePhase, TableStatus
 
 # A source that is further behind keeps every second mark.
 MARKS_MAX: Final = 1_024
@@ -108,3 +108,26 @@ class SourceState:
         if table.repair_reason is not None:
             return TableStatus.REPAIRING, f"it is being read again, because {table.repair_reason}"
         return TableStatus.CATCHING_UP, CATCHING_UP
+
+
+def becomes_ready(previous: CatalogTable | None, table: CatalogTable) -> bool:
+    """Whether the new record lets readers use columns that the previous one did not."""
+    if previous is not None and previous.status is TableStatus.READY:
+        return False
+    if previous is not None and previous.filling and table.filling:
+        return not set(previous.filling) <= set(table.filling)
+    return table.status is TableStatus.READY or bool(table.filling)
+
+
+def with_ready_offsets(previous: CatalogTable | None, table: CatalogTable, ends: tuple[int, ...]) -> CatalogTable:
+    """For a record that `becomes_ready`. The end of a fill changes nothing for the readers of the other columns."""
+    if previous is None or not previous.filling:
+        return replace(table, ready_offsets=ends, filled_offsets={}, base_offsets=None)
+    current = {column.name.lower() for column in table.columns}
+    filled = previous.filled_offsets | dict.fromkeys(previous.filling, ends)
+    return replace(
+        table,
+        ready_offsets=ends,
+        filled_offsets={name: offsets for name, offsets in filled.items() if name in current},
+        base_offsets=previous.offsets_for(()),
+    )

@@ -6,12 +6,14 @@ from types import SimpleNamespace
 import httpx
 import pytest
 
-from odradek.changes.catalog import CatalogProgress, SourcePhase
+from odradek.changes.catalog import CatalogProgress, SourcePhase, TableStatus
 from odradek.client import Admin, blocking
 from odradek.client.admin.admin_client import wall_clock_ms
 from odradek.client.history.source_groups.heartbeats import Heartbeat, write_heartbeat
 from odradek.sql import SqlError
 from odradek.sql.sources import database_reads, freshness, source_catalogs, source_health
+from tests.sql.sources.scripted_connect import table
+from tests.sql.sources.test_source_statements import COLUMNS
 from tests.sql.sources.test_source_statements import platform as platform
 from tests.sql.sources.test_source_statements import shop as shop
 from tests.support.polling import eventually
@@ -91,3 +93,30 @@ def test_a_source_stays_readable_when_its_task_returns_to_a_worker_of_release_0_
     asyncio.run(beat())
     eventually(lambda: shown(shop, "SHOW SOURCES"), ["0.0"])
     assert shop.run("SELECT * FROM @.orders").fetchall() == []
+
+
+def test_a_fill_holds_back_only_the_reads_of_its_column_and_hides_no_staleness(shop, clock):
+    shop.run("CREATE MATERIALIZED VIEW @_total AS SELECT sum(cents) AS cents FROM @.orders")
+    shop.publish(table(shop.name, "orders", COLUMNS | {"gift": "int"}, status=TableStatus.REPAIRING, filling=("gift",)))
+    for query, rows in {
+        "SELECT count(*) FROM @.orders": [(0,)],
+        "SELECT note FROM @.orders": [],
+        "SELECT * FROM @_total": [(None,)],
+    }.items():
+        assert shop.run(query).fetchall() == rows
+
+    advance(shop, clock, 50, staleness_s=11)
+    with pytest.raises(SqlError, match="is behind its database"):
+        shop.run("SELECT note FROM @.orders").fetchall()
+
+    shop.run("SET 'ksql.query.allow.incomplete' = 'true'")
+    for query in (
+        "SELECT * FROM @.orders",
+        "SELECT id FROM @.orders WHERE gift = 1",
+        "SELECT d FROM @.orders AS o (a, b, c, d)",
+        "SELECT to_json(o) FROM @.orders o",
+        "SELECT gift FROM @_total, @.orders",
+    ):
+        result = shop.run(query)
+        result.fetchall()
+        assert "is not complete yet" in str(result.warnings), query

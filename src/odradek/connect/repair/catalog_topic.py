@@ -11,7 +11,7 @@ from typing import Final, NamedTuple, final
 from msgspec.structs import replace
 
 from odradek.changes.catalog import Catalog, CatalogColumn, CatalogSource, CatalogTable, TableStatus, catalog_record, catalog_topic
-from odradek.changes.source_state import CATCHING_UP, TableFacts
+from odradek.changes.source_state import CATCHING_UP, TableFacts, becomes_ready, with_ready_offsets
 from odradek.connect.connectors.cdc.capture import Details, Shape
 from odradek.connect.connectors.cdc.envelope import ChangeEvents
 from odradek.connect.connectors.cdc.incremental import UnreadableTable
@@ -91,7 +91,8 @@ class CatalogTopic:
             may_become_ready = await self._watch.verify()
             tables = await self._tables()
         held = [] if may_become_ready else list(filter(self._becomes_ready, tables))
-        changed = [table for table in tables if table not in held and self._differs(table, with_progress=is_progress_due)]
+        tables = [self._held_back(table) if table in held else table for table in tables if table.filling or table not in held]
+        changed = [table for table in tables if self._differs(table, with_progress=is_progress_due)]
         await self._write(await self._with_ready_offsets(changed))
         is_complete = not held and not self._undescribed()
         self._shown = (self._watch.revision, self._state.is_settled) if is_complete else None
@@ -108,8 +109,14 @@ class CatalogTopic:
             self._zone_connection = self._capture.connection_count
 
     def _becomes_ready(self, table: CatalogTable) -> bool:
+        return becomes_ready(self._published.tables.get(table.collection), table)
+
+    def _held_back(self, table: CatalogTable) -> CatalogTable:
+        """A fill is announced immediately, but without making any column ready."""
         published = self._published.tables.get(table.collection)
-        return table.status == TableStatus.READY and (published is None or published.status != TableStatus.READY)
+        if published is None or not published.filling:
+            return replace(table, filling=())
+        return replace(table, filling=tuple(sorted({*published.filling, *table.filling})))
 
     def _differs(self, table: CatalogTable, *, with_progress: bool) -> bool:
         published = self._published.tables.get(table.collection)
@@ -126,7 +133,11 @@ class CatalogTopic:
         await self._progress.heartbeats.write_if_due(await self._parts.topics.admin())
         ends = await self._parts.topics.ends(*ready.values())
         offsets = {name: tuple(ends[partition] for partition in topic.partitions) for name, topic in ready.items()}
-        return [replace(table, ready_offsets=offsets.get(table.collection, table.ready_offsets)) for table in tables]
+        published = self._published.tables
+        return [
+            with_ready_offsets(published.get(table.collection), table, offsets[table.collection]) if table.collection in offsets else table
+            for table in tables
+        ]
 
     async def _write(self, tables: Sequence[CatalogTable]) -> None:
         records = [catalog_record(table) for table in tables]
@@ -153,11 +164,12 @@ class CatalogTopic:
             if name not in watch.shapes:
                 assert published is not None, "the name is one of the two"
                 self._descriptions.pop(name, None)
-                tables.append(replace(published, status=TableStatus.DROPPED, problem="it was dropped or renamed, or is no longer captured"))
+                problem = "it was dropped or renamed, or is no longer captured"
+                tables.append(replace(published, status=TableStatus.DROPPED, problem=problem, filling=(), is_retried=False))
             elif name in self._descriptions and name in watch.topic_infos:
                 tables.append(self._with_status(self._descriptions[name], published))
             elif published is not None:
-                tables.append(replace(published, status=TableStatus.CATCHING_UP, problem=CATCHING_UP))
+                tables.append(replace(published, status=TableStatus.CATCHING_UP, problem=CATCHING_UP, filling=()))
         return tables
 
     def _with_status(self, description: _Description, published: CatalogTable | None) -> CatalogTable:
@@ -171,6 +183,7 @@ class CatalogTopic:
             is_described=description.version == _version(shape),
         )
         status, problem = self._state.table_status(facts)
+        is_only_repairing = status is TableStatus.REPAIRING and self._state.is_settled and facts.is_described
         setback = ""
         # A snapshot always leaves a table without a key to a repair.
         if self._capture.is_snapshotting and facts.repair_reason and not (facts.obstacle or shape.has_row_keys):
@@ -180,6 +193,9 @@ class CatalogTopic:
             status=status,
             problem=problem,
             ready_offsets=published.ready_offsets if published else (),
+            filled_offsets=published.filled_offsets if published else {},
+            base_offsets=published.base_offsets if published else None,
+            filling=tuple(sorted(state.filling)) if is_only_repairing else (),
             rows=rows,
             is_retried=status is TableStatus.BLOCKED and state.is_pending and not shape.problem,
             setback=setback,

@@ -3,7 +3,7 @@
 A table's topic is indexed when the first such update needs it. The events since then are kept in memory, so most polls do not read the
 topic. Two kinds of previous event cannot be used, and the database is queried instead:
 
-- During a repair, one from before its cause, because a migration may have rewritten the value.
+- During a repair, one from before its cause, because a migration may have rewritten the value. In a fill, that holds only for its columns.
 - For a change of key, one that may be newer than the change. It could be another row's, and no later event would correct that.
 """
 
@@ -138,14 +138,20 @@ class EarlierRows:
 
     def _fill(self, name: str, partial: PartialRow, previous: Event | None) -> None:
         is_overtaken, is_repairing = self._source.may_be_overtaken(partial), self._watch.states[name].is_pending
-        if (is_overtaken and partial.first is not partial.record) or (is_repairing and self._is_doubtful(name, previous)):
+        if is_overtaken and partial.first is not partial.record:
             return
+        doubtful_fields: set[str] = set()
+        if is_repairing and self._is_doubtful(name, previous):
+            filling = self._watch.states[name].filling
+            if not filling:
+                return
+            doubtful_fields = {field for column, field in partial.builder.field_names.items() if column.lower() in filling}
         earlier_row = (previous or {}).get("after") or {}
         # A row that starts to match the publication's filter arrives as an insert.
         if not (earlier_row or is_overtaken or is_repairing or partial.first.value["op"] == "c"):
             raise DataError("the topic lacks the row")
         for field in partial.kept_fields:
-            if earlier_row.get(field) is not None:
+            if earlier_row.get(field) is not None and field not in doubtful_fields:
                 partial.row[field] = earlier_row[field]
 
     def _is_doubtful(self, name: str, event: Event | None) -> bool:

@@ -19,6 +19,7 @@ from contextlib import asynccontextmanager, closing
 from typing import Any, Final, NamedTuple
 
 from odradek.base.identifiers import TopicPartition
+from odradek.changes.reader import REPAIR_HEADER
 from odradek.client.consumer.consumer import Consumer
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
 from odradek.client.producer.core.partitioner import partition_of_key
@@ -29,9 +30,10 @@ from odradek.connect.data.losses import counting_losses
 from odradek.connect.data.record import ConnectHeader, ConnectRecord
 from odradek.connect.data.schema import STRING
 from odradek.connect.plugin.errors import ConnectError
+from odradek.connect.repair.chunk_size import ChunkSize
 from odradek.connect.repair.key_index import KeyIndex, key_id
 from odradek.connect.repair.state import TABLE, Comparison, Phase, partition_of
-from odradek.connect.repair.stored_events import DELETE_MARK, ORIGIN_HEADER, REPAIR_HEADER, StoredEvents
+from odradek.connect.repair.stored_events import DELETE_MARK, ORIGIN_HEADER, StoredEvents
 from odradek.connect.repair.topics import Offsets, TopicInfo, Topics, next_records
 from odradek.connect.repair.turns import Output, Turns
 from odradek.connect.repair.watch import Watch
@@ -67,6 +69,8 @@ class Parts(NamedTuple):
 class TableJob:
     """Its methods raise UnreadableTable if the table and the topic cannot be matched, and the errors of converters and clients."""
 
+    _row_mark = "row"
+
     def __init__(self, parts: Parts, name: str) -> None:
         self._capture, self._turns, self._watch, self._topics, self._outlet, self._output, self._host, self._is_unwrapped = parts
         if name not in self._watch.shapes:
@@ -77,6 +81,7 @@ class TableJob:
         self._start = Progress([Request(table.schema, table.name, surrogate_key=key[0] if len(key) == 1 else "")])
         self._partition = partition_of(TABLE, name)
         self._has_values = False
+        self._chunk_size = ChunkSize(self._capture.settings.incremental_snapshot_chunk_size)
         # The fields of the record key. They stay unknown for an empty table, whose copies should become empty too.
         self._key_fields: list[str] | None = None
         self._rows, self._progress_due_s = 0, time.monotonic() + PROGRESS_INTERVAL_S
@@ -161,7 +166,7 @@ class TableJob:
             await self._scan_table(index, on_progress)
             async with self._turns.caught_up():
                 ends = await self._flushed_ends()
-            async with self._topics.reader(dict.fromkeys(ends, 0)) as consumer:
+            async with self._topics.reader(await self._scan_starts()) as consumer:
                 await self._scan_topic(index, consumer, ends)
                 await asyncio.to_thread(index.match)
                 if index.extra_ranges():
@@ -169,9 +174,19 @@ class TableJob:
                     await self._watch.refreshed()
                 yield index, consumer
 
+    async def _scan_starts(self) -> Offsets:
+        return dict.fromkeys(self._info.partitions, 0)
+
+    def _covers(self, record: ConsumerRecord) -> bool:
+        """Whether the scan of the table would have found the record's key."""
+        return True
+
     async def _read(self, progress: Progress, *, is_held: bool) -> tuple[Window, Progress]:
         def read() -> tuple[Window, Progress] | None:
-            found = self._capture.read_window(progress)
+            started_s = time.monotonic()
+            found = self._capture.read_window(progress, self._chunk_size.rows)
+            if found is not None:
+                self._chunk_size.on_read(time.monotonic() - started_s)
             self._capture.window = found[0] if found and is_held else None
             return found
 
@@ -213,7 +228,7 @@ class TableJob:
         while records := await next_records(consumer, ends):
             old, changed = [], []
             for one in records:
-                if (key := one.key) is None:
+                if (key := one.key) is None or not self._covers(one):
                     continue
                 if one.offset < marks[one.partition]:
                     plain = None if one.value is None else _PRESENT, ""
@@ -261,7 +276,7 @@ class TableJob:
             record.source_partition, record.source_offset = self._partition, offset
         await self._output.send(records)
         if not window.end:
-            await self._store(phase=Phase.OK.value, rows=state.rows + len(records), position="", has_skipped_truncate=False)
+            await self._store(phase=Phase.OK.value, rows=state.rows + len(records), position="", scope="", has_skipped_truncate=False)
             return
         position = json.dumps({"key_columns": progress.key_columns, "after": window.end, "until": progress.until})
         await self._watch.update(self._name, rows=state.rows + len(records), position=position)
@@ -276,7 +291,7 @@ class TableJob:
             records = [builder.record("r", None, row, source, source["ts_ms"]) for row, _ in window.rows.values()]
         except ConnectError as error:
             raise UnreadableTable(str(error)) from error
-        marks = {REPAIR_HEADER: "row"} | ({ORIGIN_HEADER: builder.topic} if self._is_unwrapped else {})
+        marks = {REPAIR_HEADER: self._row_mark} | ({ORIGIN_HEADER: builder.topic} if self._is_unwrapped else {})
         headers = (*records[0].headers, *(ConnectHeader(name, text, STRING) for name, text in marks.items()))
         for record in records:
             record.headers = headers

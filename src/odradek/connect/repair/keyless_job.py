@@ -13,6 +13,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Final, final
 
 from odradek.changes.catalog import ROW_KEY
+from odradek.changes.reader import REPAIR_HEADER
 from odradek.connect.connectors.cdc.capture import WholeTable
 from odradek.connect.connectors.cdc.envelope import ChangeEvents, UnconvertibleValue, Values
 from odradek.connect.connectors.cdc.incremental import UnreadableTable
@@ -22,7 +23,6 @@ from odradek.connect.repair.job import Parts, TableJob
 from odradek.connect.repair.key_index import KeyIndex
 from odradek.connect.repair.row_keys import RowCounts, RowKeys
 from odradek.connect.repair.state import Phase
-from odradek.connect.repair.stored_events import REPAIR_HEADER
 
 BATCH_ROWS: Final = 1_024
 _RETRY_S: Final = 0.05

@@ -53,8 +53,8 @@ class ReaderWarnings:
         self._pending_since_s: dict[str, float] = {}
 
     async def update(self, states: Mapping[str, TableState]) -> None:
-        """A warning lasts until its repair is complete."""
-        now_s, problems = time.monotonic(), {one.topic: one.problem for one in states.values() if one.is_pending}
+        """A warning lasts until its repair is complete. During a fill, a copy finds out from the schemas which columns differ."""
+        now_s, problems = time.monotonic(), {one.topic: one.problem for one in states.values() if one.is_pending and not one.filling}
         self._pending_since_s = {topic: self._pending_since_s.get(topic, now_s) for topic in problems}
         reasons = {topic: self._reason(problem, now_s - self._pending_since_s[topic]) for topic, problem in problems.items()}
         if self._reports_missing:

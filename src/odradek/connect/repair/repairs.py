@@ -26,10 +26,12 @@ from odradek.connect.repair.drift import Drift
 from odradek.connect.repair.earlier_rows import EarlierRows
 from odradek.connect.repair.job import Parts, TableJob
 from odradek.connect.repair.keyless_job import KeylessJob
+from odradek.connect.repair.narrow_jobs import FillJob, RangeJob, ScopeUnusable
 from odradek.connect.repair.progress import Progress
 from odradek.connect.repair.reader_warnings import ReaderWarnings
 from odradek.connect.repair.requirements import comparison_problems, record_format, repair_problems, unwraps
 from odradek.connect.repair.row_keys import RowKeys
+from odradek.connect.repair.scope import Scope
 from odradek.connect.repair.size_limits import SizeLimits
 from odradek.connect.repair.skipped_truncates import SkippedTruncates
 from odradek.connect.repair.state import (
@@ -324,9 +326,11 @@ class Repairs:
         try:
             if problem := self._problem(REPAIR):
                 raise UnreadableTable(problem)
-            shape = self._watch.shapes.get(name)
-            job = KeylessJob(self._parts, name, self._row_keys) if shape and shape.has_row_keys else TableJob(self._parts, name)
-            await job.repair()
+            await self._repair_job(name).repair()
+        except ScopeUnusable as cause:
+            async with self._turns.take():
+                await self._watch.require_repair(name, str(cause))
+            return
         except _TABLE_ERRORS as error:
             attempt_s = time.monotonic() - started_s
             if self._cataloging:
@@ -349,6 +353,14 @@ class Repairs:
                 await self._output.flush()
         state = self._watch.states[name]
         log.info("a topic was repaired", extra={"table": name, "rows": state.rows, "deletes": state.deletes})
+
+    def _repair_job(self, name: str) -> TableJob:
+        shape, scope = self._watch.shapes.get(name), Scope.parse(self._watch.states[name].scope)
+        if shape is not None and shape.has_row_keys:
+            return KeylessJob(self._parts, name, self._row_keys)
+        if scope is None:
+            return TableJob(self._parts, name)
+        return FillJob(self._parts, name) if scope.columns else RangeJob(self._parts, name, scope)
 
     async def _selected(self, action: str, request: TableRequest) -> tuple[list[str], str]:
         """The tables of a request, or why it is rejected."""

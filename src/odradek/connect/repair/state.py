@@ -14,6 +14,7 @@ from typing import Any, Final, NamedTuple
 from odradek.connect.core.configs import Written
 from odradek.connect.core.source_offsets import Fields, SourceOffsets
 from odradek.connect.plugin.connector import RETAINED
+from odradek.connect.repair.scope import Scope
 
 # The offset topic has a connector's requests under its name with this prefix.
 REQUESTS_PREFIX: Final = "odradek.tables:"
@@ -62,6 +63,8 @@ class TableState(NamedTuple):
     is_suspended: bool = False
     # Without `topic.repair`: whether the topic may still have rows that a TRUNCATE has removed.
     has_skipped_truncate: bool = False
+    # The text of the pending repair's `Scope`, unless it covers the whole table.
+    scope: str = ""
 
     @classmethod
     def of(cls, fields: Fields) -> TableState:
@@ -70,6 +73,12 @@ class TableState(NamedTuple):
     @property
     def is_pending(self) -> bool:
         return self.phase not in (Phase.OK, Phase.MISSING)
+
+    @property
+    def filling(self) -> frozenset[str]:
+        """The only columns in which the topic differs from the table, while a fill is running."""
+        scope = Scope.parse(self.scope)
+        return scope.columns if scope is not None and self.is_pending and not self.problem else frozenset()
 
     def shown(self) -> dict[str, Any]:
         """The REST representation."""

@@ -10,6 +10,7 @@ from typing import Any, Final, final
 
 from odradek.changes.differences import is_same_key
 from odradek.changes.key_changes import NEW_KEY_HEADER, new_key_value
+from odradek.changes.reader import REPAIR_HEADER
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
 from odradek.connect.connectors.cdc.capture import Shape
 from odradek.connect.connectors.cdc.envelope import table_topic
@@ -26,8 +27,6 @@ from odradek.serde.frame import find_frame, read_frame, without_schema_header
 from odradek.serde.registry_client import RegistryClient
 from odradek.values.conversion import Convert
 
-# Marks the records of a repair, with the value `delete` or `row`.
-REPAIR_HEADER: Final = "__odradek.repair"
 # Identifies the table of a record that loses its envelope, by its topic before any transformation.
 ORIGIN_HEADER: Final = "__odradek.origin"
 DELETE_MARK: Final = Header(REPAIR_HEADER, b"delete")
@@ -62,12 +61,15 @@ class StoredEvents:
             return key.decode(errors="backslashreplace")
 
     def key_fields(self, key: bytes | None, headers: Sequence[Header]) -> list[str]:
+        return list(self.key_values(key, headers))
+
+    def key_values(self, key: bytes | None, headers: Sequence[Header]) -> Mapping[str, Any]:
         """Empty unless the key has named fields."""
         try:
             found = self._key.read(self._topic, key, headers)[0]
         except DataError:
-            return []
-        return list(found) if isinstance(found, dict) else []
+            return {}
+        return found if isinstance(found, dict) else {}
 
     def digest(self, value: bytes | None, headers: Sequence[Header]) -> int | None:
         """Of the row, in which a null equals an absent column. None for a delete."""

@@ -95,7 +95,9 @@ class UnsettledTopics:
         watch = self._parts.watch
         if self._repaired[0] != watch.revision:
             # Tables that stay blocked would fill the list, and then it would name all topics.
-            topics = {state.topic for name, state in watch.states.items() if state.is_pending and not watch.is_ruled_out(name)}
+            topics = {
+                state.topic for name, state in watch.states.items() if state.is_pending and not (state.filling or watch.is_ruled_out(name))
+            }
             self._repaired = watch.revision, unsettled_text(topics)
         return self._repaired[1]
 

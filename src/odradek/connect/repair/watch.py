@@ -11,6 +11,7 @@ import time
 from collections.abc import Collection, Sequence
 from typing import Any, Final, final
 
+from odradek.client.admin.admin_client import wall_clock_ms
 from odradek.client.errors import ClientError
 from odradek.connect.connectors.cdc.capture import Capture, Shape
 from odradek.connect.connectors.cdc.envelope import ChangeEvents, table_topic
@@ -19,6 +20,7 @@ from odradek.connect.data.record import ConnectRecord
 from odradek.connect.plugin.errors import RetriableError
 from odradek.connect.repair.announcements import Announced, Announcements
 from odradek.connect.repair.requirements import RecordFormat
+from odradek.connect.repair.scope import Scope, scope_of_change, scope_of_columns
 from odradek.connect.repair.state import TABLE, Phase, TableState, digests, entries, partition_of
 from odradek.connect.repair.topics import TopicInfo, Topics
 from odradek.connect.repair.turns import Output
@@ -33,6 +35,7 @@ CHECK_DELAY_S_MAX: Final = 60.0
 RETRY_S: Final = 1.0
 # With `table.catalog`, a cheap probe detects DDL, so only the topics and the privileges need this check.
 UNPROMPTED_CHECK_INTERVAL_S: Final = 30.0
+_COLUMNS_CHANGED: Final = "columns were added, dropped or renamed"
 
 
 @final
@@ -69,6 +72,8 @@ class Watch:
         # The result of the probe before the last check; when the next probe is due, and from when a change prompts one.
         self._definitions: object = None
         self._probe_due_s = self._probe_allowed_s = 0.0
+        # With a catalog: the shape behind each state's `definition`, and the start of that check. They do not survive a restart.
+        self._compared: dict[str, tuple[Shape, int]] = {}
         self._checked = asyncio.Event()
         self._announcements = Announcements(capture, topics, outlet)
 
@@ -110,11 +115,25 @@ class Watch:
                 (self.suspended.add if state.is_suspended else self.suspended.discard)(name)
             await self._output.advance(partition_of(TABLE, name), state._asdict())
 
-    async def require_repair(self, name: str, reason: str) -> None:
+    async def require_repair(self, name: str, reason: str, scope: Scope | None = None) -> None:
+        """A repair that is pending starts again, and also covers the new scope."""
         state = self.states.get(name, TableState())
+        if scope is not None and state.is_pending:
+            pending = Scope.parse(state.scope)
+            scope = None if pending is None else pending.union(scope)
         if not state.is_pending:
             log.info("a topic needs a repair", extra={"table": name, "reason": reason})
-        await self.update(name, phase=Phase.WAITING.value, reason=reason, problem="", rows=0, deletes=0, foreign=0, position="")
+        await self.update(
+            name,
+            phase=Phase.WAITING.value,
+            reason=reason,
+            problem="",
+            rows=0,
+            deletes=0,
+            foreign=0,
+            position="",
+            scope="" if scope is None else scope.text,
+        )
         shape = self.shapes.get(name)
         if self._has_catalog and shape is not None and (shape.problem or shape.has_row_keys):
             await self.update(name, problem=shape.problem, is_suspended=True)
@@ -165,8 +184,15 @@ class Watch:
                 is_blocked_at_start = self.is_ruled_out(name)
             if reason and self._watches(name) and state.phase != Phase.MISSING and not is_blocked_at_start:
                 await self.require_repair(name, reason)
+        await self._require_fills()
         await self._flush()
         return checked
+
+    async def _require_fills(self) -> None:
+        changed, self._capture.changed_columns = self._capture.changed_columns, {}
+        for name, shape in self.shapes.items() if changed else ():
+            if name.lower() in changed and not self.is_ruled_out(name):
+                await self.require_repair(name, _COLUMNS_CHANGED, scope_of_columns(shape, changed[name.lower()]))
 
     async def _flush(self) -> None:
         if not self._is_flushed:
@@ -210,6 +236,7 @@ class Watch:
     async def _check(self, keyless_topics: Collection[str], *, is_snapshot_next: bool = False) -> None:
         """Records without a key are about to be sent to `keyless_topics`, which a compacted topic would reject."""
         settings, started_s = self._capture.settings, time.monotonic()
+        started_ms = wall_clock_ms()
         definitions = await self._probe() if self._has_catalog else None
         self.shapes = {str(one.table): one for one in await self._capture.in_thread(self._capture.shapes)}
         if self._has_catalog:
@@ -227,6 +254,8 @@ class Watch:
             if topic is not None:
                 self.topic_infos[name] = topic
             await self._compare(name, topic, is_snapshot_next=is_snapshot_next)
+            if self._has_catalog:
+                self._compared[name] = self.shapes[name], started_ms
             if topic is not None and name in self._capture.compacted:
                 version = f"{self.states[name].definition} {topic.version}"
                 announced.append(Announced(self.shapes[name].table, self.topic_of[name], topic, version))
@@ -235,6 +264,7 @@ class Watch:
             if self.states[name].phase != Phase.MISSING:
                 await self.update(name, **TableState(self.states[name].topic, Phase.MISSING.value)._asdict())
                 self.topic_infos.pop(name, None)
+                self._compared.pop(name, None)
                 self.restarted.add(name)
         self.is_current = True
         self._is_flushed &= before == self.states
@@ -264,22 +294,25 @@ class Watch:
         version = topic.version if topic and shape.has_record_keys else ""
         is_compacted = self._is_automatic and topic is not None and COMPACT in topic.policy
         (self._capture.compacted.add if is_compacted else self._capture.compacted.discard)(name)
-        reason = ""
+        reason, scope = "", None
         if is_snapshot_next:
             reason = "the topic is older than the snapshot" if topic and any((await self._topics.ends(topic)).values()) else ""
         elif not known:
             reason = state.reason if state.is_pending else "it has not been checked before"
         elif not facts <= known <= current:
-            reason = "its definition, its storage or the record format has changed"
+            if name in self._compared and version == state.topic_version:
+                previous, previous_ms = self._compared[name]
+                scope = scope_of_change(previous, shape, previous_ms)
+            reason = _change_reason(scope)
         elif version != state.topic_version:
             reason = "its topic was recreated, has gained partitions or has lost records"
         is_incomplete = shape.is_incomplete or (shape.has_record_keys and (shape.problem or (topic and topic.policy != COMPACT)))
         if shape.has_row_keys and not (reason or self._definitions is not None):
-            reason = "it has no primary key, so its rows are counted at each start"
+            reason, scope = "it has no primary key, so its rows are counted at each start", None
         if not (reason or state.is_pending) and is_incomplete:
-            reason = "its topic cannot stay complete"
+            reason, scope = "its topic cannot stay complete", None
         if reason:
-            await self.require_repair(name, reason)
+            await self.require_repair(name, reason, scope)
         elif state.phase == Phase.MISSING:
             await self.update(name, phase=Phase.OK.value)
         count = len(topic.partitions) if topic else 0
@@ -292,3 +325,11 @@ class Watch:
             grown_ms=grown_ms,
             definition=" ".join(sorted(current)),
         )
+
+
+def _change_reason(scope: Scope | None) -> str:
+    if scope is None:
+        return "its definition, its storage or the record format has changed"
+    if scope.ranges:
+        return "partitions were attached, removed or rewritten"
+    return _COLUMNS_CHANGED if scope.columns else ""

@@ -365,8 +365,8 @@ class QueryRunner:
             await look_up_limits(services.cluster, instance.settings, plan.sink.topic, query.view.limits)
             query.view.key_uses_ms.update(self._key_uses_ms)
         fences = None
-        if isinstance(query, RunnableView) and (transactions := query.view.plan.transactions):
-            fences = ViewFences(services.cluster, self._catalogs, deployment.application_id, transactions)
+        if isinstance(query, RunnableView) and query.view.plan.transactions:
+            fences = ViewFences(services.cluster, self._catalogs, deployment.application_id, query.view.plan)
             query.view.fences.request = fences.request
         await instance.start()
         self.running = Running(query, instance, Router(instance), codec)

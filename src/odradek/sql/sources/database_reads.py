@@ -2,14 +2,14 @@
 
 The connector announces a snapshot or a repair in its catalog before it writes the first such event. A query waits for their end, and
 fails if another has started by the time it has read its rows. It also fails if a column that it may use has changed meanwhile.
+A fill, which follows an added, dropped or renamed column, concerns only the reads that may use that column.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
-from functools import partial
 from itertools import zip_longest
 from typing import Final, NamedTuple, TypeAlias, final
 
@@ -27,8 +27,10 @@ from odradek.sql.engine.visibility import reads_all
 from odradek.sql.errors import SqlError
 from odradek.sql.faults import INCOMPLETE, Finding
 from odradek.sql.planner.database_tables import outdated_columns
+from odradek.sql.planner.view_query import view_plan_of
 from odradek.sql.sources.database_status import snapshot_percent
 from odradek.sql.sources.source_catalogs import SourceCatalog, SourceCatalogs
+from odradek.sql.sources.view_fences import read_columns
 from odradek.sql.syntax.expressions import ColumnRef
 from odradek.sql.syntax.parameters import nodes_of
 from odradek.sql.syntax.queries import AllColumns, Join, Query, SourceRef
@@ -50,6 +52,8 @@ class _Input(NamedTuple):
     table: Source
     collection: str
     database: DatabaseSource
+    # The upper-case names of the columns that are read, or None for all.
+    used: frozenset[str] | None = None
 
 
 class _Lineage(NamedTuple):
@@ -89,7 +93,7 @@ class DatabaseReads:
                     await catalog.catch_up()
                 await catalog.declare_tables()
             names = self._declared(written, permissions)
-            inputs = [table for name in names for table in self.lineage(name).inputs]
+            inputs = self._read_inputs(names, query)
             is_settling = any(action_of(self.verdicts(table)) is Action.WAIT for table in inputs)
             if not is_settling or settings[ALLOW_INCOMPLETE] or self._services.loop.time() > deadline_s:
                 break
@@ -103,6 +107,20 @@ class DatabaseReads:
         written = {node.full_name for node in nodes_of(query) if isinstance(node, SourceRef)}
         names = self._declared(written, permissions)
         return names, self._databases(written, names)
+
+    def _read_inputs(self, names: Sequence[str], query: Query | None) -> list[_Input]:
+        """Each table behind a read, with the columns that its views and the query itself use."""
+        found: dict[str, _Input] = {}
+        for name in names:
+            for table in self.lineage(name).inputs:
+                used = table.used
+                if table.table.name == name:
+                    used = _used_columns(query, self._services.state.catalog.plain_views)
+                known = found.get(table.table.name)
+                if known is not None:
+                    used = None if used is None or known.used is None else used | known.used
+                found[table.table.name] = table._replace(used=used)
+        return list(found.values())
 
     def _declared(self, written: set[str], permissions: Permissions) -> list[str]:
         catalog = permissions.visible().catalog
@@ -164,9 +182,13 @@ class DatabaseReads:
         queries = [deployment.query for deployment in self._queries.upstream([name]) if deployment.query.kind == "VIEW"]
         names = dict.fromkeys([name, *(read for query in queries for read in query.sources)])
         tables = [catalog.sources[read] for read in names if read in catalog.sources]
-        inputs = [
-            _Input(table, table.upstream.collection, catalog.databases[table.upstream.database]) for table in tables if table.upstream
-        ]
+        inputs = []
+        for table in tables:
+            if table.upstream is not None:
+                used = frozenset(column for query in queries for column in read_columns(view_plan_of(query).view, table.topic))
+                inputs.append(
+                    _Input(table, table.upstream.collection, catalog.databases[table.upstream.database], used if queries else None)
+                )
         outdated = []
         for query in queries:
             for cause in dict.fromkeys(outdated_columns(query, catalog)):
@@ -182,14 +204,14 @@ class DatabaseReads:
 
     def verdicts(self, table: _Input) -> list[Verdict]:
         described = self.described(table)
-        report = TableReport(table.table.topic, table_condition(described), _explanation(table, described))
+        report = TableReport(table.table.topic, table_condition(described, table.used), _explanation(table, described))
         return decide(report, self.catalog_of(table).report, Reader(table.database.staleness_limit_ms), wall_clock_ms())
 
     def readiness(self, inputs: Sequence[_Input]) -> _Readiness:
         found: _Readiness = {}
         for table in inputs:
             described = self.described(table)
-            found[table.table.name] = described.ready_offsets if described and described.status is TableStatus.READY else None
+            found[table.table.name] = None if described is None else described.offsets_for(table.used)
         return found
 
     async def with_recreated_topics(self, inputs: Sequence[_Input]) -> list[_Input]:
@@ -200,7 +222,7 @@ class DatabaseReads:
         recreated = []
         for table in inputs:
             described = self.described(table)
-            if described is None or described.status is not TableStatus.READY or not described.topic_id:
+            if described is None or described.offsets_for(table.used) is None or not described.topic_id:
                 continue
             if topic_ids.get(described.topic, described.topic_id) != described.topic_id:
                 recreated.append(table)
@@ -214,24 +236,18 @@ class DatabaseReads:
         """Call this when a read starts. Returns None if it does not depend on a database source."""
         if not self._services.state.catalog.databases:
             return None
-        lineages = {name: self.lineage(name) for name in names if self.lineage(name).inputs}
-        if not lineages:
-            return None
-        return TableWatch(self, lineages, caller, partial(_used_columns, query, self._services.state.catalog.plain_views))
+        fed = [name for name in dict.fromkeys(names) if self.lineage(name).inputs]
+        return TableWatch(self, fed, self._read_inputs(fed, query), caller) if fed else None
 
 
 @final
 class TableWatch:
     """Compares the tables of one read with their state at its start."""
 
-    def __init__(
-        self, reads: DatabaseReads, lineages: dict[str, _Lineage], caller: Caller, used_columns: Callable[[], set[str] | None]
-    ) -> None:
-        self._used_columns = used_columns
-        self._reads, self._names, self._caller = reads, list(lineages), caller
-        self._inputs = list({table.table.name: table for lineage in lineages.values() for table in lineage.inputs}.values())
+    def __init__(self, reads: DatabaseReads, names: Sequence[str], inputs: Sequence[_Input], caller: Caller) -> None:
+        self._reads, self._names, self._inputs, self._caller = reads, names, inputs, caller
         self._at_start = reads.readiness(self._inputs)
-        self._behind = [name for name in lineages if reads.is_catching_up(name)]
+        self._behind = [name for name in names if reads.is_catching_up(name)]
 
     async def findings(self, *, is_push: bool) -> list[Finding]:
         """A push query continues through a repair, whose changes it receives. Raises ClientError."""
@@ -269,16 +285,14 @@ class TableWatch:
                 yield from ((topics, verdict.text, verdict.action is Action.WAIT) for verdict in verdicts)
             elif table in recreated:
                 yield topics, f"{name} is not complete: its topic was recreated, and its source has yet to fill it again. {status}", True
-            elif described.ready_offsets != self._at_start[name]:
+            elif described.offsets_for(table.used) != self._at_start[name]:
                 yield topics, f"{name} was read again during this query, as after a migration. Run the query again.", True
-            elif name in self._names and self._uses_any(_changed_columns(table, described)):
+            elif name in self._names and _uses_any(table, _changed_columns(table, described)):
                 yield topics, f"The columns of {name} have changed during this query. Run the query again.", True
 
-    def _uses_any(self, columns: set[str]) -> bool:
-        if not columns:
-            return False
-        used = self._used_columns()
-        return used is None or not used.isdisjoint(columns)
+
+def _uses_any(table: _Input, columns: set[str]) -> bool:
+    return bool(columns) if table.used is None else not table.used.isdisjoint(columns)
 
 
 def _explanation(table: _Input, described: CatalogTable | None) -> str:
@@ -313,7 +327,7 @@ def _changed_columns(table: _Input, described: CatalogTable) -> set[str]:
     return changed
 
 
-def _used_columns(query: Query | None, plain_views: Collection[str]) -> set[str] | None:
+def _used_columns(query: Query | None, plain_views: Collection[str]) -> frozenset[str] | None:
     """The upper-case names of the columns in a query, or None if it may use columns that it does not name."""
     if query is None:
         return None
@@ -329,4 +343,4 @@ def _used_columns(query: Query | None, plain_views: Collection[str]) -> set[str]
                 names.update(filter(None, (node.name, node.source)))
             case Join():
                 names.update(node.using or ())
-    return {name.upper() for name in names}
+    return frozenset(name.upper() for name in names)

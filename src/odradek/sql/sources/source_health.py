@@ -85,4 +85,5 @@ class SourceHealth:
         catalog = self._catalogs.named(origin.upstream.database)
         if catalog is None:
             return TableReport(topic), None
-        return TableReport(topic, table_condition(catalog.table(origin.upstream.collection))), catalog.report
+        # The staleness counts as soon as any column can be read.
+        return TableReport(topic, table_condition(catalog.table(origin.upstream.collection), used=())), catalog.report

@@ -7,22 +7,31 @@ from collections.abc import Sequence
 from typing import Final, final
 
 from odradek.base.backoff import Backoff
+from odradek.changes.readability import Condition, table_condition
 from odradek.changes.transactions import is_unsettled
 from odradek.client import ClientError, TopicPartition
 from odradek.client.history.source_groups.status import read_reasons
 from odradek.sql.engine.cluster import Cluster
 from odradek.sql.sources.source_catalogs import SourceCatalogs
 from odradek.sql.views.exchange import TOPIC
-from odradek.sql.views.plan import TransactionLog
+from odradek.sql.views.plan import ReadStep, ViewPlan
 from odradek.sql.views.transactions.fence import Fence
 
 _POLL_S: Final = Backoff(0.05, 1.0)
 
 
+def read_columns(plan: ViewPlan, topic: str) -> frozenset[str]:
+    """The upper-case names of the columns that a view reads from a topic."""
+    reads = [step for step in plan.steps if isinstance(step, ReadStep) and step.source.topic == topic]
+    return frozenset(column.name.upper() for step in reads for column in step.columns)
+
+
 @final
 class ViewFences:
-    def __init__(self, cluster: Cluster, catalogs: SourceCatalogs, application_id: str, log: TransactionLog) -> None:
-        self._cluster, self._group, self._log = cluster, application_id, log
+    def __init__(self, cluster: Cluster, catalogs: SourceCatalogs, application_id: str, plan: ViewPlan) -> None:
+        assert plan.transactions is not None, "only such a view has fences"
+        self._plan = plan
+        self._cluster, self._group, self._log = cluster, application_id, plan.transactions
         self._catalogs = catalogs
         self._loop = asyncio.get_running_loop()
         self._requests: asyncio.Queue[Fence] = asyncio.Queue()
@@ -63,8 +72,11 @@ class ViewFences:
         if catalog is None or catalog.is_of_earlier_release:
             status = (await read_reasons(self._cluster.admin, [log.topic])).get(log.topic, "")
             return is_unsettled(status, log.collections)
-        tables = map(catalog.table, log.collections.values())
-        return any(table is None or table.is_settling or table.is_retried for table in tables)
+        for topic, collection in log.collections.items():
+            table = catalog.table(collection)
+            if table is None or table.is_retried or table_condition(table, read_columns(self._plan, topic)) is Condition.SETTLING:
+                return True
+        return False
 
     async def _read_to_end(self, topics: Sequence[str]) -> dict[TopicPartition, int]:
         cluster, delay_s = self._cluster, 0.0

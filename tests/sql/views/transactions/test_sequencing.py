@@ -5,6 +5,7 @@ import random
 
 import pytest
 
+from odradek.changes.reader import FILL_MARK, REPAIR_HEADER
 from odradek.changes.transactions import UNSETTLED_HEADER, unsettled_text
 from odradek.client import Header, TopicPartition
 from odradek.sql.views import scheduling
@@ -162,3 +163,41 @@ def test_state_does_not_grow_with_the_number_of_transactions(monkeypatch):
         state = {record.key: record.value for record in view.logs[TopicPartition("v-state-changelog", 0)]}
         sizes.append(sum(value is not None for value in state.values()))
     assert sizes[-1] == sizes[9]
+
+
+def fill(view, records):
+    """Repeat the last row of each key."""
+    latest = {(topic, key): event for topic, key, event in records if topic != LOG}
+    source = {"snapshot": "incremental"}
+    rows = [(*address, {"op": "r", "after": event["after"], "source": source}) for address, event in latest.items() if event]
+    view.write(rows, [Header(REPAIR_HEADER, FILL_MARK.encode())])
+
+
+def test_view_needs_no_fence_during_a_fill():
+    view, results, (first, second) = started()
+    view.write(first)
+    view.settle()
+    view.is_unsettled = True
+    fill(view, first)
+    view.write(second)
+    assert (view.settle(), view.results[-1]) == (CAUGHT_UP, results[-1])
+
+
+def test_fill_that_has_replaced_changes_shows_no_part_of_a_transaction():
+    for seed in range(random_seed(), random_seed() + HISTORIES):
+        rng = random.Random(seed)
+        query = workload.query(rng)
+        results, (written, *batches) = capture(query, [workload.transaction(rng) for _ in range(15)])
+        view = Simulation(query, rng)
+        view.write(written)
+        for batch in batches:
+            view.write(batch)
+            written += batch
+            remainder = rng.randrange(2)
+            fill(view, [record for record in written if record[1] % 2 == remainder])
+            if rng.random() < 0.3:
+                view.compact()
+            for _ in range(rng.choice([0, 10, 150])):
+                view.step(rng.choice([1, 3, None]))
+        assert view.settle() == CAUGHT_UP, seed
+        workload.check_order(view.results, results, f"seed {seed}, {query}")

@@ -13,6 +13,7 @@ from typing import Any, Final, NamedTuple, Protocol, TypeVar
 from odradek.connect.connectors.cdc.envelope import ChangeEvents, UnconvertibleValue, Values
 from odradek.connect.connectors.cdc.incremental import ChunkSource, Window, Windows
 from odradek.connect.connectors.cdc.partial_rows import PartialRows
+from odradek.connect.connectors.cdc.row_ranges import RowRange
 from odradek.connect.connectors.cdc.selection import Selection, Table
 from odradek.connect.connectors.cdc.settings import CdcSettings
 from odradek.connect.connectors.cdc.signals import Progress
@@ -44,6 +45,17 @@ class Details(NamedTuple):
     estimated_rows: int | None = None
 
 
+class Storage(NamedTuple):
+    """A table or one of its partitions. `facts` are its part of a shape's facts and additions, which a new `owner` changes too."""
+
+    facts: Collection[str]
+    owner: int
+    # It changes whenever rows may have changed without events.
+    contents: str
+    # None unless it is known to hold only these rows.
+    rows: RowRange | None = None
+
+
 class Shape(NamedTuple):
     """A table's definition. Existing rows may have changed if one of its `facts` appears or disappears, or an addition disappears.
 
@@ -63,6 +75,9 @@ class Shape(NamedTuple):
     is_incomplete: bool = False
     # Only with `table.catalog`.
     details: Details | None = None
+    # Which facts and additions belong to each column, and by ID to each storage. With them, a repair can be narrowed.
+    column_facts: Mapping[str, Collection[str]] = {}
+    storages: Mapping[int, Storage] = {}
 
     @property
     def has_row_keys(self) -> bool:
@@ -113,6 +128,8 @@ class Capture(ABC):
         self.connection_count = 0
         # What the log has shown since the last poll: why tables need a repair, and the versions of the tables that have changes.
         self.reasons: dict[str, str] = {}
+        # By the lower-case name of a table, the columns that a statement has added, dropped or renamed without another effect.
+        self.changed_columns: dict[str, set[str]] = {}
         # The tables whose TRUNCATE has no event.
         self.skipped_truncates: set[Table] = set()
         # If the log has DDL: the lower-case names of the tables whose rows it may have changed, and the number of all statements so far.
@@ -202,7 +219,7 @@ class Capture(ABC):
         """Whether the polls have returned every change before the position, and no part of an unfinished transaction."""
 
     @abstractmethod
-    def read_window(self, progress: Progress) -> tuple[Window, Progress] | None:
+    def read_window(self, progress: Progress, size: int) -> tuple[Window, Progress] | None:
         """The next chunk. None if it could lack a change that was streamed, which is briefly invisible. Raises UnreadableTable."""
 
     @abstractmethod

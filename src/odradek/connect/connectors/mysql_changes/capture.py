@@ -113,7 +113,9 @@ class MySqlCapture(Capture):
                 facts.append(f"{name} {declared} {default}")  # the schema is part of a key's bytes
             elif self._selection.has_column([table], name):
                 (additions if starts_as_null else facts).append(f"{name} {declared}")
-        return Shape(table, names, key, facts, additions, reformatted=[name for name, _, declared, *_ in columns if declared == "json"])
+        reformatted = [name for name, _, declared, *_ in columns if declared == "json"]
+        column_facts = {name: [f"{name} {declared}"] for name, _, declared, *_ in columns}
+        return Shape(table, names, key, facts, additions, reformatted=reformatted, column_facts=column_facts)
 
     def builder(self, table: Table) -> ChangeEvents:
         return self._records.of_table(table, self._server.definition(table))
@@ -141,7 +143,7 @@ class MySqlCapture(Capture):
     def has_passed(self, position: LogPosition) -> bool:
         return self.binlog is not None and self.binlog.is_between_transactions and self.binlog.reached >= position
 
-    def read_window(self, progress: Progress) -> tuple[Window, Progress] | None:
+    def read_window(self, progress: Progress, size: int) -> tuple[Window, Progress] | None:
         if (binlog := self.binlog) is None:
             return None
         is_tracked = self._server.is_mariadb or bool(binlog.position.gtids)
@@ -150,9 +152,9 @@ class MySqlCapture(Capture):
         if is_tracked and not wait_briefly(lambda: self._is_visible(binlog)):
             return None
         try:
-            found = self._windows.read(progress, self._chunk_size)
+            found = self._windows.read(progress, min(size, self._chunk_size))
         except RowsLocked:
-            self._chunk_size = max(self._chunk_size // 2, 1)
+            self._chunk_size = max(min(size, self._chunk_size) // 2, 1)
             return None
         if (builder := found[0].builder) is not None and self._is_denied(builder.table):
             raise UnreadableTable(_UNREADABLE)

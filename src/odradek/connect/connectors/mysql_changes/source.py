@@ -40,6 +40,7 @@ from odradek.connect.connectors.mysql_changes.settings import IGNORED, SYSTEM_DA
 from odradek.connect.connectors.mysql_changes.statements import (
     ROLLBACKS,
     Ddl,
+    changed_columns,
     ddl_of,
     is_function_call,
     rewritten_tables,
@@ -494,8 +495,13 @@ class MySqlChanges(CdcSource[MySqlSettings]):
         tables = [Table(0, *name) for name in rewritten_tables(statement.sql, ddl, statement.database)]
         if ddl.table is None and without_leading_comments(statement.sql).upper().startswith(("DROP", "CREATE OR")):
             tables = [one for one in self._captured_tables() if one.schema == ddl.database]
+        columns = changed_columns(statement.sql) if self.settings.table_catalog else set()
         for table in tables:
-            self._needs_repair(table, "it was truncated" if ddl.is_truncate else "it was created, altered or replaced")
+            if columns and self._is_captured(table):
+                self.capture.changed_columns.setdefault(str(table).lower(), set()).update(columns)
+                self._has_idle_offset = True
+            else:
+                self._needs_repair(table, "it was truncated" if ddl.is_truncate else "it was created, altered or replaced")
         self.capture.ddl_count += 1
         first_words = without_leading_comments(statement.sql).upper().split(maxsplit=2)[:2]
         if not ddl.is_truncate and first_words != ["CREATE", "TABLE"]:

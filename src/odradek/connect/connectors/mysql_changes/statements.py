@@ -27,6 +27,12 @@ _REWRITING: Final = re.compile(
     r"|(?:drop|rename)(?! (?:index|key|foreign|check|constraint|default)\b))\b"
 )
 _MOVING: Final = re.compile(r"\b(?:exchange|convert|rename(?! (?:column|index|key)\b))\b")
+_CLAUSE_OPTIONS: Final = frozenset({"algorithm", "lock"})
+# Unless it is quoted, a column clause with one of these words is about something else, or can have another effect.
+_NOT_ONLY_COLUMNS: Final = frozenset({
+    "auto_increment", "check", "constraint", "foreign", "fulltext", "index", "key", "partition", "partitioning", "period", "primary",
+    "references", "serial", "spatial", "system", "unique",
+})  # fmt: skip
 # These undo changes that precede them in the binlog.
 ROLLBACKS: Final = ("XA ROLLBACK", "ROLLBACK TO")
 
@@ -71,6 +77,45 @@ def rewritten_tables(sql: str, ddl: Ddl, default_database: str) -> set[tuple[str
         for index, token in enumerate(tokens[2:], 2):
             names.add((_unquoted(tokens[index - 2]) if tokens[index - 1] == "." else default_database, _unquoted(token)))
     return names
+
+
+def changed_columns(sql: str) -> set[str]:
+    """The lower-case names of the columns that an ALTER TABLE adds, drops or renames. Empty if it may do anything else."""
+    # The meaning of a backslash depends on sql_mode, and that of an executable comment on the server's version.
+    if "\\" in sql or "/*!" in sql or "/*M!" in sql:
+        return set()
+    match [found[1].lower() for found in _TOKEN.finditer(sql) if found[1]]:
+        case ["alter", "table", _, ".", _, *tokens] | ["alter", "table", _, *tokens] if _NOT_ONLY_COLUMNS.isdisjoint(tokens):
+            clauses = _clauses(tokens)
+        case _:
+            return set()
+    names: list[str] = []
+    for clause in clauses:
+        match [word for word in clause if word not in ("if", "not", "exists")]:
+            case ["add", "column", "(", *_] | ["add", "(", *_]:
+                return set()
+            case ["add", "column", name, *_] | ["add", name, *_] | ["drop", "column", name] | ["drop", name]:
+                names.append(_unquoted(name))
+            case ["rename", "column", old, "to", new]:
+                names += (_unquoted(old), _unquoted(new))
+            case [option, *_] if option in _CLAUSE_OPTIONS:
+                pass
+            case _:
+                return set()
+    # Otherwise a name stays in use, but for other values.
+    return set(names) if len(set(names)) == len(names) else set()
+
+
+def _clauses(tokens: Iterable[str]) -> list[list[str]]:
+    clauses: list[list[str]] = [[]]
+    depth = 0
+    for token in tokens:
+        depth += (token == "(") - (token == ")")
+        if token == "," and depth == 0:
+            clauses.append([])
+        else:
+            clauses[-1].append(token)
+    return clauses
 
 
 def is_function_call(sql: str) -> bool:

@@ -63,6 +63,7 @@ class PostgresCapture(Capture):
         # A key's schema lists its enum values, but the stream does not announce a new one. A new table can need the companion.
         self.must_reconnect = False
         self._key_labels: set[str] = set()
+        self._tables_by_id: dict[int, Table] = {}
 
     @property
     def warnings(self) -> Sequence[str]:
@@ -86,6 +87,7 @@ class PostgresCapture(Capture):
         shapes = Shapes(self._replication, self._selection, captured, has_unique_keys=has_unique_keys)
         if self.settings.table_catalog:
             found = self._described(shapes, captured)
+            self._tables_by_id = {shape.table.id: shape.table for shape in found}
         else:
             found = [self._with_omissions(shapes.of(one), one) for one in captured if not self._selection.is_signal_table(one.table)]
         self.must_reconnect |= self.settings.topic_repair and shapes.key_labels != self._key_labels
@@ -93,6 +95,12 @@ class PostgresCapture(Capture):
         if set("cud") <= set(self._publication.definition().operations):
             return found
         return [one._replace(problem="the publication does not send inserts, updates and deletes") for one in found]
+
+    def on_relation(self, streamed: Table) -> None:
+        """In the catalog, a rename that was undone looks like a new owner, which needs no repair."""
+        known = self._tables_by_id.get(streamed.id)
+        if known is not None and known != streamed:
+            self.needs_repair(known, "it had changes under another name")
 
     def logical_shapes(self) -> list[Shape]:
         tables = self._tables.captured(self._replication.connection)
@@ -119,7 +127,7 @@ class PostgresCapture(Capture):
                 children=traits.children(captured.table),
                 estimated_rows=traits.estimated_rows(captured),
             )
-            found.append(shape._replace(problem=str(obstacle or ""), details=details))
+            found.append(shape._replace(problem=str(obstacle or ""), details=details, storages=shapes.storages(captured)))
         return found
 
     def definitions_version(self) -> object:
@@ -174,8 +182,8 @@ class PostgresCapture(Capture):
         stream, wal = self.stream
         return not wal.is_in_transaction and (max(stream.sent_lsn, wal.end_lsn),) >= position
 
-    def read_window(self, progress: Progress) -> tuple[Window, Progress] | None:
-        return self._windows.read(progress) if wait_briefly(self.visibility.is_complete) else None
+    def read_window(self, progress: Progress, size: int) -> tuple[Window, Progress] | None:
+        return self._windows.read(progress, size) if wait_briefly(self.visibility.is_complete) else None
 
     def _source(self, table: Table, time_us: int) -> dict[str, Any]:
         assert self.stream is not None, "a position has just passed"

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Sequence
+from functools import cache, cached_property, partial
 from typing import Any, Final, final
 
-from odradek.connect.connectors.cdc.capture import Details, Shape
+from odradek.connect.connectors.cdc.capture import Details, Shape, Storage
+from odradek.connect.connectors.cdc.row_ranges import RowRange
 from odradek.connect.connectors.cdc.selection import Selection, Table
 from odradek.connect.connectors.postgres.text_format import oid_array
+from odradek.connect.connectors.postgres_changes.partition_bounds import BOUNDS, row_range
 from odradek.connect.connectors.postgres_changes.partitions import WAS_ATTACHED
 from odradek.connect.connectors.postgres_changes.replication import Replication
 from odradek.connect.connectors.postgres_changes.tables import CapturedTable
@@ -16,7 +19,7 @@ from odradek.connect.connectors.postgres_changes.tables import CapturedTable
 # A rewrite gives a table a new file. A rename updates its row type, which also reveals a rename that was undone.
 _STORAGE: Final = f"""
     SELECT c.oid::bigint, concat_ws(' ', c.oid, c.relfilenode, t.xmin), c.relispartition AND NOT EXISTS ({WAS_ATTACHED % "c.oid"}),
-        c.reltoastrelid::bigint
+        c.reltoastrelid::bigint, c.relowner::bigint, c.relfilenode::bigint
     FROM pg_class c JOIN pg_type t ON t.oid = c.reltype WHERE c.oid = ANY (CAST(%s AS oid[]))"""
 _COLUMNS: Final = """
     SELECT attrelid::bigint, attname AS name, concat_ws(' ', attnum, attname, atttypid, atttypmod) AS definition,
@@ -41,13 +44,15 @@ _KEYS: Final = """
 
 @final
 class Shapes:
-    """The catalog of some tables, read with three queries that lock none of them."""
+    """The catalog of some tables, read with a few queries that lock none of them."""
 
     def __init__(self, replication: Replication, selection: Selection, tables: Sequence[CapturedTable], *, has_unique_keys: bool) -> None:
         """With `has_unique_keys`, a unique index is the record key of a table without a primary key."""
         self._selection, self._has_unique_keys = selection, has_unique_keys
         # The enum values in the keys of the tables that `of` has seen.
         self.key_labels: set[str] = set()
+        self._replication = replication
+        self._partitioned_ids = {one.table.id for one in tables for leaf, *_ in one.lineages if leaf != one.table}
         ids = {one.table.id for one in tables} | {lineage[0].id for one in tables for lineage in one.lineages}
         self._storage, self._columns, self._keys = (_by_table(replication, sql, ids) for sql in (_STORAGE, _COLUMNS, _KEYS))
 
@@ -59,15 +64,14 @@ class Shapes:
         facts, additions = [f"key {key}", *(storage for _, storage, *_ in self._storage[table.id])], list[str]()
         leaf_ids = [leaf.id for leaf, *_ in captured.lineages]
         for leaf_id in leaf_ids:
-            for _, storage, was_created_empty, _ in self._storage[leaf_id]:
+            for _, storage, was_created_empty, *_ in self._storage[leaf_id]:
                 kept = additions if was_created_empty else facts
-                kept.append(f"{storage} {leaf_id in captured.published}")
-                if leaf_id in captured.memberships:
-                    # Updates and deletes were not published between two memberships.
-                    kept.append(f"{leaf_id} {captured.memberships[leaf_id]}")
+                kept += _leaf_facts(captured, leaf_id, storage)
+        column_facts = {}
         filled = {one.name for leaf_id in leaf_ids for one in self._columns[leaf_id] if one.fills_rows}
         for column in self._columns[table.id]:
             definition = f"{column.definition} {column.members}"
+            column_facts[column.name] = (definition, *column.labels)
             if column.name in key:
                 # The schema is part of a key's bytes.
                 facts += (definition, f"{column.name} {column.constraints}", *column.labels)
@@ -78,7 +82,33 @@ class Shapes:
         problem = "" if len(captured.published) == len(leaf_ids) else "it is not in the publication, so its changes are not captured"
         sent = {name for one in captured.published.values() if one.can_send_generated for name in one.columns}
         unlogged = [one.name for one in self._columns[table.id] if one.is_generated and one.name not in sent]
-        return Shape(table, names, key, facts, additions, unlogged, problem)
+        return Shape(table, names, key, facts, additions, unlogged, problem, column_facts=column_facts)
+
+    def storages(self, captured: CapturedTable) -> dict[int, Storage]:
+        lineages = {captured.table.id: [captured.table]} | {lineage[0].id: lineage for lineage in captured.lineages}
+        is_masked = cache(partial(self._selection.mask, captured.lineage))
+        found = {}
+        for table_id, lineage in lineages.items():
+            for _, storage, *_, owner, file_id in self._storage[table_id]:
+                rows = self._rows(captured, lineage)
+                if rows is not None and is_masked(rows.column):
+                    rows = None
+                contents = str(_leaf_facts(captured, table_id, str(file_id)))
+                found[table_id] = Storage([storage, *_leaf_facts(captured, table_id, storage)], owner, contents, rows)
+        return found
+
+    def _rows(self, captured: CapturedTable, lineage: Sequence[Table]) -> RowRange | None:
+        """The bounds of the table's own partition, which include those of its subpartitions."""
+        depth = lineage.index(captured.table)
+        if depth == 0:
+            return None
+        for _, column, type_name, bounds in self._bounds[lineage[depth - 1].id]:
+            return row_range(column, type_name, bounds)
+        return None
+
+    @cached_property
+    def _bounds(self) -> dict[int, list[Any]]:
+        return _by_table(self._replication, BOUNDS, self._partitioned_ids)
 
     def logical(self, captured: CapturedTable) -> Shape:
         """ALTER TABLE replaces the TOAST table when it rewrites rows, whereas TRUNCATE, VACUUM FULL and CLUSTER keep it."""
@@ -86,7 +116,7 @@ class Shapes:
         facts = [f"key {shape.key}", f"table {captured.table.id}"]
         additions: list[str] = []
         for leaf, *_ in captured.lineages:
-            for _, _, was_created_empty, toast_id in self._storage[leaf.id]:
+            for _, _, was_created_empty, toast_id, *_ in self._storage[leaf.id]:
                 if was_created_empty:
                     additions.append(f"table {leaf.id}")
                 else:
@@ -106,6 +136,14 @@ class Shapes:
         columns = self._columns[table.id]
         version = str([(column.definition, column.constraints, column.labels, column.collation) for column in columns])
         return Details({column.name: column.declaration for column in columns}, version)
+
+
+def _leaf_facts(captured: CapturedTable, leaf_id: int, storage: str) -> list[str]:
+    facts = [f"{storage} {leaf_id in captured.published}"]
+    if leaf_id in captured.memberships:
+        # Updates and deletes were not published between two memberships.
+        facts.append(f"{leaf_id} {captured.memberships[leaf_id]}")
+    return facts
 
 
 def _by_table(replication: Replication, sql: str, ids: set[int]) -> dict[int, list[Any]]:

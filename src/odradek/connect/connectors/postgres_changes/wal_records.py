@@ -13,6 +13,7 @@ from typing import Any, final
 from odradek.connect.connectors.cdc.envelope import UNCHANGED, UnconvertibleValue
 from odradek.connect.connectors.cdc.gaps import HISTORY
 from odradek.connect.connectors.cdc.incremental import IncrementalSnapshot
+from odradek.connect.connectors.cdc.selection import Table
 from odradek.connect.connectors.cdc.transactions import Transaction
 from odradek.connect.connectors.postgres_changes.capture import PostgresCapture
 from odradek.connect.connectors.postgres_changes.current_rows import CurrentRows
@@ -101,6 +102,7 @@ class WalRecords:
             case Commit():
                 self._commit(message.end_lsn, batch)
             case Relation():
+                self._capture.on_relation(Table(message.id, message.schema, message.name))
                 self._current_rows.forget_tables()
                 self._shared_keys = self._shared_keys if self._has_same_columns(message) else None
                 self._builders[message.id] = self._builder_of(message, self._begin.transaction_id)

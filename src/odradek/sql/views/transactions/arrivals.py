@@ -117,11 +117,16 @@ class Arrivals:
         for event in batch.events:
             if event.offset > state.next_offset:
                 self.note_gap(step, event.written_ms)
+                # After a gap, a tombstone may belong to another delete.
+                if event.offset - state.next_offset > 1:
+                    state.deleted = b""
             deleted = b"" if event.version[2] else blake2b(event.key, digest_size=16).digest()
             # The tombstone after a delete changes nothing, and belongs to no transaction.
             if event.kind != items.TOMBSTONE or deleted != state.deleted:
-                kept.append(event)
-                if event.transaction is None:
+                # Compaction may have removed the change that this row or a later one repeats.
+                is_doubtful = event.kind == items.FILLED and event.offset > state.next_offset
+                kept.append(event._replace(kind=items.COPIED) if is_doubtful else event)
+                if event.transaction is None and event.kind != items.FILLED:
                     self._note_outside_transaction(step, event)
             state.next_offset, state.deleted = event.offset + 1, deleted
         queue.append(arrival, batch.versions, kept)

@@ -15,6 +15,8 @@ COPIED: Final = 2
 SNAPSHOT: Final = 3
 LAST_OF_TABLE: Final = 4
 LAST_OF_SNAPSHOT: Final = 5
+# A row that repeats the key's previous event, apart from the columns of a migration.
+FILLED: Final = 6
 
 
 class Event(NamedTuple):

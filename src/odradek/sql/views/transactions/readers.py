@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final, final
 
-from odradek.changes.reader import REPAIR_HEADER
+from odradek.changes.reader import FILL_MARK, REPAIR_HEADER
 from odradek.changes.transactions import UNSETTLED_HEADER, collection_of, is_unsettled, transaction_id
 from odradek.sql.catalog.model import Source
 from odradek.sql.errors import FormatError
@@ -22,6 +22,8 @@ from odradek.streams.processors.node import NodeContext
 from odradek.streams.records import RawRecord
 
 _EVENTS_PER_ITEM: Final = 512
+# A header converter may write JSON.
+_FILL_VALUES: Final = (FILL_MARK.encode(), f'"{FILL_MARK}"'.encode())
 # A row that is marked as the first can also be the last of its table.
 _SNAPSHOT_PHASES: Final = {"true": items.SNAPSHOT, "last_in_data_collection": items.LAST_OF_TABLE, "last": items.LAST_OF_SNAPSHOT}
 
@@ -81,6 +83,8 @@ class EventReader(ChangeTableReader):
 def _kind_outside_transaction(record: RawRecord, operation: str, source: Mapping[str, Any]) -> int:
     if operation != "r":
         return items.COPIED if any(header.key == REPAIR_HEADER for header in record.headers) else items.CHANGE
+    if any(header.key == REPAIR_HEADER and header.value in _FILL_VALUES for header in record.headers):
+        return items.FILLED
     # The legacy record format has no sequence, and does not mark the last rows. Its source reports the end in its status.
     return _SNAPSHOT_PHASES.get(str(source.get("snapshot")), items.COPIED) if "sequence" in source else items.COPIED
 

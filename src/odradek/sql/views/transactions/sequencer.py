@@ -4,6 +4,7 @@ Every event is passed on, in the order of its partition, so the final tables are
 
 - After a point, the next transaction ends in a point once it has as many events as its END record counts.
 - A restarted connector repeats events. They rewind their partition, and there is no point until it has reached its newest event again.
+- The rows of a fill change no column that a view may read meanwhile, so they need no proof.
 - Anything that cannot be counted raises a *doubt*: the start, a snapshot, a repair, or a record that compaction or retention has removed.
   The next point is then the end of the first transaction by which everything up to a later `Fence` has been passed on.
 """
@@ -20,7 +21,7 @@ from odradek.sql.views.operators.change_table import VERSIONS_KEY
 from odradek.sql.views.state import TaskSection, ViewState
 from odradek.sql.views.transactions.arrivals import Arrivals, ArrivalState, Lane
 from odradek.sql.views.transactions.fence import Fence
-from odradek.sql.views.transactions.items import Commit, Event
+from odradek.sql.views.transactions.items import FILLED, Commit, Event
 from odradek.sql.views.transactions.queues import FinishedTransactions
 
 BATCH_EVENTS: Final = 8_192
@@ -153,6 +154,8 @@ class Sequencer:
     def _admits(self, step: int, lane: Lane, event: Event, commit: Commit | None) -> bool:
         """Return whether an event is due, and account for it if so."""
         state, transaction = self._state, event.transaction
+        if event.kind == FILLED:
+            return True
         if commit is not None and transaction == commit.transaction:
             if self._is_new(lane, state.number, event):
                 state.counts[step] = state.counts.get(step, 0) + 1

@@ -1,0 +1,86 @@
+"""The repairs that have a `Scope`."""
+
+from __future__ import annotations
+
+from typing import Final, final
+
+from odradek.changes.reader import FILL_MARK
+from odradek.client.consumer.core.fetched_part import ConsumerRecord
+from odradek.connect.connectors.cdc.envelope import ChangeEvents
+from odradek.connect.connectors.cdc.incremental import UnreadableTable, Window
+from odradek.connect.connectors.cdc.signals import Progress
+from odradek.connect.plugin.errors import ConnectError
+from odradek.connect.repair.job import Parts, TableJob
+from odradek.connect.repair.scope import Scope
+from odradek.connect.repair.state import Phase
+from odradek.connect.repair.topics import TIMEOUT_S, Offsets
+
+# With LogAppendTime, the records have the time of the brokers' clocks.
+_CLOCK_SKEW_MS: Final = 60_000
+
+
+class ScopeUnusable(Exception):
+    """The table needs a whole repair."""
+
+
+@final
+class FillJob(TableJob):
+    """Publishes each row again. It arrives between two transactions with its current values, so the other columns stay exact."""
+
+    _row_mark = FILL_MARK
+
+    async def repair(self) -> None:
+        await self._prepare()
+        self._check_topic()
+        if self._watch.states[self._name].phase != Phase.SNAPSHOTTING:
+            await self._start_snapshot()
+        await self._snapshot()
+
+    async def _send_chunk(self, window: Window, progress: Progress) -> None:
+        # The table is in use, so the rows must not show another migration before the catalog does. The chunk is read again otherwise.
+        if await self._watch.verify() and self._name not in self._watch.restarted and self._capture.stream_position() is not None:
+            await super()._send_chunk(window, progress)
+
+
+@final
+class RangeJob(TableJob):
+    """An ordinary repair that ignores the other rows, both in the table and in the topic. It raises ScopeUnusable before any delete."""
+
+    def __init__(self, parts: Parts, name: str, scope: Scope) -> None:
+        super().__init__(parts, name)
+        self._scope = scope
+        request = self._start.current
+        assert request is not None, "a job has one table"
+        self._start = Progress([request._replace(condition=scope.condition)])
+
+    async def _prepare(self) -> None:
+        await super()._prepare()
+        builder = await self._turns.query(self._builder)
+        # The ranges of one table have the same column.
+        self._field = builder.field_names.get(self._scope.ranges[0].column, "")
+        if builder.key_schema is None or self._field not in builder.key_schema.by_name:
+            raise ScopeUnusable("its partition key is not in the record key")
+        self._schema_name = builder.key_schema.by_name[self._field].name
+
+    def _builder(self) -> ChangeEvents:
+        try:
+            return self._capture.builder(self._shape.table)
+        except ConnectError as error:
+            raise UnreadableTable(str(error)) from error
+
+    async def _scan_starts(self) -> Offsets:
+        if not self._scope.since_ms:
+            return await super()._scan_starts()
+        admin = await self._topics.admin()
+        found = (await admin.offsets_at(self._info.partitions, self._scope.since_ms - _CLOCK_SKEW_MS, timeout_s=TIMEOUT_S)).all()
+        return {partition: mark if found[partition] < 0 else min(mark, found[partition]) for partition, mark in self._marks.items()}
+
+    def _covers(self, record: ConsumerRecord) -> bool:
+        # Neither a tombstone nor a change since the start of the scan can lead to a delete.
+        if record.value is None or record.offset >= self._marks[self._info.partitions[record.partition]]:
+            return True
+        value = self._events.key_values(record.key, record.headers).get(self._field)
+        try:
+            return any(rows.includes(value, self._schema_name) for rows in self._scope.ranges)
+        except ValueError as error:
+            raise ScopeUnusable("a key cannot be compared with the bounds of a partition") from error
