@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import json
-from collections.abc import Iterator, Sequence
-from typing import Final, final
+from collections.abc import Callable, Coroutine, Iterator, Sequence
+from typing import Final, Protocol, final
 
 from odradek.base.clock import Clock
 from odradek.base.prometheus import Family
@@ -13,7 +13,6 @@ from odradek.broker.authentication.accepted_secrets import AcceptedSecrets
 from odradek.broker.authentication.certificate_renewal import CertificateRenewal
 from odradek.broker.authentication.login_modules import login_options
 from odradek.broker.authentication.tls_contexts import TlsContexts
-from odradek.broker.background import Background
 from odradek.config.broker.listeners import inter_broker_listener_name
 from odradek.config.broker.own_settings import CLUSTER_SECRET_FOLDER, SSL_RENEWAL_AUTHORITY
 from odradek.config.settings import Settings
@@ -25,6 +24,12 @@ SECRETS_INTERVAL_S: Final = 1.0
 # The description has to fit in a protocol string of 32 KiB.
 DESCRIBED_CERTIFICATES_MAX: Final = 5
 DESCRIBED_NAME_LENGTH_MAX: Final = 250
+
+
+class _Tasks(Protocol):
+    """The part of `broker.background.Background` that is needed here."""
+
+    def keep(self, work: Callable[[], Coroutine[object, None, None]], *, name: str) -> asyncio.Task[None]: ...
 
 
 @final
@@ -43,7 +48,7 @@ class CredentialWatch:
         if settings[CLUSTER_SECRET_FOLDER]:
             self._used_id = secret_id(login_options(settings, inter_broker_listener_name(settings), "PLAIN").get("password", ""))
 
-    def start(self, tasks: Background) -> None:
+    def start(self, tasks: _Tasks) -> None:
         self._tasks.append(tasks.keep(self._watch_certificates, name="credentials"))
         if self._used_id is not None:
             self._tasks.append(tasks.keep(self._follow_secrets, name="credentials"))
