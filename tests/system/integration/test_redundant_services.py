@@ -1,7 +1,8 @@
 """The services on a cluster of three: their state topics get three replicas, and their clients fail over."""
 
 import asyncio
-from contextlib import ExitStack
+import socket
+from contextlib import ExitStack, suppress
 
 import httpx
 import pytest
@@ -15,6 +16,7 @@ from odradek.web.clients.connect import WorkerClient
 from odradek.web.clients.usage import usage_document
 from tests.cli.admin.test_drain import Operator
 from tests.connect.worker_server import WorkerServer
+from tests.console.harness import started
 from tests.registry.registry_server import RegistryServer
 from tests.support.odradek_node import free_port
 from tests.support.polling import eventually, wait_until
@@ -83,3 +85,21 @@ def test_state_topic_that_is_created_while_a_node_is_down_gets_a_replica_there(t
         # A reassignment to the stopped node could not finish.
         operator(lambda admin: StateReplicas(admin, {"older": 3, "missing": 3}).complete())
         assert (operator.replicas("older"), operator.replicas("missing")) == ([{1}], [])
+
+
+def test_member_serves_while_its_registry_cannot_start_and_starts_it_later(tmp_path):
+    def subjects():
+        with suppress(httpx.TransportError):
+            return httpx.get(f"http://127.0.0.1:{registry_port}/subjects", trust_env=False, timeout=30).json()
+
+    first_port, own_port, registry_port = free_port(), free_port(), free_port()
+    joining = f"--data={tmp_path}/second", f"--port={own_port}", f"--join=127.0.0.1:{first_port}", f"--registry-port={registry_port}"
+    with (
+        socket.create_server(("127.0.0.1", registry_port)) as other_program,
+        started(tmp_path, "up", f"--data={tmp_path}/first", f"--port={first_port}", ready="serves Kafka"),
+        started(tmp_path, "up", *joining, ready="serves Kafka"),
+    ):
+        Operator(f"127.0.0.1:{own_port}").create("orders", [2])
+        other_program.close()
+
+        eventually(subjects, [])

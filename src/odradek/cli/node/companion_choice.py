@@ -55,7 +55,7 @@ def check_companions(options: argparse.Namespace) -> None:
     """Validate the options before anything is written, and replace default ports that are busy.
 
     Raises:
-        CommandFailed: a library is missing, or a port that the options name is in use.
+        CommandFailed: a library is missing, or a port that the options name is in use on a machine without `--join`.
     """
     ports = chosen_ports(options)
     options.is_rest_port_named = getattr(options, "rest_port", None) is not None
@@ -67,8 +67,12 @@ def check_companions(options: argparse.Namespace) -> None:
     if options.streams and CONSOLE not in ports:
         raise CommandFailed("--streams applies only to the console", help_line="add --console or --all", code=ExitCode.WRONG_USAGE)
     host = (options.host or HOST_DEFAULT).strip("[]")
+    # The other machines rely on a member's broker, so it starts, and the supervisor retries the server until its port is free.
+    is_member = getattr(options, "join", None) is not None
     if options.postgres_port:
-        _check_postgres_port(host, options.postgres_port, [options.port, *(port for kind, port in ports.items() if kind is not REST)])
+        _check_postgres_port(
+            host, options.postgres_port, [options.port, *(port for kind, port in ports.items() if kind is not REST)], is_member=is_member
+        )
     taken = (options.port, options.postgres_port, *ports.values())
     for kind, port in ports.items():
         if missing := kind.missing_libraries():
@@ -81,6 +85,8 @@ def check_companions(options: argparse.Namespace) -> None:
                 raise CommandFailed(f"port {port} is also the port of another server")
         except CommandFailed as failure:
             if getattr(options, f"{kind.name}_port") is not None:
+                if is_member and taken.count(port) == 1:
+                    continue
                 raise CommandFailed(failure.what, help_line=f"stop it, or choose another port with --{kind.name}-port") from failure
             candidates = (port + step for step in FALLBACK_PORT_STEPS if port + step not in taken)
             fallback = next((one for one in candidates if not is_port_in_use(host, one)), 0)
@@ -98,9 +104,11 @@ def default_postgres_port(host: str, taken: Container[int | None]) -> int:
     return port
 
 
-def _check_postgres_port(host: str, port: int, taken: list[int]) -> None:
+def _check_postgres_port(host: str, port: int, taken: list[int], *, is_member: bool) -> None:
     if port in taken:
         raise CommandFailed(f"--postgres-port {port} is also the port of another server", code=ExitCode.WRONG_USAGE)
+    if is_member:
+        return
     try:
         refuse_ports_in_use([Endpoint("postgres", host, port)])
     except CommandFailed as failure:
