@@ -22,7 +22,8 @@ def tls_context(settings: Settings) -> RenewingContext:
         Misuse: a file cannot be read or is neither PEM nor PKCS12, or the settings contradict each other.
     """
     files = settings[setting.SSL_TRUSTSTORE_LOCATION], settings[setting.SSL_KEYSTORE_LOCATION]
-    return RenewingContext(partial(_load_context, settings), files, partial(client_expiries, settings))
+    inline = (settings[setting.SSL_TRUSTSTORE_CERTIFICATES] or "") + (settings[setting.SSL_KEYSTORE_CERTIFICATE_CHAIN] or "")
+    return RenewingContext(partial(_load_context, settings), files, partial(client_expiries, settings), inline)
 
 
 def client_expiries(settings: Settings) -> list[CertificateExpiry]:

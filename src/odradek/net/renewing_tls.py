@@ -19,7 +19,8 @@ from typing import Any, Self, final
 
 from odradek.base.errors import OdradekError, StartRefused
 from odradek.net.cipher_suites import forward_secret_suites
-from odradek.security.certificate_expiry import CertificateExpiry, ExpiryWarnings, expiries_in
+from odradek.net.expiry_warnings import ExpiryWarnings
+from odradek.security.certificate_expiry import CertificateExpiry, expiries_in
 
 log = logging.getLogger("odradek.net.tls")
 
@@ -36,17 +37,25 @@ class RenewingContext(ssl.SSLContext):
     """An `SSLContext` for any library. Each connection uses the result of `build`, which is called again after one of `files` has changed.
 
     `build` must do all configuration except ALPN. The constructor raises the errors of its first call.
-    `read_expiries` is needed if some certificates are not in PEM files.
+    `read_expiries` is needed if some certificates are not in PEM files. `inline` has those that are in no file.
     """
 
     def __new__(
-        cls, build: Callable[[], ssl.SSLContext], files: Iterable[FilePath | None], read_expiries: ReadExpiries | None = None
+        cls,
+        build: Callable[[], ssl.SSLContext],
+        files: Iterable[FilePath | None],
+        read_expiries: ReadExpiries | None = None,
+        inline: str = "",
     ) -> Self:
         # A library that bypassed the two `wrap` methods would get a context that trusts no peer and has no certificate.
         return super().__new__(cls, ssl.PROTOCOL_TLS_CLIENT)
 
     def __init__(
-        self, build: Callable[[], ssl.SSLContext], files: Iterable[FilePath | None], read_expiries: ReadExpiries | None = None
+        self,
+        build: Callable[[], ssl.SSLContext],
+        files: Iterable[FilePath | None],
+        read_expiries: ReadExpiries | None = None,
+        inline: str = "",
     ) -> None:
         self._build = build
         self._files = [os.fspath(one) for one in files if one]
@@ -57,6 +66,7 @@ class RenewingContext(ssl.SSLContext):
         # Libraries read these two.
         self.check_hostname = self._context.check_hostname
         self.verify_mode = self._context.verify_mode
+        self.sources = (inline, *self._files)
         self._read_expiries = read_expiries
         self._expiries: list[CertificateExpiry] = []
         self._expiries_context: ssl.SSLContext | None = None
@@ -107,7 +117,8 @@ class RenewingContext(ssl.SSLContext):
 def process_expiries() -> set[CertificateExpiry]:
     """The certificates of every `RenewingContext` in this process."""
     with _contexts_lock:
-        contexts = list(_contexts)
+        # A service has many equal contexts, such as one for each user.
+        contexts = {context.sources: context for context in _contexts}.values()
     return {expiry for context in contexts for expiry in context.expiries()}
 
 

@@ -3,16 +3,13 @@
 from __future__ import annotations
 
 import datetime
-import logging
 from collections.abc import Iterable, Iterator
-from typing import Final, NamedTuple, final
+from typing import Final, NamedTuple
 
 from odradek.base.errors import ProtocolViolation
 from odradek.base.prometheus import Family, Metric, escaped
 from odradek.security.certificate_subject import certificate_expiry_ms, certificate_subject
 from odradek.security.pem import der_certificates_in
-
-log = logging.getLogger("odradek.net.tls")
 
 DAY_MS: Final = 86_400_000
 WARNING_MS: Final = 30 * DAY_MS
@@ -60,21 +57,3 @@ def expiry_families(expiries: Iterable[CertificateExpiry]) -> Iterator[Family]:
     earliest = {(escaped(one.store), escaped(one.subject)): one.expires_ms // 1_000 for one in sorted(expiries, reverse=True)}
     if earliest:
         yield EXPIRY, list(earliest.items())
-
-
-@final
-class ExpiryWarnings:
-    """Logs each certificate once a day when its expiry is near or past."""
-
-    def __init__(self) -> None:
-        self._logged: set[tuple[CertificateExpiry, int]] = set()
-
-    def check(self, expiries: Iterable[CertificateExpiry], now_ms: int) -> None:
-        due = {(one, (one.expires_ms - now_ms) // DAY_MS) for one in expiries if one.is_near(now_ms)}
-        for one, days_left in sorted(due - self._logged):
-            extra = {"store": one.store, "subject": one.subject, "expiry": one.date}
-            if days_left < 0:
-                log.error("certificate has expired", extra=extra)
-            else:
-                log.warning("certificate expires soon", extra=extra)
-        self._logged = due

@@ -16,7 +16,8 @@ from odradek.broker.authentication.tls_contexts import TlsContexts
 from odradek.config.broker.listeners import inter_broker_listener_name
 from odradek.config.broker.own_settings import CLUSTER_SECRET_FOLDER, SSL_RENEWAL_AUTHORITY
 from odradek.config.settings import Settings
-from odradek.security.certificate_expiry import CertificateExpiry, ExpiryWarnings, expiry_families
+from odradek.net.expiry_warnings import ExpiryWarnings
+from odradek.security.certificate_expiry import CertificateExpiry, expiry_families
 from odradek.security.cluster_secret import secret_id
 
 CERTIFICATES_INTERVAL_S: Final = 10.0

@@ -1,0 +1,29 @@
+"""The log lines of nodes and services about certificates that expire."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterable
+from typing import final
+
+from odradek.security.certificate_expiry import DAY_MS, CertificateExpiry
+
+log = logging.getLogger("odradek.net.tls")
+
+
+@final
+class ExpiryWarnings:
+    """Logs each certificate once a day when its expiry is near or past."""
+
+    def __init__(self) -> None:
+        self._logged: set[tuple[CertificateExpiry, int]] = set()
+
+    def check(self, expiries: Iterable[CertificateExpiry], now_ms: int) -> None:
+        due = {(one, (one.expires_ms - now_ms) // DAY_MS) for one in expiries if one.is_near(now_ms)}
+        for one, days_left in sorted(due - self._logged):
+            extra = {"store": one.store, "subject": one.subject, "expiry": one.date}
+            if days_left < 0:
+                log.error("certificate has expired", extra=extra)
+            else:
+                log.warning("certificate expires soon", extra=extra)
+        self._logged = due
