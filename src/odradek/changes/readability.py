@@ -5,8 +5,8 @@ It depends only on the typed fields of the reports, never on a text. *Staleness*
 
 from __future__ import annotations
 
-import time
 from collections.abc import Collection, Iterable
+from datetime import UTC, datetime
 from enum import Enum, IntEnum, auto
 from typing import Final, NamedTuple
 
@@ -132,7 +132,7 @@ def _situation(source: SourceReport, now_ms: int) -> str:
         return "has failed"
     if now_ms - source.polled_ms <= _STOPPED_MS:
         return "is behind its database"
-    since = time.strftime("%Y-%m-%d %H:%M:%S UTC", time.gmtime(source.polled_ms / 1_000))
+    since = datetime.fromtimestamp(source.polled_ms / 1_000, UTC).strftime("%Y-%m-%d %H:%M:%S UTC")
     return f"has been stopped or disconnected since {since}"
 
 
