@@ -10,7 +10,7 @@ from tests.connect.catalog.test_table_catalog import keyless
 from tests.connect.catalog.test_table_catalog import registry as registry
 from tests.connect.catalog.test_table_catalog import shop as shop
 from tests.connect.catalog.test_table_catalog import worker as worker
-from tests.connect.connectors.test_cdc_recovery import both, only_postgres
+from tests.connect.connectors.test_cdc_recovery import both, only_mariadb, only_postgres
 from tests.connect.connectors.test_cdc_recovery import server as server
 from tests.connect.connectors.test_cdc_recovery import servers as servers
 from tests.support.polling import until, wait_until
@@ -135,3 +135,22 @@ def test_a_fill_survives_a_restart_and_shows_no_large_value_early(shop, monkeypa
     wait_until(lambda: shop.catalog().tables["public.t"].filling == ("gift",))
     released.set()
     shop.assert_equal("t")
+
+
+@only_mariadb
+def test_a_cascading_delete_reads_no_other_child_rows(shop, rows_read):
+    large = 2**64 - 1
+    shop.sql(
+        "CREATE TABLE parent (id bigint unsigned PRIMARY KEY)", f"INSERT INTO parent VALUES (1), (2), (3), (4), ({large})",
+        "CREATE TABLE child (id int PRIMARY KEY, P bigint unsigned, FOREIGN KEY (p) REFERENCES parent (id) ON DELETE CASCADE)",
+        f"INSERT INTO child VALUES (1, 1), (2, 1), (3, 2), (4, NULL), (5, {large}), (6, 4)",
+    )  # fmt: skip
+    shop.start()
+    for statements in (
+        ["UPDATE child SET p = 2 WHERE id = 2", f"DELETE FROM parent WHERE id IN (1, {large})"],
+        ["DELETE FROM parent WHERE id = 3"],
+    ):
+        assert rows_read(*statements) == 0
+        shop.assert_equal("child")
+    assert rows_read("SET foreign_key_checks = 0", "DELETE FROM parent WHERE id = 4") == 2
+    shop.assert_equal("child")

@@ -178,7 +178,7 @@ class TableJob:
         return dict.fromkeys(self._info.partitions, 0)
 
     def _covers(self, record: ConsumerRecord) -> bool:
-        """Whether the scan of the table would have found the record's key."""
+        """Whether the scan of the table would have found the record's row. Any other record counts as a tombstone."""
         return True
 
     async def _read(self, progress: Progress, *, is_held: bool) -> tuple[Window, Progress]:
@@ -228,10 +228,10 @@ class TableJob:
         while records := await next_records(consumer, ends):
             old, changed = [], []
             for one in records:
-                if (key := one.key) is None or not self._covers(one):
+                if (key := one.key) is None:
                     continue
                 if one.offset < marks[one.partition]:
-                    plain = None if one.value is None else _PRESENT, ""
+                    plain = None if one.value is None or not self._covers(one) else _PRESENT, ""
                     content = self._content(key, one.value, one.headers) if self._has_values else plain
                     old.append((key_id(one.partition, key), one.partition, one.offset, *content))
                 elif DELETE_MARK not in one.headers:

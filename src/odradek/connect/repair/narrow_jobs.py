@@ -9,6 +9,7 @@ from odradek.client.consumer.core.fetched_part import ConsumerRecord
 from odradek.connect.connectors.cdc.envelope import ChangeEvents
 from odradek.connect.connectors.cdc.incremental import UnreadableTable, Window
 from odradek.connect.connectors.cdc.signals import Progress
+from odradek.connect.data.errors import DataError
 from odradek.connect.plugin.errors import ConnectError
 from odradek.connect.repair.job import Parts, TableJob
 from odradek.connect.repair.scope import Scope
@@ -56,11 +57,12 @@ class RangeJob(TableJob):
     async def _prepare(self) -> None:
         await super()._prepare()
         builder = await self._turns.query(self._builder)
-        # The ranges of one table have the same column.
-        self._field = builder.field_names.get(self._scope.ranges[0].column, "")
-        if builder.key_schema is None or self._field not in builder.key_schema.by_name:
-            raise ScopeUnusable("its partition key is not in the record key")
-        self._schema_name = builder.key_schema.by_name[self._field].name
+        columns = {rows.column for rows in self._scope.ranges}
+        if not columns <= builder.field_names.keys():
+            raise ScopeUnusable("its events lack the column that selects the changed rows")
+        self._field_names = builder.field_names
+        self._field_schemas = builder.schema.by_name["after"].by_name
+        self._is_by_key = columns <= set(self._shape.key)
 
     def _builder(self) -> ChangeEvents:
         try:
@@ -76,11 +78,13 @@ class RangeJob(TableJob):
         return {partition: mark if found[partition] < 0 else min(mark, found[partition]) for partition, mark in self._marks.items()}
 
     def _covers(self, record: ConsumerRecord) -> bool:
-        # Neither a tombstone nor a change since the start of the scan can lead to a delete.
-        if record.value is None or record.offset >= self._marks[self._info.partitions[record.partition]]:
-            return True
-        value = self._events.key_values(record.key, record.headers).get(self._field)
         try:
-            return any(rows.includes(value, self._schema_name) for rows in self._scope.ranges)
-        except ValueError as error:
-            raise ScopeUnusable("a key cannot be compared with the bounds of a partition") from error
+            values = self._events.key_values(record.key, record.headers) if self._is_by_key else self._events.row(record)
+            for rows in self._scope.ranges:
+                field = self._field_names[rows.column]
+                is_null = values.get(field) is None and not self._is_by_key
+                if not is_null and rows.includes(values.get(field), self._field_schemas[field].name):
+                    return True
+        except (ValueError, DataError) as error:
+            raise ScopeUnusable("a record cannot be compared with the changed partitions or foreign keys") from error
+        return False

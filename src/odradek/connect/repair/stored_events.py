@@ -71,6 +71,11 @@ class StoredEvents:
             return {}
         return found if isinstance(found, dict) else {}
 
+    def row(self, record: ConsumerRecord) -> Mapping[str, Any]:
+        """Empty unless the record is a change event with a row. Raises DataError."""
+        event = self._value.read(self._topic, record.value, record.headers)[0]
+        return (event["after"] or {}) if _is_envelope(event) else {}
+
     def digest(self, value: bytes | None, headers: Sequence[Header]) -> int | None:
         """Of the row, in which a null equals an absent column. None for a delete."""
         try:

@@ -184,15 +184,20 @@ class Watch:
                 is_blocked_at_start = self.is_ruled_out(name)
             if reason and self._watches(name) and state.phase != Phase.MISSING and not is_blocked_at_start:
                 await self.require_repair(name, reason)
-        await self._require_fills()
+        await self._require_narrow_repairs()
         await self._flush()
         return checked
 
-    async def _require_fills(self) -> None:
+    async def _require_narrow_repairs(self) -> None:
         changed, self._capture.changed_columns = self._capture.changed_columns, {}
         for name, shape in self.shapes.items() if changed else ():
             if name.lower() in changed and not self.is_ruled_out(name):
                 await self.require_repair(name, _COLUMNS_CHANGED, scope_of_columns(shape, changed[name.lower()]))
+        cascaded, self._capture.cascaded_rows = self._capture.cascaded_rows, {}
+        for name, ranges in cascaded.items():
+            if name in self.shapes and not self.is_ruled_out(name):
+                scope = Scope(ranges=tuple(ranges)) if self.shapes[name].key else None
+                await self.require_repair(name, "a foreign key may have cascaded a delete, which the binlog omits", scope)
 
     async def _flush(self) -> None:
         if not self._is_flushed:

@@ -130,6 +130,8 @@ class Capture(ABC):
         self.reasons: dict[str, str] = {}
         # By the lower-case name of a table, the columns that a statement has added, dropped or renamed without another effect.
         self.changed_columns: dict[str, set[str]] = {}
+        # By table, the only rows that a foreign key may have deleted.
+        self.cascaded_rows: dict[str, list[RowRange]] = {}
         # The tables whose TRUNCATE has no event.
         self.skipped_truncates: set[Table] = set()
         # If the log has DDL: the lower-case names of the tables whose rows it may have changed, and the number of all statements so far.

@@ -1,8 +1,9 @@
-"""Some rows of a table, selected by one column of its key, both as SQL and as a test of record keys. It does no I/O."""
+"""Some rows of a table, selected by one column, both as SQL and as a test of records. It does no I/O."""
 
 from __future__ import annotations
 
 from datetime import UTC, datetime, timedelta
+from decimal import Decimal
 from enum import StrEnum
 from typing import Final
 
@@ -38,28 +39,28 @@ class RowRange(msgspec.Struct, frozen=True):
     high: int | None = None
 
     def includes(self, value: object, schema_name: str | None) -> bool:
-        """`value` is from a record key. Raises ValueError unless the database would certainly decide the same."""
+        """`value` is from a record. Raises ValueError unless the database would certainly decide the same."""
         comparable = self._comparable(value, schema_name)
         if self.values or isinstance(comparable, str):
             return comparable in self.values
         return (self.low is None or comparable >= self.low) and (self.high is None or comparable < self.high)
 
     def _comparable(self, value: object, schema_name: str | None) -> int | str:
-        match self.kind, value:
-            case ValueKind.INTEGER, int(number):
-                return number
-            case ValueKind.TEXT, str(text):
+        match value:
+            case int() | Decimal() if self.kind is ValueKind.INTEGER and not isinstance(value, bool):
+                return int(value)
+            case str(text) if self.kind is ValueKind.TEXT:
                 return text
-            case ValueKind.TIME, str(text):
+            case str(text) if self.kind is ValueKind.TIME:
                 return time_us(text)
-            case ValueKind.TIME, int(count) if schema_name in _TIME_UNITS:
+            case int(count) if self.kind is ValueKind.TIME and schema_name in _TIME_UNITS:
                 try:
                     # This rules out the numbers that stand for infinity, which are not in order.
                     time = _EPOCH + count * _TIME_UNITS[schema_name]
                 except OverflowError as error:
                     raise ValueError(str(error)) from error
                 return (time - _EPOCH) // _MICROSECOND
-        raise ValueError(f"a key has no {self.kind} in {self.column}")
+        raise ValueError(f"a record has no {self.kind} in {self.column}")
 
 
 def time_us(text: str) -> int:

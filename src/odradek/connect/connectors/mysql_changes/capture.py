@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, final
@@ -9,9 +10,10 @@ from typing import TYPE_CHECKING, Any, Final, final
 from odradek.connect.connectors.cdc.capture import Capture, Details, InThread, LogPosition, Shape, WholeTable, wait_briefly
 from odradek.connect.connectors.cdc.envelope import ChangeEvents
 from odradek.connect.connectors.cdc.incremental import UnreadableTable, Window
+from odradek.connect.connectors.cdc.row_ranges import RowRange, ValueKind
 from odradek.connect.connectors.cdc.selection import Selection, Table
 from odradek.connect.connectors.cdc.signals import Progress
-from odradek.connect.connectors.mysql_changes.cascades import Cascades
+from odradek.connect.connectors.mysql_changes.cascades import Cascade, Cascades
 from odradek.connect.connectors.mysql_changes.chunks import MySqlChunks, RowsLocked
 from odradek.connect.connectors.mysql_changes.position import file_number
 from odradek.connect.connectors.mysql_changes.records import Records
@@ -27,6 +29,7 @@ _DENIED: Final = frozenset({1044, 1142, 1143})
 _UNKNOWN: Final = frozenset({1049, 1146})
 _COMMITS_WAIT_S: Final = 0.1
 _UNREADABLE: Final = "the connector's user needs SELECT on the whole table, because the binlog has all of its columns"
+_INTEGER_TYPE: Final = re.compile(r"(?:small|medium|big)?int\b")
 # MariaDB shows the default NULL as text.
 _COLUMNS: Final = """
     SELECT TABLE_SCHEMA, TABLE_NAME, COLUMN_NAME, COLUMN_KEY = 'PRI', COLUMN_TYPE, COLUMN_DEFAULT,
@@ -53,6 +56,8 @@ class MySqlCapture(Capture):
         self._chunk_size = settings.incremental_snapshot_chunk_size
         self.binlog: Binlog | None = None
         self.seen: set[Table] = set()
+        # By table and lower-case name, the names of the integer columns.
+        self._integer_columns: dict[tuple[Table, str], str] = {}
         self.cascades = Cascades(is_enabled=settings.table_catalog)
 
     def shapes(self) -> list[Shape]:
@@ -69,14 +74,32 @@ class MySqlCapture(Capture):
             return readable + unreadable
         traits = TableTraits(self._server, tables)
         self.cascades.foreign_keys = traits.foreign_keys
+        self._integer_columns = {
+            (key.child, name.lower()): name
+            for key in traits.foreign_keys
+            for name, _, declared, *_ in columns[key.child.schema, key.child.name]
+            if _INTEGER_TYPE.match(declared)
+        }
         return [*map(traits.described, readable), *(shape._replace(details=Details({}, "")) for shape in unreadable)]
 
     def definitions_version(self) -> object:
         return self.connection_count
 
     def note_cascades(self) -> None:
-        for child, parent in self.cascades.take().items():
-            self.needs_repair(child, f"a foreign key may have cascaded a change of {parent}, which the binlog omits")
+        for cascade in self.cascades.take():
+            key, rows = cascade.key, self._deleted_rows(cascade)
+            if rows is None:
+                self.needs_repair(key.child, f"a foreign key may have cascaded a change of {key.parent}, which the binlog omits")
+            else:
+                self.cascaded_rows.setdefault(str(key.child), []).append(rows)
+
+    def _deleted_rows(self, cascade: Cascade) -> RowRange | None:
+        column = self._integer_columns.get((cascade.key.child, cascade.key.columns[0]))
+        # Both `quoted` and a chunk's query would escape a percent sign.
+        if column is None or not cascade.deleted or "%" in column:
+            return None
+        numbers = ", ".join(map(str, sorted(cascade.deleted)))
+        return RowRange(column, ValueKind.INTEGER, f"t.{quoted(column)} IN ({numbers})", cascade.deleted)
 
     def read_whole(self, table: Table) -> WholeTable | None:
         binlog = self.binlog

@@ -39,6 +39,13 @@ class ForeignKey(NamedTuple):
         return effect
 
 
+class Cascade(NamedTuple):
+    """If the key can only have deleted the rows with certain values of one column, `deleted` has those."""
+
+    key: ForeignKey
+    deleted: frozenset[Any] | None
+
+
 def cascading_keys(table: Table, definition: str) -> list[ForeignKey]:
     """Those in the result of SHOW CREATE TABLE that can change the table's rows."""
     keys = []
@@ -58,6 +65,8 @@ class Cascades:
         self._is_enabled = is_enabled
         self.foreign_keys: Sequence[ForeignKey] = ()
         self._changes: dict[Table, set[str]] = {}
+        # The referenced values of the deleted rows. None stands for one that is not known to be an integer.
+        self._deleted: dict[ForeignKey, set[Any]] = {}
 
     def on_rows(self, builder: ChangeEvents, operation: str, rows: Sequence[tuple[Any, Any]]) -> None:
         """`rows` has each row before and after the change."""
@@ -66,15 +75,24 @@ class Cascades:
         changes = self._changes.setdefault(builder.table, set())
         if operation == "d":
             changes.add(_DELETED)
+            self._note_deleted(builder, rows)
             return
         for name, position in builder.positions.items():
             if any(before[position] != after[position] for before, after in rows):
                 changes.add(name.lower())
 
-    def take(self) -> dict[Table, Table]:
-        """The tables that the collected changes may have reached, each with its parent."""
+    def _note_deleted(self, builder: ChangeEvents, rows: Sequence[tuple[Any, Any]]) -> None:
+        for key in self.foreign_keys:
+            if key.parent == builder.table and len(key.referenced) == 1:
+                position = next((index for name, index in builder.positions.items() if name.lower() == key.referenced[0]), None)
+                values = (None if position is None else before[position] for before, _ in rows)
+                self._deleted.setdefault(key, set()).update(value if isinstance(value, int) else None for value in values)
+
+    def take(self) -> list[Cascade]:
+        """The foreign keys through which the collected changes may have reached a table."""
         changes, self._changes = self._changes, {}
-        reached: dict[Table, Table] = {}
+        deleted, self._deleted = self._deleted, {}
+        effects: dict[ForeignKey, set[str]] = {}
         parents = list(changes)
         while parents:
             parent = parents.pop()
@@ -82,11 +100,18 @@ class Cascades:
                 effect = key.effect(changes[parent]) if key.parent == parent else None
                 if not effect:
                     continue
-                reached.setdefault(key.child, parent)
+                effects[key] = effect
                 if not effect <= changes.setdefault(key.child, set()):
                     changes[key.child] |= effect
                     parents.append(key.child)
-        return reached
+        children = {key.child for key in effects}
+        cascades = []
+        for key, effect in effects.items():
+            values = deleted.get(key, {None})
+            # The binlog lacks the rows that the parent has lost to another foreign key.
+            is_known = effect == {_DELETED} and key.parent not in children and None not in values
+            cascades.append(Cascade(key, frozenset(values) if is_known else None))
+        return cascades
 
 
 def _unquoted(name: str) -> str:
