@@ -57,7 +57,7 @@ class TableTraits:
             self._descendants[parent_id].append(Table(*child))
         # The generated columns that the WAL lacks.
         self._generated: dict[int, list[GeneratedColumn]] = defaultdict(list)
-        can_send_generated = (connection.dialect.server_version_info or (0,))[0] >= GENERATED_COLUMNS_VERSION
+        can_send_generated = int((connection.dialect.server_version_info or (0,))[0]) >= GENERATED_COLUMNS_VERSION
         published = {table.table.id: table.published.values() for table in captured}
         for column in generated_columns(connection, own_ids, with_expressions=False):
             # A table that is not published yet joins a publication that sends them.
