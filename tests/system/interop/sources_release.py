@@ -1,0 +1,131 @@
+"""Record a followed PostgreSQL database and its views (format 7), for `test_sources_releases.py`.
+
+    python -m tests.system.interop.sources_release CHECKOUT COMMIT
+
+The archive includes PostgreSQL's data directory, with the slot, the publications and the event triggers that the release created.
+"""
+
+import os
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+import httpx
+import psycopg
+
+import odradek.sql
+from tests.support.database_server import DatabaseServer, _postgresql_directory
+from tests.support.polling import eventually
+from tests.system.interop.processing_release import WAIT_S, Processing
+
+RELEASES = Path(__file__).parent / "releases" / "sources"
+SERVERS = ("registry", "connect", "sql")
+TABLES = """
+    CREATE EXTENSION citext;
+    CREATE TYPE stage AS ENUM ('new', 'paid', 'delivered');
+    CREATE TABLE customers (email citext, id int PRIMARY KEY, country char(3), notes text);
+    ALTER TABLE customers ALTER notes SET STORAGE EXTERNAL;
+    INSERT INTO customers VALUES ('Ada@Example.org', 1, 'CZ', repeat('long ', 1000)), ('bo@example.org', 2, 'PL', NULL);
+    CREATE TABLE orders (id int PRIMARY KEY, customer int, stage stage, price numeric(8, 2), placed timestamp);
+    INSERT INTO orders SELECT n, 1 + n % 2, 'new', n * 1.25, '2024-02-29 01:02:03.456789' FROM generate_series(1, 6) AS n;
+    CREATE TABLE log (line text);
+    ALTER TABLE log REPLICA IDENTITY FULL;
+    INSERT INTO log VALUES ('same'), ('same'), ('other')
+"""
+STORED_CHANGES = (
+    "UPDATE orders SET stage = 'paid' WHERE id < 3; UPDATE orders SET stage = 'delivered' WHERE id = 3; DELETE FROM orders WHERE id = 6",
+    "ALTER TABLE orders ADD COLUMN coupon text DEFAULT 'none'",
+    "INSERT INTO log VALUES ('same')",
+)
+VIEWS = {
+    "revenue": "SELECT c.id, sum(o.price) AS total, count(*) AS n FROM shop.orders o JOIN shop.customers c ON c.id = o.customer GROUP BY 1",
+    "settled": "SELECT id, placed FROM shop.orders WHERE stage > 'new'",
+    "ada": "SELECT id, length(notes) AS size FROM shop.customers WHERE email = 'ADA@example.org' AND country = 'CZ'",
+    "repeats": "SELECT line, count(*) AS n FROM shop.log GROUP BY line",
+}
+
+
+class StoredPostgres(DatabaseServer):
+    """A server that starts from the data directory `stored`, if that exists."""
+
+    def __init__(self, stored):
+        super().__init__("postgresql")
+        self._stored = stored
+
+    @property
+    def url(self):
+        return f"postgresql://{self.user}@127.0.0.1:{self.port}/postgres"
+
+    def installed_version(self):
+        """The major version, as in the file PG_VERSION."""
+        output = subprocess.check_output([_postgresql_directory() / "postgres", "--version"], text=True)
+        return output.split()[2].partition(".")[0]
+
+    def stop_and_store(self):
+        self._process.send_signal(signal.SIGINT)
+        self._process.wait()
+        shutil.copytree(self._directory / "data", self._stored, ignore=shutil.ignore_patterns("postmaster.opts"))
+
+    def _run(self, command):
+        """Copies the stored directory in place of `initdb`."""
+        if not self._stored.exists():
+            super()._run(command)
+            return
+        data = shutil.copytree(self._stored, self._directory / "data")
+        data.chmod(0o700)
+        for path in (data, *data.rglob("*")):
+            os.chown(path, self._account.pw_uid, self._account.pw_gid)
+
+
+class Sources(Processing):
+    def sql(self):
+        return odradek.sql.connect(f"http://127.0.0.1:{self.sql_port}", dialect="standard")
+
+    def call_connector(self, method, action, body=None):
+        (name,) = httpx.get(f"{self.connect}/connectors", timeout=WAIT_S).json()
+        return httpx.request(method, f"{self.connect}/connectors/{name}/{action}", json=body, timeout=WAIT_S).raise_for_status()
+
+    def check(self, database):
+        """Wait until every table and view has the database's rows, without warnings."""
+        tables = database.execute("SELECT tablename FROM pg_tables WHERE schemaname = 'public'")
+        queries = {f"shop.{table}": f"SELECT * FROM {table}" for (table,) in tables} | VIEWS
+        with self.sql() as sql:
+            for name, query in queries.items():
+                expected = sorted(database.execute(query.replace("shop.", "")))
+                eventually(lambda name=name: _rows_or_problem(sql, name), expected, WAIT_S)
+
+
+def _rows_or_problem(sql, name):
+    try:
+        result = sql.execute(f"SELECT * FROM {name}")
+        rows = sorted(map(tuple, result))
+    except odradek.sql.SqlError as error:
+        return error.message
+    return result.warnings or rows
+
+
+def main(checkout, name):
+    with tempfile.TemporaryDirectory() as text, StoredPostgres(Path(text) / "postgres") as server:
+        platform = Sources(checkout.resolve() / "src", Path(text))
+        with platform.up(*SERVERS), psycopg.connect(server.url, autocommit=True) as database, platform.sql() as sql:
+            database.execute(TABLES)
+            sql.execute("SET 'session.timeout.ms' = '6000'")
+            sql.execute(f"CREATE SOURCE shop FROM '{server.url}'")
+            for view, query in VIEWS.items():
+                sql.execute(f"CREATE MATERIALIZED VIEW {view} AS {query}")
+            platform.check(database)
+            for change in STORED_CHANGES:
+                database.execute(change)
+            platform.check(database)
+            # It must not connect to this port again, which may belong to another program when the archive is opened.
+            platform.call_connector("PUT", "stop")
+            eventually(lambda: platform.call_connector("GET", "status").json()["tasks"], [], WAIT_S)
+        server.stop_and_store()
+        platform.archive(RELEASES / f"{name}.tar.xz")
+
+
+if __name__ == "__main__":
+    main(Path(sys.argv[1]), sys.argv[2])

@@ -1,0 +1,70 @@
+"""Format 7: a source resumes from the slot that a release created, and its views follow (see `sources_release.py`)."""
+
+import json
+
+import psycopg
+import pytest
+
+from tests.support.archives import unpack
+from tests.support.database_server import missing_reason
+from tests.support.odradek_node import SOURCE
+from tests.system.interop import sources_release as stored
+
+pytestmark = [
+    pytest.mark.always,
+    pytest.mark.timeout(600),
+    pytest.mark.skipif(missing_reason("postgresql") is not None, reason="PostgreSQL is not installed"),
+]
+
+# The first update leaves a TOAST value unchanged, which only the release has read.
+CHANGES_DURING_THE_UPGRADE = """
+    UPDATE customers SET email = 'ada@EXAMPLE.org' WHERE id = 1;
+    UPDATE orders SET customer = 1, stage = 'delivered' WHERE id = 5;
+    DELETE FROM orders WHERE id = 1;
+    DELETE FROM log WHERE ctid = '(0,1)'
+"""
+MIGRATIONS = (
+    "ALTER TABLE orders RENAME coupon TO voucher",
+    "INSERT INTO orders VALUES (7, 2, 'paid', 9.99, '2025-01-01', 'spring')",
+    "CREATE TABLE later (id int PRIMARY KEY); INSERT INTO later VALUES (1)",
+    "TRUNCATE log; INSERT INTO log VALUES ('new')",
+)
+
+
+def operations(platform):
+    """The kinds of the change events of one table, in which a second snapshot or a duplicate would show."""
+    output = platform.run(f"consume shop.public.orders -e -o json -b {platform.bootstrap} --registry {platform.registry}")
+    events = [json.loads(line)["value"] for line in output.splitlines()]
+    return [event["op"] for event in events if event]
+
+
+@pytest.mark.parametrize("archive", sorted(stored.RELEASES.glob("*.tar.xz")), ids=lambda archive: archive.name.partition(".")[0])
+def test_source_resumes_follows_migrations_and_is_dropped_whole(archive, tmp_path):
+    unpack(archive, tmp_path)
+    platform = stored.Sources(SOURCE, tmp_path)
+    server = stored.StoredPostgres(tmp_path / "postgres")
+    version = (tmp_path / "postgres" / "PG_VERSION").read_text().strip()
+    if server.installed_version() != version:
+        pytest.skip(f"the stored database needs PostgreSQL {version}: set ODRADEK_PGBIN")
+
+    with server, psycopg.connect(server.url, autocommit=True) as database, platform.up(*stored.SERVERS), platform.sql() as sql:
+        stored_operations = operations(platform)
+        database.execute(CHANGES_DURING_THE_UPGRADE)
+        # Apart from the port, the connector keeps the release's configuration.
+        platform.call_connector("PATCH", "config", {"database.port": str(server.port)})
+        platform.call_connector("PUT", "resume")
+        platform.check(database)
+        assert operations(platform) == [*stored_operations, "u", "d"]
+
+        for migration in MIGRATIONS:
+            database.execute(migration)
+        platform.check(database)
+
+        sql.execute(f"CREATE OR REPLACE SOURCE shop FROM '{server.url}'")
+        database.execute("UPDATE orders SET price = price + 1")
+        platform.check(database)
+
+        sql.execute("DROP SOURCE shop CASCADE")
+        assert [row[0] for row in sql.execute("SHOW ALL TOPICS") if row[0].startswith("shop")] == []
+        for catalog in ("pg_replication_slots", "pg_publication", "pg_event_trigger"):
+            assert database.execute(f"SELECT * FROM {catalog}").fetchall() == []
