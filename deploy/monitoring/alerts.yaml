@@ -117,7 +117,14 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has {{ $value }} corrupt segments."
-          description: Search its log for `segment is corrupt`, and replace those replicas from intact ones or from a backup.
+          description: The automatic repair has not finished. Check the disk, and search the log for `could not be repaired`.
+      - alert: OdradekLeaderUnreachable
+        expr: odradek_unreachable_leaders > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot replicate from {{ $value }} brokers."
+          description: "`odradek cluster status` names them. Check the network between the brokers, in both directions."
       # The services have already waited 30 seconds when they report these conditions.
       - alert: OdradekServiceLostBrokers
         expr: odradek_service_brokers_reachable == 0

@@ -55,8 +55,6 @@ AT_THE_START = {
     "odradek.broker.metrics.request_errors",
     "odradek.broker.metrics.request_times",
     "odradek.base.prometheus",
-    # No request needs the scrubber, and its task retries a failed import.
-    "odradek.broker.logs.scrubber",
     "odradek.broker.metrics.scrubber",
     "odradek.broker.metrics.self_balancing",
     "odradek.broker.metrics.share_groups",

@@ -373,6 +373,7 @@ class NodeRun:
         if self._store is not None:
             node.tiered = self._tiered_storage(self._store, foundation, tasks)
         upkeep = Upkeep(foundation, self._brokers, self._dialler, tasks, self._large_writes, cleaner_pool=self._given_pool)
+        await upkeep.restore_findings()
         upkeep.begin()
         self._control.begin(foundation, tasks)
         # The port opens just before the broker is unfenced: other nodes and clients connect as soon as they see that in the metadata.

@@ -67,6 +67,7 @@ TASKS: Final[Mapping[str, Failure]] = {
     "log cleaner": Failure(AGAIN, "compaction starts a second later"),
     "compaction of a log": Failure(GIVEN_UP, "one log is compacted later"),
     "log scrubber": Failure(AGAIN, "the check of closed segments restarts after its initial delay"),
+    "log repair": Failure(AGAIN, "a corrupt range is found or repaired later"),
     "timed flush": Failure(AGAIN, "flush.ms is exceeded by a second"),
     "loading of a coordinator": Failure(GIVEN_UP, "one partition's groups or transactions, until this node is elected its leader again"),
     "move between log directories": Failure(GIVEN_UP, "one replica stays in its current log directory"),

@@ -6,6 +6,7 @@ Handlers are stateless: they translate a request, call one of these components, 
 from __future__ import annotations
 
 import random
+from collections.abc import Callable, Iterable
 from concurrent.futures import Executor
 from dataclasses import field
 from typing import TYPE_CHECKING
@@ -48,6 +49,7 @@ if TYPE_CHECKING:
     from odradek.broker.tracing.tracer import Tracer
     from odradek.broker.transactions.coordinator import TransactionCoordinator
     from odradek.metadata.image import MetadataImage
+    from odradek.protocol.node_problems import Problem
     from odradek.storage.directories.log_directories import LogDirectories
 
 
@@ -81,10 +83,11 @@ class Node:
     share_partitions: SharePartitionLeaders | None = field(init=False, default=None)
     # None until the first batch for a topic that validates schema ids.
     schemas: SchemaEnforcement | None = field(init=False, default=None)
-    # None until the first check of the closed segments.
+    # None on a node that is only a controller.
     scrubber: Scrubber | None = field(init=False, default=None)
     # None without TLS and SASL.
     credentials: CredentialWatch | None = field(init=False, default=None)
+    problems: Callable[[], Iterable[Problem]] | None = field(init=False, default=None)
     # The other brokers.
     brokers: BrokerPeers = field(init=False)
     moves: ReplicaMoves = field(init=False)

@@ -70,7 +70,7 @@ class NodeMetrics:
         if self._endpoint is None:
             return
         from odradek.base.prometheus import at_hand, exposition
-        from odradek.broker.metrics.disks import disk_families, space_families, withdrawal_families
+        from odradek.broker.metrics.disks import space_families
         from odradek.broker.metrics.process import ProcessMetrics
         from odradek.broker.metrics.quorum import QuorumMetrics
         from odradek.broker.metrics.quorum_traffic import QuorumTraffic
@@ -87,9 +87,7 @@ class NodeMetrics:
             at_hand(ProcessMetrics(server.connections_by_listener, node.logs.directories, self._busy_s).families),
         )
         if upkeep is not None:
-            self._sources.append(at_hand(lambda: disk_families(node.logs.directories, upkeep.disks.slow_paths)))
-            withdrawals, staleness = upkeep.withdrawals, upkeep.staleness
-            self._sources.append(at_hand(lambda: withdrawal_families(withdrawals.withdrawn_count, is_stale=staleness.is_stale)))
+            self._sources.append(at_hand(lambda: _fault_families(node, upkeep)))
         if node.credentials is not None:
             self._sources.append(at_hand(node.credentials.families))
         if balancing is not None:
@@ -185,6 +183,14 @@ class NodeProbes:
         """Stop serving."""
         if self._endpoint is not None:
             self._endpoint.close()
+
+
+def _fault_families(node: Node, upkeep: Upkeep) -> Iterable[Family]:
+    from odradek.broker.metrics.disks import disk_families, withdrawal_families
+
+    yield from disk_families(node.logs.directories, upkeep.disks.slow_paths)
+    unreachable_count = len(upkeep.fetchers.unreachable_leaders())
+    yield from withdrawal_families(upkeep.withdrawals.withdrawn_count, unreachable_count, is_stale=upkeep.staleness.is_stale)
 
 
 def _share_families(node: Node) -> Iterable[Family]:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 from concurrent.futures import Executor
+from functools import partial
 from typing import TYPE_CHECKING, Final, final
 
 from odradek.broker.background import Background
@@ -15,7 +16,12 @@ from odradek.broker.foundation import Foundation
 from odradek.broker.logs.cleaner import LogCleaner
 from odradek.broker.logs.disk_watch import DiskWatch
 from odradek.broker.logs.group_commit import GroupCommit
+from odradek.broker.logs.healing.healer import Healer
+from odradek.broker.logs.healing.parts import HealingParts
 from odradek.broker.logs.housekeeping import LogHousekeeping
+from odradek.broker.logs.problems import problems_of
+from odradek.broker.logs.scrub_state import ScrubState
+from odradek.broker.logs.scrubber import Scrubber
 from odradek.broker.logs.timed_flush import TimedFlush
 from odradek.broker.node import Node
 from odradek.broker.quorum.broker_peers import BrokerPeers
@@ -101,6 +107,27 @@ class Upkeep:
         stale_timeout_ms = node.settings[METADATA_STALE_TIMEOUT_MS]
         self.staleness = StaleMetadataWatch(node.node_id, foundation.controller, foundation.link, node.metadata, brokers, stale_timeout_ms)
         self.staleness.listeners.append(lifecycle.request_fencing)
+        scrub_rate = node.settings[LOG_SCRUB_BYTES_PER_SECOND]
+        scrub_state = ScrubState(logs.filesystem, metadata_log_directory(node.settings), node.pool)
+        self._checks_segments = scrub_rate > 0
+        self._scrubber = node.scrubber = Scrubber(logs, node.pool, scrub_state, node.clock, scrub_rate)
+        healing_parts = HealingParts(
+            node_id=node.node_id,
+            logs=logs,
+            partitions=node.partitions,
+            metadata=node.metadata,
+            brokers=brokers,
+            fetchers=self.fetchers,
+            clock=node.clock,
+            pool=node.pool,
+        )
+        self._healer = Healer(healing_parts, scrub_state, self.cleaner.retry)
+        node.problems = partial(problems_of, node.settings, logs.directories, self._scrubber, self.disks, self.fetchers)
+
+    async def restore_findings(self) -> None:
+        """Block the ranges that an earlier run found corrupt, before anything reads them."""
+        if self._checks_segments:
+            await self._healer.restore()
 
     def begin(self) -> None:
         """Start log maintenance."""
@@ -116,7 +143,7 @@ class Upkeep:
             self._tasks.keep(TimedFlush(node.partitions, self.group_commit, node.clock).run, name="timed flush"),
             self._tasks.keep(self.cleaner.run, name="log cleaner"),
         ]
-        if node.settings[LOG_SCRUB_BYTES_PER_SECOND] > 0:
+        if self._checks_segments:
             self._running.append(self._tasks.keep(self._scrub, name="log scrubber"))
 
     def begin_registered(self) -> None:
@@ -132,6 +159,9 @@ class Upkeep:
         if node.settings[METADATA_STALE_TIMEOUT_MS] > 0:
             self._running.append(self._tasks.keep(self.staleness.run, name="stale metadata"))
             self._running.append(self._tasks.keep(self.staleness.query_while_idle, name="stale metadata"))
+        if self._checks_segments:
+            self._running.append(self._tasks.keep(self._healer.inspect_suspects, name="log repair"))
+            self._running.append(self._tasks.keep(self._healer.repair_logs, name="log repair"))
         node.metadata.add(foundation.lifecycle)
         node.metadata.add(self.fetchers)
         node.metadata.add(self.proposals)
@@ -147,14 +177,8 @@ class Upkeep:
         await self.cleaner.close()
 
     async def _scrub(self) -> None:
-        node = self._foundation.node
         await asyncio.sleep(SCRUB_DELAY_S)
-        if node.scrubber is None:
-            # Imported here, so that the start does not load it.
-            from odradek.broker.logs.scrubber import Scrubber
-
-            node.scrubber = Scrubber(node.logs, node.pool, node.rng, node.settings[LOG_SCRUB_BYTES_PER_SECOND])
-        await node.scrubber.run()
+        await self._scrubber.run()
 
     def _on_settings_changed(self, change: SettingsChange) -> None:
         if cordoned_log_directories(change.before) != cordoned_log_directories(change.after):

@@ -14,6 +14,8 @@ from dataclasses import dataclass
 from typing import NamedTuple, final
 
 UNKNOWN = -1
+# A fetch that waits, or finds the response full, also repeats its offset a few times.
+STUCK_FETCHES = 8
 
 
 @dataclass(slots=True)
@@ -26,6 +28,8 @@ class FollowerProgress:
     caught_up_at_ms: int = UNKNOWN
     fetched_at_ms: int = UNKNOWN
     leader_end_at_fetch: int = UNKNOWN
+    # How often it has fetched `end_offset` again, although the leader had records there.
+    repeats_count: int = 0
 
 
 class Proposal(NamedTuple):
@@ -111,11 +115,19 @@ class InSyncReplicas:
         elif end_offset >= follower.leader_end_at_fetch != UNKNOWN:
             # The follower has reached the log end offset as of its previous fetch, so it was caught up at that time.
             follower.caught_up_at_ms = max(follower.caught_up_at_ms, follower.fetched_at_ms)
+        is_repeat = follower.end_offset == end_offset < follower.leader_end_at_fetch
+        follower.repeats_count = follower.repeats_count + 1 if is_repeat else 0
         follower.end_offset = end_offset
         follower.broker_epoch = broker_epoch
         follower.fetched_at_ms = now_ms
         follower.leader_end_at_fetch = log_end_offset
         return has_start_moved
+
+    def is_stuck(self, replica: int) -> bool:
+        """Whether the follower keeps rejecting a batch. This is true at ever longer intervals: after 8, 16, 32 and so on repeats."""
+        follower = self._followers.get(replica)
+        repeats_count = 0 if follower is None else follower.repeats_count
+        return repeats_count >= STUCK_FETCHES and repeats_count.bit_count() == 1
 
     def on_standstill(self, deaf_ms: int, now_ms: int) -> None:
         """Do not count `deaf_ms`, for which the leader itself was stalled, as follower lag."""

@@ -78,6 +78,10 @@ class NotInMemory(OdradekError):
         self.pages = pages
 
 
+class KnownCorruption(StorageFailure):
+    """A read of a range that is known to be corrupt. It succeeds once the range has been repaired from another replica."""
+
+
 class CorruptIndex(OdradekError):
     """An index file is inconsistent. Recovery scans the segment and rebuilds its indexes."""
 

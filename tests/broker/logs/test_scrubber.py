@@ -1,16 +1,19 @@
 """The background check of closed segments reports real faults, and nothing that only changed while it was read."""
 
+import asyncio
 import errno
 import random
 
 import httpx
 import pytest
 
+from odradek.broker.logs.scrub_state import ScrubState
 from odradek.broker.logs.scrubber import Scrubber
 from odradek.broker.metrics.address import MetricsAddress
 from odradek.records.builder import encode_batch
 from odradek.records.header import HEADER_SIZE
 from odradek.records.record import Record
+from odradek.storage.errors import KnownCorruption
 from odradek.storage.segment.verification import STEP_BATCHES_MAX, STEP_BYTES
 from tests.broker.logs.test_old_segments import old_message
 from tests.simulator.machine.virtual_loop import InlineExecutor, run_in_virtual_time
@@ -31,7 +34,12 @@ class Scrubbed(Shelf, InlineExecutor):
         InlineExecutor.__init__(self)
         self.fill(batches)
         self.before_second_step = lambda: None
-        self.scrubber = Scrubber(self, self, random.Random(0), STEP_BYTES)
+        self.restart_scrubber()
+
+    def restart_scrubber(self):
+        state = ScrubState(self.filesystem, "/data", InlineExecutor())
+        state.load()
+        self.scrubber = Scrubber(self, self, state, self.clock, STEP_BYTES)
 
     def __iter__(self):
         return iter([self.log])
@@ -87,6 +95,40 @@ def test_flipped_bit_is_found_in_every_byte_except_the_leader_epoch():
     assert shelf.scrub() == ([], [])
 
 
+def test_reads_return_only_intact_batches_whichever_byte_is_corrupt():
+    data = batch(bytes(3_000))
+    for position in [*range(12), *range(16, HEADER_SIZE + 1)]:
+        shelf = Scrubbed([data] * 8)
+        intact = shelf.filesystem.read_bytes(FIRST_SEGMENT)
+        flip(shelf.filesystem, FIRST_SEGMENT, len(data) + position)
+        shelf.scrub()
+
+        blocked = []
+        for offset in range(8):
+            try:
+                served = shelf.log.read(offset, 1 << 20).read()
+            except KnownCorruption:
+                blocked.append(offset)
+                continue
+            assert served, position
+            assert intact.startswith(served, offset * len(data)), position
+        assert blocked in ([1], [1, 2, 3]), position
+
+
+def test_pass_continues_after_a_restart():
+    shelf = Scrubbed([batch("a")])
+    for _ in range(14):
+        shelf.fill([batch("a")])
+    with pytest.raises(TimeoutError):
+        run_in_virtual_time(shelf.clock, asyncio.wait_for(shelf.scrubber.verify_all(), 12.5))
+    before = shelf.submitted
+
+    shelf.restart_scrubber()
+    shelf.scrub()
+
+    assert shelf.submitted - before == 5
+
+
 def test_shortened_file_is_reported_until_its_segment_is_deleted():
     shelf = Scrubbed([batch("a")] * 2)
     shelf.filesystem.open(FIRST_SEGMENT).truncate(len(batch("a")))
@@ -109,7 +151,7 @@ def test_read_error_is_reported_unless_it_is_a_shortage(monkeypatch, code, corru
     def fail(*_):
         raise OSError(code, "failed")
 
-    monkeypatch.setattr("odradek.broker.logs.scrubber.verify_step", fail)
+    monkeypatch.setattr("odradek.broker.logs.inspection.verify_step", fail)
     assert Scrubbed([batch("a")]).scrub() == (corrupt, [])
 
 

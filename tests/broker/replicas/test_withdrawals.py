@@ -13,20 +13,13 @@ from odradek.protocol.messages import delete_records, delete_topics
 from odradek.protocol.messages import incremental_alter_configs as configs
 from odradek.storage.files.disk_space import AUTOMATIC, reserve_for
 from tests.simulator.clients.client import SimulatedClient
-from tests.simulator.lasting.cluster import DISK_BYTES, NODE_IDS, TOPIC, TOPIC_RESOURCE, Reader, SmallCluster, succeeds
+from tests.simulator.lasting.cluster import DISK_BYTES, NODE_IDS, TOPIC, TOPIC_RESOURCE, Reader, run_cluster, succeeds, write
 from tests.simulator.machine.disk import CrashKind
 from tests.simulator.machine.node import CONTROLLER_PORT
-from tests.simulator.machine.world import World
 
 LARGE = bytes(100_000)
 # Only a full disk makes retention and deletions happen within a test.
 PATIENT = {"log.retention.check.interval.ms": "3600000", "log.segment.delete.delay.ms": "3600000"}
-
-
-def run(scenario, settings=None, **shape):
-    world = World(seed=1)
-    world.run(scenario(SmallCluster(world, settings, **shape)))
-    assert world.mistakes == []
 
 
 def fill(node):
@@ -34,14 +27,13 @@ def fill(node):
     node.disk.mount().write_bytes("/other", bytes(node.disk.capacity_bytes - node.disk.used_bytes), sync=True)
 
 
-async def write(cluster, value):
-    await cluster.until(partial(cluster.write, cluster.admin, value))
-
-
 async def delete_topic(cluster):
     request = delete_topics.DeleteTopicsRequest(topic_names=[TOPIC], timeout_ms=2_000)
     assert (await cluster.admin.request(request, delete_topics.DeleteTopicsResponse, 5)).responses[0].error_code == ErrorCode.NONE
     await cluster.create(TOPIC, [NODE_IDS])
+    await asyncio.sleep(1)
+    # The new topic's leader epochs start again at 0.
+    cluster.scene.view.leaders.clear()
 
 
 async def lower_retention(cluster):
@@ -93,7 +85,7 @@ def test_full_cluster_is_read_and_administered_after_a_restart_and_resumes_write
         await remedy(cluster)
         await write(cluster, LARGE)
 
-    run(scenario, PATIENT)
+    run_cluster(scenario, PATIENT)
 
 
 def test_full_leader_stays_withdrawn_across_a_restart_until_deleted_records_free_its_disk():
@@ -116,7 +108,7 @@ def test_full_leader_stays_withdrawn_across_a_restart_until_deleted_records_free
         await asyncio.sleep(2)
         assert cluster.node(1).disk.mount().exists(f"/data/{BALLAST_NAME}")
 
-    run(scenario, PATIENT)
+    run_cluster(scenario, PATIENT)
 
 
 def test_withdrawn_replica_returns_when_the_others_cannot_continue_without_it():
@@ -131,7 +123,7 @@ def test_withdrawn_replica_returns_when_the_others_cannot_continue_without_it():
         await cluster.until(partial(cluster.commit, cluster.admin))
         assert cluster.registration().withdrawn_replicas == ()
 
-    run(scenario)
+    run_cluster(scenario)
 
 
 def test_controller_keeps_the_last_in_sync_replica_from_withdrawing():
@@ -151,7 +143,7 @@ def test_controller_keeps_the_last_in_sync_replica_from_withdrawing():
         assert response.directories[0].topics[0].partitions[0].error_code == ErrorCode.NOT_ENOUGH_REPLICAS
         assert cluster.registration().leader == 1
 
-    run(scenario, controllers_count=1)
+    run_cluster(scenario, controllers_count=1)
 
 
 def test_short_lived_node_on_a_large_disk_writes_no_ballast():
@@ -161,7 +153,7 @@ def test_short_lived_node_on_a_large_disk_writes_no_ballast():
         await asyncio.sleep(3)
         assert [node.disk.mount().exists(f"/data/{BALLAST_NAME}") for node in cluster.nodes] == [False, True, True]
 
-    run(scenario)
+    run_cluster(scenario)
 
 
 def test_brokers_keep_serving_without_a_quorum():
@@ -174,7 +166,7 @@ def test_brokers_keep_serving_without_a_quorum():
         assert await cluster.write(cluster.admin, b"after")
         assert await cluster.values() == [b"before", b"after"]
 
-    run(scenario, controllers_count=1)
+    run_cluster(scenario, controllers_count=1)
 
 
 def test_broker_with_stale_metadata_is_fenced_and_closed_until_it_catches_up():
@@ -190,4 +182,4 @@ def test_broker_with_stale_metadata_is_fenced_and_closed_until_it_catches_up():
         await cluster.scene.until_whole()
         assert await reader.is_served()
 
-    run(scenario, controllers_count=1)
+    run_cluster(scenario, controllers_count=1)

@@ -35,6 +35,7 @@ def concluded(replica: ReplicaEvidence, found: PartitionDescription = FOUND, lea
         (ReplicaEvidence(SERVING, log_end_offset=499), replace(FOUND, offline_ids=(3,)), Cause.BEHIND),
         (ReplicaEvidence(SERVING, log_end_offset=3), replace(FOUND, leader_id=NO_LEADER), Cause.NO_LEADER),
         (ReplicaEvidence(SERVING, is_responding=False), FOUND, Cause.SILENT),
+        (ReplicaEvidence(SERVING, is_withdrawn=True), FOUND, Cause.WITHDRAWN),
         (ReplicaEvidence(SERVING, is_new=True, log_end_offset=3), FOUND, Cause.FIRST_COPY),
         (ReplicaEvidence(SERVING, log_end_offset=499), FOUND, Cause.BEHIND),
         (ReplicaEvidence(SERVING, log_end_offset=500), FOUND, Cause.CAUGHT_UP),

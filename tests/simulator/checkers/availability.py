@@ -1,9 +1,10 @@
-"""What must hold while one node of three stays damaged: writes continue, a revocation applies, and the logs stay readable."""
+"""What must hold while one node of three stays damaged: writes continue, a revocation applies, and health and logs are useful."""
 
 from __future__ import annotations
 
+import re
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
 from tests.simulator.checkers.history import BrokenPromise
 
@@ -41,6 +42,17 @@ class Revocation:
             raise BrokenPromise(
                 "revoked everywhere", f"node {node_id} serves a reader {sent_s - self.revoked_s:.1f} s after its revocation"
             )
+
+
+def check_reported(problems: Sequence[str], node_id: int, symptom: str) -> None:
+    """One of the problems must name the node and match the pattern `symptom`."""
+    if not any(re.search(symptom, problem) and f"broker {node_id}" in problem for problem in problems):
+        raise BrokenPromise("truthful health", f"no problem of node {node_id} matches {symptom!r}: {problems}")
+
+
+def check_healthy(problems: Sequence[str]) -> None:
+    if problems:
+        raise BrokenPromise("truthful health", f"the fault has ended, but {problems[0]}")
 
 
 class LogVolume:

@@ -3,12 +3,24 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
+from functools import partial
 
 from odradek.base.error_codes import ErrorCode
-from odradek.config.broker.own_settings import LOG_DIR_RESERVE_BYTES, METADATA_STALE_TIMEOUT_MS
+from odradek.config.broker.own_settings import LOG_DIR_RESERVE_BYTES, LOG_SCRUB_BYTES_PER_SECOND, METADATA_STALE_TIMEOUT_MS
+from odradek.config.resource_type import ResourceType
 from odradek.metadata.partition_registration import PartitionRegistration
-from odradek.protocol.messages import create_acls, create_topics, fetch, offset_commit, produce, sasl_authenticate, sasl_handshake
+from odradek.protocol.messages import (
+    create_acls,
+    create_topics,
+    describe_configs,
+    fetch,
+    offset_commit,
+    produce,
+    sasl_authenticate,
+    sasl_handshake,
+)
+from odradek.protocol.node_problems import PROBLEMS_KEY, decode_problems
 from odradek.records.batch import check_crc, decode_records, iterate_batches
 from odradek.records.builder import encode_batch
 from odradek.records.record import Record
@@ -34,6 +46,7 @@ READER_PORT = 9094
 TOPIC_RESOURCE, LITERAL, ALL_OPERATIONS, DENY = 2, 3, 2, 2
 SETTINGS = {
     LOG_DIR_RESERVE_BYTES.name: str(LOG_DIR_RESERVE_BYTES.default),
+    LOG_SCRUB_BYTES_PER_SECOND.name: str(LOG_SCRUB_BYTES_PER_SECOND.default),
     METADATA_STALE_TIMEOUT_MS.name: str(METADATA_STALE_TIMEOUT_MS.default),
     "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     "allow.everyone.if.no.acl.found": "true",
@@ -118,6 +131,23 @@ class SmallCluster:
         response = await self.admin.request(create_acls.CreateAclsRequest(acls), create_acls.CreateAclsResponse, 3)
         return all(result.error_code == ErrorCode.NONE for result in response.results)
 
+    async def problems(self) -> list[str]:
+        """What an operator learns from the brokers, without early warnings."""
+        found = []
+        for node_id in NODE_IDS:
+            resource = describe_configs.DescribeConfigsResource(ResourceType.BROKER, str(node_id), [PROBLEMS_KEY])
+            request = describe_configs.DescribeConfigsRequest([resource])
+            self.admin.close()
+            try:
+                response = await self.admin.ask_node(node_id, request, describe_configs.DescribeConfigsResponse, 4)
+            except NoResponse:
+                found.append(f"broker {node_id} does not respond")
+            else:
+                found += [problem.what for problem in decode_problems(response.results[0].configs[0].value) if not problem.is_early_warning]
+            if self.scene.newest_image().cluster.brokers[node_id].is_fenced:
+                found.append(f"broker {node_id} is fenced")
+        return found
+
     async def values(self, index: int = 0) -> list[bytes | None]:
         """Everything that a consumer reads from offset 0 on."""
         records: list[Record] = []
@@ -160,6 +190,19 @@ class Reader:
         response = await self._client.request(credentials, sasl_authenticate.SaslAuthenticateResponse, 2)
         assert response.error_code == ErrorCode.NONE
         self._is_authenticated = True
+
+
+def run_cluster(
+    scenario: Callable[[SmallCluster], Coroutine], settings: Mapping[str, str] | None = None, *, controllers_count: int = 0
+) -> None:
+    world = World(seed=1)
+    world.run(scenario(SmallCluster(world, settings, controllers_count=controllers_count)))
+    assert world.mistakes == []
+
+
+async def write(cluster: SmallCluster, value: bytes) -> None:
+    """Write to the first partition until a write is acknowledged."""
+    await cluster.until(partial(cluster.write, cluster.admin, value))
 
 
 async def fetch_from(client: SimulatedClient, offset: int, index: int = 0, *, bytes_max: int = 1 << 18):

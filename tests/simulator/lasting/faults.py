@@ -2,19 +2,25 @@
 
 from __future__ import annotations
 
+import asyncio
 import errno
 import random
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass
 
-from tests.simulator.lasting.cluster import DISK_BYTES, NODE_IDS, TIMEOUT_MS, SmallCluster
+from odradek.records.batch import iterate_batches
+from odradek.storage.files.names import LOG_SUFFIX
+from tests.simulator.lasting.cluster import DISK_BYTES, NODE_IDS, TIMEOUT_MS, TOPIC, SmallCluster
 from tests.simulator.machine.disk_operations import CHANGES, OPENINGS
 from tests.simulator.machine.node import SimulatedNode
 from tests.simulator.machine.shortages import GROWING, Shortage
 
 # Longer than the fault lasts.
 STALL_MS = 55_000
+CORRUPTION_PAUSE_S = 4
+# No checksum covers a batch's leader epoch.
+LEADER_EPOCH_BYTES = range(12, 16)
 
 
 @dataclass(frozen=True)
@@ -23,6 +29,8 @@ class LastingFault:
 
     inject: Callable[[SmallCluster, SimulatedNode, random.Random], AbstractContextManager[None]]
     pause_s_max: int
+    # A pattern for what the brokers must report about the node, unless the fault can pass unnoticed.
+    symptom: str | None = None
     request_timeout_ms: int = TIMEOUT_MS
     # Whether the node may exit.
     is_fatal: bool = False
@@ -37,9 +45,11 @@ class LastingFault:
 @contextmanager
 def full_disk(cluster: SmallCluster, node: SimulatedNode, rng: random.Random) -> Iterator[None]:
     """Another program takes all or nearly all free space, once."""
-    node.disk.capacity_bytes = node.disk.used_bytes + rng.choice((0, 1_000, 800_000))
+    left_bytes = rng.choice((0, 1_000, 800_000))
+    mount = node.disk.mount()
+    mount.write_bytes("/other", bytes(DISK_BYTES - node.disk.used_bytes - left_bytes), sync=False)
     yield
-    node.disk.capacity_bytes = DISK_BYTES
+    mount.unlink("/other")
 
 
 @contextmanager
@@ -74,6 +84,28 @@ def slow_disk(cluster: SmallCluster, node: SimulatedNode, rng: random.Random) ->
 
 
 @contextmanager
+def corrupting_disk(cluster: SmallCluster, node: SimulatedNode, rng: random.Random) -> Iterator[None]:
+    """Every few seconds, a bit flips in a closed segment."""
+    mount = node.disk.mount()
+    intact: dict[str, bytes] = {}
+
+    async def corrupt() -> None:
+        while True:
+            directory = f"/data/{TOPIC}-{rng.randrange(len(NODE_IDS))}"
+            closed = sorted(name for name in mount.list_names(directory) if name.endswith(LOG_SUFFIX))[:-1]
+            path = f"{directory}/{rng.choice(closed)}"
+            batch = rng.choice(list(iterate_batches(intact.setdefault(path, mount.read_bytes(path)))))
+            position = rng.choice([position for position in range(batch.header.size) if position not in LEADER_EPOCH_BYTES])
+            mount.stored_file(path).flip_bit(batch.position + position, rng.randrange(8))
+            cluster.scene.note("fate", "a bit flips", {"path": path, "offset": batch.header.base_offset, "byte": position})
+            await asyncio.sleep(CORRUPTION_PAUSE_S * rng.random() * 2)
+
+    corrupting = asyncio.create_task(corrupt())
+    yield
+    corrupting.cancel()
+
+
+@contextmanager
 def exhausted_descriptors(cluster: SmallCluster, node: SimulatedNode, rng: random.Random) -> Iterator[None]:
     host = cluster.world.around.network.host(node.name)
     host.has_descriptors = False
@@ -105,13 +137,14 @@ def _cut_one_way(cluster: SmallCluster, node: SimulatedNode, rng: random.Random,
 
 
 FAULTS = (
-    LastingFault(full_disk, 5),
-    LastingFault(disk_kept_full, 25),
-    LastingFault(exceeded_quota, 25),
-    LastingFault(read_only_disk, 15, is_fatal=True),
+    LastingFault(full_disk, 5, "is full"),
+    LastingFault(disk_kept_full, 25, "is fenced"),
+    LastingFault(exceeded_quota, 25, "is full|is fenced"),
+    LastingFault(read_only_disk, 15, "is fenced", is_fatal=True),
     LastingFault(slow_disk, 40, request_timeout_ms=5_000),
-    LastingFault(exhausted_descriptors, 25),
+    LastingFault(exhausted_descriptors, 25, "does not respond"),
+    LastingFault(corrupting_disk, 5),
     # A follower that is cut off from its leader alone leaves the ISR after `replica.lag.time.max.ms`.
     LastingFault(one_way_link, 40),
-    LastingFault(one_way_links, 40, is_isolating=True),
+    LastingFault(one_way_links, 40, "is fenced", is_isolating=True),
 )

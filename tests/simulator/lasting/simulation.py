@@ -10,8 +10,9 @@ import asyncio
 from collections.abc import Mapping
 from functools import partial
 from itertools import count
+from unittest.mock import patch
 
-from tests.simulator.checkers.availability import REVOCATION_S_MAX, Availability, LogVolume, Revocation
+from tests.simulator.checkers.availability import REVOCATION_S_MAX, Availability, LogVolume, Revocation, check_healthy, check_reported
 from tests.simulator.checkers.history import BrokenPromise
 from tests.simulator.checkers.replica_checks import ClusterWitness, check_replicas
 from tests.simulator.lasting.cluster import NODE_IDS, RETRY_S, TOPIC, Reader, SmallCluster, succeeds
@@ -30,12 +31,16 @@ READ_PAUSE_S = 2.0
 # How long the fault outlasts the limits.
 MARGIN_S = 5
 RUN_S_MAX = 600
+SCRUB_REST_S = 5
+# A shortage is reported for 30 seconds after its last failure.
+HEALTHY_AGAIN_S_MAX = 45
 
 
 def simulate_lasting_fault(seed: int, fault: LastingFault | None = None, *, lines_max: int | None = LINES_KEPT_DEFAULT) -> Outcome:
     world = World(seed, lines_max=lines_max)
     run = _Run(world, fault or FAULTS[seed % len(FAULTS)])
-    return run_scenario(world, run.scenario(), run.cluster.scene)
+    with patch("odradek.broker.upkeep.SCRUB_DELAY_S", 0), patch("odradek.broker.logs.scrubber.REST_S", SCRUB_REST_S):
+        return run_scenario(world, run.scenario(), run.cluster.scene)
 
 
 class _Run:
@@ -94,6 +99,8 @@ class _Run:
             await cluster.until(cluster.revoke)
             self._revocation.revoked_s = cluster.now_s
             await asyncio.sleep(max(limit_s - cluster.now_s, REVOCATION_S_MAX) + MARGIN_S)
+            if fault.symptom is not None:
+                check_reported(await cluster.problems(), self._victim_id, fault.symptom)
         self._scene.note("fate", "the fault ends", {"longest_pause_s": round(self._availability.longest_pause_s, 1)})
         if fault.is_fatal and not victim.is_running:
             await victim.start()
@@ -131,6 +138,12 @@ class _Run:
     async def _verify(self) -> None:
         cluster = self.cluster
         self._log_volume.check()
+        # The scrubber needs a whole pass to find the last corruption.
+        await asyncio.sleep(3 * SCRUB_REST_S)
+        deadline_s = cluster.now_s + HEALTHY_AGAIN_S_MAX
+        while (problems := await cluster.problems()) and cluster.now_s < deadline_s:
+            await asyncio.sleep(READ_PAUSE_S)
+        check_healthy(problems)
         await self._scene.until_whole()
         for index, acknowledged in enumerate(self._acknowledged):
             await cluster.until(partial(cluster.write, cluster.admin, b"last", index))

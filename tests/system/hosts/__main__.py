@@ -6,6 +6,7 @@ import os
 import random
 import shutil
 import signal
+import subprocess
 import sys
 import tempfile
 from pathlib import Path
@@ -30,6 +31,8 @@ def parse_arguments():
     for name in arguments.faults:
         if name not in FAULTS:
             parser.error(f"there is no fault {name}")
+        if FAULTS[name].needs_disks and arguments.against == "kafka":
+            parser.error(f"{name} would stop Apache Kafka's node, so it runs only against Odradek")
     if arguments.set and arguments.against != "kafka":
         parser.error("--set needs --against kafka")
     return arguments
@@ -48,12 +51,13 @@ def main():
     os.chdir(directory)
 
     network = Network(directory, cables(len(HOSTS)))
-    if arguments.against == "kafka":
-        cluster = KafkaCluster(network, directory, dict(setting.split("=", 1) for setting in arguments.set))
-    else:
-        cluster = OdradekCluster(network, directory)
     rng = random.Random(arguments.seed)
     faults = [FAULTS[name] for name in arguments.faults or rng.sample(list(FAULTS), len(FAULTS))]
+    if arguments.against == "kafka":
+        faults = [fault for fault in faults if not fault.needs_disks]
+        cluster = KafkaCluster(network, directory, dict(setting.split("=", 1) for setting in arguments.set))
+    else:
+        cluster = OdradekCluster(network, directory, has_disks=any(fault.needs_disks for fault in faults))
     run = Run(network, cluster, [name for name in LOADS if name not in arguments.without], rng)
     asyncio.run(run.perform(faults))
 
@@ -64,6 +68,8 @@ def main():
         sys.exit(1)
     if not arguments.keep:
         run.kill_processes()
+        for path in cluster.disks.values():
+            subprocess.run(["umount", "--lazy", path], check=True)
         shutil.rmtree(directory)
 
 

@@ -13,6 +13,7 @@ BROKER_PORT = 9092
 CONTROLLER_PORT = 10092
 BOOTSTRAP = ",".join(f"{name_of(node)}:{BROKER_PORT}" for node in NODES)
 START_S_MAX = 300
+DISK_BYTES = 384 << 20
 
 
 def start_logged(network, host, name, words):
@@ -22,11 +23,15 @@ def start_logged(network, host, name, words):
 
 
 class OdradekCluster:
-    """TLS, SCRAM and ACLs, from one command per machine."""
+    """TLS, SCRAM and ACLs, from one command per machine. With `has_disks`, each machine has its own small file system."""
 
-    def __init__(self, network, directory):
+    def __init__(self, network, directory, *, has_disks=False):
         self._network = network
         self._machines = Machines("dns", directory, [network.cables[node] for node in NODES], keeps_logs=True)
+        self.disks = {node: directory / name_of(node) for node in NODES if has_disks}
+        for path in self.disks.values():
+            # The mounts exist only in this run's namespace.
+            subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={DISK_BYTES},mode=755", "none", path], check=True)
         follow_page(self._machines, restarts=False)
         self.client_settings = parse_properties((directory / name_of(1) / "data.security" / "client.properties").read_text())
         self.client_settings.pop("bootstrap.servers", None)
@@ -45,6 +50,7 @@ class KafkaCluster:
     def __init__(self, network, directory, settings):
         self._network = network
         self._processes = {}
+        self.disks = {}
         self.client_settings = {}
         formatting = []
         for node in NODES:

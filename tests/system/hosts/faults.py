@@ -3,6 +3,7 @@
 import asyncio
 import signal
 from collections.abc import Callable
+from contextlib import suppress
 from enum import Enum
 from typing import NamedTuple
 
@@ -22,6 +23,8 @@ class Expectation(Enum):
     NO_ALARM = "no alarm"
     # No broker is fenced. Writes may wait for the ISR until the network heals.
     NO_FENCING = "no fencing"
+    # No broker is fenced, and Odradek's clients and services follow the moved leaderships within the target.
+    HANDOVER = "handover"
     # Only safety and recovery are checked.
     RECOVERY = "recovery"
 
@@ -40,6 +43,10 @@ class Fault(NamedTuple):
     name: str
     inject: Callable
     expectation: Expectation
+
+    @property
+    def needs_disks(self):
+        return self.expectation is Expectation.HANDOVER
 
 
 FAULTS = {}
@@ -129,6 +136,32 @@ async def host_vanishes(scene):
 @fault(Expectation.FAILOVER)
 async def controller_returns_at_new_address(scene):
     await _lose_power(scene, scene.controller, moves=True)
+
+
+# Disks
+
+
+def _fill(path):
+    with suppress(OSError), path.open("wb", buffering=0) as file:
+        while True:
+            file.write(bytes(1 << 20))
+
+
+async def _fill_disk(scene, node):
+    path = scene.cluster.disks[node] / "another-program.log"
+    await asyncio.to_thread(_fill, path)
+    await asyncio.sleep(BRIEF_S)
+    path.unlink()
+
+
+@fault(Expectation.HANDOVER)
+async def full_disk(scene):
+    await _fill_disk(scene, scene.follower)
+
+
+@fault(Expectation.HANDOVER)
+async def full_disk_of_controller(scene):
+    await _fill_disk(scene, scene.controller)
 
 
 # Loss and delay

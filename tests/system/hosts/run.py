@@ -20,6 +20,7 @@ from tests.system.hosts.network import CLIENTS, NODES
 LOADS = {"odradek": odradek_load, "services": service_load, "librdkafka": librdkafka_load}
 # Odradek's clients and services resume within this time after the fencing.
 AFTER_FENCING_S_MAX = 3.0
+HANDOVER_S_MAX = 5.0
 # This only ends a run that would hang.
 RECOVERY_S_MAX = 300
 POLL_S = 1.0
@@ -159,8 +160,12 @@ class Run:
             misses += [f"{error.client} failed: {error.detail}" for error in errors if error.client in own_names]
         if fault.expectation is Expectation.NO_ALARM:
             misses += [f"false alarm: {line}" for line in alarms]
-        if fault.expectation in (Expectation.NO_ALARM, Expectation.NO_FENCING) and fencing_s is not None:
+        if fault.expectation in (Expectation.NO_ALARM, Expectation.NO_FENCING, Expectation.HANDOVER) and fencing_s is not None:
             misses.append("a live broker was fenced")
+        if fault.expectation is Expectation.HANDOVER:
+            misses += [
+                f"{client.name} paused for {pauses[client]:.1f} s" for client in self._own_clients if pauses[client] > HANDOVER_S_MAX
+            ]
         if fault.expectation is Expectation.FAILOVER and fencing_s is None:
             misses.append("no broker was fenced")
         elif fault.expectation is Expectation.FAILOVER:

@@ -29,6 +29,7 @@ from tests.system.simulation.planted_cluster_bugs import (
     proposed_sets_count_at_once,
 )
 from tests.system.simulation.planted_coordinator_bugs import PLANTED_COORDINATOR_BUGS, former_members_commit_offsets_in_transactions
+from tests.system.simulation.planted_lasting_bugs import PLANTED_LASTING_BUGS
 from tests.system.simulation.planted_moments import (
     PLANTED_BUGS_OF_MOMENTS,
     Plant,
@@ -69,6 +70,7 @@ SCENARIO_OF: Final[Mapping[Plant, Scenario]] = {
     **PLANTED_TIERING_BUGS,
     **PLANTED_STREAMS_GROUP_BUGS,
     **PLANTED_SHARE_BUGS,
+    **PLANTED_LASTING_BUGS,
 }
 
 

@@ -143,6 +143,8 @@ class ShardRunner(Generic[AnyShard]):
             # Whatever this partition contains, only the groups or transactions that it owns are affected.
             if self.state is not RunnerState.OVER:
                 self.is_log_wrong = not isinstance(error, (StorageFailure, OSError))
+                if isinstance(error, CorruptRecords):
+                    self.partition.log.suspect()
                 self.fail()
                 extra = {"partition": str(self.partition.topic_partition), "reason": str(error)}
                 is_foreseen = isinstance(error, (CorruptRecords, StorageFailure, OSError))

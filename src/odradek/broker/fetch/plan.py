@@ -15,13 +15,13 @@ from collections.abc import Sequence
 from typing import Final, final
 
 from odradek.base.error_codes import NO_ERROR, ErrorCode
-from odradek.base.errors import StorageFailure
+from odradek.base.errors import CorruptRecords, StorageFailure
 from odradek.base.identifiers import Uuid
 from odradek.broker.replicas.partition import Partition
 from odradek.broker.replicas.registry import PartitionRegistry
 from odradek.metadata.image import MetadataImage
 from odradek.net.output import FileRange
-from odradek.storage.errors import NotInMemory, OffsetOutOfRange
+from odradek.storage.errors import KnownCorruption, NotInMemory, OffsetOutOfRange
 from odradek.storage.files.page_cache import ColdPages
 from odradek.storage.segment.transaction_index import AbortedTransaction
 
@@ -336,6 +336,10 @@ def read_one(
         return result
     except OffsetOutOfRange:
         return PartitionResult(fetch, partition, ErrorCode.OFFSET_OUT_OF_RANGE)
+    except (KnownCorruption, CorruptRecords):
+        # Clients retry a storage error, which is right only if another replica can repair this one.
+        has_peers = partition.registration is not None and len(partition.registration.replicas) > 1
+        return PartitionResult(fetch, partition, ErrorCode.KAFKA_STORAGE_ERROR if has_peers else ErrorCode.CORRUPT_MESSAGE)
     except StorageFailure:
         return PartitionResult(fetch, partition, ErrorCode.KAFKA_STORAGE_ERROR)
     if found.size > 0:

@@ -30,6 +30,7 @@ from odradek.protocol.messages.describe_configs import (
     DescribeConfigsResponse,
     DescribeConfigsResult,
 )
+from odradek.protocol.node_problems import PROBLEMS_KEY, encode_problems
 from odradek.protocol.tracing import CORRUPT_SEGMENTS_KEY, CREDENTIALS_KEY, STALLED_TABLES_KEY, TRACE_RESOURCES
 from odradek.security.acl import AclOperation, ResourceKind
 
@@ -97,6 +98,9 @@ def _result(
         entries = [_stalled_tables(node, context)]
     if resource.resource_type == ResourceType.BROKER and resource.resource_name and wanted.keys == {CORRUPT_SEGMENTS_KEY}:
         entries = [_corrupt_segments(node)]
+    if resource.resource_type == ResourceType.BROKER and resource.resource_name and wanted.keys == {PROBLEMS_KEY}:
+        problems = () if node.problems is None else node.problems()
+        entries = [DescribeConfigsResourceResult(name=PROBLEMS_KEY, value=encode_problems(problems), read_only=True)]
     if resource.resource_type == ResourceType.BROKER and resource.resource_name and wanted.keys == {CREDENTIALS_KEY} and node.credentials:
         entries = [DescribeConfigsResourceResult(name=CREDENTIALS_KEY, value=node.credentials.describe(), read_only=True)]
     result.configs = entries

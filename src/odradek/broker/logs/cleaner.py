@@ -131,6 +131,10 @@ class LogCleaner:
             else:
                 del self._uncleanable[partition]
 
+    def retry(self, held: Log) -> None:
+        """Clean a log again that has been repaired."""
+        self._uncleanable.pop(held.topic_partition, None)
+
     async def _end_idle_processes(self) -> None:
         if self._runner is not None and self._runner.processes.has_idle():
             await asyncio.get_running_loop().run_in_executor(self._threads, self._runner.processes.end_idle)
@@ -270,6 +274,7 @@ class LogCleaner:
 
     def _set_aside(self, held: Log, error: Exception) -> None:
         self._uncleanable[held.topic_partition] = held
+        held.suspect()
         log.error(
             "log is marked uncleanable until the next restart and will keep growing",
             extra={"partition": str(held.topic_partition), "reason": str(error)},
@@ -282,7 +287,8 @@ def _can_be_cleaned(held: Log) -> bool:
     """Retention is over soon and worth waiting for. A move or an upload could block a cleaner thread for hours."""
     is_free = all(lease.work is Work.RETENTION for lease in held.owner.leases)
     # Recovery rescans a log from an unresolved gap on, and would mistake the cleaner's gaps for lost records.
-    return is_free and held.configuration.is_compacted and not held.is_offline and held.hole_offset is None
+    is_intact = held.hole_offset is None and not held.known_damage()
+    return is_free and held.configuration.is_compacted and not held.is_offline and is_intact
 
 
 def _runner_type() -> type[CleanerRunner]:

@@ -18,6 +18,7 @@ RESERVE: Final = Metric("odradek_log_directory_reserve_bytes", ("directory",), "
 FULL: Final = Metric("odradek_log_directory_full", ("directory",), "1 while the directory rejects records for lack of space, otherwise 0.")
 NO_DESCRIPTORS: Final = Metric("odradek_file_descriptors_exhausted", (), "1 while the node keeps running out of file descriptors.")
 WITHDRAWN: Final = Metric("odradek_withdrawn_replicas", (), "Local replicas that have left their ISRs because they cannot write.")
+UNREACHABLE: Final = Metric("odradek_unreachable_leaders", (), "Brokers from which this broker should replicate and gets no response.")
 STALE: Final = Metric("odradek_metadata_stale", (), "1 while the broker does not serve because it cannot apply committed metadata.")
 
 
@@ -31,8 +32,9 @@ def space_families(directories: DirectorySet) -> Iterator[Family]:
     yield NO_DESCRIPTORS, [((), int(directories.lacks_descriptors))]
 
 
-def withdrawal_families(withdrawn_count: int, *, is_stale: bool) -> Iterator[Family]:
+def withdrawal_families(withdrawn_count: int, unreachable_count: int, *, is_stale: bool) -> Iterator[Family]:
     yield WITHDRAWN, [((), withdrawn_count)]
+    yield UNREACHABLE, [((), unreachable_count)]
     yield STALE, [((), int(is_stale))]
 
 

@@ -9,8 +9,8 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, Final, final
 
 from odradek.base.backoff import Backoff
@@ -105,6 +105,22 @@ class FollowerFetchers:
         """Return each followed partition's lag behind its leader's high watermark, in offsets."""
         return [lag for fetcher in self._fetchers.values() for lag in fetcher.session.lags()]
 
+    def unreachable_leaders(self) -> list[int]:
+        """The brokers that lead partitions of this node and do not respond to it."""
+        return sorted(leader for leader, fetcher in self._fetchers.items() if fetcher.is_cut_off)
+
+    @contextmanager
+    def paused(self, partition: Partition) -> Iterator[None]:
+        """Stop replicating a partition until the block ends or its metadata changes. A response that is in flight is discarded."""
+        self._follow(partition.topic_id, partition.index, None)
+        try:
+            yield
+        finally:
+            current = self._parts.partitions.by_id(partition.topic_id, partition.index)
+            # `close` removes all fetchers.
+            if self._fetchers and current is not None and current.leader_id not in (current.node_id, NO_LEADER):
+                self._follow(current.topic_id, current.index, (current.leader_id, current.leader_epoch))
+
     def close(self) -> None:
         """Stop all fetchers."""
         for fetcher in self._fetchers.values():
@@ -161,6 +177,10 @@ class _Fetcher:
         # The address of the current connection or attempt, and the timeout of the attempt while it is in progress.
         self._address: Address | None = None
         self._connecting: asyncio.Timeout | None = None
+
+    @property
+    def is_cut_off(self) -> bool:
+        return self.session.is_needed and not self._was_reached
 
     def check_address(self, *, has_restarted: bool) -> None:
         """Abandon the connection or attempt if the leader has moved or restarted. Even an unchanged name may now have another address."""

@@ -66,6 +66,7 @@ class Partition:
         "has_enough_in_sync",
         "has_moved",
         "index",
+        "is_being_replaced",
         "is_flush_refused",
         "is_internal",
         "is_leader",
@@ -108,6 +109,8 @@ class Partition:
         self.is_stopped = False
         # Whether this replica has left the partition to the others because it cannot write (`withdrawals`).
         self.is_withdrawn = False
+        # Set to withdraw a corrupt replica (`healing.replica_replacement`), and cleared if it has to return early.
+        self.is_being_replaced = False
         # For a stopped partition: whether it was reassigned to other brokers rather than deleted.
         self.has_moved = False
         # Metrics: fetches served since the partition was opened.
@@ -344,6 +347,8 @@ class Partition:
             return
         log_end_offset = self.log.log_end_offset
         has_start_moved = self.followers.on_fetch(replica, end_offset, broker_epoch, log_start_offset, log_end_offset=log_end_offset)
+        if end_offset < log_end_offset and self.followers.in_sync.is_stuck(replica):
+            self.log.suspect(end_offset)
         if self.advance_high_watermark():
             self._wake_waiting()
         elif has_start_moved:

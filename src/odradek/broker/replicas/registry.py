@@ -138,7 +138,7 @@ class PartitionRegistry:
         self.on_deferred: Callable[[], None] | None = None
         # Increases whenever a partition is added, removed or reconfigured.
         self.configurations_count = 0
-        # Set when the metadata shows a replica as withdrawn. `withdrawals` clears it, and decides when the replica returns.
+        # Set when the metadata shows a replica as withdrawn, or when one is being replaced. `withdrawals` clears it.
         self.has_new_withdrawal = False
         self._image = EMPTY_IMAGE
         self._on_placement = on_placement
@@ -271,6 +271,25 @@ class PartitionRegistry:
             if partition is not None:
                 log.info("partition has disk space again", extra={"partition": str(partition.topic_partition)})
                 self._apply(partition, registration)
+
+    def start_empty(self, partition: Partition) -> None:
+        """Rename the log of a withdrawn replica to `-stray`, and give the replica an empty one.
+
+        Raises:
+            StorageFailure: the log could not be renamed, and the replica is offline.
+        """
+        registration = partition.registration
+        assert registration is not None
+        assert partition.is_withdrawn
+        self._remove(partition.topic, partition.index, has_moved=True)
+        try:
+            self._logs.set_aside(partition.topic_partition)
+        except StorageFailure as error:
+            self._note_offline(partition.topic, partition.index, str(error))
+            raise
+        empty = self._open(partition.topic, partition.topic_id, partition.index, partition.log.configuration, LOST_DIRECTORY)
+        if empty is not None:
+            self._apply(empty, registration)
 
     def drop_failed(self) -> None:
         """Take the partitions of failed log directories offline, and fail their waiting requests."""

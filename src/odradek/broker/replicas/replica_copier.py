@@ -24,6 +24,7 @@ from odradek.base.error_numbers import (
     OFFSET_OUT_OF_RANGE,
 )
 from odradek.base.errors import CorruptRecords, ProtocolViolation, StorageFailure
+from odradek.broker.quorum.wait_log import Waits
 from odradek.broker.replicas.large_writes import LargeWrite, LargeWrites
 from odradek.broker.replicas.leader_session import FollowedPartition, LeaderSession
 from odradek.broker.replicas.partition import Partition
@@ -97,6 +98,7 @@ class ReplicaCopier:
 
     __slots__ = (
         "_detached",
+        "_failure_lines",
         "_large_writes",
         "_on_written",
         "_partitions",
@@ -121,6 +123,7 @@ class ReplicaCopier:
         self._partitions = partitions
         self._large_writes = large_writes
         self._on_written = on_written
+        self._failure_lines = Waits(quiet_s=0)
         self._under_way: list[_Write] = []
         # The writes that the next request does not wait for.
         self._detached: list[_Write] = []
@@ -290,7 +293,7 @@ class ReplicaCopier:
 
     def _refused(self, followed: FollowedPartition, partition: Partition, error: Exception, now_ms: i64) -> None:
         self._session.delay(followed, now_ms)
-        if not isinstance(error, NoRoom):
+        if not isinstance(error, NoRoom) and self._failure_lines.due(partition.topic_partition, int(now_ms) / 1000) is not None:
             log.error("replication of a partition failed", extra={"partition": str(partition.topic_partition), "reason": str(error)})
 
     def _cut(self, partition: Partition, fetched: FetchedPartition) -> None:

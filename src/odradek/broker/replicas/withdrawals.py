@@ -20,14 +20,16 @@ from odradek.broker.quorum.broker_peers import BrokerPeers
 from odradek.broker.quorum.metadata_publisher import MetadataPublisher
 from odradek.broker.quorum.wait_log import Waits
 from odradek.broker.replicas.directory_assignments import DirectoryAssignments
+from odradek.broker.replicas.partition import Partition
 from odradek.broker.replicas.registry import PartitionRegistry
 from odradek.config.topic.log_configuration import LogConfiguration
+from odradek.metadata.feature_levels import DIRECTORY_IDS_SINCE
 from odradek.metadata.image import MetadataImage
 from odradek.metadata.partition_registration import PartitionRegistration
 from odradek.metadata.topics import TopicImage
 from odradek.protocol.messages.describe_log_dirs import DescribeLogDirsRequest, DescribeLogDirsResponse
 from odradek.replication.high_watermark import effective_min_in_sync
-from odradek.replication.withdrawal import can_others_continue
+from odradek.replication.withdrawal import can_others_continue, can_others_take_over
 from odradek.storage.directories.log_directories import LogDirectories
 from odradek.storage.files.disk_space import reserve_for, resume_bytes_for
 
@@ -115,7 +117,9 @@ class Withdrawals:
         self.withdrawn_count = withdrawn_count
         now_s = asyncio.get_running_loop().time()
         if leaving_count and self._lines.due("leaving", now_s) is not None:
-            log.warning("replicas that cannot write are leaving their leaderships and ISRs", extra={"replicas": leaving_count})
+            log.warning(
+                "replicas that are corrupt or cannot write are leaving their leaderships and ISRs", extra={"replicas": leaving_count}
+            )
         if returning_count and self._lines.due("returning", now_s) is not None:
             log.info("withdrawn replicas are returning", extra={"replicas": returning_count})
 
@@ -129,10 +133,14 @@ class Withdrawals:
         self, topic: TopicImage, index: int, registration: PartitionRegistration, unwritable: Collection[Uuid]
     ) -> Uuid | None:
         """The directory id that the metadata should have for the replica, or None to leave it unchanged."""
+        partition = self._partitions.by_id(topic.id, index)
+        if partition is not None and partition.is_being_replaced:
+            if self._can_be_replaced(partition, registration):
+                return LOST_DIRECTORY
+            partition.is_being_replaced = False
         assigned = registration.directory_of(self._node_id)
         if assigned != LOST_DIRECTORY and assigned not in unwritable:
             return None
-        partition = self._partitions.by_id(topic.id, index)
         directory = self._logs.directory_of(TopicPartition(topic.name, index))
         if partition is None or directory is None:
             # The log could not be created or opened, so the replica has nothing to return with.
@@ -147,3 +155,12 @@ class Withdrawals:
         if registration.has_leader and can_others_continue(self._node_id, registration.isr, self._full_brokers, min_in_sync):
             return LOST_DIRECTORY
         return actual
+
+    def _can_be_replaced(self, partition: Partition, registration: PartitionRegistration) -> bool:
+        image = self._metadata.image
+        if not registration.has_leader or image.features.metadata_version_or_minimum < DIRECTORY_IDS_SINCE:
+            return False
+        brokers = image.cluster.brokers
+        live = [replica for replica in registration.working_replicas if replica in brokers and brokers[replica].is_active]
+        min_in_sync = effective_min_in_sync(partition.log.configuration.min_insync_replicas, len(registration.replicas))
+        return can_others_take_over(self._node_id, registration.isr, live, min_in_sync)

@@ -22,6 +22,7 @@ from odradek.client.admin.consistent_view import agreeing_view
 from odradek.client.admin.core.cluster_calls import BrokerListing, ClusterListing, QuorumDescription
 from odradek.client.connection.core.cluster import NO_LEADER, Cluster, PartitionDescription
 from odradek.client.errors import UnsupportedByBroker
+from odradek.protocol.node_problems import Problem
 
 # Keeps the status on one screen. `-o json` lists every partition.
 PARTITIONS_SHOWN_MAX: Final = 10
@@ -40,6 +41,7 @@ class ClusterStatus:
     partitions_count: int
     incomplete: Sequence[tuple[TopicPartition, PartitionDescription]]
     warnings: Sequence[str] = ()
+    problems: Sequence[Problem] = ()
 
     @property
     def leaderless_count(self) -> int:
@@ -68,7 +70,8 @@ async def _status(cluster: ClusterView) -> ClusterStatus:
         quorum = None
     partitions_count = sum(len(topic.partitions) for topic in found.topics.values())
     warnings = await redundancy_warnings(cluster, listing, quorum, found)
-    return ClusterStatus(listing, quorum, partitions_count, incomplete_partitions(found), warnings)
+    problems = await cluster.broker_problems(listing, quorum)
+    return ClusterStatus(listing, quorum, partitions_count, incomplete_partitions(found), warnings, problems)
 
 
 def incomplete_partitions(cluster: Cluster) -> list[tuple[TopicPartition, PartitionDescription]]:
@@ -121,6 +124,7 @@ def status_lines(status: ClusterStatus) -> list[str]:
         *([f"quorum led by node {quorum.leader_id} in epoch {quorum.leader_epoch}"] if quorum is not None else []),
     ]
     lines = [*flowing_lines(facts, width=width), *table_lines(_NODE_COLUMNS, node_rows(status.listing, quorum), width=width)]
+    lines += [f"{'warning' if one.is_early_warning else 'problem'}: {one.what}; {one.remedy}" for one in status.problems]
     lines += [f"warning: {warning}" for warning in status.warnings]
     incomplete, leaderless = len(status.incomplete), status.leaderless_count
     if not incomplete:
@@ -157,6 +161,7 @@ def status_data(status: ClusterStatus) -> dict[str, object]:
         "quorum_epoch": None if quorum is None else quorum.leader_epoch,
         "nodes": [row | {"roles": str(row["roles"]).split(",")} for row in node_rows(status.listing, quorum)],
         "warnings": list(status.warnings),
+        "problems": [{"what": one.what, "remedy": one.remedy, "is_early_warning": one.is_early_warning} for one in status.problems],
         "partitions": status.partitions_count,
         "partitions_without_leader": status.leaderless_count,
         "partitions_out_of_sync": [

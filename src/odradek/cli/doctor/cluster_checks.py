@@ -10,11 +10,12 @@ from odradek.base.error_codes import ErrorCode
 from odradek.cli.doctor.finding import Finding
 from odradek.cli.doctor.port_inspection import CLIENT_ID
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.admin.core.cluster_calls import ClusterListing
+from odradek.client.admin.broker_problems import broker_problems
+from odradek.client.admin.core.cluster_calls import ClusterListing, QuorumDescription
 from odradek.client.admin.core.config_calls import Resource
-from odradek.client.connection.core.cluster import NO_LEADER
+from odradek.client.admin.requests import PROMPT_S_MAX, Questions
+from odradek.client.connection.core.cluster import NO_LEADER, Cluster
 from odradek.client.errors import ClientError, Refused
-from odradek.client.tracing.calls import corrupt_segments
 from odradek.config.resource_type import ResourceType
 from odradek.security.escalation import RISK, escalated_principals, remedy
 from odradek.security.sentences import who
@@ -47,7 +48,7 @@ async def check_cluster(admin: AdminClient, listing: ClusterListing) -> AsyncIte
         )
     else:
         yield Finding(f"all partitions of {len(cluster.topics)} topics have leaders")
-    async for finding in _check_segments(admin, listing):
+    async for finding in _check_brokers(admin, listing, cluster):
         yield finding
     missing = [factor async for factor in _check_factors(admin, listing, cluster.topics)]
     for finding in missing:
@@ -64,20 +65,19 @@ def _brokers(count: int) -> str:
     return f"{count} broker{'s' * (count != 1)}"
 
 
-async def _check_segments(admin: AdminClient, listing: ClusterListing) -> AsyncIterator[Finding]:
-    for node_id, broker in listing.brokers.items():
-        if broker.is_fenced:
-            continue
-        try:
-            count = await corrupt_segments(admin, node_id)
-        except ClientError:
-            # The client may not be authorized to describe broker configs.
-            continue
-        if count:
-            yield Finding(
-                f"corrupt segments on broker {node_id}: {count}",
-                "search its log for `segment is corrupt`, and replace those replicas from intact ones or from a backup",
-            )
+async def _describe_quorum(admin: AdminClient) -> QuorumDescription | None:
+    try:
+        return await admin.describe_quorum()
+    except ClientError:
+        return None
+
+
+async def _check_brokers(admin: AdminClient, listing: ClusterListing, cluster: Cluster) -> AsyncIterator[Finding]:
+    for problem in await broker_problems(Questions(admin.requester, PROMPT_S_MAX), listing, await _describe_quorum(admin)):
+        yield Finding(problem.what, problem.remedy, is_hint=problem.is_early_warning)
+    count = sum(bool(partition.out_of_sync_ids) for topic in cluster.topics.values() for partition in topic.partitions.values())
+    if count:
+        yield Finding(f"under-replicated partitions: {count}", "`odradek topic describe --all-topics --why` shows the reason", is_hint=True)
 
 
 async def _check_factors(admin: AdminClient, listing: ClusterListing, topics: Collection[str]) -> AsyncIterator[Finding]:
@@ -133,9 +133,8 @@ async def _check_acls(admin: AdminClient) -> AsyncIterator[Finding]:
 
 
 async def _check_clock(admin: AdminClient) -> AsyncIterator[Finding]:
-    try:
-        quorum = await admin.describe_quorum()
-    except ClientError:
+    quorum = await _describe_quorum(admin)
+    if quorum is None:
         return
     leader = quorum.voters.get(quorum.leader_id)
     if leader is None or leader.last_fetch_ms is None:

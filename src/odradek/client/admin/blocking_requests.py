@@ -117,6 +117,10 @@ class DirectQuestions:
                     progress.take_result(result)
         return progress.outcomes
 
+    async def each_prompt(self, call: Call[K, V], keys: Iterable[K]) -> Outcomes[K, V]:
+        """The same as `each`, which never waits long here."""
+        return await self.each(call, keys)
+
     async def one(self, call: Call[K, V], key: K) -> V:
         """The result for one key. Raises the key's error."""
         return (await self.each(call, [key])).single()

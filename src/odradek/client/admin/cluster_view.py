@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from odradek.client.admin.core.group_listing import GroupListing
     from odradek.client.admin.core.topic_calls import TopicSetting
     from odradek.client.admin.other_groups import ShareGroups, StreamsGroups
+    from odradek.protocol.node_problems import Problem
 
 
 class Describing(Protocol):
@@ -74,6 +75,12 @@ class ClusterView:
         from odradek.client.admin.core.cluster_calls import WHOLE_CLUSTER, DescribeQuorum
 
         return await self._questions.one(DescribeQuorum(), WHOLE_CLUSTER)
+
+    async def broker_problems(self, listing: ClusterListing, quorum: QuorumDescription | None) -> list[Problem]:
+        """What keeps running brokers from doing their work."""
+        from odradek.client.admin.broker_problems import broker_problems
+
+        return await broker_problems(self._questions, listing, quorum)
 
     async def describe_settings(
         self, resources: Collection[Resource], names: Sequence[str] | None = None

@@ -46,6 +46,7 @@ async def missing_replicas(
             since_ms=last_heard_ms.get(replica.broker_id, lacking_since_ms.get(replica)),
             log_end_offset=written_since.get(replica) if log is None else log.end_offset,
             is_responding=log is not None,
+            is_withdrawn=replica.broker_id in partitions[replica.partition].offline_ids,
             is_unreadable=log is not None and log.is_unreadable,
             size_bytes=None if log is None else log.size_bytes,
         )

@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Iterable
-from typing import final
+from typing import Final, final
 
 from odradek.client.connection.core.cluster import Broker, Cluster
 from odradek.client.connection.core.keyed_call import Call, K, Outcomes, V
 from odradek.client.connection.requester import Deadline, Requester
+from odradek.client.errors import ClientError
+
+PROMPT_S_MAX: Final = 3.0
 
 
 @final
@@ -32,6 +36,20 @@ class Questions:
     async def each(self, call: Call[K, V], keys: Iterable[K]) -> Outcomes[K, V]:
         """The outcome for each key."""
         return await self._requester.ask(call, keys, self._deadline())
+
+    async def each_prompt(self, call: Call[K, V], keys: Iterable[K]) -> Outcomes[K, V]:
+        """Like `each`, but a broker that does not respond within `PROMPT_S_MAX` fails only its own key."""
+        outcomes: Outcomes[K, V] = Outcomes()
+        deadline = Deadline.after(min(self._timeout_s, PROMPT_S_MAX))
+
+        async def request(key: K) -> None:
+            try:
+                outcomes.done[key] = (await self._requester.ask(call, [key], deadline)).single()
+            except ClientError as error:
+                outcomes.refused[key] = error
+
+        await asyncio.gather(*map(request, keys))
+        return outcomes
 
     async def one(self, call: Call[K, V], key: K) -> V:
         """The result for one key. Raises the key's error."""

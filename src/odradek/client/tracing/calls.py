@@ -17,7 +17,7 @@ from odradek.client.errors import BrokerError, ConnectionLost, NoBrokersAvailabl
 from odradek.config.resource_type import ResourceType
 from odradek.protocol.message import Message
 from odradek.protocol.messages.describe_configs import DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResponse
-from odradek.protocol.tracing import CORRUPT_SEGMENTS_KEY, CREDENTIALS_KEY, STALLED_TABLES_KEY
+from odradek.protocol.tracing import CREDENTIALS_KEY, STALLED_TABLES_KEY
 from odradek.security.certificate_expiry import CertificateExpiry
 
 POLL_INTERVAL_S: Final = 0.25
@@ -113,13 +113,6 @@ class TopicBrokers:
             if error is not None and not isinstance(error, UNREACHABLE):
                 raise error
         return found
-
-
-async def corrupt_segments(admin: AdminClient, broker_id: int) -> int:
-    """The number of corrupt segments that a broker has found; 0 from a broker that does not check. Raises ClientError."""
-    call = _TraceCall(str(broker_id), [CORRUPT_SEGMENTS_KEY])
-    entries = (await admin.requester.ask(call, [broker_id], Deadline.after(BROKER_TIMEOUT_S))).single()
-    return int(dict(entries or ()).get(CORRUPT_SEGMENTS_KEY, 0))
 
 
 async def stalled_tables(admin: AdminClient, broker_id: int) -> dict[str, str]:

@@ -69,9 +69,11 @@ class LogDirectories:
         "deletions",
         "directories",
         "is_wanted",
+        "on_damage",
         "on_directory_failure",
         "on_flushed",
         "on_shortage",
+        "on_suspect",
         "producer_id_expiration_ms",
         "topic_id_of",
         "was_topic_deleted",
@@ -112,6 +114,9 @@ class LogDirectories:
         self.on_directory_failure: Callable[[LogDirectory], None] = _ignore
         # Called with the duration of each flush, in milliseconds.
         self.on_flushed: Callable[[int], None] = _ignore
+        # Called when a log may be corrupt, and when it is (`DiskListener`).
+        self.on_suspect: Callable[[TopicPartition, int | None], None] = _ignore
+        self.on_damage: Callable[[TopicPartition], None] = _ignore
         # Called for every write that ran out of disk space (`DiskListener.on_shortage`).
         self.on_shortage: Callable[[Callable[[], None]], bool] = _never_refuse
 
@@ -488,6 +493,8 @@ class LogDirectories:
             on_flushed_cut=self._write_points_in_logs,
             on_new_segment=self._note_new_segment,
             on_flushed=lambda time_ms: self.on_flushed(time_ms),
+            on_suspect=lambda partition, offset: self.on_suspect(partition, offset),
+            on_damage=lambda partition: self.on_damage(partition),
             health=directory.health,
             space=directory.space,
         )
@@ -520,7 +527,7 @@ def _nothing_deleted(topic_id: Uuid) -> bool:
     return False
 
 
-def _ignore(_: object) -> None:
+def _ignore(*_: object) -> None:
     return
 
 

@@ -50,6 +50,9 @@ class DiskListener:
     on_new_segment: Callable[[], None] = _nothing
     # Receives the duration of each flush, in milliseconds.
     on_flushed: Callable[[int], None] = _nothing
+    # Receives an offset whose batch may be corrupt, or None if any batch may be.
+    on_suspect: Callable[[TopicPartition, int | None], None] = _nothing
+    on_damage: Callable[[TopicPartition], None] = _nothing
     health: DiskHealth | None = None
     space: DiskSpace | None = None
 

@@ -271,6 +271,10 @@ class Log(ReadableLog):
         self.finish_cut()
         if self.configuration.remote_storage_enable and offset < self.segments.first.base_offset:
             offset = min(offset, self.log_start_offset)
+        for damage in self.known_damage():
+            if damage.first_offset == offset:
+                # A search for this offset would read the corrupt header.
+                damage.segment.remember(offset, damage.position)
         self._prepare_truncation(offset, removes_records=offset < self.staged_end_offset)
         try:
             has_shrunk = self._truncation.truncate_to(offset)
@@ -329,6 +333,11 @@ class Log(ReadableLog):
                 self.owner.revoke_all(Revocation.TRUNCATED)
             except OSError as error:
                 raise self._writer.side_file_failed(error) from error
+            for damage in self.damage:
+                if damage.readable_offset > offset:
+                    self.forget_damage(damage)
+                    # The start of the range may remain.
+                    self.suspect(damage.first_offset)
 
     def begin_behind_remote(
         self, offset: int, log_start_offset: int, leader_epochs: Sequence[EpochStart], producers: Sequence[ProducerEntry]

@@ -8,13 +8,15 @@ mypyc compiles this module together with `log`, which subclasses it.
 
 from __future__ import annotations
 
+from odradek.base.errors import CorruptRecords
 from odradek.base.identifiers import NO_LEADER_EPOCH, NO_OFFSET, NO_TIMESTAMP, TopicPartition
 from odradek.config.topic.log_configuration import LogConfiguration
-from odradek.storage.errors import OffsetOutOfRange
+from odradek.storage.errors import KnownCorruption, OffsetOutOfRange
 from odradek.storage.log import lookup as log_lookup
 from odradek.storage.log.location import LogLocation
 from odradek.storage.log.writer import LogWriter
 from odradek.storage.recovery.loader import LoadedLog
+from odradek.storage.segment.damage import Damage
 from odradek.storage.segment.log_slice import LogSlice
 from odradek.storage.segment.segment import TimestampAt
 from odradek.storage.segment.transaction_index import AbortedTransaction
@@ -23,7 +25,7 @@ from odradek.storage.segment.transaction_index import AbortedTransaction
 class ReadableLog:
     """The state of one log and the queries on it. The log owns `location` and the contents of `loaded` from now on."""
 
-    __slots__ = ("_writer", "highest_remote_offset", "leader_epochs", "location", "producers", "segments", "tail")
+    __slots__ = ("_writer", "damage", "highest_remote_offset", "leader_epochs", "location", "producers", "segments", "tail")
 
     def __init__(self, location: LogLocation, configuration: LogConfiguration, loaded: LoadedLog) -> None:
         self.location = location
@@ -32,6 +34,8 @@ class ReadableLog:
         self.producers = loaded.producers
         # The last offset in the remote store, or -1 while unknown. Tiered storage sets it, and local retention never passes it.
         self.highest_remote_offset = -1
+        # The corrupt ranges in offset order. `known_damage` omits those that have been deleted.
+        self.damage: tuple[Damage, ...] = ()
         self._writer = LogWriter(location, configuration, loaded)
         # The compiled produce path stages and writes through the tail directly.
         self.tail = self._writer.tail
@@ -115,18 +119,57 @@ class ReadableLog:
             OffsetOutOfRange: `offset` is below the log start or above the log end.
             MovedToRemote: `offset` is below the local log start; only the remote store has it.
             NotInMemory: `never_waits` is set, and the read would wait for the disk.
-            StorageFailure: the disk could not be read.
+            StorageFailure: the disk could not be read, or the batch is known to be corrupt (`KnownCorruption`).
+            CorruptRecords: a batch header is invalid.
         """
         log_end_offset = self.log_end_offset
         if offset < self.tail.log_start_offset or offset > log_end_offset:
             raise OffsetOutOfRange(offset, log_start_offset=self.log_start_offset, log_end_offset=log_end_offset)
         upper = log_end_offset if upper_bound is None else min(upper_bound, log_end_offset)
+        if self.damage and offset < upper:
+            upper = self._intact_end(offset, upper)
         try:
             return log_lookup.slice_from(
                 self.segments, self.tail, offset, bytes_max, upper_bound=upper, at_least_one=at_least_one, never_waits=never_waits
             )
         except OSError as error:
             raise self._writer.side_file_failed(error) from error
+        except CorruptRecords:
+            self.suspect(offset)
+            raise
+
+    def _intact_end(self, offset: int, upper_bound: int) -> int:
+        """Limit a read from `offset` to the batches before the next corrupt range."""
+        for damage in self.known_damage():
+            if offset >= damage.readable_offset:
+                continue
+            if offset >= damage.first_offset:
+                last_offset = damage.readable_offset - 1
+                raise KnownCorruption(f"offsets {damage.first_offset} to {last_offset} of {self.topic_partition} are corrupt")
+            # A search for that offset would read the corrupt header.
+            damage.segment.remember(damage.first_offset, damage.position)
+            return min(upper_bound, damage.first_offset)
+        return upper_bound
+
+    def suspect(self, offset: int | None = None) -> None:
+        """Request a background check of the batch with `offset`, or of the whole log."""
+        self.location.disk.on_suspect(self.topic_partition, offset)
+
+    def known_damage(self) -> tuple[Damage, ...]:
+        """The corrupt ranges that are still part of the log."""
+        self.damage = tuple([damage for damage in self.damage if self._contains(damage)])
+        return self.damage
+
+    def _contains(self, damage: Damage) -> bool:
+        return damage.readable_offset > self.log_start_offset and self.segments.floor(damage.segment.base_offset) is damage.segment
+
+    def note_damage(self, damage: Damage) -> None:
+        ranges = [*self.damage, damage]
+        self.damage = tuple(sorted(ranges, key=lambda known: known.first_offset))
+        self.location.disk.on_damage(self.topic_partition)
+
+    def forget_damage(self, damage: Damage) -> None:
+        self.damage = tuple([known for known in self.damage if known != damage])
 
     def earliest(self) -> TimestampAt:
         """The log start, with its leader epoch."""

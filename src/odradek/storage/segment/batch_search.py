@@ -22,11 +22,11 @@ LAST_OFFSET_DELTA_POSITION: Final[i64] = 23
 _LOOKED_AT: Final[i64] = 27
 
 
-def position_of_offset(file: File, position: i64, end: i64, offset: i64, never_waits: bool = False) -> i64:
+def position_of_offset(file: File, position: i64, end: i64, offset: i64, never_waits: bool = False, is_strict: bool = False) -> i64:
     """The position of the first batch from `position` on whose last offset is at least `offset`, or -1 if there is none before `end`.
 
     Raises:
-        CorruptRecords: a batch header is invalid.
+        CorruptRecords: a batch header is invalid or, with `is_strict`, a batch extends past `end`.
         NotInMemory: `never_waits` is set and the data is not in the page cache.
     """
     block = b""
@@ -39,6 +39,8 @@ def position_of_offset(file: File, position: i64, end: i64, offset: i64, never_w
             index = 0
         size = _batch_size(block, index)
         if position + size > end:
+            if is_strict:
+                raise CorruptRecords("a batch extends past the end of its segment")
             return -1
         last_offset_delta = i64(read_i32_be(block, index + LAST_OFFSET_DELTA_POSITION))
         if read_i64_be(block, index) + last_offset_delta >= offset:

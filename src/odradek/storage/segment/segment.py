@@ -232,7 +232,8 @@ class Segment:
             raise NotInMemory(ColdPages(pages.file, begin, min(size, self.size - begin))) from None
 
     def _slice(self, offset: int, bytes_max: int, upper: tuple[int, int], at_least_one: bool, never_waits: bool) -> LogSlice | None:
-        start = self.position_of(offset, never_waits)
+        # A corrupt length must not make the reader skip the rest of the segment.
+        start = self.position_of(offset, never_waits, is_strict=True)
         if start is None:
             return None
         upper_position, upper_offset = upper
@@ -257,7 +258,7 @@ class Segment:
         self.remember(next_offset, end)
         return LogSlice(file, start, end - start, next_offset)
 
-    def position_of(self, offset: int, never_waits: bool = False) -> int | None:
+    def position_of(self, offset: int, never_waits: bool = False, is_strict: bool = False) -> int | None:
         """The position of the first batch whose last offset is at least `offset`, or None if there is none."""
         remembered = None if self._remembered is None else self._remembered.get(offset)
         if remembered is not None:
@@ -265,7 +266,7 @@ class Segment:
         if not self.size:
             return None
         begin = self._indexed_position(offset, never_waits)
-        position = int(position_of_offset(self.log.file(), begin, self.size, offset, never_waits))
+        position = int(position_of_offset(self.log.file(), begin, self.size, offset, never_waits, is_strict))
         if position < 0:
             return None
         self.remember(offset, position)
@@ -393,6 +394,11 @@ class Segment:
         """Close the files."""
         for handle in self._made_handles():
             handle.close()
+
+    def reopen(self) -> None:
+        """Use the file that has replaced the log file. Cached positions may come from corrupt headers in the old one."""
+        self.log.close()
+        self._remembered = None
 
     def settle_in(self, open_files: OpenFiles) -> None:
         """Move the segment to a shared open file cache. Its files must be closed."""

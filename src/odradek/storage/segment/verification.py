@@ -1,4 +1,4 @@
-"""Verifies the batches of a closed segment in small steps, without changing the file. Every call blocks on the disk.
+"""Verifies the batches of a segment in small steps, without changing the file. Every call blocks on the disk.
 
 The checksum does not cover a batch's length, magic and base offset, so those are checked against the file and the neighbouring batches.
 """
@@ -8,7 +8,7 @@ from __future__ import annotations
 import zlib
 from collections.abc import Callable
 from dataclasses import dataclass, replace
-from typing import Final
+from typing import Final, NamedTuple
 
 from odradek.base.errors import CorruptRecords
 from odradek.records.batch import batch_body
@@ -27,6 +27,13 @@ STEP_BATCHES_MAX: Final = 64
 BLOCK_BYTES: Final = 1 << 20
 
 
+class Boundary(NamedTuple):
+    """A position between two batches, and the offset after the first of them."""
+
+    position: int
+    offset: int
+
+
 @dataclass(slots=True)
 class Progress:
     """How far a segment is verified. `corruption` is what is wrong with the batch at `position`."""
@@ -38,6 +45,14 @@ class Progress:
     low_timestamp_offset: int | None = None
     # The bytes that the latest step has read or decompressed.
     step_bytes: int = 0
+    # The base offset of the first intact batch.
+    first_offset: int | None = None
+    # The start of the latest intact batch, if it follows an offset gap.
+    gap: Boundary | None = None
+    # That start, if the next batch is out of order: the gap may come from a corrupt base offset.
+    suspect: Boundary | None = None
+    # Where the corrupt batch ends according to its header, if only its checksum is wrong.
+    announced_end: Boundary | None = None
 
 
 def verify_step(file: File, size: int, end_offset: int, before: Progress, pause: Callable[[], None]) -> Progress:
@@ -74,11 +89,19 @@ def _verify_batch(file: File, size: int, end_offset: int, progress: Progress, pa
     if head[MAGIC_POSITION] > CURRENT_MAGIC or min(len(head), batch_size) < HEADER_SIZE:
         raise CorruptRecords("a batch has an invalid header")
     header = parse_header(head, 0)
-    _require_checksum(file, start + ATTRIBUTES_POSITION, end, crc32c, header.crc)
+    try:
+        _require_checksum(file, start + ATTRIBUTES_POSITION, end, crc32c, header.crc)
+    except CorruptRecords:
+        progress.announced_end = Boundary(end, int(header.next_offset()))
+        raise
     if not progress.next_offset <= header.base_offset < end_offset - header.last_offset_delta:
+        progress.suspect = progress.gap
         raise CorruptRecords("a batch's offsets are out of order")
     if progress.low_timestamp_offset is None and _hides_timestamps(file, header, progress, pause):
         progress.low_timestamp_offset = int(header.base_offset)
+    if progress.first_offset is None:
+        progress.first_offset = int(header.base_offset)
+    progress.gap = Boundary(start, progress.next_offset) if header.base_offset > progress.next_offset else None
     progress.position = end
     progress.next_offset = int(header.next_offset())
 

@@ -34,12 +34,16 @@ def candidates(log: Log) -> list[Candidate]:
     """The segments that are not copied yet and are eligible now, oldest first."""
     first_offset = max(log.highest_remote_offset + 1, log.log_start_offset)
     last_stable_offset = log.last_stable_offset
+    corrupt = [damage.segment for damage in log.known_damage()]
     found = []
     for segment in log.segments:
         following = log.segments.higher(segment.base_offset)
         if following is None or following.base_offset > last_stable_offset:
             break
         if following.base_offset > first_offset:
+            if segment in corrupt:
+                # The other replicas would delete their intact copies after the upload.
+                break
             found.append(Candidate(segment, following.base_offset))
     return found
 

@@ -22,6 +22,7 @@ class Cause(StrEnum):
 
     BROKER_GONE = "broker-gone"
     DIRECTORY_FAILED = "directory-failed"
+    WITHDRAWN = "withdrawn"
     NO_LEADER = "no-leader"
     FIRST_COPY = "first-copy"
     BEHIND = "behind"
@@ -32,6 +33,7 @@ class Cause(StrEnum):
 WAITS_FOR: Final[Mapping[Cause, str]] = {
     Cause.BROKER_GONE: "the broker to restart and catch up",
     Cause.DIRECTORY_FAILED: "the disk to be repaired and the broker to be restarted",
+    Cause.WITHDRAWN: "the end of the problem that `odradek cluster status` names",
     Cause.NO_LEADER: "a leader to replicate from",
     Cause.FIRST_COPY: "the initial replication to complete",
     Cause.BEHIND: "the replica to reach the end of the leader's log",
@@ -57,6 +59,8 @@ class ReplicaEvidence:
     # The broker reports that it cannot read the log.
     is_unreadable: bool = False
     size_bytes: int | None = None
+    # The metadata has kept showing the replica as offline.
+    is_withdrawn: bool = False
 
 
 @final
@@ -103,6 +107,8 @@ def _cause(found: PartitionDescription, replica: ReplicaEvidence, records_behind
         return Cause.NO_LEADER
     if not replica.is_responding:
         return Cause.SILENT
+    if replica.is_withdrawn:
+        return Cause.WITHDRAWN
     if replica.is_new:
         return Cause.FIRST_COPY
     return Cause.CAUGHT_UP if records_behind == 0 else Cause.BEHIND

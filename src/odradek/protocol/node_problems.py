@@ -1,0 +1,39 @@
+"""The problems that a broker reports about itself, for `odradek cluster status` and `odradek doctor`.
+
+They are the value of a broker config, which DescribeConfigs returns only if it is requested alone. Apache Kafka omits the unknown key.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable
+from itertools import islice
+from typing import Final
+
+from odradek.base.quick_dataclass import dataclass
+
+PROBLEMS_KEY: Final = "odradek.node.problems"
+# The value has to fit in a protocol string of 32 KiB.
+PROBLEMS_MAX: Final = 12
+TEXT_CHARACTERS_MAX: Final = 400
+
+
+@dataclass(frozen=True, slots=True)
+class Problem:
+    """`what` names the broker. An early warning describes a risk while the broker still does all its work."""
+
+    what: str
+    remedy: str
+    is_early_warning: bool = False
+
+
+def encode_problems(problems: Iterable[Problem]) -> str:
+    entries = [
+        {"what": problem.what[:TEXT_CHARACTERS_MAX], "remedy": problem.remedy, "is_early_warning": problem.is_early_warning}
+        for problem in islice(problems, PROBLEMS_MAX)
+    ]
+    return json.dumps(entries, ensure_ascii=False)
+
+
+def decode_problems(value: str) -> list[Problem]:
+    return [Problem(entry["what"], entry["remedy"], entry["is_early_warning"]) for entry in json.loads(value)]

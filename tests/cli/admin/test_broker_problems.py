@@ -1,0 +1,70 @@
+"""`cluster status`, `doctor` and the metrics name what keeps a broker from doing its work."""
+
+import asyncio
+from types import SimpleNamespace
+
+import httpx
+import pytest
+
+from odradek.base.error_codes import ErrorCode
+from odradek.base.identifiers import ZERO_UUID
+from odradek.broker.metrics.address import MetricsAddress
+from odradek.client.admin.broker_problems import broker_problems
+from odradek.client.admin.core.cluster_calls import QuorumDescription, QuorumReplica
+from odradek.client.connection.core.keyed_call import Outcomes
+from odradek.client.errors import BrokerError, OperationTimedOut
+from tests.support.node_in_process import NodeInProcess
+from tests.support.polling import wait_until
+from tests.support.shell_line import run_line
+
+NOW_MS = 100_000
+
+
+def test_full_disk_is_announced_named_and_cleared():
+    settings = {
+        "odradek.log.dir.reserve.bytes": "1000000",
+        "offsets.topic.num.partitions": "1",
+        "transaction.state.log.replication.factor": "1",
+    }
+    with NodeInProcess(settings, metrics=MetricsAddress("127.0.0.1", 0)) as node, httpx.Client(timeout=60, trust_env=False) as client:
+        ample_bytes = node.filesystem.usable
+
+        def run(command):
+            return run_line(f"odradek {command} -b 127.0.0.1:{node.port}")
+
+        node.filesystem.usable = 1_500_000
+        wait_until(lambda: "warning: the log directory /data of broker 1 is almost full" in run("cluster status").out)
+        assert run("doctor").code == 0
+
+        node.filesystem.usable = 900_000
+        wait_until(lambda: "problem: the log directory /data of broker 1 is full" in run("cluster status").out)
+        doctor = run("doctor")
+        assert (doctor.code, "/data of broker 1 is full" in doctor.out) == (1, True)
+        assert 'odradek_log_directory_full{directory="/data"} 1' in client.get(node.report.metrics_address).text
+
+        node.filesystem.usable = ample_bytes
+        wait_until(lambda: "log directory" not in run("cluster status").out)
+
+
+@pytest.mark.parametrize(
+    ("silent_ms", "behind_ms", "error", "expected"),
+    [
+        (0, 20_000, None, ["broker 2 is running, but its metadata is stale"]),
+        (0, 0, OperationTimedOut("no response"), ["broker 2 is not fenced, but does not respond to a new connection"]),
+        (0, 0, BrokerError(ErrorCode.CLUSTER_AUTHORIZATION_FAILED), []),
+        (20_000, 20_000, OperationTimedOut("no response"), []),
+    ],
+)
+def test_problem_of_a_broker_that_cannot_report_is_inferred_from_the_quorum(silent_ms, behind_ms, error, expected):
+    async def each_prompt(call, keys):
+        return Outcomes(refused=dict.fromkeys(keys, error))
+
+    voters = {
+        1: QuorumReplica(1, ZERO_UUID, 500, NOW_MS, NOW_MS),
+        2: QuorumReplica(2, ZERO_UUID, 500 - behind_ms // 500, NOW_MS - silent_ms, NOW_MS - behind_ms),
+    }
+    listing = SimpleNamespace(brokers={2: SimpleNamespace(is_fenced=error is None)})
+
+    found = asyncio.run(broker_problems(SimpleNamespace(each_prompt=each_prompt), listing, QuorumDescription(1, 1, 500, voters, {}, {})))
+
+    assert [problem.what for problem in found] == expected

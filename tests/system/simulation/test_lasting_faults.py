@@ -1,0 +1,17 @@
+"""A cluster keeps working while one node stays damaged. For more seeds, run `make simulate SCENARIO=lasting-faults`."""
+
+import gc
+
+import pytest
+
+from tests.simulator.lasting.faults import FAULTS
+from tests.simulator.lasting.simulation import simulate_lasting_fault
+
+
+@pytest.mark.sampled(one_in=2)
+@pytest.mark.parametrize("seed", range(len(FAULTS)), ids=[fault.name for fault in FAULTS])
+def test_writes_continue_and_a_revocation_holds(seed):
+    outcome = simulate_lasting_fault(seed)
+    gc.collect()
+
+    assert outcome.failure is None, outcome.scenario()
