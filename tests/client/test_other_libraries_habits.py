@@ -134,13 +134,22 @@ def test_timestamp_in_seconds_is_logged_once(producer, caplog):
         (lambda consumer: consumer.commit([confluent_kafka.TopicPartition("orders", 0)]), "not a valid offset"),
         (lambda consumer: consumer.commit({ORDERS: "3"}), "is not an offset"),
         (lambda consumer: consumer.get_many(1.0), "timeout_s="),
-        (lambda consumer: consumer.get(timeout_s=-1), "timeout_s=None"),
         (lambda consumer: consumer.seek_to_time(time.time()), r"\* 1000"),
     ],
 )
 def test_consumer_names_the_remedy(consumer, call, remedy):
     with pytest.raises(Misuse, match=remedy):
         call(consumer)
+
+
+def test_poll_with_a_timeout_of_minus_one_returns_and_warns_once(consumer, caplog):
+    arguments.warn_of_negative_timeout.cache_clear()
+    consumer.assign([ORDERS])
+    consumer.pause([ORDERS])
+
+    assert consumer.get(timeout_s=-1) is None
+    assert consumer.get_many(timeout_s=-1) == consumer.get_values(timeout_s=-1) == []
+    assert caplog.text.count("pass None to wait without a limit") == 1
 
 
 def test_producer_share_consumer_and_admin_name_the_remedy(address, producer, admin):

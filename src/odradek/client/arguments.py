@@ -123,6 +123,12 @@ def _warn_of_seconds() -> None:
     log.warning("a timestamp_ms is in early 1970; multiply it by 1000 if it is in seconds")
 
 
+@cache
+def warn_of_negative_timeout() -> None:
+    """In confluent-kafka, -1 means no limit. Here it is a deadline that has passed, like any other negative timeout."""
+    log.warning("a poll with timeout_s=-1 does not wait; pass None to wait without a limit")
+
+
 def check_callback(argument: str, callback: Callable[..., object] | None, *parameters: str) -> None:
     """Raise Misuse unless `callback` is None or can be called with these parameters."""
     if callback is None:

@@ -150,6 +150,13 @@ def _standstill(at_least: int) -> str:
 class Group(_Handle):
     """A consumer group ID with a method to query its lag."""
 
+    def __new__(cls, group_id: str | None = None, addresses: Addresses | None = None, *, name: str | None = None) -> Self:
+        # Releases have used both keywords for the ID.
+        given_ids = [given for given in (group_id, name) if given is not None]
+        if len(given_ids) != 1 or addresses is None:
+            raise TypeError("Group takes one group_id and the cluster's addresses")
+        return super().__new__(cls, given_ids[0], addresses)
+
     def lag(self) -> int | None:
         """The total number of uncommitted records across the group's partitions, or None if it has committed nothing.
 

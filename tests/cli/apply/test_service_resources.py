@@ -204,6 +204,9 @@ def test_commands_keep_the_state_of_services(platform, tmp_path):
     for words, reason in rejected.items():
         result = platform.run(*words.split(), "--yes")
         assert (result.code, reason in result.err) == (1, True), result.err
+        preview = platform.run(*words.split(), "--dry-run")
+        assert "warning: without --force, a real run cannot" in preview.err
+        assert preview.code == platform.run(*words.split(), "--dry-run", "--force").code
     offsets = tmp_path / "offsets.txt"
     offsets.write_text(json.dumps({"version": 1, "partitions": [{"topic": "kept-out", "partition": 0, "offset": 0}]}))
     for words in (

@@ -1,4 +1,4 @@
-"""Keeps commands from destroying a service's state. Each check raises CommandFailed before anything is changed."""
+"""Keeps commands from destroying a service's state. Each check raises CommandFailed before any change, or warns in a dry run."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ async def check_removal(admin: AdminClient, options: argparse.Namespace, names: 
     usage = await _usage(admin, options, names)
     for name in names:
         if use := usage.protection(name):
-            raise _rejection(verb, name, use)
+            _reject(options, _rejection(verb, name, use))
     warn_of_users(usage, names)
 
 
@@ -45,7 +45,7 @@ async def check_alteration(
     for name in names:
         use = usage.protection(name)
         if use is not None and (problem := await alteration_problem(admin, name, use, partitions, settings)):
-            raise _rejection("change", name, use, problem)
+            _reject(options, _rejection("change", name, use, problem))
 
 
 async def check_group_change(admin: AdminClient, options: argparse.Namespace, group_ids: Collection[str], verb: str) -> None:
@@ -53,7 +53,14 @@ async def check_group_change(admin: AdminClient, options: argparse.Namespace, gr
     usage = await _reported(admin, options)
     for group_id in group_ids:
         if use := usage.protection(group_id, ResourceKind.GROUP):
-            raise CommandFailed(f'cannot {verb} group "{group_id}": it {use.purpose}', help_line=_FORCE_HINT)
+            _reject(options, CommandFailed(f'cannot {verb} group "{group_id}": it {use.purpose}', help_line=_FORCE_HINT))
+
+
+def _reject(options: argparse.Namespace, failure: CommandFailed) -> None:
+    """A dry run destroys nothing, and scripts use one to save the offsets of all groups."""
+    if not getattr(options, "dry_run", False):
+        raise failure
+    print(f"warning: without --force, a real run {failure.what}", file=sys.stderr)
 
 
 async def _usage(admin: AdminClient, options: argparse.Namespace, names: Collection[str]) -> Usage:

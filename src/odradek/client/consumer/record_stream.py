@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Generic, overload
 
 from odradek.base.errors import Misuse
 from odradek.base.install_hint import install_command
+from odradek.client.arguments import warn_of_negative_timeout
 from odradek.client.consumer.core.fetched_part import ConsumerRecord, FetchedPart
 from odradek.client.consumer.errors import ConsumerClosed
 from odradek.client.consumer.record_delivery import RecordDelivery
@@ -202,7 +203,7 @@ class RecordStream(ABC, Generic[Key, Value]):
     def _begin_poll(self, timeout_s: float | None) -> float | None:
         """Confirm the previous records, and return the deadline in the time of the running loop."""
         if timeout_s == -1:
-            raise Misuse("to wait without a limit, pass timeout_s=None instead of -1")
+            warn_of_negative_timeout()
         self._check_open()
         self._check_not_processing("polling for records")
         self._delivery.confirm()
