@@ -25,7 +25,7 @@ from hypothesis import HealthCheck, settings
 
 from odradek.base.interpreted import stale_modules
 from odradek.base.structured_log import ROOT_LOGGER_NAME
-from tests import ordering, sampling, skips
+from tests import cpu_times, ordering, sampling, skips
 from tests.support.setup_retries import SetupRetry
 
 # A run with another seed than the fixed one is a search, so it tries more examples.
@@ -53,6 +53,7 @@ def pytest_configure(config: pytest.Config) -> None:
     # OpenBLAS's threads spin after each import of NumPy.
     os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
     config.pluginmanager.register(skips)
+    config.pluginmanager.register(cpu_times)
     config.option.hypothesis_seed = config.option.hypothesis_seed or sampling.run_seed()
 
 
