@@ -83,6 +83,7 @@ class CatalogTable(msgspec.Struct, frozen=True, omit_defaults=True):
     # Why the running snapshot will not be enough, so that the table has to be read again.
     setback: str = ""
     # Set if the repair is a *fill*: the lower-case names of the columns that were added, dropped or renamed. All others are ready.
+    # It also has the columns with a value that their type cannot hold. Without a repair, such a table is BLOCKED.
     filling: tuple[str, ...] = ()
     # After a fill, these refine `ready_offsets`: the end offsets with which each filled column became ready, and those for all others.
     filled_offsets: dict[str, tuple[int, ...]] = {}

@@ -61,6 +61,16 @@ class Followed:
         assert status in (200, 201), body
         wait_until(lambda: self._is_running() and self.catalog().source, "the catalog")
 
+    def stop(self):
+        self.worker(f"PUT /connectors/{self.name}/stop")
+        wait_until(lambda: not self.worker(f"GET /connectors/{self.name}/status")[1]["tasks"])
+        if self.is_postgres:
+            wait_until(lambda: not self.sql("SELECT 1 FROM pg_replication_slots WHERE active"))
+
+    def resume(self):
+        self.worker(f"PUT /connectors/{self.name}/resume")
+        wait_until(self._is_running)
+
     def _is_running(self):
         tasks = self.worker(f"GET /connectors/{self.name}/status")[1].get("tasks", [])
         assert all(task["state"] != "FAILED" for task in tasks), tasks[0]["trace"]

@@ -1,18 +1,20 @@
 """Updates that omit a TOASTed value."""
 
+import asyncio
 from collections import Counter
 
 import pytest
 
 from odradek.connect.connectors.postgres_changes.current_rows import CurrentRows
+from odradek.connect.connectors.postgres_changes.wal_stream import WalStream
 from odradek.connect.repair import earlier_rows, latest_values
+from odradek.connect.tasks.source_task import SourceTask
 from tests.connect.catalog.test_table_catalog import registry as registry
 from tests.connect.catalog.test_table_catalog import shop as shop
 from tests.connect.catalog.test_table_catalog import worker as worker
 from tests.connect.connectors.test_cdc_recovery import only_postgres
 from tests.connect.connectors.test_cdc_recovery import server as server
 from tests.connect.connectors.test_cdc_recovery import servers as servers
-from tests.support.polling import wait_until
 
 pytestmark = [pytest.mark.timeout(240), only_postgres]
 
@@ -31,12 +33,6 @@ def create_pages(shop, more_columns=""):
 def published_rows(shop, table):
     events = (shop._converter.read(table.topic, record.value, record.headers)[0] for record in shop.records(table.topic))
     return [event["after"] for event in events if event and event["after"]]
-
-
-def stop(shop):
-    shop.worker(f"PUT /connectors/{shop.name}/stop")
-    wait_until(lambda: not shop.worker(f"GET /connectors/{shop.name}/status")[1]["tasks"])
-    wait_until(lambda: not shop.sql("SELECT 1 FROM pg_replication_slots WHERE active"))
 
 
 @pytest.mark.parametrize("is_small", [False, True])
@@ -58,10 +54,10 @@ def test_every_event_is_a_row_that_existed_and_needs_no_query(shop, monkeypatch,
     for updates in ([VISIT, REVISE], [VISIT, "UPDATE pages SET id = id + 10", VISIT, REVISE, VISIT], [VISIT]):
         commit(*updates)
         shop.barrier()
-    stop(shop)
+    shop.stop()
     commit(VISIT, REVISE, VISIT)
     shop.sql("DELETE FROM pages WHERE id = 11")
-    shop.worker(f"PUT /connectors/{shop.name}/resume")
+    shop.resume()
     shop.assert_equal("pages")
     assert Counter(tuple(row.values()) for row in published_rows(shop, table)) == Counter(existed)
 
@@ -75,10 +71,34 @@ def test_a_value_from_before_a_migration_or_of_another_row_is_not_used(shop):
     shop.sql(VISIT)
     shop.assert_equal("pages")
 
-    stop(shop)
+    shop.stop()
     shop.sql("UPDATE pages SET id = -id", "INSERT INTO pages VALUES (-1, 0, 0, 'other')", "DELETE FROM pages WHERE id = 2")
-    shop.worker(f"PUT /connectors/{shop.name}/resume")
+    shop.resume()
     shop.assert_equal("pages")
+
+
+def test_changes_that_a_crash_repeats_are_hidden_from_readers(shop, monkeypatch):
+    """The topic then has a later value than the repeated update had."""
+    monkeypatch.setattr(WalStream, "confirm", lambda *_: None)
+    create_pages(shop)
+    shop.sql(VISIT)
+    shop.barrier()
+    offsets = [entry for entry in shop.worker(f"GET /connectors/{shop.name}/offsets")[1]["offsets"] if "server" in entry["partition"]]
+    shop.sql(VISIT, REVISE, "UPDATE pages SET id = -id", "INSERT INTO pages VALUES (1, 0, 0, 'other')")
+    topic = shop.assert_equal("pages")["pages"].topic
+    shop.stop()
+    assert shop.worker(f"PATCH /connectors/{shop.name}/offsets", {"offsets": offsets})[0] == 200
+    statuses, send = [], SourceTask.send
+
+    async def noting_send(task, records):
+        if any(record.topic == topic for record in records):
+            statuses.append((await asyncio.to_thread(shop.catalog)).tables["public.pages"].status)
+        await send(task, records)
+
+    monkeypatch.setattr(SourceTask, "send", noting_send)
+    shop.resume()
+    assert shop.assert_equal("pages")["pages"].ready_offsets == (len(shop.records(topic)),)
+    assert set(statuses) == {"catching_up"}
 
 
 def test_large_values_of_every_kind_stay_the_same(shop):

@@ -32,12 +32,21 @@ def test_an_excluded_column_reaches_no_topic_and_no_log_even_under_another_name(
     shop.start(scope=scope)
     shop.settled()
     shop.sql("UPDATE users SET id = 2", "CREATE TABLE later (id int PRIMARY KEY, token text)", "INSERT INTO later VALUES (1, 's3cret')")
+    shop.sql("CREATE TABLE swapped (id int PRIMARY KEY, token text)", "INSERT INTO swapped VALUES (1, 's3cret')")
     assert [column.name for column in shop.assert_equal("users", "later")["users"].columns] == ["id"]
 
     shop.sql("ALTER TABLE users RENAME COLUMN hash TO digest", "INSERT INTO users VALUES (3, 's3cret', '')")
     shop.sql("CREATE TABLE sessions (token varchar(9) PRIMARY KEY)", "INSERT INTO sessions VALUES ('s3cret')")
+    shop.sql("CREATE TABLE users_copy (id int PRIMARY KEY, hash text, token text)", "INSERT INTO users_copy VALUES (1, 's3cret', '')")
+    shop.settled()
+    shop.stop()
+    shop.sql(*(f"ALTER TABLE {name} RENAME COLUMN token TO former" for name in ("later", "swapped")), "ALTER TABLE swapped ADD token text")
+    shop.resume()
     tables = shop.settled()
     assert "was renamed or dropped" in tables["users"].problem
+    assert "later.token was renamed" in tables["later"].problem
+    assert "swapped.token was renamed" in tables["swapped"].problem
+    assert "including the excluded hash" in tables["users_copy"].problem
     assert "primary key" in tables["sessions"].problem
     published = [(record.key, record.value) for table in tables.values() for record in shop.records(table.topic)]
     assert "s3cret" not in f"{published} {tables} {[vars(record) for record in caplog.records]}"
@@ -128,3 +137,33 @@ def test_a_table_whose_binlog_cannot_be_decoded_does_not_fail_the_source(shop):
     shop.settled()
     shop.sql("BEGIN", "INSERT INTO packed VALUES (1, 'a', 'b')", "INSERT INTO t VALUES (1)", "COMMIT")
     shop.assert_equal("t", "packed")
+
+
+@both
+def test_an_odd_value_makes_only_its_column_unreadable_until_the_last_one_is_gone(shop):
+    kinds = {"numeric(5) NOT NULL": ("NaN", "1"), "int[]": ("[0:1]={5,6}", "{5}"), "text[] NOT NULL": ("{{%s}}" % ("x" * 9_000), "{}")}
+    if not shop.is_postgres:
+        shop.sql("SET sql_mode = ''")
+        kinds = dict.fromkeys(("datetime NOT NULL", "date", "timestamp NOT NULL DEFAULT '2020-01-01'"), ("0000-00-00", "2024-01-01"))
+    odd, usual = zip(*kinds.values(), strict=True)
+    shop.sql("CREATE TABLE t (id int PRIMARY KEY, n int, a {}, b {}, c {})".format(*kinds))
+    if shop.is_postgres:
+        shop.sql("ALTER TABLE t ALTER c SET STORAGE EXTERNAL")
+    shop.sql(f"INSERT INTO t VALUES {(1, 0, odd[0], *usual[1:])}")
+    shop.start()
+
+    def unreadable(*statements):
+        shop.sql(*statements, "SELECT 1")
+        table = shop.settled()["t"]
+        latest = {record.key: shop._converter.read(table.topic, record.value, ())[0] for record in shop.records(table.topic)}
+        assert {(event["after"]["id"], event["after"]["n"]) for event in latest.values() if event} == set(shop.sql("SELECT id, n FROM t"))
+        return "".join(name for name in "nabc" if table.offsets_for([name.upper()]) is None)
+
+    assert unreadable() == "a"
+    assert unreadable(f"INSERT INTO t VALUES {(2, 0, *odd)}") == "abc"
+    shop.stop()
+    shop.resume()
+    assert unreadable("UPDATE t SET n = 1") == "abc"
+    assert unreadable("ALTER TABLE t RENAME TO u", "ALTER TABLE u RENAME TO t") == "abc"
+    assert unreadable("DELETE FROM t WHERE id = 2") == "a"
+    assert unreadable(f"UPDATE t SET a = '{usual[0]}'") == ""

@@ -189,7 +189,7 @@ def test_the_trouble_of_one_table_leaves_the_others_running(shop, broker):
 
 
 @only_mariadb
-def test_a_zero_date_blocks_its_table_instead_of_becoming_another_value(shop):
+def test_a_zero_date_is_reported_in_every_date_type(shop):
     tables = {"a": "date", "b": "datetime", "c": "timestamp NULL", "d": "datetime NOT NULL"}
     shop.sql("SET sql_mode = ''", *(f"CREATE TABLE {name} (id int PRIMARY KEY, at {kind})" for name, kind in tables.items()))
     shop.start()

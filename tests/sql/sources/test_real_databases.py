@@ -249,3 +249,25 @@ def test_follow_reports_its_effects_first_and_applies_its_options(platform, caps
         assert main([*follow, "--change-password"]) == 0
         assert config() == before | {"database.password": "second"}
         platform.sql.execute("DROP SOURCE prisma")
+
+
+def test_an_odd_value_fails_only_the_reads_of_its_column(platform):
+    script = """CREATE TABLE t (id int PRIMARY KEY, score numeric(5), tags int[], day date, at timestamp, zoned timestamptz);
+        INSERT INTO t VALUES (1, 1, '[0:1]={5,6}', 'infinity', '-infinity', 'infinity')"""
+    sql, (database, url) = platform.sql, new_database(platform, "odd", script)
+    with database:
+        sql.execute(f"CREATE SOURCE odd FROM '{url}'")
+        sql.execute("CREATE MATERIALIZED VIEW odd_ids AS SELECT sum(id) FROM odd.t")
+        sql.execute("CREATE MATERIALIZED VIEW odd_scores AS SELECT sum(score) FROM odd.t")
+        wait_until(lambda: outcome(sql, "SELECT * FROM odd_scores"), accept=lambda rows: rows == [(1,)])
+        assert "lower bound" in outcome(sql, "SELECT tags[1] FROM odd.t")
+
+        database.execute("INSERT INTO t VALUES (2, 'NaN')")
+        wait_until(lambda: outcome(sql, "SELECT * FROM odd_ids"), accept=lambda rows: rows == [(3,)])
+        assert outcome(sql, "SELECT count(*) FROM odd.t") == [(2,)]
+        for query in ("SELECT id FROM odd.t WHERE score IS NULL", "SELECT * FROM odd.t", "SELECT * FROM odd_scores"):
+            assert "NaN" in outcome(sql, query)
+
+        database.execute("UPDATE t SET score = 5")
+        wait_until(lambda: outcome(sql, "SELECT * FROM odd_scores"), accept=lambda rows: rows == [(10,)])
+        sql.execute("DROP SOURCE odd CASCADE")

@@ -21,6 +21,7 @@ from odradek.connect.data.errors import DataError
 from odradek.connect.error_redaction import error_redactor
 from odradek.connect.plugin.errors import ConnectError, RetriableError
 from odradek.connect.repair.job import Parts
+from odradek.connect.repair.odd_values import OddValues
 from odradek.connect.repair.progress import Progress
 from odradek.connect.repair.state import OWN_TOPIC, partition_of
 from odradek.connect.repair.topics import next_records
@@ -43,7 +44,8 @@ class _Description(NamedTuple):
 class CatalogTopic:
     """`snapshot_rows` has the progress of the initial snapshot, by topic."""
 
-    def __init__(self, plan: TaskPlan, parts: Parts, progress: Progress) -> None:
+    def __init__(self, plan: TaskPlan, parts: Parts, odd_values: OddValues, progress: Progress) -> None:
+        self._odd_values = odd_values
         self._parts, self._watch, self._capture = parts, parts.watch, parts.capture
         self._progress, self._state = progress, progress.state
         settings = parts.capture.settings
@@ -115,7 +117,8 @@ class CatalogTopic:
         """A fill is announced immediately, but without making any column ready."""
         published = self._published.tables.get(table.collection)
         if published is None or not published.filling:
-            return replace(table, filling=())
+            # Readers must wait for the other columns of a table with odd values, and not fail.
+            return replace(table, filling=(), status=table.status if table.is_settling else TableStatus.CATCHING_UP)
         return replace(table, filling=tuple(sorted({*published.filling, *table.filling})))
 
     def _differs(self, table: CatalogTable, *, with_progress: bool) -> bool:
@@ -184,6 +187,12 @@ class CatalogTopic:
         )
         status, problem = self._state.table_status(facts)
         is_only_repairing = status is TableStatus.REPAIRING and self._state.is_settled and facts.is_described
+        filling = state.filling if is_only_repairing else frozenset()
+        odd_columns = self._odd_values.columns(table.collection)
+        if odd_columns and (filling or status is TableStatus.READY):
+            filling |= {column.lower() for column in odd_columns}
+            if status is TableStatus.READY:
+                status, problem = TableStatus.BLOCKED, self._odd_values.problem(table.collection)
         setback = ""
         # A snapshot always leaves a table without a key to a repair.
         if self._capture.is_snapshotting and facts.repair_reason and not (facts.obstacle or shape.has_row_keys):
@@ -195,7 +204,7 @@ class CatalogTopic:
             ready_offsets=published.ready_offsets if published else (),
             filled_offsets=published.filled_offsets if published else {},
             base_offsets=published.base_offsets if published else None,
-            filling=tuple(sorted(state.filling)) if is_only_repairing else (),
+            filling=tuple(sorted(filling)),
             rows=rows,
             is_retried=status is TableStatus.BLOCKED and state.is_pending and not shape.problem,
             setback=setback,
@@ -244,6 +253,7 @@ def _with_columns(table: CatalogTable, details: Details, builder: ChangeEvents) 
     ]
     return replace(
         table,
+        problem=builder.exposure,
         columns=tuple(columns),
         key=tuple(field.name for field in builder.key_schema.fields),
         key_schema=json.dumps(avro_of(builder.key_schema)),

@@ -17,12 +17,14 @@ from contextlib import suppress
 from typing import Any, Final, NamedTuple, final
 
 from odradek.client.errors import ClientError
+from odradek.connect.connectors.cdc.envelope import OddRow
 from odradek.connect.connectors.cdc.partial_rows import PartialRow, PartialRows
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.plugin.errors import RetriableError
 from odradek.connect.repair.job import Parts
 from odradek.connect.repair.latest_values import LatestValues
+from odradek.connect.repair.odd_values import OddValues
 from odradek.security.acl import AclOperation
 from odradek.serde.errors import SerdeError
 
@@ -56,7 +58,8 @@ class _TableRows:
 class EarlierRows:
     """Its methods need the turn."""
 
-    def __init__(self, parts: Parts, source: PartialRows) -> None:
+    def __init__(self, parts: Parts, source: PartialRows, odd_values: OddValues) -> None:
+        self._odd_values = odd_values
         self._parts, self._watch, self._source = parts, parts.watch, source
         self._tables: dict[str, _TableRows] = {}
         self._versions: dict[str, str] = {}
@@ -150,6 +153,9 @@ class EarlierRows:
         # A row that starts to match the publication's filter arrives as an insert.
         if not (earlier_row or is_overtaken or is_repairing or partial.first.value["op"] == "c"):
             raise DataError("the topic lacks the row")
+        # The earlier value of such a column may be a substitute.
+        odd_columns = [*self._odd_values.columns(name), *(earlier_row.reasons if isinstance(earlier_row, OddRow) else ())]
+        doubtful_fields |= {partial.builder.field_names.get(column, column) for column in odd_columns}
         for field in partial.kept_fields:
             if earlier_row.get(field) is not None and field not in doubtful_fields:
                 partial.row[field] = earlier_row[field]

@@ -21,6 +21,7 @@ from odradek.connect.data.record import ConnectHeader, ConnectRecord
 from odradek.connect.data.schema import STRING
 from odradek.connect.repair.job import Parts, TableJob
 from odradek.connect.repair.key_index import KeyIndex
+from odradek.connect.repair.odd_values import OddValues
 from odradek.connect.repair.row_keys import RowCounts, RowKeys
 from odradek.connect.repair.state import Phase
 
@@ -31,8 +32,9 @@ _HEADERS: Final = (ConnectHeader(REPAIR_HEADER, "row", STRING),)
 
 @final
 class KeylessJob(TableJob):
-    def __init__(self, parts: Parts, name: str, row_keys: RowKeys) -> None:
+    def __init__(self, parts: Parts, name: str, row_keys: RowKeys, odd_values: OddValues) -> None:
         super().__init__(parts, name)
+        self._odd_values = odd_values
         self._row_keys = row_keys
         # A cancelled job leaves its thread running, and the table must not be closed during a read.
         self._reading = threading.Lock()
@@ -103,9 +105,11 @@ class KeylessJob(TableJob):
         row_count = 0
         while rows := await asyncio.to_thread(next_batch):
             try:
-                counts.add_snapshot([table.builder.record("r", None, row, source, 0) for row in rows])
+                records = [table.builder.record("r", None, row, source, 0) for row in rows]
             except UnconvertibleValue as error:
                 raise UnreadableTable(str(error)) from error
+            counts.add_snapshot(records)
+            self._odd_values.note(records)
             row_count += len(rows)
             if self._is_progress_due():
                 async with self._turns.take():

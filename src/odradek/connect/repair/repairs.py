@@ -26,7 +26,9 @@ from odradek.connect.repair.drift import Drift
 from odradek.connect.repair.earlier_rows import EarlierRows
 from odradek.connect.repair.job import Parts, TableJob
 from odradek.connect.repair.keyless_job import KeylessJob
+from odradek.connect.repair.known_exclusions import KnownExclusions
 from odradek.connect.repair.narrow_jobs import FillJob, RangeJob, ScopeUnusable
+from odradek.connect.repair.odd_values import NotingOutput, OddValues
 from odradek.connect.repair.progress import Progress
 from odradek.connect.repair.reader_warnings import ReaderWarnings
 from odradek.connect.repair.requirements import comparison_problems, record_format, repair_problems, unwraps
@@ -87,7 +89,9 @@ class Repairs:
         self._plan, self._capture, self._host, self._output = plan, capture, host, output
         self._turns, topics = Turns(capture), Topics(plan.client, creation, host)
         self._watch = Watch(capture, topics, outlet, output, offsets, record_format(capture.settings, plan.config, plan.defaults))
-        self._parts = Parts(capture, self._turns, self._watch, topics, outlet, output, host, unwraps(plan.config))
+        self._odd_values, self._exclusions = OddValues(capture, self._watch, output, offsets), KnownExclusions(capture, output, offsets)
+        job_output = NotingOutput(output, self._odd_values) if capture.settings.table_catalog else output
+        self._parts = Parts(capture, self._turns, self._watch, topics, outlet, job_output, host, unwraps(plan.config))
         self._adds_origins = self._parts.is_unwrapped and capture.settings.topic_repair
         if capture.settings.topic_repair:
             outlet.follow_migrations()
@@ -96,10 +100,10 @@ class Repairs:
         self._truncates = SkippedTruncates(self._parts)
         self._drift = Drift(self._parts, offsets)
         self._unsettled = UnsettledTopics(plan, self._parts) if capture.settings.provide_transaction_metadata else None
-        self._cataloging = Cataloging(plan, self._parts, progress) if capture.settings.table_catalog else None
+        self._cataloging = Cataloging(plan, self._parts, self._odd_values, progress) if capture.settings.table_catalog else None
         self._progress = progress
         self._row_keys = RowKeys()
-        self._earlier_rows = None if capture.partial_rows is None else EarlierRows(self._parts, capture.partial_rows)
+        self._earlier_rows = None if capture.partial_rows is None else EarlierRows(self._parts, capture.partial_rows, self._odd_values)
         self._size_limits = SizeLimits(plan.client)
         # The warnings of an earlier configuration with the setting must end.
         self._has_old_warnings = not capture.settings.topic_repair and any(one.definition for one in self._watch.states.values())
@@ -181,6 +185,9 @@ class Repairs:
             await self._suspend(name, problem)
         await self._progress.before_send(records)
         if self._cataloging:
+            self._odd_values.note(records)
+            await self._odd_values.store()
+            await self._exclusions.store()
             await self._complete_row_keys(records)
             self._retry_changed_tables(records)
             await self._cataloging.before_send(records)
@@ -212,6 +219,7 @@ class Repairs:
         for name in restarted:
             self._retry_s.pop(name, None)
             self._row_keys.forget(self._watch.states[name].topic)
+            self._odd_values.on_repair_needed(name)
             if self._earlier_rows:
                 self._earlier_rows.on_repair_needed(name)
 
@@ -281,13 +289,14 @@ class Repairs:
         if self._capture.connection_count and not self._capture.is_snapshotting:
             await self._drift.check_if_due()
         if self._cataloging:
+            await self._odd_values.settle()
             await self._cataloging.after_send()
             await self._drop_outdated_jobs()
         if self._job is None and self._capture.connection_count and (work := self._next_job()):
             self._job_name, self._job, self._capture.is_active = work[0], asyncio.create_task(work[1]), True
         if is_due or was_active != self._capture.is_active:
             if self._capture.settings.topic_repair:
-                await self._warnings.update(self._watch.states)
+                await self._warnings.update(self._watch.states | self._odd_values.blocked_states())
             elif self._truncates.has_marked or self._drift.reported_topics:
                 await self._warnings.update_unrepaired(self._watch.states, self._drift)
             self._report()
@@ -357,7 +366,7 @@ class Repairs:
     def _repair_job(self, name: str) -> TableJob:
         shape, scope = self._watch.shapes.get(name), Scope.parse(self._watch.states[name].scope)
         if shape is not None and shape.has_row_keys:
-            return KeylessJob(self._parts, name, self._row_keys)
+            return KeylessJob(self._parts, name, self._row_keys, self._odd_values)
         if scope is None:
             return TableJob(self._parts, name)
         return FillJob(self._parts, name) if scope.columns else RangeJob(self._parts, name, scope)

@@ -121,6 +121,7 @@ class Capture(ABC):
     def __init__(self, settings: CdcSettings, selection: Selection, chunks: ChunkSource, in_thread: InThread) -> None:
         self.settings, self.in_thread = settings, in_thread
         self._selection, self._windows = selection, Windows(settings, selection, chunks)
+        self.exclusion_guard = selection.guard
         # The source sets these.
         self.starts_with_snapshot = False
         # Whether the last poll read from a snapshot.

@@ -33,11 +33,23 @@ class UnconvertibleValue(ConnectError):
     """A column's value does not fit its schema."""
 
 
+class _OddValue(UnconvertibleValue):
+    def __init__(self, column: str, reason: str) -> None:
+        super().__init__(f"cannot convert a value of {column}: {reason}. Change that value in the database")
+        self.reason = reason
+
+
 class Unchanged:
     """A large value that an update did not change, and that is not in the database's log."""
 
 
 UNCHANGED: Final = Unchanged()
+
+
+class OddRow(dict[str, Any]):
+    """With `table.catalog`, a row with substitutes for the values that do not fit their types. `reasons` is by column."""
+
+    reasons: dict[str, str]
 
 
 class Column(NamedTuple):
@@ -105,7 +117,8 @@ class ChangeEvents:
                     field = field._replace(schema=replace_schema(field.schema, parameters=note))
             fields[name] = field._replace(schema=field.schema.as_optional()) if kind.schema.is_optional else field
         self.key_columns = keys
-        self._exposure = selection.key_exposure(layout.lineage, keys) or selection.rename_exposure(self.table, names)
+        # Why its events could reveal an excluded column, if they could.
+        self.exposure = selection.key_exposure(layout.lineage, keys) or selection.guard.check(str(self.table), names, published)
         self._keys = [fields[name] for name in keys]
         self._fields = [fields[name] for name in names if name in published]
         # The field of each published column, in the table's order.
@@ -133,8 +146,8 @@ class ChangeEvents:
 
     def record(self, operation: str, before: Values | None, after: Values | None, source: Mapping[str, Any], now_ms: int) -> ConnectRecord:
         """One change event. Raises ConnectError if a value cannot be converted."""
-        if self._exposure:
-            raise UnconvertibleValue(self._exposure)
+        if self.exposure:
+            raise UnconvertibleValue(self.exposure)
         value = self._empty_event.copy()
         if before is not None:
             value["before"] = self._row(before)
@@ -213,7 +226,26 @@ class ChangeEvents:
                 }
             except (ValueError, OverflowError):
                 pass  # `_value` handles the column that failed
-        return {field.name: self._value(field, values[field.position]) for field in self._fields}
+        return self._with_values({}, self._fields, values)
+
+    def _with_values(self, row: dict[str, Any], fields: Sequence[EventField], values: Values) -> dict[str, Any]:
+        """The row with these fields set. It becomes an OddRow if necessary."""
+        for field in fields:
+            try:
+                row[field.name] = self._value(field, values[field.position])
+            except _OddValue as error:
+                if field in self._keys:
+                    raise
+                if not isinstance(row, OddRow):
+                    row = OddRow(row)
+                    row.reasons = {}
+                row[field.name] = None if field.schema.is_optional else self._zero(field)
+                row.reasons[list(self.positions)[field.position]] = error.reason
+        return row
+
+    def _zero(self, field: EventField) -> Any:
+        """The substitute in a column that is NOT NULL."""
+        return ""
 
     def _value(self, field: EventField, text: Any) -> Any:
         if text is None or field.if_null is not None:
@@ -227,9 +259,7 @@ class ChangeEvents:
         mode = self._settings.event_converting_failure_handling_mode.lower()
         column = f"{self.table}.{field.name}"
         if self._settings.table_catalog:
-            raise UnconvertibleValue(
-                f"cannot convert a value of {column}: {reason.partition(', but ')[0]}. Change that value in the database"
-            )
+            raise _OddValue(column, reason.partition(", but ")[0])
         if mode == "fail" or not field.schema.is_optional:
             raise UnconvertibleValue(
                 f"cannot convert a value of {column}: {reason}. If the column is optional, "

@@ -12,7 +12,7 @@ from typing import Final, NamedTuple, final
 
 from odradek.base.errors import SettingError
 from odradek.base.java.regex import UNICODE_WORDS, compile_pattern
-from odradek.changes.source_config import pattern_name, qualified_column
+from odradek.connect.connectors.cdc.exclusion_guard import ExclusionGuard
 from odradek.connect.connectors.cdc.settings import CdcSettings
 
 _ASTERISKS: Final = re.compile(r"column\.mask\.with\.(\d{1,6})\.chars")
@@ -67,10 +67,7 @@ class Selection:
         self._columns = _compiled("column.include.list", settings.column_include_list or (".*",))
         self._excluded_columns = _compiled("column.exclude.list", settings.column_exclude_list)
         self._text_columns = _compiled("column.text.list", settings.column_text_list)
-        # The columns that CREATE SOURCE excludes from one table each, and whether it has written any exclusion.
-        written = [pattern for pattern in settings.column_exclude_list if settings.table_catalog and pattern_name(pattern) != pattern]
-        self._named_exclusions = [name.lower() for pattern in written if (name := qualified_column(pattern))]
-        self._guards_exclusions = bool(written)
+        self.guard = ExclusionGuard(settings)
         self._snapshot_tables = _compiled("snapshot.include.collection.list", settings.snapshot_include_collection_list or (".*",))
         # A mask takes precedence over truncation, which would reveal the start of the value.
         self._masks = [_mask(*one) for one in (*settings.column_masks.items(), *settings.column_hashes.items())]
@@ -120,16 +117,8 @@ class Selection:
 
     def key_exposure(self, lineage: Sequence[Table], key: Iterable[str]) -> str:
         """Why the record keys would reveal a column that a source excludes, if they would."""
-        excluded = [name for name in key if self._guards_exclusions and not self.has_column(lineage, name)]
+        excluded = [name for name in key if self.guard.is_enabled and not self.has_column(lineage, name)]
         return f"{lineage[0]}.{excluded[0]} is excluded, but is part of the primary key, which every record has" if excluded else ""
-
-    def rename_exposure(self, table: Table, columns: Iterable[str]) -> str:
-        """Why the table may have an excluded column under another name, if it may."""
-        existing = {f"{table}.{name}".lower() for name in columns}
-        for name in self._named_exclusions:
-            if name.startswith(f"{table}.".lower()) and name not in existing:
-                return f"the excluded column {name} was renamed or dropped. Update EXCLUDE COLUMNS with CREATE OR REPLACE SOURCE"
-        return ""
 
     def mask(self, lineage: Sequence[Table], column: str) -> Mask | None:
         """The first mask that applies to the column."""

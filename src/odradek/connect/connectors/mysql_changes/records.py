@@ -9,7 +9,7 @@ from odradek.connect.connectors.cdc.envelope import ChangeEvents, EventField, La
 from odradek.connect.connectors.cdc.record_format import at_time, context_headers, source_schema, source_template
 from odradek.connect.connectors.cdc.selection import Selection, Table
 from odradek.connect.connectors.mysql_changes.column_text import text_column
-from odradek.connect.connectors.mysql_changes.columns import ColumnType, column_of, source_type_of
+from odradek.connect.connectors.mysql_changes.columns import DATE_TYPES, ColumnType, column_of, source_type_of, zero_date
 from odradek.connect.connectors.mysql_changes.position import Position
 from odradek.connect.connectors.mysql_changes.server import Definition
 from odradek.connect.connectors.mysql_changes.settings import MySqlSettings
@@ -29,6 +29,10 @@ _HEARTBEAT: Final = struct_of({"ts_ms": INT64}, name="io.debezium.connector.comm
 class _TableEvents(ChangeEvents):
     # In the order of the values in a row.
     kinds: Sequence[ColumnType] = ()
+
+    def _zero(self, field: EventField) -> Any:
+        kind = self.kinds[field.position]
+        return field.read(zero_date(kind)) if kind.name in DATE_TYPES else super()._zero(field)
 
     def _source_type(self, field: EventField) -> str:
         return source_type_of(self.kinds[field.position], field.schema)

@@ -123,6 +123,12 @@ def _without_trailing_zeros(text: str) -> str:
     return text.rstrip("0").rstrip(".") if "." in text else text
 
 
+def _array_from_one(text: str) -> list[str | None]:
+    if text.startswith("["):
+        raise ValueError("an array has a lower bound other than 1")
+    return text_format.parse_array(text)
+
+
 def _spatial_array(item: ColumnReader) -> ColumnReader:
     """PostGIS separates the elements with colons."""
     return ColumnReader(
@@ -217,9 +223,10 @@ class ColumnReaders:
         match kind.name:
             case "array" if kind.element is not None:
                 item = _TEXT if kind.element.name in _EXTENSIONS else self.reader_of(kind.element)
+                parse = _array_from_one if settings.table_catalog else text_format.parse_array
                 return ColumnReader(
                     array_of(item.schema.as_optional()),
-                    lambda text: [None if one is None else item.read(one) for one in text_format.parse_array(text)],
+                    lambda text: [None if one is None else item.read(one) for one in parse(text)],
                 )
             case "numeric":
                 return self._decimal(kind.digits)

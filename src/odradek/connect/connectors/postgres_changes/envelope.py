@@ -165,11 +165,14 @@ class TableRecords(ChangeEvents):
         """Whether events have the column without a mask."""
         return column in self.field_names and self._selection.mask(self.layout.lineage, column) is None
 
-    def complete(self, image: dict[str, Any], row: Values) -> None:
-        """Replace what an event's row lacks with the values of `row`. Raises UnconvertibleValue."""
-        for field in self._fields:
-            if isinstance(image[field.name], Unchanged):
-                image[field.name] = self._value(field, row[field.position])
+    def complete(self, record: ConnectRecord, row: Values) -> None:
+        """Replace what an event's new row lacks with the values of `row`."""
+        image = record.value["after"]
+        missing = [field for field in self._fields if isinstance(image[field.name], Unchanged)]
+        record.value["after"] = self._with_values(image, missing, row)
+
+    def _zero(self, field: EventField) -> Any:
+        return self.empty_value(field.name)
 
     def empty_value(self, field_name: str) -> Any:
         """Null, unless the column is NOT NULL."""

@@ -79,7 +79,7 @@ class LargeValues:
                 element = table.layout.columns[name].element
                 if element is None or element.name in _PLAIN_ELEMENTS:
                     logged[table.positions[name]] = _as_text(partial.row[table.field_names[name]])
-        table.complete(partial.row, self._current_rows.with_generated(table, tuple(logged)))
+        table.complete(partial.record, self._current_rows.with_generated(table, tuple(logged)))
 
     def _read_current(self, table: TableRecords, partials: Sequence[PartialRow]) -> None:
         found = self._current_rows.find_all(table, [tuple(partial.values) for partial in partials])
@@ -87,7 +87,7 @@ class LargeValues:
         for partial, current in zip(partials, found, strict=True):
             if current is not None:
                 # A null has replaced the large value, and may not fit the event's schema.
-                table.complete(partial.row, tuple(UNCHANGED if value is None else value for value in current))
+                table.complete(partial.record, tuple(UNCHANGED if value is None else value for value in current))
         if None in found and (self._current_rows.has_failed(table) or not self._current_rows.may_read(table)):
             raise UnconvertibleValue("a large value could not be read")
 
