@@ -1,0 +1,90 @@
+"""Runs a release's own tests of the public API and of its docs' examples against today's code.
+
+    python -m tools.check_release COMMIT [PREFIX ...]
+
+The release is unpacked from git, and its `src` is replaced with that of this checkout. A prefix such as `tests/testing` selects files.
+`release_differences.toml` lists the tests that cannot pass, each with its reason.
+"""
+
+from __future__ import annotations
+
+import argparse
+import ast
+import os
+import subprocess
+import sys
+import tempfile
+import tomllib
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import Final
+
+PROJECT: Final = Path(__file__).resolve().parents[1]
+DIFFERENCES: Final = Path(__file__).with_name("release_differences.toml")
+PUBLIC_PACKAGES: Final = frozenset(
+    f"odradek.{name}" for name in ("apply", "client", "client.blocking", "connect", "serde", "sql", "streams", "testing")
+)
+# These tests use the product as a user does.
+USER_TESTS: Final = ("tests/docs/", "tests/testing/", "tests/client/test_docstring_examples.py", "tests/connect/test_plugin.py")
+# These folders also test internals, so only the files that import a public package are selected.
+LIBRARY_FOLDERS: Final = tuple(f"tests/{name}/" for name in ("apply", "client", "connect", "serde", "sql/rest", "streams"))
+
+
+def unpack_with_current_source(commit: str, folder: Path) -> None:
+    """Raises CalledProcessError."""
+    archive = subprocess.check_output(["git", "archive", commit, "--", ".", ":!src"], cwd=PROJECT)
+    subprocess.run(["tar", "-x", "-C", str(folder)], input=archive, check=True)
+    (folder / "src").symlink_to(PROJECT / "src")
+
+
+def imported_modules(file: Path) -> Iterator[str]:
+    for node in ast.walk(ast.parse(file.read_bytes())):
+        if isinstance(node, ast.ImportFrom) and node.module:
+            yield node.module
+        elif isinstance(node, ast.Import):
+            yield from (alias.name for alias in node.names)
+
+
+def public_test_files(folder: Path) -> Iterator[str]:
+    for file in sorted(folder.glob("tests/**/test_*.py")):
+        name = file.relative_to(folder).as_posix()
+        uses_public_package = name.startswith(LIBRARY_FOLDERS) and not PUBLIC_PACKAGES.isdisjoint(imported_modules(file))
+        if uses_public_package or name.startswith(USER_TESTS):
+            yield name
+
+
+def known_differences() -> list[str]:
+    """Files, and prefixes of test ids."""
+    entries = tomllib.loads(DIFFERENCES.read_text(encoding="utf-8"))["difference"]
+    return [test for entry in entries for test in entry["tests"]]
+
+
+def run_tests(folder: Path, prefixes: Sequence[str]) -> int:
+    """Returns pytest's exit code."""
+    differences = known_differences()
+    files = [name for name in public_test_files(folder) if name not in differences]
+    for prefix in prefixes:
+        if not any(name.startswith(prefix) for name in files):
+            sys.exit(f"error: no public test file of this release starts with {prefix}")
+    selected = [name for name in files if name.startswith(tuple(prefixes))]
+    print(f"running {len(selected)} of the release's {len(files)} public test files", flush=True)
+    options = ["--continue-on-collection-errors", *(f"--deselect={test}" for test in differences)]
+    environment = os.environ | {"PYTHONPATH": str(PROJECT / "src")}
+    return subprocess.run([sys.executable, "-m", "pytest", *options, *selected], cwd=folder, env=environment, check=False).returncode
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description="Run a release's public tests against today's code. PYTEST_ADDOPTS passes options.")
+    parser.add_argument("commit", help="the release's commit or tag")
+    parser.add_argument("prefixes", nargs="*", default=["tests/"], metavar="prefix", help="run only the files that start with this")
+    options = parser.parse_args()
+    with tempfile.TemporaryDirectory(prefix="odradek-release-") as folder:
+        try:
+            unpack_with_current_source(options.commit, Path(folder))
+        except subprocess.CalledProcessError:
+            sys.exit(f"error: cannot unpack {options.commit}; a shallow clone needs `git fetch --unshallow`")
+        return run_tests(Path(folder), options.prefixes)
+
+
+if __name__ == "__main__":
+    sys.exit(main())
