@@ -8,7 +8,7 @@
 A sample has one in so many of a file's tests with the mark `sampled`. With `sampled_files` it has one in so many files, for tests that
 share an expensive start. The mark `always` and the quick selection override this, as does naming a file or a test.
 
-Every sample omits the groups of `passed_groups.toml` that have passed with the same inputs.
+Every sample omits the groups of `passed_groups.toml` that have passed with the same inputs. It never omits what `required.py` selects.
 
 ODRADEK_SEED overrides the seed. A test's input depends only on that seed and on the test's id.
 """
@@ -25,6 +25,7 @@ from typing import Final
 
 import pytest
 
+from tests import required
 from tests.passed_groups import unchanged_groups
 
 MARK: Final = "sampled"
@@ -104,6 +105,8 @@ def sample(config: pytest.Config, items: list[pytest.Item]) -> None:
     kept = selected(items, None if SAMPLE == QUICK else run_seed())
     passed_files = tuple(f"{path}::" for group in unchanged_groups() for path in group.tests)
     kept = {name for name in kept if not name.startswith(passed_files)}
+    if SAMPLE != QUICK:
+        kept |= required.additions([item.nodeid for item in items], kept, required.citations())
     config.hook.pytest_deselected(items=[item for item in items if item.nodeid not in kept])
     items[:] = [item for item in items if item.nodeid in kept]
 

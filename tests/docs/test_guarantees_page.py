@@ -15,7 +15,8 @@ def test_every_named_test_exists():
     named = TEST_ID.findall(GUARANTEES + TESTING)
 
     def exists(path, name):
-        return (PROJECT / path).is_file() and re.search(rf"^(?:def|class|async def) {name}\b", (PROJECT / path).read_text(), re.MULTILINE)
+        definition = rf"^(?:(?:def|class|async def) {name}\b|{name} = \w+\.TestCase)"
+        return (PROJECT / path).is_file() and re.search(definition, (PROJECT / path).read_text(), re.MULTILINE)
 
     assert len(named) > 50
     assert [(path, name) for path, name in named if not exists(path, name)] == []

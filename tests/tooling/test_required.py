@@ -1,0 +1,44 @@
+"""CI runs the release tests and the tests that the docs cite."""
+
+import os
+
+import pytest
+
+from tests import required, sampling
+
+
+def test_sample_gains_release_tests_cited_cases_and_one_case_of_each_cited_function():
+    kept = {"a/test_seeds.py::test_search[2]"}
+    cited = {"a/test_seeds.py::test_search", "a/test_seeds.py::test_one", "a/test_file.py", "a/test_stores.py::test_store[azure]"}
+    gained = [
+        "a/test_file.py::test_first",
+        "a/test_file.py::test_second[1]",
+        "a/test_seeds.py::test_one",
+        "a/test_stores.py::test_store[azure]",
+        "a/test_owners_releases.py::test_upgrade[1]",
+        "a/test_owners_releases.py::test_upgrade[2]",
+    ]
+    omitted = ["a/test_seeds.py::test_search[1]", "a/test_seeds.py::test_one_more", "a/test_file.py::test_second[2]"]
+
+    assert required.additions([*gained, *omitted, *kept], kept, cited) == set(gained)
+    assert required.unmatched([*gained, *kept], cited) == []
+    assert required.unmatched([*gained[2:], *kept], cited) == ["a/test_file.py"]
+
+
+@pytest.mark.parametrize("folder", sorted(required.PROJECT.glob("tests/system/interop/releases/*/")), ids=lambda folder: folder.name)
+def test_archives_have_a_test_that_counts_as_a_release_test(folder):
+    test_file = folder.parents[1] / f"test_{folder.name}_releases.py"
+
+    assert test_file.exists()
+    assert required.RELEASE_TEST.search(f"{test_file}::")
+
+
+def test_this_run_has_every_cited_test(request):
+    """Only CI must collect them all. Another run checks that their files exist."""
+    cited = required.citations()
+    assert len(cited) > 100
+    assert [citation for citation in cited if not (required.PROJECT / citation.partition("::")[0]).exists()] == []
+
+    is_whole_suite = request.config.args == ["tests"] and sampling.has_whole_files(request.config) and sampling.SAMPLE != sampling.QUICK
+    if is_whole_suite and os.environ.get("CI") == "true":
+        assert required.unmatched([item.nodeid for item in request.session.items], cited) == []
