@@ -131,7 +131,7 @@ class MySqlChanges(CdcSource[MySqlSettings]):
         self._partition = {"server": self.settings.topic_prefix}
         stored = dict(await self.context.offset(self._partition) or {})
         await self.resolve_format(self._partition, stored)
-        # A dry run does not stream, so it needs no exact position and must not block writes with the global read lock.
+        # A dry run does not stream, so it needs no exact position and must not block writes with a lock.
         self._server = Server(replace(self.settings, snapshot_locking_mode="none") if self.is_dry_run else self.settings)
         self._selection = Selection(self.settings)
         flavor = "mariadb" if "mariadb" in self.context.config.get("connector.class", "").lower() else "mysql"
