@@ -38,6 +38,7 @@ AT_THE_START = {
     "odradek.broker.access.audit",
     "odradek.broker.authentication.entrance",
     "odradek.broker.authentication.token_keys",
+    "odradek.security.self_signed",
     "odradek.security.signing_keys",
     "odradek.broker.metrics.cleaner",
     "odradek.broker.fetch.remote_access",

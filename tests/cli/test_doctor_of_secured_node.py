@@ -46,7 +46,6 @@ def at(directory: Path) -> Iterator[Mapping[str, str]]:
         "inter.broker.listener.name": "PLAINTEXT",
         "ssl.keystore.location": authority.issue().write(directory / "own.pem"),
         "ssl.truststore.location": trusted,
-        "listener.name.expired.ssl.keystore.location": authority.issue(days=-1).write(directory / "expired.pem"),
         "listener.name.elsewhere.ssl.keystore.location": authority.issue(host="kafka.example").write(directory / "elsewhere.pem"),
         "listener.name.mutual.ssl.client.auth": "required",
         "sasl.enabled.mechanisms": "PLAIN",
@@ -58,8 +57,10 @@ def at(directory: Path) -> Iterator[Mapping[str, str]]:
         "super.users": "User:anna",
         "transaction.state.log.replication.factor": "1",
     }
-    with NodeInProcess(settings) as node:
-        yield addresses(node, LISTENERS)
+    # This one needs a separate node, because `doctor` reports an expired certificate of any listener.
+    expired = {"listener.name.expired.ssl.keystore.location": authority.issue(days=-1).write(directory / "expired.pem")}
+    with NodeInProcess(settings) as node, NodeInProcess(settings | expired) as other:
+        yield {**addresses(node, LISTENERS), "EXPIRED": addresses(other, LISTENERS)["EXPIRED"]}
 
 
 @pytest.fixture(autouse=True)
