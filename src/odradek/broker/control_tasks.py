@@ -54,7 +54,9 @@ class ControlTasks:
         if not is_controller(node.settings):
             return
         on_refused = partial(self._on_broker_refused, foundation)
-        watch = ProcessWatch(self._publisher, self._brokers, self._dialler, node.node_id, on_refused)
+        watch = ProcessWatch(
+            self._publisher, self._brokers, self._dialler, node.node_id, on_refused, lambda: foundation.controller.raft.node.is_voter
+        )
         self._publisher.add(foundation.registration)
         self._publisher.add(watch)
         foundation.controller.raft.on_ended = watch.on_voter_refused

@@ -113,6 +113,28 @@ def test_proxy_that_accepts_and_closes_is_redialled_with_backoff():
     assert 10 <= len(attempts) <= 20
 
 
+def test_observer_connects_to_no_broker_until_it_is_a_voter():
+    events = []
+
+    async def dial(host, port, handler, on_closed):
+        events.append("connected")
+        return SimpleNamespace()
+
+    async def scenario():
+        metadata = SimpleNamespace(image=SimpleNamespace(cluster=SimpleNamespace(brokers={2: SimpleNamespace(epoch=7, is_fenced=False)})))
+        peers = SimpleNamespace(address_of=lambda _: Address("node-2", 9092))
+        watch = ProcessWatch(metadata, peers, SimpleNamespace(dial=dial), 1, pytest.fail, lambda: "promoted" in events)
+        watching = asyncio.ensure_future(watch.run())
+        await asyncio.sleep(10)
+        events.append("promoted")
+        await asyncio.sleep(2)
+        watching.cancel()
+
+    World(seed=1).run(scenario())
+
+    assert events == ["promoted", "connected"]
+
+
 def test_broker_that_sends_heartbeats_is_not_fenced_when_its_port_refuses_connections(monkeypatch):
     world, log = World(seed=1), Mock()
     cluster = Cluster(world, {"connections.max.idle.ms": "6000"})

@@ -1,9 +1,12 @@
 """Detects that a broker's process has ended, so that its partitions fail over without waiting for the session timeout.
 
-Every controller keeps an idle connection to each unfenced broker. When the process ends, its host closes that connection and refuses the
+Every voter keeps an idle connection to each unfenced broker. When the process ends, its host closes that connection and refuses the
 next one. A host that is slow, partitioned or powered off does neither, and its broker keeps the full session. A firewall or a proxy can
 refuse connections to a live broker too, so `refusal_evidence` also requires that the broker's heartbeats have stopped.
 `odradek.fence.ended.brokers=false` turns fast fencing off.
+
+Observers do not watch. If every node did, the TLS handshakes of a starting cluster would grow with the square of its size, time out, and be
+repeated until the nodes had no CPU time left for heartbeats.
 """
 
 from __future__ import annotations
@@ -56,16 +59,23 @@ class _Watched:
 class ProcessWatch:
     """Watches the other brokers. `on_ended` is called repeatedly with the id of a broker that refuses connections, until it is fenced."""
 
-    __slots__ = ("_brokers", "_dialler", "_metadata", "_node_id", "_on_ended", "_wake", "_watched")
+    __slots__ = ("_brokers", "_dialler", "_is_voter", "_metadata", "_node_id", "_on_ended", "_wake", "_watched")
 
     def __init__(
-        self, metadata: MetadataPublisher, brokers: BrokerPeers, dialler: Dialler, node_id: int, on_ended: Callable[[int], None]
+        self,
+        metadata: MetadataPublisher,
+        brokers: BrokerPeers,
+        dialler: Dialler,
+        node_id: int,
+        on_ended: Callable[[int], None],
+        is_voter: Callable[[], bool] = lambda: True,
     ) -> None:
         self._metadata = metadata
         self._brokers = brokers
         self._dialler = dialler
         self._node_id = node_id
         self._on_ended = on_ended
+        self._is_voter = is_voter
         self._watched: dict[int, _Watched] = {}
         self._wake = asyncio.Event()
 
@@ -83,6 +93,8 @@ class ProcessWatch:
     async def run(self) -> None:
         """Watch until cancelled."""
         loop = asyncio.get_running_loop()
+        while not self._is_voter():
+            await asyncio.sleep(INTERVAL_S)
         while True:
             self._wake.clear()
             self._update_watched()
