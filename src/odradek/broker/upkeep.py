@@ -103,7 +103,9 @@ class Upkeep:
             configuration_of=node.configuration.log_configuration,
             reserve_bytes=node.settings[LOG_DIR_RESERVE_BYTES],
         )
-        self.disks.after_check.append(self.withdrawals.check)
+        # A round follows each measurement immediately. Without a reserve, nothing is measured, but writes can still fail.
+        ticking = foundation.space if foundation.space.is_enabled else self.disks
+        ticking.after_check = self.withdrawals.check
         stale_timeout_ms = node.settings[METADATA_STALE_TIMEOUT_MS]
         self.staleness = StaleMetadataWatch(node.node_id, foundation.controller, foundation.link, node.metadata, brokers, stale_timeout_ms)
         self.staleness.listeners.append(lifecycle.request_fencing)

@@ -1,6 +1,7 @@
 """Full disks in a cluster: a full replica hands its work over, and a full cluster can still be read and administered."""
 
 import asyncio
+from contextlib import suppress
 from functools import partial
 
 import pytest
@@ -144,6 +145,24 @@ def test_controller_keeps_the_last_in_sync_replica_from_withdrawing():
         assert cluster.registration().leader == 1
 
     run_cluster(scenario, controllers_count=1)
+
+
+def test_ballast_outlasts_a_program_that_writes_until_the_disk_is_full():
+    async def scenario(cluster):
+        await cluster.start()
+        await asyncio.sleep(2)
+        disk = cluster.node(1).disk
+        other = disk.mount().open("/other", create=True)
+        other.append(bytes(DISK_BYTES - disk.used_bytes - 450_000))
+        with suppress(OSError):
+            while True:
+                await asyncio.sleep(1)
+                other.append(LARGE)
+        await asyncio.sleep(2)
+
+        assert DISK_BYTES - disk.used_bytes > 200_000
+
+    run_cluster(scenario)
 
 
 def test_short_lived_node_on_a_large_disk_writes_no_ballast():

@@ -1,6 +1,7 @@
 """`cluster status`, `doctor` and the metrics name what keeps a broker from doing its work."""
 
 import asyncio
+from contextlib import closing
 from types import SimpleNamespace
 
 import httpx
@@ -15,7 +16,9 @@ from odradek.client.connection.core.keyed_call import Outcomes
 from odradek.client.errors import BrokerError, OperationTimedOut
 from tests.support.node_in_process import NodeInProcess
 from tests.support.polling import wait_until
+from tests.support.raw_produce import batch_of, produce
 from tests.support.shell_line import run_line
+from tests.support.wire_client import WireClient
 
 NOW_MS = 100_000
 
@@ -38,6 +41,10 @@ def test_full_disk_is_announced_named_and_cleared():
 
         node.filesystem.usable = 900_000
         wait_until(lambda: "problem: the log directory /data of broker 1 is full" in run("cluster status").out)
+        assert run("topic create orders").code == 0
+        with closing(WireClient("127.0.0.1", node.port)) as producer:
+            rejected = produce(producer, "orders", 0, batch_of([b"a"], timestamp_ms=NOW_MS))
+        assert "odradek.log.dir.reserve.bytes" in rejected.error_message
         doctor = run("doctor")
         assert (doctor.code, "/data of broker 1 is full" in doctor.out) == (1, True)
         assert 'odradek_log_directory_full{directory="/data"} 1' in client.get(node.report.metrics_address).text

@@ -35,7 +35,7 @@ class DiskWatch:
         self._stalled_s: dict[str, float] = {}
         self._unresponsive_s: dict[str, float] = {}
         self.slow_paths: set[str] = set()
-        self.after_check: list[Callable[[], None]] = []
+        self.after_check: Callable[[], None] = lambda: None
         for _, disk in self._online():
             if disk.path != metadata_directory:
                 disk.isolate(timeout_s)
@@ -47,8 +47,7 @@ class DiskWatch:
             await asyncio.sleep(CHECK_S)
             for directory, disk in self._online():
                 self._check(directory, disk)
-            for check in self.after_check:
-                check()
+            self.after_check()
 
     def close(self) -> None:
         """Let the shutdown wait for the disks, except for those that have stalled, whose logs the next start recovers."""

@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import random
+from collections.abc import Callable
 from concurrent.futures import Executor, Future
 from contextlib import suppress
 from typing import Final, final
@@ -26,6 +27,10 @@ BALLAST_BLOCK_BYTES: Final = 256 << 10
 BALLAST_DELAY_CHECKS: Final = 300
 AMPLE_BYTES: Final = 4 << 30
 BALLAST_RETRY_CHECKS: Final = 60
+# Free space that would be gone within this many checks is being taken by another program, which would take the ballast's space too.
+RUNAWAY_CHECKS: Final = 30
+# The ballast then stays until less than this part of its size is free, when that program has probably failed.
+EXHAUSTED_PART: Final = 64
 # Free space that hovers around a limit is reported at most this often.
 LOW_REPORT_CHECKS: Final = 3600
 
@@ -37,6 +42,7 @@ class SpaceWatch:
     def __init__(self, logs: LogDirectories, pool: Executor, reserve_bytes: int) -> None:
         directories = logs.directories.online_with_metadata() if reserve_bytes else []
         self._watched = [_WatchedDirectory(directory, logs, pool, reserve_bytes) for directory in directories]
+        self.after_check: Callable[[], None] = lambda: None
 
     @property
     def is_enabled(self) -> bool:
@@ -54,6 +60,7 @@ class SpaceWatch:
         while True:
             await asyncio.sleep(CHECK_S)
             self.check()
+            self.after_check()
 
 
 @final
@@ -70,6 +77,7 @@ class _WatchedDirectory:
         self._next_ballast_check = 0
         self._next_low_report_check = 0
         self._was_full = False
+        self._previous_usable_bytes = 0
 
     def check(self) -> None:
         if not self._directory.is_online:
@@ -79,6 +87,7 @@ class _WatchedDirectory:
         self._report()
         if self._ballast_write is None or self._ballast_write.done():
             self._adjust_ballast()
+        self._previous_usable_bytes = self._directory.space.usable_bytes
 
     def _report(self) -> None:
         space = self._directory.space
@@ -94,8 +103,10 @@ class _WatchedDirectory:
 
     def _adjust_ballast(self) -> None:
         space = self._directory.space
+        is_vanishing = (self._previous_usable_bytes - space.usable_bytes) * RUNAWAY_CHECKS > space.usable_bytes
+        needed_bytes = space.ballast_bytes // EXHAUSTED_PART if is_vanishing else space.ballast_bytes
         # A quota can reject writes while the file system still has space.
-        if space.usable_bytes < space.ballast_bytes or self._directories.has_failing_writes(self._directory):
+        if space.usable_bytes < needed_bytes or self._directories.has_failing_writes(self._directory):
             self._release_ballast()
             return
         is_wanted = space.usable_bytes < AMPLE_BYTES or self._checks_count >= BALLAST_DELAY_CHECKS
@@ -113,7 +124,7 @@ class _WatchedDirectory:
 
 
 def _write_ballast(filesystem: FileSystem, path: str, size: int) -> None:
-    """Extend the file to `size`, in a pool thread. After an error, a later check continues."""
+    """Extend the file to `size`, in a pool thread. After an error, a later check continues. The file closes on return."""
     with suppress(OSError):
         file = filesystem.open(path, create=True)
         for position in range(file.size(), size, BALLAST_BLOCK_BYTES):

@@ -63,6 +63,9 @@ if TYPE_CHECKING:
 
 # Kafka's own tools may write to internal topics, and identify themselves by this client id (`AdminUtils.ADMIN_CLIENT_ID`).
 ADMIN_CLIENT_ID: Final = "__admin_client"
+DISK_FULL: Final = (
+    "The broker's disk is full, except for its reserve (odradek.log.dir.reserve.bytes). Free space, lower a retention or delete a topic."
+)
 
 
 @final
@@ -293,6 +296,7 @@ class ProducePath(ProduceStages):
                 header = parse_header(batch, 0)
         if not partition.admit_write(int(header.size)):
             part.error_code = KAFKA_STORAGE_ERROR
+            part.error_message = DISK_FULL
             return
         staged = log.tail.stage(batch, start, header, partition.leader_epoch, now_ms)
         part.error_code = staged.error_code

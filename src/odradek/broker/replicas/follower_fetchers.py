@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Final, final
 from odradek.base.backoff import Backoff
 from odradek.base.clock import Clock
 from odradek.base.errors import ProtocolViolation
+from odradek.base.identifiers import LOST_DIRECTORY
 from odradek.base.quick_dataclass import dataclass
 from odradek.broker.background import Background
 from odradek.broker.quorum.broker_peers import BrokerPeers
@@ -29,7 +30,7 @@ from odradek.broker.replicas.replica_copier import ReplicaCopier
 from odradek.broker.replicas.replication_throttle import ReplicationThrottle
 from odradek.metadata.delta import MetadataDelta
 from odradek.metadata.image import MetadataImage
-from odradek.metadata.partition_registration import NO_LEADER
+from odradek.metadata.partition_registration import NO_LEADER, PartitionRegistration
 from odradek.net.dialler import Dialler
 from odradek.net.frame_connection import FrameConnection
 from odradek.net.peer_client import Address
@@ -71,7 +72,7 @@ class FetcherParts:
 class FollowerFetchers:
     """Keeps a fetcher for every broker that leads partitions of this node."""
 
-    __slots__ = ("_fetchers", "_followed", "_parts", "_tasks")
+    __slots__ = ("_fetchers", "_followed", "_parts", "_readmitted", "_tasks")
 
     def __init__(self, parts: FetcherParts, tasks: Background) -> None:
         self._parts = parts
@@ -79,6 +80,7 @@ class FollowerFetchers:
         self._fetchers: dict[int, _Fetcher] = {}
         # The leader and leader epoch of each followed partition.
         self._followed: dict[tuple[bytes, int], tuple[int, int]] = {}
+        self._readmitted: set[tuple[bytes, int]] = set()
         parts.partitions.on_offline = self._on_offline
 
     def on_metadata_update(self, delta: MetadataDelta, image: MetadataImage) -> None:
@@ -91,6 +93,7 @@ class FollowerFetchers:
         for topic in delta.topics.deleted_topics.values():
             for index in topic.partitions:
                 self._follow(topic.id, index, None)
+                self._readmitted.discard((topic.id, index))
         node_id = self._parts.node_id
         own = image.cluster.brokers.get(node_id)
         is_leaving = own is not None and own.in_controlled_shutdown
@@ -99,7 +102,18 @@ class FollowerFetchers:
                 # As in Kafka, a broker in controlled shutdown stops fetching once it has left the ISR, which it cannot rejoin.
                 members = registration.isr if is_leaving else registration.replicas
                 follows = node_id in members and registration.leader not in (node_id, NO_LEADER)
+                if self._must_not_fetch((changed.id, index), registration):
+                    follows = False
                 self._follow(changed.id, index, (registration.leader, registration.leader_epoch) if follows else None)
+
+    def _must_not_fetch(self, key: tuple[bytes, int], registration: PartitionRegistration) -> bool:
+        """Whether fetches have brought this withdrawn replica back into the ISR, as Apache Kafka allows. It then waits until it returns."""
+        node_id = self._parts.node_id
+        if node_id not in registration.replicas or registration.directory_of(node_id) != LOST_DIRECTORY:
+            self._readmitted.discard(key)
+        elif node_id in registration.isr:
+            self._readmitted.add(key)
+        return key in self._readmitted
 
     def lags(self) -> list[tuple[Partition, int]]:
         """Return each followed partition's lag behind its leader's high watermark, in offsets."""

@@ -82,7 +82,8 @@ class Withdrawals:
             self._is_due.clear()
             if self._logs.directories.unwritable_ids():
                 brokers = self._metadata.image.cluster.brokers.values()
-                await asyncio.gather(*(self._measure(one.node_id) for one in brokers if one.is_active and one.node_id != self._node_id))
+                peer_ids = [broker.node_id for broker in brokers if broker.is_active and broker.node_id != self._node_id]
+                await asyncio.gather(*map(self._measure, peer_ids))
             await self._reassign()
 
     async def _measure(self, broker_id: int) -> None:
@@ -108,10 +109,13 @@ class Withdrawals:
             is_withdrawn = registration.directory_of(self._node_id) == LOST_DIRECTORY
             withdrawn_count += is_withdrawn
             wanted = self._wanted_directory(topic, index, registration, unwritable)
-            if wanted is not None and (wanted == LOST_DIRECTORY) != is_withdrawn:
+            # An Apache Kafka controller lets a withdrawn replica back into the ISR. Repeating the assignment removes it again.
+            must_leave = wanted == LOST_DIRECTORY and (not is_withdrawn or self._node_id in registration.isr)
+            must_return = wanted != LOST_DIRECTORY and is_withdrawn
+            if wanted is not None and (must_leave or must_return):
                 self._assignments.note(topic.id, index, wanted)
-                returning_count += is_withdrawn
-                leaving_count += not is_withdrawn
+                returning_count += must_return
+                leaving_count += must_leave
             if count % REPLICAS_PER_TURN_MAX == 0:
                 await asyncio.sleep(0)
         self.withdrawn_count = withdrawn_count

@@ -124,7 +124,9 @@ def status_lines(status: ClusterStatus) -> list[str]:
         *([f"quorum led by node {quorum.leader_id} in epoch {quorum.leader_epoch}"] if quorum is not None else []),
     ]
     lines = [*flowing_lines(facts, width=width), *table_lines(_NODE_COLUMNS, node_rows(status.listing, quorum), width=width)]
-    lines += [f"{'warning' if one.is_early_warning else 'problem'}: {one.what}; {one.remedy}" for one in status.problems]
+    for problem in status.problems:
+        label = "warning" if problem.is_early_warning else "problem"
+        lines.append(f"{label}: {problem.what}; {problem.remedy}")
     lines += [f"warning: {warning}" for warning in status.warnings]
     incomplete, leaderless = len(status.incomplete), status.leaderless_count
     if not incomplete:
@@ -161,7 +163,9 @@ def status_data(status: ClusterStatus) -> dict[str, object]:
         "quorum_epoch": None if quorum is None else quorum.leader_epoch,
         "nodes": [row | {"roles": str(row["roles"]).split(",")} for row in node_rows(status.listing, quorum)],
         "warnings": list(status.warnings),
-        "problems": [{"what": one.what, "remedy": one.remedy, "is_early_warning": one.is_early_warning} for one in status.problems],
+        "problems": [
+            {"what": problem.what, "remedy": problem.remedy, "is_early_warning": problem.is_early_warning} for problem in status.problems
+        ],
         "partitions": status.partitions_count,
         "partitions_without_leader": status.leaderless_count,
         "partitions_out_of_sync": [

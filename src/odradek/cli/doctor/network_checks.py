@@ -19,6 +19,8 @@ from odradek.protocol.messages.produce import ProduceRequest
 # The most IP addresses tried per host name.
 NUMBERS_MAX: Final = 8
 
+SILENT_PORT_HELP = "check the port; a broker does not respond while it has no free file descriptors or has reached max.connections"
+
 
 @final
 @dataclass(frozen=True, slots=True)
@@ -49,7 +51,10 @@ async def check_port(address: Address, timeout_s: float, login: ClientLogin = OP
             f"{address} speaks HTTP", "this is the port of a schema registry, Connect or a web console; brokers usually listen on 9092"
         )
     if not isinstance(spoken, Spoken):
-        return Finding(f"{address}: the port is open, but does not speak the Kafka protocol", "check the port")
+        return Finding(
+            f"{address}: the port is open, but does not speak the Kafka protocol",
+            SILENT_PORT_HELP,
+        )
     ailment = _check_versions(address, spoken) or mismatch(address, spoken, login) or await login_ailment(address, spoken, login, timeout_s)
     if ailment is not None:
         return ailment

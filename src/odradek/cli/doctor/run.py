@@ -19,7 +19,7 @@ from odradek.cli.doctor.authentication_checks import OPEN, ClientLogin
 from odradek.cli.doctor.cluster_checks import check_cluster
 from odradek.cli.doctor.credential_checks import check_credentials, client_certificates, expiry_findings
 from odradek.cli.doctor.finding import Finding
-from odradek.cli.doctor.network_checks import check_port
+from odradek.cli.doctor.network_checks import SILENT_PORT_HELP, check_port
 from odradek.cli.doctor.port_inspection import CLIENT_ID
 from odradek.cli.output.table import JSON
 from odradek.cli.problems import CommandFailed, ExitCode
@@ -107,6 +107,8 @@ async def _check_advertised(advertised: Address, node_id: int, asked: Sequence[A
     where = asked[0].host
     is_own = is_loopback(advertised.host) and not is_loopback(where)
     why = "which points to this machine, not to the broker's" if is_own else f"which cannot be reached: {finding.what}"
+    if finding.help_line == SILENT_PORT_HELP and not is_own:
+        return Finding(f"broker {node_id} advertises {advertised}, {why}", f"{SILENT_PORT_HELP}. Otherwise, check its advertised.listeners")
     return Finding(
         f"broker {node_id} advertises {advertised}, {why}",
         f"set advertised.listeners of that broker to an address that its clients can reach, such as {login.protocol}://{where}:{advertised.port}",
