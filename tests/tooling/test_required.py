@@ -39,6 +39,7 @@ def test_this_run_has_every_cited_test(request):
     assert len(cited) > 100
     assert [citation for citation in cited if not (required.PROJECT / citation.partition("::")[0]).exists()] == []
 
-    is_whole_suite = request.config.args == ["tests"] and sampling.has_whole_files(request.config) and sampling.SAMPLE != sampling.QUICK
+    names_no_path = request.config.args_source is pytest.Config.ArgsSource.TESTPATHS
+    is_whole_suite = names_no_path and sampling.has_whole_files(request.config) and sampling.SAMPLE != sampling.QUICK
     if is_whole_suite and os.environ.get("CI") == "true":
         assert required.unmatched([item.nodeid for item in request.session.items], cited) == []
