@@ -66,6 +66,19 @@ def test_intact_member_starts_although_another_cluster_responds(tmp_path, starte
     assert [settings.given["node.id"] for settings in started] == ["4"]
 
 
+def test_intact_member_starts_although_no_controller_responds(tmp_path, started, monkeypatch):
+    async def never(admin):
+        await asyncio.Event().wait()
+
+    monkeypatch.setattr("odradek.client.admin.admin_client.AdminClient.describe_quorum", never)
+    monkeypatch.setattr("odradek.cli.node.cluster_search.MEMBER_TIMEOUT_S", 0.2)
+    with NodeInProcess() as peer:
+        (tmp_path / "meta.properties").write_text(f"version=1\ncluster.id={peer.report.cluster_id}\nnode.id=4\n")
+        (tmp_path / "joined.properties").write_text("node.id=4\n")
+
+        assert up(tmp_path, "--join", f"127.0.0.1:{peer.port}") == ExitCode.DONE
+
+
 def test_only_a_member_can_choose_between_two_clusters(monkeypatch):
     monkeypatch.setattr("odradek.cli.node.cluster_search.STRAGGLER_WAIT_S", 60)
     with NodeInProcess() as first, NodeInProcess(seed=1) as second:

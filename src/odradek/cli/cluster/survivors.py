@@ -17,6 +17,7 @@ from odradek.cli.problems import CommandFailed
 from odradek.cli.storage.restore_plan import log_directories_in
 from odradek.client.connection.core.address import Address
 from odradek.config.broker.listeners import controller_listeners
+from odradek.config.broker.node_settings import NODE_ID
 from odradek.config.broker.roles import is_controller
 from odradek.config.settings import Settings
 from odradek.raft.voters import Voter, VoterEndpoint, VoterKey
@@ -67,6 +68,8 @@ def new_voter(survivors: Sequence[Survivor], settings: Settings | None) -> Voter
     """The only voter of the rebuilt quorum. A former voter is preferred, because returning nodes contact it. Raises CommandFailed."""
     latest = survivors[0].stored
     if settings is not None:
+        if settings[NODE_ID] != survivors[0].key.node_id:
+            raise CommandFailed(f"{survivors[0].directory} belongs to node {survivors[0].key.node_id}, but node.id is {settings[NODE_ID]}")
         if not is_controller(settings):
             raise CommandFailed("this node is not a controller", help_line="add controller to process.roles, and a controller listener")
         return local_voter(settings, survivors[0].key.directory_id, registered_endpoints(settings, controller_listeners(settings), {}))

@@ -16,7 +16,7 @@ from pathlib import Path
 
 from odradek.broker.authentication.own_clients import own_client_settings
 from odradek.broker.quorum.machine_name import registered_endpoints
-from odradek.cli.node.cluster_search import ClusterUnreachable, FoundCluster, find_cluster
+from odradek.cli.node.cluster_search import ClusterUnreachable, FoundCluster, find_active_cluster, find_cluster
 from odradek.cli.node.founding import await_cluster, listening_nodes
 from odradek.cli.node.joining import abandon, check_no_sole_replicas, is_same_address, join, member_properties, prepare
 from odradek.cli.node.member_file import KnownCluster, member_file_of
@@ -67,6 +67,8 @@ def admit(
             found = asyncio.run(await_cluster(listed, own, login))
             if found is None:
                 return stored
+        elif is_member and None not in identities:
+            found = asyncio.run(find_active_cluster(contacts, login, cluster_id))
         else:
             found = asyncio.run(find_cluster(contacts, login, cluster_id))
         # For a standalone node with other data, `join` has the better message.

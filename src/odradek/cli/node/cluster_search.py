@@ -19,6 +19,8 @@ from odradek.client.errors import ClientError
 JOIN_TIMEOUT_S: Final = 15.0
 # How long the remaining addresses may take once one has responded.
 STRAGGLER_WAIT_S: Final = 2.0
+# A member with its data can start without a response, and the quorum may be waiting for it.
+MEMBER_TIMEOUT_S: Final = 5.0
 _CHECK_OPTIONS: Final = (
     "check that a node runs there with this name as its --host, and that --secret comes from that cluster if it is secured"
 )
@@ -42,6 +44,18 @@ class FoundCluster:
 def admin_of(addresses: Sequence[Address], login: Mapping[str, str]) -> AbstractAsyncContextManager[AdminClient]:
     """An admin client with the security settings in `login`."""
     return connected(addresses, ClientIdentity(CLIENT_ID, VERSION), timeout_s=JOIN_TIMEOUT_S, connector=connector_with(login))
+
+
+async def find_active_cluster(addresses: Sequence[Address], login: Mapping[str, str], preferred_id: str | None) -> FoundCluster:
+    """Like `find_cluster`, but raises ClusterUnreachable unless an active controller responds within `MEMBER_TIMEOUT_S`."""
+    try:
+        async with asyncio.timeout(MEMBER_TIMEOUT_S):
+            found = await find_cluster(addresses, login, preferred_id)
+            async with admin_of(found.addresses, login) as admin:
+                await admin.describe_quorum()
+    except (TimeoutError, ClientError) as error:
+        raise ClusterUnreachable(addresses, str(error) or "no active controller has responded") from error
+    return found
 
 
 async def find_cluster(addresses: Sequence[Address], login: Mapping[str, str], preferred_id: str | None = None) -> FoundCluster:

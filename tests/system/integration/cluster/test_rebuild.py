@@ -8,6 +8,8 @@ import pytest
 from confluent_kafka import Consumer, Producer
 
 from odradek.base.restored_history import is_restored_between
+from odradek.cli.node.properties import up_properties
+from odradek.config.properties import format_properties
 from tests.support.odradek_node import free_port
 from tests.support.polling import TIMEOUT_S, wait_until
 from tests.support.shell_line import run_line
@@ -103,7 +105,14 @@ def test_only_voter_cannot_return_after_its_observer_was_rebuilt(tmp_path, monke
         machines.serve(0, 1)
         machines.stop(1)
         machines.stop(0)
-        assert "node 2 was not a voter" in rebuild(machines.data(1)).out
+        assert "node 2 was not a voter" in rebuild(machines.data(1), "--dry-run").out
+        file = tmp_path / "server.properties"
+        port = int(machines.addresses[1].rpartition(":")[2])
+        for node_id, expected in ((7, "belongs to node 2, but node.id is 7"), (2, "wrote ")):
+            settings = up_properties(host="127.0.0.1", port=port, data=machines.data(1), file={}, assignments={"node.id": str(node_id)})
+            file.write_text(format_properties(settings))
+            ran = run_line(f"odradek cluster rebuild -c {file} --yes")
+            assert expected in ran.out + ran.err
         machines.serve(1)
 
         monkeypatch.setattr("odradek.cli.node.peer_history.CHECK_TIMEOUT_S", 60)
