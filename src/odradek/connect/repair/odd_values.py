@@ -59,7 +59,7 @@ class OddValues:
             return ""
         return (
             f"{'; '.join(causes)}. The other columns can be read. List it in the source's TEXT COLUMNS, or change those values in the "
-            f"database. With more than {ROWS_MAX} such rows, then run `odradek connect repair`"
+            f"database. With more than {ROWS_MAX} such rows, then request a repair with POST /connectors/NAME/tables/repair"
         )
 
     def blocked_states(self) -> dict[str, TableState]:
