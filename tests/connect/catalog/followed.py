@@ -65,7 +65,7 @@ class Followed:
         self.worker(f"PUT /connectors/{self.name}/stop")
         wait_until(lambda: not self.worker(f"GET /connectors/{self.name}/status")[1]["tasks"])
         if self.is_postgres:
-            wait_until(lambda: not self.sql("SELECT 1 FROM pg_replication_slots WHERE active"))
+            wait_until(lambda: not self.sql("SELECT 1 FROM pg_replication_slots WHERE active AND database = current_database()"))
 
     def resume(self):
         self.worker(f"PUT /connectors/{self.name}/resume")
