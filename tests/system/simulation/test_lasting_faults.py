@@ -15,3 +15,9 @@ def test_writes_continue_and_a_revocation_holds(seed):
     gc.collect()
 
     assert outcome.failure is None, outcome.scenario()
+
+
+def test_disk_that_takes_seconds_for_each_write_hands_its_replicas_over():
+    outcome = simulate_lasting_fault(2002)
+
+    assert outcome.failure is None, outcome.scenario()

@@ -43,5 +43,7 @@ def problems_of(
             yield Problem(f"{name} is full and rejects records", _FREE_SPACE)
         elif directory.space.is_low:
             yield Problem(f"{name} is almost full: {bytes_text(directory.space.usable_bytes)} free", _FREE_SPACE, is_early_warning=True)
-        if directory.path in disks.slow_paths:
-            yield Problem(f"{name} is slow or stalled", "check the disk, and move replicas off it", is_early_warning=True)
+        if directory.path in disks.slow_paths or directory.is_crawling:
+            yield Problem(
+                f"{name} is slow or stalled", "check the disk, and move replicas off it", is_early_warning=not directory.is_crawling
+            )

@@ -125,11 +125,12 @@ class LargeWrites:
             self._run(disk, writes)
 
     def _run(self, disk: DiskHealth, writes: list[LargeWrite]) -> None:
+        queued_s = disk.pending.get(writes[0])
         for each in writes:
             if not each.write.is_over:
                 started_s = disk.now_s()
                 each.write.run()
-                disk.note_write(started_s)
+                disk.note_write(started_s, queued_s)
                 disk.pending[writes[0]] = disk.now_s()
             if each.is_left:
                 with suppress(RuntimeError):  # the loop is closed; closing the log waits for the write

@@ -36,6 +36,8 @@ from odradek.storage.files.disk_space import reserve_for, resume_bytes_for
 log = logging.getLogger("odradek.broker.withdrawals")
 
 PEER_TIMEOUT_S: Final = 1.0
+# An overload slows all disks down, and must not leave a partition with one copy.
+SLOW_DISK_SUCCESSORS_MIN: Final = 2
 # A round yields to the event loop after this many replicas.
 REPLICAS_PER_TURN_MAX: Final = 500
 
@@ -156,6 +158,8 @@ class Withdrawals:
             if actual not in unwritable:
                 return actual
         min_in_sync = effective_min_in_sync(configuration.min_insync_replicas, len(registration.replicas))
+        if directory is not None and directory.is_crawling and not directory.space.is_full:
+            min_in_sync = max(min_in_sync, SLOW_DISK_SUCCESSORS_MIN)
         if registration.has_leader and can_others_continue(self._node_id, registration.isr, self._full_brokers, min_in_sync):
             return LOST_DIRECTORY
         return actual

@@ -13,7 +13,7 @@ from odradek.client.connection.core.cluster import NO_LEADER, TopicDescription
 _SENTENCES: Final[Mapping[Cause, str]] = {
     Cause.BROKER_GONE: "its broker is down",
     Cause.DIRECTORY_FAILED: "its log directory has failed",
-    Cause.WITHDRAWN: "its broker has withdrawn it because of a full disk, corruption or too many open files",
+    Cause.WITHDRAWN: "its broker has withdrawn it because of a full or slow disk, corruption or too many open files",
     Cause.NO_LEADER: "the partition has no leader",
     Cause.FIRST_COPY: "it was just added",
     Cause.BEHIND: "it does not keep up with the leader",

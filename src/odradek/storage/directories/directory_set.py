@@ -125,8 +125,10 @@ class DirectorySet:
         return directory.space.is_full or self.has_failing_writes(directory)
 
     def unwritable_ids(self) -> list[Uuid]:
-        """The ids of the online directories that cannot take records because of a lasting shortage."""
-        unwritable = [directory for directory in self.online() if self.lacks_descriptors or self.is_full(directory)]
+        """The ids of the online directories that cannot take records because of a lasting shortage or a very slow disk."""
+        unwritable = [
+            directory for directory in self.online() if self.lacks_descriptors or self.is_full(directory) or directory.is_crawling
+        ]
         return [directory.directory_id for directory in unwritable if directory.directory_id is not None]
 
     def release(self) -> None:

@@ -139,6 +139,10 @@ class LogDirectory:
         return self.failure is None
 
     @property
+    def is_crawling(self) -> bool:
+        return self.health is not None and self.health.is_crawling
+
+    @property
     def directory_id(self) -> Uuid | None:
         return self.meta.directory_id
 

@@ -26,6 +26,9 @@ T = TypeVar("T")
 SLOW_WRITE_S: Final = 0.1
 # How long a disk counts as slow after such a write.
 SLOW_PERIOD_S: Final = 10.0
+# A disk is too slow for replicas if every write has taken this long for `SLOW_PERIOD_S`, and until a while after the last such write.
+CRAWLING_WRITE_S: Final = 2.0
+CRAWLING_HOLD_S: Final = 30.0
 # The longest wait of the event loop for a sign of life: half of the quorum's default fetch timeout.
 STALL_S: Final = 1.0
 # A disk that has responded this recently needs no probe.
@@ -56,6 +59,8 @@ class DiskHealth:
         # The number of consecutive slow writes, and the duration of all slow writes.
         self.slow_streak = 0
         self.slow_total_s = 0.0
+        self._crawling_since_s: float | None = None
+        self._crawling_until_s = now_s()
         # Once this is set, every call raises it.
         self.failure: OSError | None = None
         # The start times of the writes that clients are waiting for.
@@ -77,17 +82,32 @@ class DiskHealth:
             self._call_threads.submit(int)
         self.is_isolated, self.timeout_s = True, timeout_s
 
-    def note_write(self, started_s: float) -> None:
-        """Record, in any thread, that a write has just returned."""
+    def note_write(self, started_s: float, queued_s: float | None = None) -> None:
+        """Record, in any thread, that a write has just returned. `queued_s` is when it started to wait for its thread."""
         now_s = self.now_s()
         if now_s - started_s < STALL_S:
             self._responded_s = now_s
+        self._note_crawling(started_s if queued_s is None else queued_s, now_s)
         if now_s - started_s < SLOW_WRITE_S:
             self.slow_streak = 0
             return
         self.slow_streak += 1
         self.slow_total_s += now_s - started_s
         self._slow_s, self.is_slow = now_s, True
+
+    def _note_crawling(self, started_s: float, now_s: float) -> None:
+        since_s = self._crawling_since_s
+        if now_s - started_s < CRAWLING_WRITE_S:
+            self._crawling_since_s = None
+        elif since_s is None:
+            self._crawling_since_s = now_s
+        elif now_s - since_s >= SLOW_PERIOD_S:
+            self._crawling_until_s = now_s + CRAWLING_HOLD_S
+
+    @property
+    def is_crawling(self) -> bool:
+        """Whether writes complete, but keep taking too long. One stall, or a suspension of the process, does not count."""
+        return self.now_s() < self._crawling_until_s
 
     def check(self) -> float:
         """Update the state, about once a second. Returns how long the oldest pending write has waited."""
@@ -97,6 +117,7 @@ class DiskHealth:
             self._slow_s, self.is_slow = now_s, True
         elif now_s - self._slow_s >= SLOW_PERIOD_S:
             self.is_slow, self.slow_streak = False, 0
+            self._crawling_since_s = None
         if self.is_isolated and (waited_s >= SLOW_WRITE_S or self._calls or self._was_probe_late):
             self._start_probe()
         return waited_s
