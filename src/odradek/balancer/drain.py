@@ -48,7 +48,7 @@ def plan_drain(
 
     def preferred(index: int) -> list[int]:
         # A broker that the ongoing move would remove still has the data.
-        holders = [one for one in befores[index] if one not in placement.rows[index] and one in placement.targets]
+        holders = [holder for holder in befores[index] if holder not in placement.rows[index] and holder in placement.targets]
         return holders or replacement_ids(replacement)
 
     for index in affected:

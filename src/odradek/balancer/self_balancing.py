@@ -301,7 +301,7 @@ def _imbalance(cluster: ClusterState, load: Load, moves: Sequence[Move] = ()) ->
 
 def _missing_count(placement: Placement, racks: Mapping[int, str | None]) -> int:
     """A rebuild during the outage of a rack puts several replicas into one rack. They spread out again when the rack returns."""
-    available_count = len({racks.get(one) for one in placement.targets} - {None})
+    available_count = len({racks.get(target) for target in placement.targets} - {None})
     if available_count < 2:
         return 0
     return sum(max(min(len(row), available_count) - len({racks.get(one) for one in row}), 0) for row in placement.rows)

@@ -19,9 +19,9 @@ class ExpiryWarnings:
         self._logged: set[tuple[CertificateExpiry, int]] = set()
 
     def check(self, expiries: Iterable[CertificateExpiry], now_ms: int) -> None:
-        due = {(one, (one.expires_ms - now_ms) // DAY_MS) for one in expiries if one.is_near(now_ms)}
-        for one, days_left in sorted(due - self._logged):
-            extra = {"store": one.store, "subject": one.subject, "expiry": one.date}
+        due = {(expiry, (expiry.expires_ms - now_ms) // DAY_MS) for expiry in expiries if expiry.is_near(now_ms)}
+        for expiry, days_left in sorted(due - self._logged):
+            extra = {"store": expiry.store, "subject": expiry.subject, "expiry": expiry.date}
             if days_left < 0:
                 log.error("certificate has expired", extra=extra)
             else:

@@ -128,7 +128,7 @@ def warn_of_expiries() -> None:
 
 
 def _expiries_in_files(files: Iterable[str]) -> list[CertificateExpiry]:
-    return [one for file in files for one in expiries_in(Path(file).read_text(encoding="latin-1"), file)]
+    return [expiry for file in files for expiry in expiries_in(Path(file).read_text(encoding="latin-1"), file)]
 
 
 def server_context(certificate: str, key: str | None, password: str | None) -> RenewingContext:

@@ -54,6 +54,6 @@ def expiries_in(pem: str, store: str) -> list[CertificateExpiry]:
 
 def expiry_families(expiries: Iterable[CertificateExpiry]) -> Iterator[Family]:
     """The metric, unless there are no certificates."""
-    earliest = {(escaped(one.store), escaped(one.subject)): one.expires_ms // 1_000 for one in sorted(expiries, reverse=True)}
+    earliest = {(escaped(expiry.store), escaped(expiry.subject)): expiry.expires_ms // 1_000 for expiry in sorted(expiries, reverse=True)}
     if earliest:
         yield EXPIRY, list(earliest.items())

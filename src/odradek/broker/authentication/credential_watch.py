@@ -64,8 +64,8 @@ class CredentialWatch:
     def describe(self) -> str:
         """The value of `protocol.tracing.CREDENTIALS_KEY`. It has no secrets."""
         certificates = [
-            (one.expires_ms, one.store[:DESCRIBED_NAME_LENGTH_MAX], one.subject[:DESCRIBED_NAME_LENGTH_MAX])
-            for one in sorted(self._expiries())[:DESCRIBED_CERTIFICATES_MAX]
+            (expiry.expires_ms, expiry.store[:DESCRIBED_NAME_LENGTH_MAX], expiry.subject[:DESCRIBED_NAME_LENGTH_MAX])
+            for expiry in sorted(self._expiries())[:DESCRIBED_CERTIFICATES_MAX]
         ]
         accepted = [] if self._used_id is None else list(dict.fromkeys([*self.secrets.by_id, self._used_id]))
         return json.dumps({"certificates": certificates, "uses": self._used_id, "accepts": accepted})

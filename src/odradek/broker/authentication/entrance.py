@@ -39,7 +39,11 @@ class Entrance:
         """Raises SettingError if the certificates or credentials for connections to other nodes are missing."""
         self.to_controllers, self.to_brokers = node_networks(network, readiness, settings_now, clock)
         listening = TlsContexts(settings_now, clock)
-        dialling = [one.contexts for one in (self.to_controllers, self.to_brokers) if isinstance(one, SecuredNetwork) and one.contexts]
+        dialling = [
+            network.contexts
+            for network in (self.to_controllers, self.to_brokers)
+            if isinstance(network, SecuredNetwork) and network.contexts
+        ]
         self.tls_of = listening.terms_of
         self.credentials = CredentialWatch(settings_now(), [listening, *dialling], clock)
         self._settings = settings = settings_now()

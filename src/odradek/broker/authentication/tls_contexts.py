@@ -186,7 +186,9 @@ class TlsContexts:
         context, stores = self._build(settings, name)
         present = [store for store in stores if store is not None]
         files = tuple(store.path for store in present if store.path)
-        expiries = [one for store in present for one in expiries_in(store.certificates, store.path or f"the settings of listener {name}")]
+        expiries = [
+            expiry for store in present for expiry in expiries_in(store.certificates, store.path or f"the settings of listener {name}")
+        ]
         previous = self._loaded.get(name)
         # The versions from before the reading count, so that a file that changed meanwhile is read again.
         state = previous.state if previous is not None and previous.files == files else file_versions(files)

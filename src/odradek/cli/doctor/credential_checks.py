@@ -33,11 +33,11 @@ def client_certificates(client_settings: Mapping[str, str]) -> list[CertificateE
 
 def expiry_findings(owner: str, expiries: Iterable[CertificateExpiry]) -> Iterator[Finding]:
     now_ms = time.time_ns() // 1_000_000
-    for one in sorted(expiries):
-        if one.is_near(now_ms):
-            verb = "expires" if one.expires_ms > now_ms else "expired"
-            what = f"the certificate {one.subject} of {owner} ({one.store}) {verb} on {one.date}"
-            yield Finding(what, _RENEW, is_hint=one.expires_ms - now_ms > URGENT_MS)
+    for expiry in sorted(expiries):
+        if expiry.is_near(now_ms):
+            verb = "expires" if expiry.expires_ms > now_ms else "expired"
+            what = f"the certificate {expiry.subject} of {owner} ({expiry.store}) {verb} on {expiry.date}"
+            yield Finding(what, _RENEW, is_hint=expiry.expires_ms - now_ms > URGENT_MS)
 
 
 async def check_credentials(
@@ -51,7 +51,7 @@ async def check_credentials(
             reported = await broker_credentials(admin, node_id)
         except ClientError:
             reported = None
-        known = {(one.subject, one.expires_ms): one for one in (*expiries, *(reported.certificates if reported else ()))}
+        known = {(expiry.subject, expiry.expires_ms): expiry for expiry in (*expiries, *(reported.certificates if reported else ()))}
         for finding in expiry_findings(f"broker {node_id}", known.values()):
             yield finding
         if reported is not None and len(reported.accepted_secrets) > 1:

@@ -136,4 +136,4 @@ async def broker_credentials(admin: AdminClient, broker_id: int) -> BrokerCreden
     entries = (await admin.requester.ask(call, [broker_id], Deadline.after(BROKER_TIMEOUT_S))).single()
     if (found := dict(entries or ()).get(CREDENTIALS_KEY)) is None:
         return None
-    return BrokerCredentials([CertificateExpiry(*one) for one in found["certificates"]], found["uses"], found["accepts"])
+    return BrokerCredentials([CertificateExpiry(*fields) for fields in found["certificates"]], found["uses"], found["accepts"])

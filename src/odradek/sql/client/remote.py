@@ -56,8 +56,11 @@ class Remote:
         self._sequence_number: int | None = None
         self._has_changed = False
         try:
-            addresses = [urlsplit(one) for one in split_urls(url)]
-            if any(one.scheme not in ("http", "https") or not one.hostname or one.username or not _port_of(one) for one in addresses):
+            addresses = [urlsplit(server) for server in split_urls(url)]
+            if any(
+                server.scheme not in ("http", "https") or not server.hostname or server.username or not _port_of(server)
+                for server in addresses
+            ):
                 raise ValueError("expected http[s]://HOST[:PORT], without credentials")
             self._tls: SSLContext | None = None
             if any(address.scheme == "https" for address in addresses):

@@ -62,7 +62,7 @@ def _times_or_durations(array: pa.Array) -> pa.Array:
         return array
     micros = array.cast(pa.int64())
     limits = pc.min_max(micros).as_py().values()
-    is_within_day = all(one is None or 0 <= one < intervals.DAY for one in limits)
+    is_within_day = all(micros is None or 0 <= micros < intervals.DAY for micros in limits)
     return array if is_within_day else micros.cast(pa.duration("us"))
 
 

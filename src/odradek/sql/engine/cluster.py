@@ -183,7 +183,7 @@ class Cluster:
         if (replicas := self.settings[COMMAND_REPLICAS]) > 0:
             return replicas
         brokers = (await self.admin.describe_cluster()).brokers.values()
-        wanted, serving = min(REPLICAS_WANTED, len(brokers)), sum(not one.is_fenced for one in brokers)
+        wanted, serving = min(REPLICAS_WANTED, len(brokers)), sum(not broker.is_fenced for broker in brokers)
         if serving >= wanted:
             return wanted
         # Only the controller knows whether a stopped broker is cordoned.

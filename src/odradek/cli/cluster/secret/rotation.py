@@ -72,7 +72,7 @@ def use(folder: SecurityFolder) -> None:
 def retire(folder: SecurityFolder) -> None:
     """Stop accepting the old secret, for good."""
     ids = retired_ids(folder) | {read_secret(folder.previous_secret).id}
-    replace_credentials(folder.retired_secrets, "".join(f"{one}\n" for one in sorted(ids)))
+    replace_credentials(folder.retired_secrets, "".join(f"{retired_id}\n" for retired_id in sorted(ids)))
     _discard(folder, folder.previous_secret)
 
 

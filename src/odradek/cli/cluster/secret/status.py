@@ -31,10 +31,17 @@ def run(options: argparse.Namespace) -> int:
 
     async def report(admin: AdminClient) -> Report:
         found = await broker_secrets(admin)
-        failures = [CommandFailed(f"broker {node_id} {one}") for node_id, one in found.items() if isinstance(one, str)]
-        brokers = {node_id: one for node_id, one in found.items() if not isinstance(one, str)}
+        failures = [
+            CommandFailed(f"broker {node_id} {accepted_id}") for node_id, accepted_id in found.items() if isinstance(accepted_id, str)
+        ]
+        brokers = {node_id: accepted_id for node_id, accepted_id in found.items() if not isinstance(accepted_id, str)}
         # The rotation may have started on another machine.
-        others = [one for broker in brokers.values() for one in broker.accepted_secrets if one != current_id and one not in old_ids]
+        others = [
+            accepted_id
+            for broker in brokers.values()
+            for accepted_id in broker.accepted_secrets
+            if accepted_id != current_id and accepted_id not in old_ids
+        ]
         newest_id = (*next_ids, *others, current_id)[0]
         rows = []
         for node_id, broker in brokers.items():

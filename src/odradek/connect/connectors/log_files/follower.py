@@ -87,7 +87,10 @@ class Follower:
             self._reader = None
         if self._reader is None or files != self._files:
             self._locate(files)
-        reader, newer = self._reader, [one for one in files if one in self._newer and (one.size or self._reader is None)]
+        reader, newer = (
+            self._reader,
+            [candidate for candidate in files if candidate in self._newer and (candidate.size or self._reader is None)],
+        )
         previous = None
         while True:
             if reader is not None:
@@ -113,7 +116,7 @@ class Follower:
         """An application keeps writing to a renamed file until it reopens its log."""
         if self._age_s(reader) < self._wait_s:
             return False
-        if not any(one.size for one in newer):
+        if not any(candidate.size for candidate in newer):
             return not reader.file.status().st_nlink
         may_be_copy = newer[0].is_active and not reader.file.generation.is_active and reader.file.compression is None
         return not (may_be_copy and self._age_s(reader) < TRUNCATION_WAIT_S and reader.file.is_prefix_of(self._open(newer[0])))
@@ -127,7 +130,7 @@ class Follower:
             self._identify(files)
         found = self._find(files) if "head" in self.offset else None
         self._require_unchanged(files)
-        newer = _after(found, files) if found else [one for one in files if one.is_active or self._is_unread(one)]
+        newer = _after(found, files) if found else [candidate for candidate in files if candidate.is_active or self._is_unread(candidate)]
         if found is not None and not self._prefers_open_file(found.file.generation, files):
             self._reader = found
         self._files, self._newer = files, newer
@@ -135,7 +138,7 @@ class Follower:
             self._settled_offset = self.offset
             position = self.offset["position"]
             self._on_loss(f"it was truncated, replaced or deleted, and no rotated file has what followed byte {position}")
-        elif self._reader is not None and found is None and any(not one.is_active for one in newer):
+        elif self._reader is not None and found is None and any(not candidate.is_active for candidate in newer):
             self._on_loss("the file being read was removed after further rotations, so later files may have been removed too")
 
     def _prefers_open_file(self, found: Generation, files: list[Generation]) -> bool:
@@ -143,23 +146,27 @@ class Follower:
         if self._reader is None or found.is_active:
             return False
         inode = self._reader.file.generation.inode
-        return inode == found.inode or inode not in {one.inode for one in files}
+        return inode == found.inode or inode not in {candidate.inode for candidate in files}
 
     def _find(self, files: list[Generation]) -> LineReader | None:
         # Some compressors keep only the seconds of the modification time.
         modified_us = self.offset["modified_us"]
         whole_seconds_ns = modified_us // 1_000_000 * 1_000_000_000
-        recent = [one for one in files if one.is_active or one.modified_ns // 1_000 >= modified_us or one.modified_ns == whole_seconds_ns]
-        found = [reader for one in recent if (reader := self._resumed(one)) is not None]
+        recent = [
+            candidate
+            for candidate in files
+            if candidate.is_active or candidate.modified_ns // 1_000 >= modified_us or candidate.modified_ns == whole_seconds_ns
+        ]
+        found = [reader for candidate in recent if (reader := self._resumed(candidate)) is not None]
         if not found:
             # logrotate gives a compressed file the time that the log had before the rotation, which precedes a copy or a late write.
-            older = [one for one in files if one not in recent]
+            older = [candidate for candidate in files if candidate not in recent]
             return self._resumed(older[-1]) if older and COMPRESSION.search(older[-1].path) else None
-        same_inode = next((one for one in found if str(one.file.generation.inode) == self.offset.get("inode")), None)
+        same_inode = next((candidate for candidate in found if str(candidate.file.generation.inode) == self.offset.get("inode")), None)
         if same_inode is None:
             return found[0]
         # The inode may have been reused or truncated. An older match is the original, unless it is merely a copy.
-        return next(one for one in found if one is same_inode or not one.file.is_prefix_of(same_inode.file))
+        return next(candidate for candidate in found if candidate is same_inode or not candidate.file.is_prefix_of(same_inode.file))
 
     def _resumed(self, generation: Generation) -> LineReader | None:
         file = self._open(generation)
@@ -185,15 +192,18 @@ class Follower:
         position = self.offset["position"]
         if position and not files:
             return
-        readers = [LineReader(self._open(one), position) for one in reversed(files[-2:])] if position else []
-        fitting = [one for one in readers if one.is_at_line_start]
+        readers = [LineReader(self._open(candidate), position) for candidate in reversed(files[-2:])] if position else []
+        fitting = [candidate for candidate in readers if candidate.is_at_line_start]
         # Kafka counts characters, so its position can be within a line.
-        fitting += [one for one in readers if one.is_within_file and one.file.generation.is_active]
+        fitting += [candidate for candidate in readers if candidate.is_within_file and candidate.file.generation.is_active]
         self._require_unchanged(files)
         if fitting:
             self.offset = fitting[0].offset()
         else:
-            self.offset = {"position": 0, "modified_us": max((one.modified_ns // 1_000 for one in files if not one.is_active), default=-1)}
+            self.offset = {
+                "position": 0,
+                "modified_us": max((candidate.modified_ns // 1_000 for candidate in files if not candidate.is_active), default=-1),
+            }
         if position and not (fitting and fitting[0].file.generation.is_active):
             self._on_loss(f"the stored position {position} does not fit it, and does not identify a rotated file")
 
