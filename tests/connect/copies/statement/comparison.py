@@ -21,7 +21,7 @@ PARALLEL = 6
 PATIENT_LOCK_WAIT_S = 30
 
 
-def play(services, seed, *, errors, is_verbose, lock_wait_s):
+def play(services, seed, *, errors, is_verbose, lock_wait_s=PATIENT_LOCK_WAIT_S):
     """Returns the faults and the counts, and adds the errors of reads to `errors`."""
     playback = Playback(services, seed, lock_wait_s)
     try:
