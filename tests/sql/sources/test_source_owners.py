@@ -40,8 +40,9 @@ def check_folder(create):
     connector = re.search(r"shop-db-source-\w+", succeeds("connect list"))[0]
 
     for command in ("delete shop-db.public.orders", "truncate shop-db.public.orders", "delete shop-db.transaction"):
-        ran = run_line(f"odradek topic {command} --dry-run")
-        assert (ran.code, "of source DB" in ran.err) == (1, True), ran
+        for flag, code in (("--dry-run", 0), ("--yes", 1)):
+            ran = run_line(f"odradek topic {command} {flag}")
+            assert (ran.code, "of source DB" in ran.err) == (code, True), ran
     Path("grown").mkdir()
     Path("grown/topics.yaml").write_text("topics: {shop-db.public.orders: {partitions: 3, config: {cleanup.policy: compact}}}")
     assert "holds the rows of source DB" in run_line("odradek apply grown --dry-run").err
