@@ -19,6 +19,7 @@ from odradek.schema.avro.json_text import read_json
 from odradek.schema.avro.nodes import EnumType, NamedType, NamedTypes, Node, RecordType
 from odradek.schema.parsed_schema import InvalidSchema
 from odradek.serde.avro_defaults import Defaults
+from odradek.serde.avro_encoder import FastEncoder, fast_encoder
 from odradek.serde.avro_fit import fit_check
 from odradek.serde.avro_writing import Prepare, preparation
 from odradek.serde.errors import SerdeError
@@ -40,6 +41,8 @@ class ParsedAvro(NamedTuple):
     name: str | None
     # A schema that is nothing but bytes has no length before them, unlike bytes in a record.
     is_bytes: bool
+    # Replaces `check`, `prepare` and fastavro, unless it returns None.
+    fast_encode: FastEncoder
 
 
 def parse_avro(text: str, referenced: Mapping[str, str], *, is_strict: bool) -> ParsedAvro:
@@ -59,7 +62,8 @@ def parse_avro(text: str, referenced: Mapping[str, str], *, is_strict: bool) -> 
         is_bytes = parsed == "bytes" or (isinstance(parsed, dict) and parsed["type"] == "bytes" and "logicalType" not in parsed)
         if isinstance(parsed, dict) and (parsed["type"], parsed.get("logicalType")) == ("bytes", "decimal"):
             report_loss("a schema that is only a decimal", "it has a length prefix here, but none in Java; put it into a record")
-        return ParsedAvro(parsed, inlined, schema.root, types, prepare, fit_check(parsed, is_strict=is_strict), name, is_bytes)
+        check = fit_check(parsed, is_strict=is_strict)
+        return ParsedAvro(parsed, inlined, schema.root, types, prepare, check, name, is_bytes, fast_encoder(parsed))
     except (InvalidSchema, SchemaParseException, UnknownType, LookupError, TypeError, ValueError) as error:
         raise SerdeError(f"invalid Avro schema: {error}") from error
 

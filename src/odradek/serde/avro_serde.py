@@ -103,6 +103,8 @@ class AvroSerde(Generic[Value]):
             has_names = plain is not data and plain != data
             result = self._choice.rules.applied(registered, plain if has_names else data, Phase.VALUE, is_writing=True)
             data = data if has_names and result == without_branch_names(data) else result
+        if not parsed.is_bytes and (payload := parsed.fast_encode(data)) is not None:
+            return self._choice.framed(registered, payload, headers, is_key=is_key)
         parsed.check(data)
         if parsed.is_bytes:
             return self._choice.framed(registered, bytes(data), headers, is_key=is_key)

@@ -10,6 +10,7 @@ from typing import Any, final
 import fastavro
 
 from odradek.config.client.load import Given
+from odradek.serde.avro_encoder import fast_encoder
 from odradek.serde.avro_json import AvroFromJson
 from odradek.serde.avro_layout import layout_of
 from odradek.serde.avro_parsing import parse_avro
@@ -48,10 +49,14 @@ class AvroCodec(Codec):
 
     def encoder(self) -> Convert:
         layout, write = self._layout, nullable(conversion(self.type, _write_rule, is_writing=True))
+        fast_encode = fast_encoder(layout)
 
         def encode(value: Any) -> bytes:
+            record = {"value": write(value)}
+            if (payload := fast_encode(record)) is not None:
+                return payload
             output = io.BytesIO()
-            fastavro.schemaless_writer(output, layout, {"value": write(value)})
+            fastavro.schemaless_writer(output, layout, record)
             return output.getvalue()
 
         return write if self._parsed.is_bytes else encode
