@@ -17,7 +17,7 @@ import fastavro
 import pytest
 
 from odradek.serde import avro_fit
-from odradek.serde.avro_encoder import DEPTH_MAX, TYPES_MAX, fast_encoder
+from odradek.serde.avro_encoder import DECLINES_MAX, DEPTH_MAX, TYPES_MAX, fast_encoder
 from odradek.serde.avro_layout import layout_of
 from odradek.serde.avro_parsing import parse_avro
 from odradek.serde.avro_serde import encoded
@@ -133,3 +133,10 @@ def test_deep_wide_and_recursive_schemas_use_the_general_path() -> None:
     for width, expected in ((TYPES_MAX - 1, b""), (TYPES_MAX, None)):
         assert fast_encoder(record_of(*["null"] * width))({f"f{index}": None for index in range(width)}) == expected
     assert fast_encoder(record_of(["null", "Row"], ["null", "Row"]))({}) is None
+
+
+def test_the_encoder_backs_off_after_many_declined_values_and_recovers() -> None:
+    encode = fast_encoder("int")
+    for _ in range(DECLINES_MAX + 1):
+        assert encode("text") is None
+    assert [encode(1) for _ in range(DECLINES_MAX + 1)] == [None] * (DECLINES_MAX - 1) + [b"\2", b"\2"]

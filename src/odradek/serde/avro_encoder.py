@@ -24,6 +24,8 @@ FastEncoder = Callable[[Any], bytes | None]
 # Larger schemas use the general path. A named type counts at each use, so every recursive schema exceeds a limit.
 DEPTH_MAX: Final = 32
 TYPES_MAX: Final = 4_000
+# A declined value is walked twice. After this many in a row, the encoder tries only 1 in this many until it accepts a value.
+DECLINES_MAX: Final = 32
 
 _SIZED_BYTES: Final = ("size = len(value)", "if size < 64: out.append(size * 2)", "else: write_long(size, out)", "out += value")
 _INTEGER: Final = (
@@ -49,6 +51,8 @@ class _Unsupported(Exception):
 
 def fast_encoder(schema: Any) -> FastEncoder:
     """`schema` was parsed by fastavro. The code is generated for the first value, so readers do not pay for it."""
+    # Threads may race on this count, which affects only speed.
+    declines = 0
 
     @cache
     def generated() -> Callable[[Any, bytearray], None] | None:
@@ -58,14 +62,20 @@ def fast_encoder(schema: Any) -> FastEncoder:
             return None
 
     def encode(value: Any) -> bytes | None:
+        nonlocal declines
         write = generated()
         if write is None:
+            return None
+        if declines > DECLINES_MAX and declines % DECLINES_MAX:
+            declines += 1
             return None
         out = bytearray()
         try:
             write(value, out)
         except (_Unsupported, ValueError, TypeError, LookupError, ArithmeticError, AttributeError, struct.error):
+            declines += 1
             return None
+        declines = 0
         return bytes(out)
 
     return encode
