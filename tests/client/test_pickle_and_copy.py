@@ -13,6 +13,7 @@ import pytest
 
 from odradek.client import BrokerError, ConsumedBatch, ConsumerRecord, ErrorCode, Header, Misuse, RecordMetadata, TopicPartition
 from odradek.streams import serdes
+from odradek.testing import Group
 from tools.generate_reference import PACKAGES
 
 # These hold connections, threads or a topology, or are interfaces for the application to implement.
@@ -60,6 +61,9 @@ def exported_classes():
 
 
 def example_of(cls):
+    if cls is Group:
+        # Its ID has two keywords, so no parameter is required.
+        return Group("readers", lambda: ["127.0.0.1:1"])
     if issubclass(cls, enum.Enum):
         return next(iter(cls))
     if cls in COMPILED:
