@@ -180,3 +180,9 @@ def test_blocking_request_interrupts_the_trial():
     call = deserializing(lambda source, raw=None: (source, raw and check_may_wait()), is_key=False)
     with without_waiting(), pytest.raises(WouldWait):
         call("orders", b"tea", ())
+
+
+@pytest.mark.parametrize("function", [lambda topic, indent=None: json.dumps(topic), lambda topic, ctx: json.dumps(topic)])
+def test_data_that_is_called_topic_is_not_replaced_with_the_topic_name(function):
+    with pytest.raises(Misuse, match="returned the topic's name"):
+        serializing(function, is_key=False)("orders", {"title": "tea"}, [])

@@ -249,7 +249,7 @@ def _function_form(function: Callable[..., Any], prefers_data: bool) -> Form:
 def _form_of_two(function: Callable[..., Any], first: str, second: str) -> Form:
     """Distinguish `(topic, data)` from `(data, ctx)`."""
     if first.strip("_") in _TOPIC_NAMES:
-        return Form.TOPIC_AND_DATA
+        return Form.PRESUMED_TOPIC_AND_DATA if second.strip("_") in _CONTEXT_NAMES else Form.TOPIC_AND_DATA
     if _ignores(function, second):
         return Form.DATA_AND_CONTEXT
     if first.strip("_") in _DATA_NAMES and second.strip("_") not in _DATA_NAMES:
@@ -261,7 +261,8 @@ def _form_with_optional(names: Sequence[str]) -> Form:
     """Distinguish `(topic, data=None)` from `(data, option=None)`."""
     first = names[0].strip("_")
     if first in _TOPIC_NAMES:
-        return Form.TOPIC_AND_DATA
+        # The data itself may be called a topic.
+        return Form.PRESUMED_TOPIC_AND_DATA
     if first in _POSSIBLE_TOPIC_NAMES and len(names) > 1 and names[1].strip("_") in _DATA_NAMES:
         return Form.PRESUMED_TOPIC_AND_DATA
     return Form.DATA
