@@ -26,6 +26,7 @@ SHOP = f"""
     ALTER DATABASE shop SET timezone = 'America/New_York';
     CREATE TABLE orders (id bigint PRIMARY KEY, {COLUMNS}); INSERT INTO orders {ROWS};
     CREATE TABLE "User" (id int PRIMARY KEY); INSERT INTO "User" VALUES (1);
+    CREATE TABLE offers (id int PRIMARY KEY, ends date); INSERT INTO offers VALUES (1, 'infinity'), (2, '-infinity'), (3, '2026-03-01');
     CREATE SCHEMA sales; CREATE TABLE sales.orders (id int PRIMARY KEY); INSERT INTO sales.orders VALUES (3)"""
 OWN_OBJECTS = (
     "CREATE VIEW orders AS SELECT -1 AS id",
@@ -78,6 +79,8 @@ def outcomes(uri, script):
         "BEGIN; SET LOCAL search_path = sales; TABLE orders; COMMIT; SELECT count(*) FROM orders",
         "CREATE TEMP VIEW recent AS SELECT max(id) FROM orders; SET search_path = sales; TABLE recent",
         "SELECT attname FROM pg_attribute WHERE attrelid = 'orders'::regclass AND attnum > 0 ORDER BY attnum",
+        "SELECT id, isfinite(ends) FROM offers ORDER BY id",
+        "SELECT to_regclass('sales.orders') IS NOT NULL, to_regclass('public.orders') = to_regclass('orders')",
     ],
 )
 def test_source_as_the_database_gives_its_results(shop, script):

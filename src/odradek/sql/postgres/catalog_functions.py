@@ -99,6 +99,7 @@ class CatalogFunctions:
             "parse_ident": (ArrayType(STRING), lambda text: [name_of(one) for one in scan(text) if one.kind in ("word", "quoted")]),
         }
         full_names = {f"{relation.schema}.{relation.name}": relation.oid for relation in relations}
+        full_names |= _names_in_source(relations, identity.database.lower())
         self._add_alias_type("regclass", SYSTEM_RELATIONS | {row[0]: row[1] for row in rows["pg_class"]} | qualified, full_names)
         self._add_alias_type("regtype", _TYPE_NAMES, {one.name: one.oid for one in TYPES})
         self._add_alias_type("regnamespace", {row[0]: row[1] for row in rows["pg_namespace"]}, {})
@@ -150,6 +151,18 @@ def _outside_search_path(relations: Sequence[Relation], schemas: Sequence[str]) 
     for schema in ("pg_temp", *schemas):
         visible = {relation.name: relation.oid for relation in relations if relation.schema == schema} | visible
     return {relation.oid: f"{relation.schema}.{relation.name}" for relation in relations if visible.get(relation.name) != relation.oid}
+
+
+def _names_in_source(relations: Sequence[Relation], source: str) -> dict[str, int]:
+    """The OIDs of a source's tables, by the full names that they have in its database."""
+    names = {}
+    for relation in relations:
+        if relation.schema == source:
+            names[f"public.{relation.name}"] = relation.oid
+        elif relation.schema.startswith(f"{source}_"):
+            schema = relation.schema.removeprefix(f"{source}_")
+            names[f"{schema}.{relation.name}"] = relation.oid
+    return names
 
 
 def _format(template: str, *values: str | None) -> str:

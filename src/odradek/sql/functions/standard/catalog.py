@@ -23,7 +23,7 @@ from odradek.sql.functions.standard import (  # noqa: F401
     source_values,
     templates,
 )
-from odradek.sql.functions.standard.revisions import FIRST_REVISION, LATEST_REVISION
+from odradek.sql.functions.standard.revisions import FIRST_REVISION, LATEST_REVISION, SECOND_REVISION
 
 
 def _revised(earlier: Mapping[str, Function], changes: Mapping[str, Function]) -> dict[str, Function]:
@@ -38,4 +38,6 @@ def _revised(earlier: Mapping[str, Function], changes: Mapping[str, Function]) -
 
 _FIRST: Final = library.scalars.functions | library.aggregates.functions
 _CHANGES: Final = library.revised_scalars.functions | library.revised_aggregates.functions
-FUNCTIONS_BY_REVISION: Final = {FIRST_REVISION: _FIRST, LATEST_REVISION: _revised(_FIRST, _CHANGES)}
+_SECOND: Final = _revised(_FIRST, _CHANGES)
+_LATEST: Final = _revised(_SECOND, library.latest_scalars.functions)
+FUNCTIONS_BY_REVISION: Final = {FIRST_REVISION: _FIRST, SECOND_REVISION: _SECOND, LATEST_REVISION: _LATEST}

@@ -16,6 +16,7 @@ from odradek.sql.functions.signatures import CallSite, FunctionKind, Library
 CATEGORY: Final = "STANDARD"
 scalars: Final = Library(CATEGORY)
 revised_scalars: Final = Library(CATEGORY)
+latest_scalars: Final = Library(CATEGORY)
 aggregates: Final = Library(CATEGORY, FunctionKind.AGGREGATE)
 revised_aggregates: Final = Library(CATEGORY, FunctionKind.AGGREGATE)
 _BASES: Final = {
@@ -40,7 +41,7 @@ def define(names: str, declaration: str, implementation: Callable[..., Any], lib
 
 
 def revise(names: str, declaration: str, implementation: Callable[..., Any], **options: Any) -> None:
-    """Add or replace overloads in the latest revision. `define` declares those of the first, which must not change: see `revisions`."""
+    """Add or replace overloads in the second revision. It is released, like the first, so new ones belong in `latest_scalars`."""
     define(names, declaration, implementation, revised_scalars, **options)
 
 

@@ -10,4 +10,5 @@ from __future__ import annotations
 from typing import Final
 
 FIRST_REVISION: Final = 1
-LATEST_REVISION: Final = 2
+SECOND_REVISION: Final = 2
+LATEST_REVISION: Final = 3

@@ -26,7 +26,7 @@ from odradek.sql.functions.standard.intervals import (
     split,
     unit_named,
 )
-from odradek.sql.functions.standard.library import define, define_zoned, revise
+from odradek.sql.functions.standard.library import define, define_zoned, latest_scalars, revise
 from odradek.sql.functions.standard.timestamps import INFINITY, as_datetime, in_range, midnight, to_instant, to_local, zone_or_abbreviation
 from odradek.sql.types.sql_types import TIME_US, TIMESTAMP_TZ, units_per_ms
 
@@ -333,3 +333,7 @@ revise("with_precision", "time, int -> time", _round_time)
 revise("with_precision", "interval, int -> interval", _round_interval)
 for _periods in ("{0}, {0}, {0}, {0}", "{0}, interval, {0}, interval", "{0}, {0}, {0}, interval", "{0}, interval, {0}, {0}"):
     revise("overlaps", _periods.format("time|timestamp|timestamptz") + " -> bool", _overlap_test, is_factory=True, accepts_null=True)
+
+# The day of 5874897-12-31, PostgreSQL's last date. A followed table has an infinite date as a number beyond it, in either direction.
+_FINITE_DAYS_MAX: Final = 2_145_042_905
+define("isfinite", "date -> bool", lambda days: abs(days) <= _FINITE_DAYS_MAX, latest_scalars)
