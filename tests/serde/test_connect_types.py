@@ -90,3 +90,14 @@ def test_placeholder_is_reported_once(url, caplog):
 def test_tools_convert_a_unit_that_a_migration_has_changed():
     written, wanted = (Type("int", encoding="long", properties=marked("long", name)) for name in ("time.Timestamp", "time.MicroTimestamp"))
     assert Resolver().resolution(written, wanted)(AT_MS) == AT_MS * 1_000
+
+
+def test_event_with_a_substitute_logs_its_columns(url, caplog):
+    serde = AvroSerde(url, record("int") | {"name": "shop.Envelope"})
+    serde.deserialize("odd", serde.serialize("odd", {"a": 0}), headers=[("__odradek.substitutes", b"a")])
+    assert [line.columns for line in caplog.records if "null or zero" in line.msg] == ["a"]
+
+
+def test_text_is_not_read_as_the_bytes_of_a_decimal(url):
+    with pytest.raises(SerdeError, match="text was written, and the reader expects decimal"):
+        read(url, "string", "$12.34", Decimal | None)

@@ -28,7 +28,7 @@ from odradek.serde.avro_classes import AvroClass
 from odradek.serde.avro_fit import without_branch_names
 from odradek.serde.bounded_cache import BoundedCache
 from odradek.serde.class_types import instance_of
-from odradek.serde.connect_types import UnreadableColumn, report_placeholders
+from odradek.serde.connect_types import UnreadableColumn, report_placeholders, report_substitutes
 from odradek.serde.errors import SerdeError
 from odradek.serde.parsed_schemas import PARSED_MAX, ParsedSchemas
 from odradek.serde.registered_schema import RegisteredSchema, Schema
@@ -145,6 +145,7 @@ class AvroSerde(Generic[Value]):
             raise SerdeError(f"{where}, and it is corrupt ({error or 'it ends too soon'})") from error
         if writer.name and writer.name.endswith(".Envelope"):
             report_placeholders(topic, value)
+            report_substitutes(topic, headers or ())
         if wanted is not None and wanted.migrations:
             value = self._as_wanted(topic, wanted.schema, self._choice.rules.migrated(value, wanted.migrations))
         value = self._choice.rules.applied(written if wanted is None else wanted.schema, value, Phase.VALUE, is_writing=False)

@@ -161,9 +161,17 @@ def test_an_odd_value_makes_only_its_column_unreadable_until_the_last_one_is_gon
 
     assert unreadable() == "a"
     assert unreadable(f"INSERT INTO t VALUES {(2, 0, *odd)}") == "abc"
+    assert {dict(record.headers).get("__odradek.substitutes") for record in shop.records(shop.settled()["t"].topic)} == {b"a", b"a,b,c"}
     shop.stop()
     shop.resume()
     assert unreadable("UPDATE t SET n = 1") == "abc"
     assert unreadable("ALTER TABLE t RENAME TO u", "ALTER TABLE u RENAME TO t") == "abc"
     assert unreadable("DELETE FROM t WHERE id = 2") == "a"
     assert unreadable(f"UPDATE t SET a = '{usual[0]}'") == ""
+
+
+@only_postgres
+def test_a_generated_column_next_to_an_excluded_one_gets_a_warning(shop):
+    shop.sql("CREATE TABLE users (id int PRIMARY KEY, hash text, loud text GENERATED ALWAYS AS (upper(hash)) STORED)")
+    assert "users.loud is published" in problems(shop, "warnings", scope=SourceScope(excluded_columns=(("hash",),)))
+    assert "users.loud is published" not in problems(shop, "warnings", scope=SourceScope(excluded_columns=(("hash",), ("loud",))))

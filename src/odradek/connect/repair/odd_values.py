@@ -12,10 +12,12 @@ from dataclasses import dataclass, field
 from typing import Final, final
 
 from odradek.changes.catalog import ROW_KEY
+from odradek.changes.placeholders import SUBSTITUTES_HEADER
 from odradek.connect.connectors.cdc.capture import Capture
 from odradek.connect.connectors.cdc.envelope import OddRow
 from odradek.connect.core.source_offsets import Fields
-from odradek.connect.data.record import ConnectRecord
+from odradek.connect.data.record import ConnectHeader, ConnectRecord
+from odradek.connect.data.schema import STRING
 from odradek.connect.repair.state import Phase, TableState, digests, entries, partition_of
 from odradek.connect.repair.turns import Output
 from odradek.connect.repair.watch import Watch
@@ -73,6 +75,7 @@ class OddValues:
             row = record.value and record.value.get("after")
             if not self._tables and not isinstance(row, OddRow):
                 continue
+            _mark_substitutes(record)
             name = self._watch.table_of(record.topic)
             if name is not None and (name in self._tables or isinstance(row, OddRow)):
                 self._note_row(name, record, row.reasons if isinstance(row, OddRow) else {})
@@ -134,6 +137,14 @@ class OddValues:
         await self._output.flush()
 
 
+def _mark_substitutes(record: ConnectRecord) -> None:
+    """The header is for consumers that do not read the catalog."""
+    row = record.value and record.value.get("after")
+    if isinstance(row, OddRow):
+        others = [header for header in record.headers if header.key != SUBSTITUTES_HEADER]
+        record.headers = (*others, ConnectHeader(SUBSTITUTES_HEADER, ",".join(row.reasons), STRING))
+
+
 @final
 class NotingOutput:
     """The `Output` of the jobs, whose rows can have odd values too."""
@@ -144,6 +155,8 @@ class NotingOutput:
     async def send(self, records: Sequence[ConnectRecord]) -> None:
         # A table without a key is noted when it is read, because its repair sends only the missing rows.
         self._odd_values.note([record for record in records if ROW_KEY not in record.key])
+        for record in records:
+            _mark_substitutes(record)
         await self._odd_values.store()
         await self._output.send(records)
 

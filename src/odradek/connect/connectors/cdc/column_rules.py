@@ -38,3 +38,13 @@ def column_rule_warnings(selection: Selection, tables: Sequence[TableColumns]) -
         for table, name, is_published in columns
         if is_published and name in excluded
     ]
+
+
+def generated_column_warnings(selection: Selection, table: Table, names: Collection[str], generated: Collection[str]) -> list[Obstacle]:
+    """A generated column can repeat the value of an excluded one."""
+    excluded = [name for name in names if not selection.has_column([table], name)]
+    return [
+        Obstacle(f"the generated column {table}.{name} is published", f"Exclude it too if it is computed from {', '.join(excluded)}")
+        for name in generated
+        if excluded and name not in excluded
+    ]

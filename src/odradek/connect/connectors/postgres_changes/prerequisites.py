@@ -7,7 +7,7 @@ from contextlib import closing
 from typing import TYPE_CHECKING, Any, Final
 
 from odradek.changes.source_config import pattern_name
-from odradek.connect.connectors.cdc.column_rules import TableColumns, column_rule_problems, column_rule_warnings
+from odradek.connect.connectors.cdc.column_rules import TableColumns, column_rule_problems, column_rule_warnings, generated_column_warnings
 from odradek.connect.connectors.cdc.prerequisites import CONNECTION_REMEDY, Obstacle, Prerequisites, grouped, missing_tables, unmatched
 from odradek.connect.connectors.jdbc.database import reason_of
 from odradek.connect.connectors.jdbc.library import sqlalchemy
@@ -93,9 +93,13 @@ def _check(connection: Connection, settings: ChangesSettings) -> Prerequisites:
             warnings.append(obstacle.of_table(table.table))
     problems += grouped(denials)
     if settings.column_exclude_list or settings.column_text_list:
-        columns = [
-            TableColumns(table, [column.name for column in table_columns(connection, table.id)], traits.key(table)) for table in names
-        ]
+        columns = []
+        for relation in names:
+            definitions = table_columns(connection, relation.id)
+            column_names = [column.name for column in definitions]
+            generated = [column.name for column in definitions if column.is_generated]
+            columns.append(TableColumns(relation, column_names, traits.key(relation)))
+            warnings += generated_column_warnings(tables.selection, relation, column_names, generated)
         problems += column_rule_problems(settings, tables.selection, columns)
         warnings += column_rule_warnings(tables.selection, columns)
     if not (server.is_superuser or server.has_publication):
