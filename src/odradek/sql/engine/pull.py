@@ -150,7 +150,7 @@ class TablePulls:
         """This also binds WHERE, which gives the parameters their types."""
         query = adapt_select(query, source, self.functions)
         projection = self._projection(query, source)
-        if query.where is not None and self.functions.dialect.is_standard:
+        if query.where is not None and semantics_of(self.functions).has_postgres_operators:
             projection.binder.condition(query.where)
         return projection.columns
 
