@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-import io
 import json
 from collections.abc import Mapping
 from math import isfinite
 from typing import Any, final
 
-import fastavro
-
 from odradek.schema.avro import nodes
+from odradek.serde.avro_decoder import avro_decoder
 from odradek.serde.avro_layout import layout_of
 from odradek.serde.avro_parsing import parse_avro
 from odradek.serde.errors import UnfitValue
@@ -23,11 +21,11 @@ from odradek.values.text import base64_text
 class AvroEncoding:
     def __init__(self, schema: Schema, referenced: Mapping[str, Schema]) -> None:
         self._parsed = parsed = parse_avro(schema.text, {name: one.text for name, one in referenced.items()}, is_strict=False)
-        self._layout = layout_of(parsed.root, parsed.types)
+        self._decode_layout = avro_decoder(layout_of(parsed.root, parsed.types))
         self._has_bytes = '"bytes"' in parsed.text or '"fixed"' in parsed.text
 
     def decode(self, payload: bytes) -> Any:
-        record: Any = {"value": payload} if self._parsed.is_bytes else fastavro.schemaless_reader(io.BytesIO(payload), self._layout, None)
+        record: Any = {"value": payload} if self._parsed.is_bytes else self._decode_layout(payload)
         return self._encoded(self._parsed.root, record["value"])
 
     def _encoded(self, node: nodes.Node, value: Any) -> Any:

@@ -6,14 +6,12 @@ fastavro only decodes. Its own resolution takes the first union branch that a va
 
 from __future__ import annotations
 
-import io
 import logging
 from collections.abc import Callable
 from typing import Any, final
 
-import fastavro
-
 from odradek.schema.avro import nodes
+from odradek.serde.avro_decoder import avro_decoder
 from odradek.serde.avro_defaults import Defaults
 from odradek.serde.avro_layout import layout_of
 from odradek.serde.avro_parsing import ParsedAvro
@@ -32,13 +30,13 @@ def avro_reader(writer: ParsedAvro, reader: ParsedAvro, *, names_records: bool) 
     With `names_records`, a record is returned as `(full name, record)` if its union has another record or a map.
     """
     if writer.text == reader.text and not names_records and isinstance(writer.schema, dict) and writer.schema["type"] == "record":
-        return lambda payload: fastavro.schemaless_reader(io.BytesIO(payload), writer.schema, None)
+        return avro_decoder(writer.schema)
     resolver = _PythonResolver(reader, names_records)
     convert = resolver.resolution(type_of(writer.root, writer.types), type_of(reader.root, reader.types))
-    layout = layout_of(writer.root, writer.types, resolver.logical_attributes)
+    decode = avro_decoder(layout_of(writer.root, writer.types, resolver.logical_attributes))
 
     def read(payload: bytes) -> Any:
-        record: Any = fastavro.schemaless_reader(io.BytesIO(payload), layout, None)
+        record = decode(payload)
         return record["value"] if convert is None else convert(record["value"])
 
     return read

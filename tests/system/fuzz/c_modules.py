@@ -20,7 +20,7 @@ from odradek.records.header import HEADER_SIZE
 from odradek.records.key_values import NotPlain
 from odradek.records.record import Record
 from odradek.records.record_survey import RecordSurvey
-from tests.system.fuzz import json_fields, tls_records
+from tests.system.fuzz import avro_decoding, json_fields, tls_records
 
 OPTIONS = ["-shared", "-fPIC", "-O1", "-g", "-Wall", "-Wextra", "-Werror", "-fsanitize=address,undefined", "-fno-sanitize-recover=all"]
 # Large enough that no delta makes a timestamp negative, which the survey would clamp.
@@ -28,6 +28,7 @@ BASE_TIMESTAMP = 1 << 58
 # A TLS case takes two handshakes.
 CASES_PER_TLS_CASE = 50
 CASES_PER_JSON_CASE = 4
+CASES_PER_AVRO_SCHEMA = 50
 NOISE = (b"", b"\0", b"\1", b"\2", b"\x7f", b"\x80", b"\xff", b"\x80\0", b"\xfe\xff\xff\x7f", b"\xff" * 7 + b"\x7f", b"\xff" * 11)
 
 
@@ -94,13 +95,18 @@ def compare(directory, cases, seed):
         for _ in range(cases):
             outcomes.update([compare_scan(rng, scan), compare_reads(rng, read_into, file.fileno())])
     outcomes.update(json_fields.compare_json(rng) for _ in range(cases // CASES_PER_JSON_CASE))
+    decode = import_module("_avro_decoding").decode
+    for _ in range(cases // CASES_PER_AVRO_SCHEMA):
+        outcomes.update(avro_decoding.compare_schema(rng, decode))
+    assert outcomes["avro equal"] > outcomes["avro declined"]
     decryption = import_module("_tls_records")
     contexts = tls_records.new_contexts(directory)
     tls_records.check_handles(contexts, decryption)
     for _ in range(cases // CASES_PER_TLS_CASE):
         outcomes.update(tls_records.compare_decryption(rng, contexts, decryption))
     print(f"seed {seed}: no difference in {dict(outcomes)}")
-    assert set(outcomes) == {"valid", "malformed", "True", "False", "ValueError", "OSError", *tls_records.OUTCOMES, *json_fields.OUTCOMES}
+    own_outcomes = {"valid", "malformed", "True", "False", "ValueError", "OSError"}
+    assert set(outcomes) == {*own_outcomes, *tls_records.OUTCOMES, *json_fields.OUTCOMES, *avro_decoding.OUTCOMES}
 
 
 def run_sanitized(cases, seed):

@@ -10,6 +10,7 @@ from typing import Any, final
 import fastavro
 
 from odradek.config.client.load import Given
+from odradek.serde.avro_decoder import avro_decoder
 from odradek.serde.avro_encoder import fast_encoder
 from odradek.serde.avro_json import AvroFromJson
 from odradek.serde.avro_layout import layout_of
@@ -38,11 +39,11 @@ class AvroCodec(Codec):
         return avro.type_of(self._parsed.root, self._parsed.types)
 
     def decoder(self) -> Convert:
-        layout, read = self._layout, conversion(self.type, _read_rule)
+        decode_layout = avro_decoder(self._layout)
+        read = conversion(self.type, _read_rule)
 
         def decode(payload: bytes) -> Any:
-            record: Any = fastavro.schemaless_reader(io.BytesIO(payload), layout, None)
-            value = record["value"]
+            value = decode_layout(payload)["value"]
             return value if read is None or value is None else read(value)
 
         return nullable(read) if self._parsed.is_bytes else decode
