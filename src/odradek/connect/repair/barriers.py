@@ -68,7 +68,7 @@ class Barriers:
 
     def _on_request(self, offset: int) -> None:
         self.newest = offset
-        self._parts.capture.is_woken = True
+        self._parts.capture.control.is_woken = True
 
     async def respond(self, offset: int) -> None:
         """Call it in a turn, once everything that precedes this request is stored."""

@@ -51,7 +51,7 @@ class Cataloging:
         # Without a check, the records may follow a migration.
         if self._capture.is_snapshotting or (records and self._parts.watch.problem):
             self._state.on_unsettled()
-            self._goal = self._capture.barrier = None
+            self._goal = self._capture.control.barrier = None
         if self._capture.is_snapshotting:
             rows = self._catalog.snapshot_rows
             for record in records:
@@ -59,7 +59,7 @@ class Cataloging:
         await self._catalog.publish(may_become_ready=False)
 
     async def after_send(self) -> None:
-        self._capture.is_woken = False
+        self._capture.control.is_woken = False
         # The polls report an outage of the database, and the watch one of Kafka.
         with suppress(RetriableError, ClientError):
             reached = await self._reached_goal()
@@ -70,7 +70,7 @@ class Cataloging:
             if await self._catalog.publish(may_become_ready=True) and reached is not None:
                 await self._parts.output.flush()
                 await self._barriers.respond(reached.request)
-                self._capture.is_woken = self._barriers.is_waiting
+                self._capture.control.is_woken = self._barriers.is_waiting
 
     async def _reached_goal(self) -> _Goal | None:
         capture = self._capture
@@ -78,12 +78,12 @@ class Cataloging:
         if not is_wanted or capture.is_snapshotting or not capture.connection_count:
             return None
         if self._goal is None or self._goal.mark.connection != capture.connection_count:
-            self._goal = capture.barrier = None
+            self._goal = capture.control.barrier = None
             request = self._barriers.newest
             self._goal = _Goal(request, await self._progress.sample(capture.commit_end))
-            capture.barrier = self._goal.mark.position
+            capture.control.barrier = self._goal.mark.position
         if not capture.has_passed(self._goal.mark.position):
             return None
         reached = self._goal
-        self._goal = capture.barrier = None
+        self._goal = capture.control.barrier = None
         return reached if await self._parts.watch.verify() else None

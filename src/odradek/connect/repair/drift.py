@@ -124,7 +124,7 @@ class Drift:
 
     async def store_altered(self) -> None:
         """Mark the tables of the last poll's DDL statements, before the offsets of those statements are stored."""
-        altered, self._capture.altered = self._capture.altered, set()
+        altered = self._capture.news.take_altered()
         if not altered:
             return
         names = [name for name, table in self._tables.items() if name.lower() in altered and table.mark != MISSING]

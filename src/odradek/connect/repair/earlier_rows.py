@@ -99,7 +99,7 @@ class EarlierRows:
         for name, own in by_table.items():
             if problem := await self._try_table(name, own, partials):
                 self._forget(name)
-                self._parts.capture.failures.setdefault(name, f"an unchanged large value could not be read: {problem}")
+                self._parts.capture.news.note_failure(name, f"an unchanged large value could not be read: {problem}")
         for partial in partials.values():
             self._source.abandon(partial)
         for name, own in by_table.items():

@@ -187,7 +187,7 @@ class TableJob:
             found = self._capture.read_window(progress, self._chunk_size.rows)
             if found is not None:
                 self._chunk_size.on_read(time.monotonic() - started_s)
-            self._capture.window = found[0] if found and is_held else None
+            self._capture.hold(found[0] if found and is_held else None)
             return found
 
         while (found := await self._turns.query(read)) is None:
@@ -265,7 +265,8 @@ class TableJob:
         while (state := self._watch.states[self._name]).is_pending:
             window, progress = await self._read(self._start._replace(**json.loads(state.position or "{}")), is_held=True)
             async with self._turns.caught_up():
-                is_valid, self._capture.window = self._capture.window is window, None
+                is_valid = self._capture.window is window
+                self._capture.hold(None)
                 if is_valid:
                     await self._send_chunk(window, progress)
 

@@ -95,7 +95,7 @@ class Repairs:
         self._adds_origins = self._parts.is_unwrapped and capture.settings.topic_repair
         if capture.settings.topic_repair:
             outlet.follow_migrations()
-            capture.can_suspend = True
+            capture.control.can_suspend = True
         self._warnings = ReaderWarnings(plan, host, reports_missing=not capture.settings.table_catalog)
         self._truncates = SkippedTruncates(self._parts)
         self._drift = Drift(self._parts, offsets)
@@ -153,7 +153,8 @@ class Repairs:
         if job is not None:
             job.cancel()
             await asyncio.wait([job])
-            self._capture.is_active, self._capture.window = False, None
+            self._capture.control.has_job = False
+            self._capture.hold(None)
             if not job.cancelled():
                 job.result()
 
@@ -161,11 +162,10 @@ class Repairs:
         capture = self._capture
         if self._cataloging:
             return True
-        has_news = bool(capture.versions or capture.reasons or capture.has_gap or (self._unsettled and self._unsettled.is_due))
         return (
-            has_news
-            or bool(capture.failures or capture.skipped_truncates or capture.altered)
-            or capture.is_active
+            capture.news.needs_attention
+            or bool(self._unsettled and self._unsettled.is_due)
+            or capture.control.has_job
             or self._adds_origins
             or time.monotonic() >= self._requests_due_s
         )
@@ -173,15 +173,14 @@ class Repairs:
     async def before_send(self, records: Sequence[ConnectRecord]) -> None:
         checked = await self._watch.on_polled(records)
         await self._drop_outdated_jobs()
+        truncated = self._capture.news.take_skipped_truncates()
         # A configuration that rules out repairs could never end the warning.
-        if self._capture.skipped_truncates and not self._capture.settings.topic_repair and not self._problem(REPAIR):
-            await self._truncates.store()
-        self._capture.skipped_truncates.clear()
+        if truncated and not self._capture.settings.topic_repair and not self._problem(REPAIR):
+            await self._truncates.store(truncated)
         await self._drift.store_altered()
         if self._earlier_rows:
             await self._earlier_rows.complete(records)
-        failures, self._capture.failures = self._capture.failures, {}
-        for name, problem in failures.items():
+        for name, problem in self._capture.news.take_failures().items():
             await self._suspend(name, problem)
         await self._progress.before_send(records)
         if self._cataloging:
@@ -230,7 +229,7 @@ class Repairs:
 
     def record_bytes_max(self, topic: str) -> int:
         name = self._watch.table_of(topic)
-        if name is None or not self._capture.can_suspend:
+        if name is None or not self._capture.control.can_suspend:
             return sys.maxsize
         return self._size_limits.record_bytes_max(self._watch.topic_infos.get(name))
 
@@ -251,7 +250,7 @@ class Repairs:
             # This blocks the repair that has sent the record.
             raise UnreadableTable(str(error)) from error
         name = self._watch.table_of(record.topic)
-        if not self._capture.can_suspend or name is None or record.key is None:
+        if not self._capture.control.can_suspend or name is None or record.key is None:
             raise ToleranceExceeded(error, STOP_REASON) from error
         count_loss(Loss.CHANGE)
         await self._suspend(name, str(error))
@@ -293,8 +292,8 @@ class Repairs:
             await self._cataloging.after_send()
             await self._drop_outdated_jobs()
         if self._job is None and self._capture.connection_count and (work := self._next_job()):
-            self._job_name, self._job, self._capture.is_active = work[0], asyncio.create_task(work[1]), True
-        if is_due or was_active != self._capture.is_active:
+            self._job_name, self._job, self._capture.control.has_job = work[0], asyncio.create_task(work[1]), True
+        if is_due or was_active != self._capture.control.has_job:
             if self._capture.settings.topic_repair:
                 await self._warnings.update(self._watch.states | self._odd_values.blocked_states())
             elif self._truncates.has_marked or self._drift.reported_topics:
@@ -302,7 +301,7 @@ class Repairs:
             self._report()
         if self._unsettled:
             await self._unsettled.after_send()
-        return self._capture.is_hurried
+        return self._capture.control.is_hurried
 
     async def _read_requests(self) -> None:
         self._requests_due_s = time.monotonic() + REQUESTS_INTERVAL_S

@@ -5,9 +5,11 @@ The mark is stored before the statement's offset. A repair ends it, and so does 
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import final
 
 from odradek.connect.connectors.cdc.envelope import table_topic
+from odradek.connect.connectors.cdc.selection import Table
 from odradek.connect.repair.job import Parts
 from odradek.connect.repair.state import Comparison
 
@@ -26,10 +28,10 @@ class SkippedTruncates:
     def tables(self) -> list[str]:
         return sorted(name for name, state in self._watch.states.items() if state.has_skipped_truncate)
 
-    async def store(self) -> None:
+    async def store(self, truncated: Iterable[Table]) -> None:
         """Mark the tables of the last poll."""
         capture, revision = self._parts.capture, self._watch.revision
-        for table in capture.skipped_truncates:
+        for table in truncated:
             topic = self._parts.outlet.routed(table_topic(capture.settings, table))
             await self._watch.update(str(table), topic=topic, has_skipped_truncate=True)
             self._during_comparison.add(str(table))

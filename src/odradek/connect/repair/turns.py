@@ -89,7 +89,7 @@ class Turns:
         try:
             while True:
                 connection, position = await self.query(lambda: (capture.connection_count, capture.log_end()))
-                capture.awaited = position
+                capture.control.awaited = position
                 # Another connection may have reached another server, with other positions.
                 while connection == capture.connection_count:
                     async with self.take():
@@ -97,4 +97,4 @@ class Turns:
                             yield
                             return
         finally:
-            capture.awaited = None
+            capture.control.awaited = None

@@ -162,18 +162,18 @@ class Watch:
     async def on_polled(self, records: Sequence[ConnectRecord]) -> asyncio.Event | None:
         """Call it before the records are sent. After a check, it returns an event to set once outdated jobs are cancelled."""
         capture, checked = self._capture, None
-        versions, reasons, has_gap = capture.versions, capture.reasons, capture.has_gap
-        capture.versions, capture.reasons, capture.has_gap = [], {}, False
-        is_watching = self._is_automatic or capture.is_active
+        news = capture.news
+        versions, reasons, has_gap = news.take_versions(), news.take_reasons(), news.take_gap()
+        is_watching = self._is_automatic or capture.control.has_job
         is_new = not all(map(self._matches_catalog, versions)) or (reasons and not reasons.keys() <= set(map(str.lower, self.shapes)))
-        has_ddl, capture.has_ddl = capture.has_ddl, False
+        has_ddl = news.take_ddl()
         now_s = time.monotonic()
         if is_watching and (is_new or has_ddl or now_s >= self._due_s):
             checked = await self._try_check({one.topic for one in records if one.key is None})
         elif self._has_catalog and (versions or now_s >= self._probe_due_s or (records and now_s >= self._probe_allowed_s)):
             checked = await self._try_check((), needs_ddl=not self.problem)
         capture.note_cascades()
-        reasons, capture.reasons = capture.reasons | reasons, {}
+        reasons = news.take_reasons() | reasons
         reasons = {
             str(one.table).lower(): "its definition has changed" for one in versions if is_watching and not self._matches_catalog(one)
         } | reasons
@@ -189,11 +189,11 @@ class Watch:
         return checked
 
     async def _require_narrow_repairs(self) -> None:
-        changed, self._capture.changed_columns = self._capture.changed_columns, {}
+        changed = self._capture.news.take_changed_columns()
         for name, shape in self.shapes.items() if changed else ():
             if name.lower() in changed and not self.is_ruled_out(name):
                 await self.require_repair(name, _COLUMNS_CHANGED, scope_of_columns(shape, changed[name.lower()]))
-        cascaded, self._capture.cascaded_rows = self._capture.cascaded_rows, {}
+        cascaded = self._capture.news.take_cascaded_rows()
         for name, ranges in cascaded.items():
             if name in self.shapes and not self.is_ruled_out(name):
                 scope = Scope(ranges=tuple(ranges)) if self.shapes[name].key else None
@@ -245,7 +245,7 @@ class Watch:
         definitions = await self._probe() if self._has_catalog else None
         self.shapes = {str(one.table): one for one in await self._capture.in_thread(self._capture.shapes)}
         if self._has_catalog:
-            self._capture.unsnapshotted = {name for name, shape in self.shapes.items() if shape.problem or shape.has_row_keys}
+            self._capture.control.unsnapshotted = {name for name, shape in self.shapes.items() if shape.problem or shape.has_row_keys}
         self.topic_of = {name: self._outlet.routed(table_topic(settings, one.table)) for name, one in self.shapes.items()}
         self._tables_by_topic = {table_topic(settings, one.table): name for name, one in self.shapes.items()}
         watched = list(filter(self._watches, self.shapes))
@@ -261,7 +261,7 @@ class Watch:
             await self._compare(name, topic, is_snapshot_next=is_snapshot_next)
             if self._has_catalog:
                 self._compared[name] = self.shapes[name], started_ms
-            if topic is not None and name in self._capture.compacted:
+            if topic is not None and name in self._capture.control.compacted:
                 version = f"{self.states[name].definition} {topic.version}"
                 announced.append(Announced(self.shapes[name].table, self.topic_of[name], topic, version))
         await self._announcements.update(announced)
@@ -298,7 +298,7 @@ class Watch:
         current = facts | digests([*shape.additions, self._formats.addition])
         version = topic.version if topic and shape.has_record_keys else ""
         is_compacted = self._is_automatic and topic is not None and COMPACT in topic.policy
-        (self._capture.compacted.add if is_compacted else self._capture.compacted.discard)(name)
+        (self._capture.control.compacted.add if is_compacted else self._capture.control.compacted.discard)(name)
         reason, scope = "", None
         if is_snapshot_next:
             reason = "the topic is older than the snapshot" if topic and any((await self._topics.ends(topic)).values()) else ""

@@ -12,7 +12,10 @@ from typing import Any, Final, NamedTuple, Protocol, TypeVar
 
 from odradek.connect.connectors.cdc.envelope import ChangeEvents, UnconvertibleValue, Values
 from odradek.connect.connectors.cdc.incremental import ChunkSource, Window, Windows
+from odradek.connect.connectors.cdc.log_news import LogNews
 from odradek.connect.connectors.cdc.partial_rows import PartialRows
+from odradek.connect.connectors.cdc.poll_control import LogPosition as LogPosition
+from odradek.connect.connectors.cdc.poll_control import PollControl
 from odradek.connect.connectors.cdc.row_ranges import RowRange
 from odradek.connect.connectors.cdc.selection import Selection, Table
 from odradek.connect.connectors.cdc.settings import CdcSettings
@@ -21,8 +24,6 @@ from odradek.connect.data.losses import Loss, count_loss
 from odradek.connect.plugin.errors import ConnectError
 
 T = TypeVar("T")
-# Positions of one connection can be compared.
-LogPosition = tuple[int, ...]
 VISIBILITY_WAIT_S: Final = 1.0
 _VISIBILITY_RETRY_S: Final = 0.01
 # With `table.catalog`, a poll that waits for changes notices `is_woken` within this time.
@@ -122,40 +123,27 @@ class Capture(ABC):
         self.settings, self.in_thread = settings, in_thread
         self._selection, self._windows = selection, Windows(settings, selection, chunks)
         self.exclusion_guard = selection.guard
-        # The source sets these.
+        self.news: Final = LogNews()
+        self.control: Final = PollControl()
+        # Only the source sets the following fields.
         self.starts_with_snapshot = False
         # Whether the last poll read from a snapshot.
         self.is_snapshotting = False
         self.connection_count = 0
-        # What the log has shown since the last poll: why tables need a repair, and the versions of the tables that have changes.
-        self.reasons: dict[str, str] = {}
-        # By the lower-case name of a table, the columns that a statement has added, dropped or renamed without another effect.
-        self.changed_columns: dict[str, set[str]] = {}
-        # By table, the only rows that a foreign key may have deleted.
-        self.cascaded_rows: dict[str, list[RowRange]] = {}
-        # The tables whose TRUNCATE has no event.
-        self.skipped_truncates: set[Table] = set()
-        # If the log has DDL: the lower-case names of the tables whose rows it may have changed, and the number of all statements so far.
-        self.altered: set[str] = set()
+        # The number of DDL statements in the log so far.
         self.ddl_count = 0
-        self.has_gap = self.has_ddl = False
-        # The tables with a row that could not be converted, and why.
-        self.failures: dict[str, str] = {}
-        self.versions: list[ChangeEvents] = []
         # Set if events can lack large values.
         self.partial_rows: PartialRows | None = None
-        # A repair sets these. While it is active, a poll does not wait for changes, and it returns when the awaited position has passed.
-        self.is_active = False
-        self.awaited: LogPosition | None = None
-        self.window: Window | None = None
-        self.compacted: set[str] = set()
-        self.can_suspend = False
-        # The tables that an initial snapshot leaves to a repair.
-        self.unsnapshotted: set[str] = set()
-        # A poll does not wait for changes while a barrier is set, and returns when its position has passed.
-        self.barrier: LogPosition | None = None
-        # Another thread sets this to end a poll that waits for changes.
-        self.is_woken = False
+        self._window: Window | None = None
+
+    @property
+    def window(self) -> Window | None:
+        """The chunk that a repair holds, unless a change has invalidated it."""
+        return self._window
+
+    def hold(self, window: Window | None) -> None:
+        """Apply the streamed changes to this chunk from now on."""
+        self._window = window
 
     @property
     def warnings(self) -> Sequence[str]:
@@ -203,7 +191,7 @@ class Capture(ABC):
 
     @abstractmethod
     def definitions_version(self) -> object:
-        """It changes with every DDL statement that does not set `has_ddl`, and is much cheaper than `shapes`."""
+        """It changes with every DDL statement that does not appear in `news`, and is much cheaper than `shapes`."""
 
     @abstractmethod
     def read_whole(self, table: Table) -> WholeTable | None:
@@ -234,46 +222,41 @@ class Capture(ABC):
 
     @property
     def is_awaited_passed(self) -> bool:
-        if self.barrier is not None and self.has_passed(self.barrier):
+        if self.control.barrier is not None and self.has_passed(self.control.barrier):
             return True
-        return self.awaited is not None and self.has_passed(self.awaited)
-
-    @property
-    def is_hurried(self) -> bool:
-        """Whether a poll must not wait for changes."""
-        return self.is_active or self.is_woken or self.barrier is not None
+        return self.control.awaited is not None and self.has_passed(self.control.awaited)
 
     def needs_repair(self, table: Table, reason: str) -> None:
         """Report that rows have changed without events. Case is ignored, as MySQL may do in a statement."""
-        self.reasons.setdefault(str(table).lower(), reason)
+        self.news.note_reason(table, reason)
 
     def on_unconvertible(self, builder: ChangeEvents, error: UnconvertibleValue) -> None:
         """The caller skips the row if this returns, which leaves it to a repair. Raises UnconvertibleValue otherwise."""
-        if not (self.can_suspend and builder.key_schema is not None):
+        if not (self.control.can_suspend and builder.key_schema is not None):
             raise UnconvertibleValue(f"{error} {STOP_REASON}") from error
         count_loss(Loss.CHANGE)
-        self.failures.setdefault(str(builder.table), str(error))
+        self.news.note_failure(str(builder.table), str(error))
 
     def on_undecodable(self, table: Table, error: ConnectError) -> None:
         """The caller skips the table's changes or rows if this returns, which leaves them to a repair. Raises the error otherwise."""
         if not self.settings.table_catalog:
             raise error
         count_loss(Loss.CHANGE)
-        self.failures.setdefault(str(table), str(error))
+        self.news.note_failure(str(table), str(error))
 
     def on_change(self, builder: ChangeEvents, operation: str, before: Values | None, after: Values | None) -> None:
         """Call it for each change while a `window` is held."""
-        window = self.window
+        window = self._window
         if window is not None and window.holds(builder.table) and not window.apply(builder, operation, before, after):
-            self.window = None
+            self._window = None
 
     def repairs_truncate(self, builder: ChangeEvents) -> bool:
         """Whether the deletes of a repair replace the table's TRUNCATE event, which has no key."""
-        return self.settings.topic_repair and (builder.key_schema is not None or str(builder.table) in self.compacted)
+        return self.settings.topic_repair and (builder.key_schema is not None or str(builder.table) in self.control.compacted)
 
     def withholds(self, keyless: ChangeEvents) -> bool:
         """Whether to leave a change without a key to a repair, because the table's topic would reject it."""
-        if keyless.has_row_keys or str(keyless.table) not in self.compacted:
+        if keyless.has_row_keys or str(keyless.table) not in self.control.compacted:
             return False
         count_loss(Loss.CHANGE)
         self.needs_repair(keyless.table, "it had no key")

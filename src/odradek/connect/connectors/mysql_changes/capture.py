@@ -91,7 +91,7 @@ class MySqlCapture(Capture):
             if rows is None:
                 self.needs_repair(key.child, f"a foreign key may have cascaded a change of {key.parent}, which the binlog omits")
             else:
-                self.cascaded_rows.setdefault(str(key.child), []).append(rows)
+                self.news.note_cascaded_rows(key.child, rows)
 
     def _deleted_rows(self, cascade: Cascade) -> RowRange | None:
         column = self._integer_columns.get((cascade.key.child, cascade.key.columns[0]))

@@ -253,7 +253,7 @@ class MySqlChanges(CdcSource[MySqlSettings]):
         held, phases = None, SnapshotPhases(self.settings, is_resumed=bool(started))
         for table in tables:
             name = [table.schema, table.name]
-            if name < started or str(table) in self.capture.unsnapshotted:
+            if name < started or str(table) in self.capture.control.unsnapshotted:
                 continue
             after = reached.get("after", ()) if name == started else ()
             for definition, row, key in self._table_rows(table, KeyRange(reached.get("key_columns", ()), after)):
@@ -321,7 +321,8 @@ class MySqlChanges(CdcSource[MySqlSettings]):
         self._disconnect()
         # A repair reads the tables while streaming.
         self._offset = self._first_position().as_offset() if self.settings.topic_repair else {}
-        self.capture.has_gap, self._has_idle_offset = True, self.settings.topic_repair
+        self.capture.news.note_gap()
+        self._has_idle_offset = self.settings.topic_repair
 
     def _read_binlog(self) -> list[ConnectRecord]:
         if self._binlog is None:
@@ -339,8 +340,8 @@ class MySqlChanges(CdcSource[MySqlSettings]):
         binlog, records = self._binlog, list[ConnectRecord]()
         end_s, binlog.has_waited = time.monotonic() + POLL_S_MAX, False
         # A read at the end of the binlog blocks until a heartbeat, which would delay a repair.
-        until = (self.capture.awaited or self.capture.log_end()) if self.capture.is_active else None
-        until = min(filter(None, (until, self.capture.barrier)), default=None)
+        until = (self.capture.control.awaited or self.capture.log_end()) if self.capture.control.has_job else None
+        until = min(filter(None, (until, self.capture.control.barrier)), default=None)
         while len(records) < self.settings.max_batch_size and time.monotonic() < end_s and not self._incremental.is_due:
             if until is not None and self.capture.has_passed(until):
                 break
@@ -374,7 +375,7 @@ class MySqlChanges(CdcSource[MySqlSettings]):
     def _ends_poll(self, idle: Idle) -> bool:
         if self.settings.table_catalog:
             # Heartbeats are frequent, so that a barrier need not wait.
-            return self.capture.is_woken or self.capture.has_ddl or bool(self.capture.reasons or self.capture.failures)
+            return self.capture.control.is_woken or self.capture.news.may_change_catalog
         # The worker pauses after an empty poll, so one heartbeat per poll could be slower than they arrive.
         return not idle.is_queued
 
@@ -424,7 +425,8 @@ class MySqlChanges(CdcSource[MySqlSettings]):
         table, now_ms = rows.table, _now_ms()
         builder = self._records.of_table(table, rows.decoder.definition)
         # The catalog hides a table that the user may not read.
-        self.capture.has_ddl |= self.settings.table_catalog and table not in self.capture.seen
+        if self.settings.table_catalog and table not in self.capture.seen:
+            self.capture.news.note_ddl()
         self.capture.seen.add(table)
         if not builder.key_columns and self.capture.withholds(builder):
             return []
@@ -457,8 +459,10 @@ class MySqlChanges(CdcSource[MySqlSettings]):
     def _statement_records(self, statement: Statement, binlog: Binlog) -> list[ConnectRecord]:
         ddl = ddl_of(statement.sql, statement.database)
         if self.settings.table_catalog:
-            self.capture.has_ddl |= ddl is not None or statement.sql.upper().startswith(("GRANT", "REVOKE"))
-            self.capture.has_gap |= statement.sql.startswith(ROLLBACKS)
+            if ddl is not None or statement.sql.upper().startswith(("GRANT", "REVOKE")):
+                self.capture.news.note_ddl()
+            if statement.sql.startswith(ROLLBACKS):
+                self.capture.news.note_gap()
         if ddl is None:
             self._check_statement(statement, binlog)
             return []
@@ -486,7 +490,7 @@ class MySqlChanges(CdcSource[MySqlSettings]):
             if not is_skipped:
                 return [builder.record("t", None, None, source, _now_ms())]
         warn_of_skipped_truncate(table)
-        self.capture.skipped_truncates.add(table)
+        self.capture.news.note_skipped_truncate(table)
         # A restart would otherwise report the statement again, even after a repair.
         self._has_idle_offset = True
         return []
@@ -498,14 +502,14 @@ class MySqlChanges(CdcSource[MySqlSettings]):
         columns = changed_columns(statement.sql) if self.settings.table_catalog else set()
         for table in tables:
             if columns and self._is_captured(table):
-                self.capture.changed_columns.setdefault(str(table).lower(), set()).update(columns)
+                self.capture.news.note_changed_columns(table, columns)
                 self._has_idle_offset = True
             else:
                 self._needs_repair(table, "it was truncated" if ddl.is_truncate else "it was created, altered or replaced")
         self.capture.ddl_count += 1
         first_words = without_leading_comments(statement.sql).upper().split(maxsplit=2)[:2]
         if not ddl.is_truncate and first_words != ["CREATE", "TABLE"]:
-            self.capture.altered.update(str(table).lower() for table in tables if self._is_captured(table))
+            self.capture.news.note_altered(filter(self._is_captured, tables))
 
     def _needs_repair(self, table: Table, reason: str) -> None:
         if self._is_captured(table):

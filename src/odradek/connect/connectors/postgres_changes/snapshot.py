@@ -60,7 +60,7 @@ def snapshot_batches(
     held: list[ConnectRecord] = []
     for table in captured:
         position = table.position
-        if str(table.table) in capture.unsnapshotted:
+        if str(table.table) in capture.control.unsnapshotted:
             continue
         with _isolating(capture, table.table), replication.snapshot_connection() as connection, ExitStack() as stack:
             tables.check_readable(connection, table.table)

@@ -300,7 +300,7 @@ class PostgresChanges(CdcSource[ChangesSettings]):
         self._publication.prepare(self._tables.captured(self._replication.connection))
         # A repair reads the tables while streaming, unless the first snapshot is incomplete.
         self._needs_snapshot, self._reached = self._needs_snapshot or not self.settings.topic_repair, {}
-        self.capture.has_gap = True
+        self.capture.news.note_gap()
         self.capture.visibility.streamed.clear()
         self._marks = self._marks | {_EPOCH: self._marks[_EPOCH] + 1}
         self._incremental.restore({})
@@ -472,7 +472,7 @@ class PostgresChanges(CdcSource[ChangesSettings]):
         if not self.settings.table_catalog:
             return stream.read(wait_s)
         end_s = time.monotonic() + wait_s
-        while (found := stream.read(min(wait_s, WAKE_S))) is None and time.monotonic() < end_s and not self.capture.is_woken:
+        while (found := stream.read(min(wait_s, WAKE_S))) is None and time.monotonic() < end_s and not self.capture.control.is_woken:
             pass
         return found
 
@@ -490,7 +490,7 @@ class PostgresChanges(CdcSource[ChangesSettings]):
         records: list[ConnectRecord] = []
         wal, size, count_max = self._wal, 0, self.settings.max_batch_size
         idle_s, end_s = min(self.settings.poll_interval_ms / 1_000, POLL_S_MAX), time.monotonic() + POLL_S_MAX
-        if self.capture.is_hurried:
+        if self.capture.control.is_hurried:
             idle_s = min(idle_s, REPAIR_POLL_S)
         while len(records) < count_max and size < POLL_BYTES_MAX and time.monotonic() < end_s:
             if wal.is_in_transaction:

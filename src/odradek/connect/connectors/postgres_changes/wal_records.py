@@ -204,12 +204,12 @@ class WalRecords:
                     continue
                 self._capture.needs_repair(truncated.table, "it was truncated")
                 if truncated.key_columns and self._skips_truncate(truncated, relation_id):
-                    self._capture.skipped_truncates.add(truncated.table)
+                    self._capture.news.note_skipped_truncate(truncated.table)
             return
         if (table := self._builders.get(event.relation_id)) is not None:
             self._capture.on_change(table, event.operation, event.before, event.after)
             if event.relation_id in self._unreported:
-                self._capture.versions.append(table)
+                self._capture.news.note_version(table)
         self._unreported.discard(event.relation_id)
 
     def _completed(self, table: TableRecords, row: Values) -> Values:
