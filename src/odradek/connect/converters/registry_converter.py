@@ -54,8 +54,8 @@ class RegistryConverter(ABC):
         self._reader = RecordReader(self._registry, self._decoder, is_key=is_key, settings=self._settings, only=self.schema_type)
         self._writers: BoundedCache[Schema, tuple[Serde, Convert]] = BoundedCache(SCHEMAS_MAX)
         self._last: tuple[Schema, Serde, Convert] | None = None
-        choice = SchemaChoice(self._registry, self._settings, subject=None, rules=None)
-        self._types = RegisteredTypes(choice, self._connect_schema, is_key=is_key)
+        self._choice = SchemaChoice(self._registry, self._settings, subject=None, rules=None)
+        self._types = RegisteredTypes(self._choice, self._connect_schema, is_key=is_key)
 
     @property
     def registry(self) -> RegistryClient:

@@ -12,6 +12,7 @@ from odradek.connect.converters.json_converter import JsonConverter
 from odradek.connect.core.error_handling import Stage
 from odradek.connect.data.record import ConnectHeader, ConnectRecord
 from odradek.connect.data.schema import STRING
+from odradek.connect.tasks.batch_conversion import BatchConversion, BatchConverter
 from odradek.connect.tasks.java_keys import JavaKeys
 from odradek.connect.tasks.source_writing import Outgoing, Row
 from odradek.connect.transforms.chain import Step, chain_of
@@ -112,6 +113,9 @@ class SourceOutlet:
         self._last_topic = ""
         self._last_headers: Sequence[ConnectHeader] = ()
         self._converted: tuple[Header, ...] = ()
+        self.batches: BatchConversion | None = None
+        if isinstance(self._key, BatchConverter) and isinstance(self._value, BatchConverter) and not self._transformations:
+            self.batches = BatchConversion(self._key, self._value, self._headers_of)
 
     def use_debezium_format(self) -> None:
         """Write JSON keys as Java does."""

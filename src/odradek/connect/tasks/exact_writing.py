@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import Final, final
 
@@ -22,7 +22,17 @@ from odradek.connect.core.connector_settings import SourceSettings
 from odradek.connect.core.source_offsets import Fields, SourceOffsets
 from odradek.connect.plugin.errors import RetriableError, ToleranceExceeded
 from odradek.connect.tasks.host import Host, Signals, TaskPlan
-from odradek.connect.tasks.source_writing import NEEDED, Outgoing, Places, Row, close_within, last_places, placed_together, sent_to
+from odradek.connect.tasks.source_writing import (
+    NEEDED,
+    Outgoing,
+    Places,
+    Row,
+    close_within,
+    last_places,
+    place_topics,
+    placed_together,
+    sent_to,
+)
 
 log = logging.getLogger("odradek.connect")
 
@@ -96,6 +106,14 @@ class ExactWriting:
         count = placed_together(self.producer, topic, rows, BlockDelivery())
         self._read |= {compact_json(place[0]): place for place in last_places(places[:count])}
         return count
+
+    async def write_topics(self, topics: Mapping[str, Sequence[Row]], partition: Fields, offset: Fields) -> None:
+        self._open()
+        try:
+            await place_topics(self.producer, topics)
+        except Misuse as error:
+            raise ToleranceExceeded(error) from error
+        self._read[compact_json(partition)] = partition, offset
 
     def pending(self) -> object:
         """The start of a transaction that is due."""

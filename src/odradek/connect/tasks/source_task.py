@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
+from collections import defaultdict
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from itertools import groupby, islice
 from operator import attrgetter
@@ -12,6 +13,7 @@ from typing import Any, Final, Protocol, TypeVar, final
 
 from odradek.base.backoff import Backoff
 from odradek.base.json_value import compact_json
+from odradek.client.admin.admin_client import wall_clock_ms
 from odradek.client.errors import ClientError
 from odradek.client.producer.record_size import record_size
 from odradek.connect.core.error_handling import FILTERED, Failure, Stage
@@ -21,6 +23,7 @@ from odradek.connect.data.errors import DataError
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.plugin.connector import RETAINED, SourceConnector
 from odradek.connect.plugin.errors import ConnectError, RetriableError, ToleranceExceeded
+from odradek.connect.tasks.batch_conversion import BatchConversion
 from odradek.connect.tasks.host import Host, Signals, TaskPlan
 from odradek.connect.tasks.record_errors import RecordErrors
 from odradek.connect.tasks.source_writing import Outgoing, Places, Row, SourceWriting, places_of
@@ -49,6 +52,7 @@ class Outlet(Protocol):
 
     stage: Stage
     class_name: str
+    batches: BatchConversion | None
 
     def use_debezium_format(self) -> None: ...
 
@@ -249,17 +253,70 @@ class SourceTask:
     async def send_serialized(self, topic: str, rows: Sequence[Row], partition: Fields, offset: Fields) -> None:
         if topic not in self.topics:
             await self._use_topic(topic)
-        for row in rows:
-            await self._writing.write(Outgoing(topic, *row), partition, offset)
+        if rows and self._writing.can_write_together:
+            await self._writing.write_topics({topic: rows}, partition, offset)
+        else:
+            for row in rows:
+                await self._writing.write(Outgoing(topic, *row), partition, offset)
         self._host.on_records(len(rows))
 
     async def send(self, records: Sequence[ConnectRecord]) -> None:
+        if not records:
+            return
+        if self._outlet.batches is not None and self._source.captures_tables and self._writing.can_write_together:
+            await self._send_by_topic(self._outlet.batches, records)
+        else:
+            await self._send_in_order(records)
+        self._host.on_records(len(records))
+
+    async def _send_by_topic(self, batches: BatchConversion, records: Sequence[ConnectRecord]) -> None:
+        """A database's changes alternate between topics, but have one source partition. So only the last offset is needed."""
+        partition, offset = places_of(records[-1:])[0]
+        admitted = self._admitted(records)
+        topics = self._serialized_by_topic(batches, admitted)
+        if topics is None:
+            await self._send_in_order(admitted)
+            await self.advance(partition, offset)
+            return
+        for topic in topics:
+            if topic not in self.topics:
+                await self._use_topic(topic)
+        await self._writing.write_topics(topics, partition, offset)
+
+    def _admitted(self, records: Sequence[ConnectRecord]) -> Sequence[ConnectRecord]:
+        companion = self._companion
+        if companion is None:
+            return records
+        doubtful = set(filter(companion.may_withhold, {record.topic for record in records}))
+        return [record for record in records if record.topic not in doubtful or companion.admits(record)] if doubtful else records
+
+    def _serialized_by_topic(self, batches: BatchConversion, records: Sequence[ConnectRecord]) -> dict[str, list[Row]] | None:
+        """None if a record needs `_send`. All get one timestamp, because views compare the timestamps of different topics."""
+        groups = defaultdict(list)
+        for record in records:
+            groups[record.topic].append(record)
+        topics, time_ms = {}, wall_clock_ms()
+        for topic, group in groups.items():
+            try:
+                rows = batches.of_records(group, time_ms)
+            except Exception:  # `_send` gets the error again, and handles it
+                return None
+            if rows is None or not self._are_small(topic, rows):
+                return None
+            topics[topic] = rows
+        return topics
+
+    def _are_small(self, topic: str, rows: Sequence[Row]) -> bool:
+        """The values dominate the size. `_send` checks larger records exactly."""
+        if self._companion is None:
+            return True
+        return max([len(row[1] or b"") + len(row[0] or b"") for row in rows]) <= self._companion.record_bytes_max(topic) // 2
+
+    async def _send_in_order(self, records: Sequence[ConnectRecord]) -> None:
         for _, group in groupby(records, attrgetter("topic")):
             while run := list(islice(group, TOGETHER_MAX)):
                 for record in run[self._send_plain(run) :]:
                     await self._send(record)
-        if records:
-            self._host.on_records(len(records))
 
     def _send_plain(self, records: Sequence[ConnectRecord]) -> int:
         """Send the leading records that qualify for the fast path in one call, at a third of the cost, and return their count."""
@@ -269,12 +326,9 @@ class SourceTask:
             return 0
         places = places_of(records)
         rows = self._outlet.plain(records[: len(places)])
-        if self._companion is not None and rows:
-            # The values dominate the size. `_send` checks the records exactly.
-            largest = max([len(row[1] or b"") + len(row[0] or b"") for row in rows])
-            if largest > self._companion.record_bytes_max(records[0].topic) // 2:
-                return 0
-        return self._writing.write_together(records[0].topic, rows, places) if rows else 0
+        if not rows or not self._are_small(records[0].topic, rows):
+            return 0
+        return self._writing.write_together(records[0].topic, rows, places)
 
     async def _send(self, record: ConnectRecord) -> None:
         if record.source_partition is None or record.source_offset is None:

@@ -86,6 +86,10 @@ class SourceWriting(Protocol):
         """Send as many rows as fit in the buffer, and return their count. `places` has at least one source offset per row."""
         ...
 
+    async def write_topics(self, topics: Mapping[str, Sequence[Row]], partition: Fields, offset: Fields) -> None:
+        """Send the rows of several topics. The source offset is stored only after all of them. It needs `can_write_together`."""
+        ...
+
     async def on_polled(self) -> Places:
         """Called after all records of one poll have been sent."""
         ...
@@ -146,6 +150,17 @@ def placed_together(producer: Producer, topic: str, rows: Sequence[Row], into: B
         return producer.place(topic, given, into, are_rows=True)
     except Misuse:
         return len(rows) - length_hint(given) - 1
+
+
+async def place_topics(producer: Producer, topics: Mapping[str, Sequence[Row]]) -> BlockDelivery:
+    """Send all rows, waiting for buffer space if necessary. Raises Misuse for a record that can never be sent."""
+    block = BlockDelivery()
+    for topic, rows in topics.items():
+        remaining = rows
+        while remaining := remaining[placed_together(producer, topic, remaining, block) :]:
+            block.add(await sent_to(producer, Outgoing(topic, *remaining[0])))
+            remaining = remaining[1:]
+    return block
 
 
 async def close_within(producer: Producer, wait_ms: int) -> None:
@@ -222,6 +237,16 @@ class RepeatingWriting:
         if count:
             self._blocks.append(block)
         return count
+
+    async def write_topics(self, topics: Mapping[str, Sequence[Row]], partition: Fields, offset: Fields) -> None:
+        try:
+            block = await place_topics(self.producer, topics)
+        except Misuse as error:
+            await self._refused(error)
+            raise
+        self._unflushed_bytes += sum([len(row[1] or b"") for rows in topics.values() for row in rows])
+        self._acknowledged.add(partition, offset, block)
+        self._blocks.append(block)
 
     def pending(self) -> object:
         return self._acknowledged.oldest()
