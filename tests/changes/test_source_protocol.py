@@ -5,7 +5,9 @@ import pytest
 from odradek.changes.catalog import Catalog, CatalogProgress, CatalogSource, SourcePhase, TableStatus, catalog_record
 from odradek.changes.readability import Action, Condition, Reader, SourceReport, TableReport, action_of, decide, source_report
 from odradek.changes.source_state import MARKS_MAX, Mark, SourceState, TableFacts
+from odradek.client.consumer.core.offsets import OffsetAndMetadata
 from odradek.client.history.source_groups.heartbeats import Heartbeat, report_of_earlier_release
+from odradek.client.history.source_groups.status import status_report
 
 NOW_MS = 1_800_000_000_000
 
@@ -89,3 +91,16 @@ def test_only_a_later_heartbeat_of_release_0_4_overrides_the_catalog():
     heartbeats = [Heartbeat("app", 40), Heartbeat("app", 60, complete_ms=10), Heartbeat("app", 60)]
     reports = [report_of_earlier_release(source_report(catalog), [heartbeat]) for heartbeat in heartbeats]
     assert reports == [None, None, SourceReport("app", 60, 60)]
+
+
+@pytest.mark.parametrize(
+    ("offset", "reason", "condition"),
+    [
+        (2**52 + 1, "any text", Condition.DOUBTFUL),
+        (2**52 + 2, "the connector app has lost rows", Condition.DIFFERENT),
+        (0, "the connector app has failed", Condition.DOUBTFUL),
+        (0, "it is being repaired", Condition.DIFFERENT),
+    ],
+)
+def test_the_text_of_a_status_counts_only_if_release_0_4_has_written_it(offset, reason, condition):
+    assert status_report("app.t", OffsetAndMetadata(offset, reason)).condition is condition

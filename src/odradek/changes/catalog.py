@@ -5,7 +5,7 @@ the tables of the first listing. A table's topic exists before its record does. 
 event that could make it differ from the table. So a read is right if the record is READY and equal before and after it, and the read
 includes the `ready_offsets` of the topic with the `topic_id`. One more record has the source's progress, and is replaced every few seconds.
 
-`source_state` decides what a source writes, and `readability` what a reader does with it.
+`source_state` decides what a source writes, and `readability` what a reader does with it. `channels` lists what is not in the catalog.
 """
 
 from __future__ import annotations
@@ -136,6 +136,8 @@ class CatalogProgress(msgspec.Struct, frozen=True, omit_defaults=True):
     complete_ms: int | None = None
     # What keeps the source from making lasting progress, with the remedy.
     setback: str = ""
+    # The tokens of the latest barrier requests. The topics and the earlier records have every commit that preceded those requests.
+    confirmed: tuple[str, ...] = ()
 
 
 @final
@@ -177,8 +179,3 @@ def catalog_record(entry: CatalogTable | CatalogSource | CatalogProgress) -> tup
 
 def catalog_topic(prefix: str) -> str:
     return f"{prefix}.catalog"
-
-
-def barrier_topic(prefix: str) -> str:
-    """See `odradek.client.history.source_barrier`."""
-    return f"{prefix}.barrier"

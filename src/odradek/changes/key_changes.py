@@ -9,7 +9,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Any, Final
 
-NEW_KEY_HEADER: Final = "__odradek.key.columns"
+from odradek.changes.channels import NEW_KEY_HEADER as NEW_KEY_HEADER
+
 _SEPARATOR: Final = ", "
 
 

@@ -13,8 +13,6 @@ from uuid import UUID
 from odradek.changes.column_types import exact_decimal
 
 UNAVAILABLE_VALUE: Final = "__debezium_unavailable_value"
-# Lists the columns in which an event has null or zero instead of a value that does not fit its type, such as NaN.
-SUBSTITUTES_HEADER: Final = "__odradek.substitutes"
 _NEVER_LARGE: Final = frozenset({int, float, bool, Decimal, type(None)})
 
 

@@ -168,5 +168,10 @@ def table_condition(table: CatalogTable | None, used: Collection[str] | None = N
     return Condition.SETTLING if table.is_settling else Condition.DIFFERENT
 
 
+def is_in_commit_order(table: CatalogTable | None, used: Collection[str]) -> bool:
+    """Whether the `used` columns now change only through the database's transactions, so that a view can start to follow those."""
+    return table is not None and not table.is_retried and table_condition(table, used) is not Condition.SETTLING
+
+
 def difference_warning(topic: str, reason: str) -> str:
     return f"The topic {topic} may differ from its source table, because {reason}. See the source connector's status."

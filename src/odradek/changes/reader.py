@@ -12,6 +12,8 @@ from dataclasses import dataclass
 from functools import lru_cache
 from typing import Any, Final, final
 
+from odradek.changes.channels import FILL_MARK as FILL_MARK
+from odradek.changes.channels import REPAIR_HEADER as REPAIR_HEADER
 from odradek.changes.column_types import connect_name, type_label
 from odradek.changes.envelopes import DELETE, ROW_OPERATIONS, SCHEMAS_CACHED, Part, field_type, operation_of
 from odradek.changes.order import Stamp, log_position
@@ -19,10 +21,6 @@ from odradek.changes.placeholders import DEFAULT_PLACEHOLDER, Placeholder
 from odradek.changes.versions import SourceColumn, TableVersion, Versions
 from odradek.values.model import ANY, Field, Type
 
-# A source's repair deletes keys with the schemas that they were written with.
-REPAIR_HEADER: Final = "__odradek.repair"
-# Its value for a row that differs from the key's previous record only in columns that were added, dropped or renamed.
-FILL_MARK: Final = "fill"
 # ByLogicalTableRouter adds this key field when a topic has several tables.
 _ROUTED_KEY: Final = "__dbz__physicalTableIdentifier"
 

@@ -64,6 +64,10 @@ class SourceState:
         self.is_settled = True
         self.on_delivered(position, time_ms)
 
+    def on_barrier_passed(self, tokens: tuple[str, ...]) -> None:
+        """Kafka has the events and the table records up to a mark that was sampled after these requests had arrived."""
+        self.progress = replace(self.progress, confirmed=tokens)
+
     def on_sampled(self, mark: Mark) -> None:
         if len(self._marks) >= MARKS_MAX:
             self._marks = self._marks[::2]
@@ -92,7 +96,7 @@ class SourceState:
     def is_due(self, written: CatalogProgress | None) -> bool:
         """Whether `progress` differs enough from the last record to be written."""
         progress = self.progress
-        if written is None or (progress.phase, progress.setback) != (written.phase, written.setback):
+        if written is None or (progress.phase, progress.setback, progress.confirmed) != (written.phase, written.setback, written.confirmed):
             return True
         gained_ms = (progress.complete_ms or 0) - (written.complete_ms or 0)
         return gained_ms >= _PROGRESS_MS_MIN or abs(progress.polled_ms - written.polled_ms) >= _SILENCE_MS_MAX

@@ -12,8 +12,9 @@ from datetime import datetime, time
 from functools import lru_cache, partial
 from typing import Any, Final, final
 
+from odradek.changes.channels import SUBSTITUTES_HEADER
 from odradek.changes.column_types import connect_name, exact_decimal, logical_type
-from odradek.changes.placeholders import DEFAULT_PLACEHOLDER, SUBSTITUTES_HEADER
+from odradek.changes.placeholders import DEFAULT_PLACEHOLDER
 from odradek.records.record import Header
 from odradek.serde.resolution import branches, closest_branch, marked_unit_change, time_conversion
 from odradek.values.conversion import Convert, chained

@@ -5,7 +5,8 @@ import threading
 
 import pytest
 
-from odradek.client import Admin
+from odradek.changes.channels import REQUEST_KEY, barrier_topic
+from odradek.client import Admin, blocking
 from odradek.client.admin.admin_client import wall_clock_ms
 from odradek.client.history.source_groups.heartbeats import heartbeat_group, read_heartbeats
 from odradek.client.history.source_watch import SourceWatch
@@ -122,3 +123,19 @@ def test_a_sink_or_an_iceberg_table_learns_of_a_drop_and_a_failure_from_the_cata
 
     monkeypatch.setattr(PostgresChanges, "poll", fail)
     wait_until(lambda: f"may be stale: the connector {shop.name} has failed" in warning("t"))
+
+
+def test_the_catalog_confirms_a_barrier_after_the_commits_before_it(shop):
+    shop.sql("CREATE TABLE t (id int PRIMARY KEY)")
+    shop.start()
+    table = shop.settled()["t"]
+    with blocking.Producer(shop.bootstrap) as producer:
+        for count, token in enumerate(["while running", "while stopped"], 1):
+            if token == "while stopped":
+                shop.stop()
+            shop.sql(f"INSERT INTO t VALUES ({count})")
+            producer.send(barrier_topic(shop.name), token.encode(), key=REQUEST_KEY)
+            producer.flush()
+            shop.resume()
+            wait_until(lambda token=token: token in shop.catalog().progress.confirmed)
+            assert len(shop.topic_rows(table)) == count

@@ -1,22 +1,24 @@
 """The staleness of tables and views, with a source that reports only in its catalog. The tests move the servers' clock."""
 
 import asyncio
+from concurrent.futures import ThreadPoolExecutor
 from types import SimpleNamespace
 
 import httpx
 import pytest
 
 from odradek.changes.catalog import CatalogProgress, SourcePhase, TableStatus
-from odradek.client import Admin, blocking
+from odradek.client import Admin, NewTopic, TopicPartition, blocking
 from odradek.client.admin.admin_client import wall_clock_ms
+from odradek.client.history.source_barrier import READING
 from odradek.client.history.source_groups.heartbeats import Heartbeat, write_heartbeat
 from odradek.sql import SqlError
-from odradek.sql.sources import database_reads, freshness, source_catalogs, source_health
+from odradek.sql.sources import database_reads, fresh_reads, freshness, source_catalogs, source_health
 from tests.sql.sources.scripted_connect import table
 from tests.sql.sources.test_source_statements import COLUMNS
 from tests.sql.sources.test_source_statements import platform as platform
 from tests.sql.sources.test_source_statements import shop as shop
-from tests.support.polling import eventually
+from tests.support.polling import eventually, wait_until
 
 pytestmark = pytest.mark.timeout(300)
 
@@ -120,3 +122,44 @@ def test_a_fill_holds_back_only_the_reads_of_its_column_and_hides_no_staleness(s
         result = shop.run(query)
         result.fetchall()
         assert "is not complete yet" in str(result.warnings), query
+
+
+@pytest.mark.parametrize("is_release_0_4", [False, True])
+def test_a_read_of_own_writes_waits_for_its_confirmation(shop, clock, platform, monkeypatch, is_release_0_4):
+    topic, requests = f"{shop.name}.barrier", []
+
+    async def prepare():
+        async with Admin(platform.bootstrap) as admin:
+            (await admin.create_topics({topic: NewTopic(1, 1)})).all()
+            if is_release_0_4:
+                clock.ms += 6_000
+                await write_heartbeat(admin, [shop.orders.topic], Heartbeat("old", clock.ms))
+
+    def is_repeated():
+        requests.extend(consumer.get_many(timeout_s=0.1))
+        return len(requests) >= 2
+
+    def is_answered_by_release_0_4():
+        producer.send(topic, b"1000000", key=b"reached")
+        return read.done()
+
+    asyncio.run(prepare())
+    monkeypatch.setattr(fresh_reads, "_RESEND_S", 5.0 if is_release_0_4 else 0.2)
+    eventually(lambda: shown(shop, "SHOW SOURCES"), ["0.0"])
+    shop.run("SET 'ksql.query.read.your.writes' = 'true'")
+    with (
+        ThreadPoolExecutor() as pool,
+        blocking.Consumer(platform.bootstrap, READING) as consumer,
+        blocking.Producer(platform.bootstrap) as producer,
+    ):
+        consumer.assign([TopicPartition(topic, 0)])
+        read = pool.submit(lambda: shop.run("SELECT count(*) FROM @.orders").fetchall())
+        if is_release_0_4:
+            wait_until(is_answered_by_release_0_4)
+        else:
+            shop.publish(CatalogProgress(SourcePhase.STREAMING, clock.ms, "0/1", clock.ms, confirmed=("another server's",)))
+            wait_until(is_repeated)
+            assert not read.done()
+            # A source that is behind confirms the first request after it was repeated.
+            shop.publish(CatalogProgress(SourcePhase.STREAMING, clock.ms, "0/1", clock.ms, confirmed=(requests[0].value.decode(),)))
+        assert len(read.result()) == 1

@@ -1,15 +1,16 @@
-"""Receives the requests of `odradek.client.history.source_barrier`, and responds to them."""
+"""Receives the barrier requests of `odradek.changes.channels`, and confirms them in the catalog."""
 
 from __future__ import annotations
 
 import asyncio
 import logging
-from typing import Final, final
+from typing import Final, NamedTuple, final
 
-from odradek.changes.catalog import barrier_topic
+from odradek.changes.channels import REQUEST_KEY, TOKEN_BYTES_MAX, barrier_topic
 from odradek.client.errors import ClientError
-from odradek.client.history.source_barrier import REQUEST_KEY, RESPONSE_KEY
+from odradek.client.history.source_groups.barrier import RESPONSE_KEY
 from odradek.connect.repair.job import Parts
+from odradek.connect.repair.progress import Progress
 from odradek.connect.repair.state import OWN_TOPIC, partition_of
 from odradek.connect.repair.topics import TopicInfo
 from odradek.security.acl import AclOperation
@@ -17,21 +18,38 @@ from odradek.security.acl import AclOperation
 log = logging.getLogger("odradek.connect")
 
 RETRY_S: Final = 1.0
+# Each SQL server has one request at a time, and repeats a request that was dropped.
+TOKENS_MAX: Final = 256
+# A new task reads this many earlier records, which may be requests without a response.
+_REREAD_RECORDS: Final = 16
+
+
+class Requests(NamedTuple):
+    """`offset` is that of the last request without a token, as release 0.4 sends them. Its response covers the earlier ones."""
+
+    tokens: tuple[str, ...]
+    offset: int
 
 
 @final
 class Barriers:
-    """`newest` is the offset of the last request. One response covers all requests up to an offset."""
-
-    def __init__(self, parts: Parts) -> None:
-        self._parts = parts
+    def __init__(self, parts: Parts, progress: Progress) -> None:
+        self._parts, self._progress = parts, progress
         self._topic = barrier_topic(parts.capture.settings.topic_prefix)
-        self.newest = self._covered = -1
+        self._tokens: set[str] = set()
+        self._newest = self._covered = -1
         self._listener: asyncio.Task[None] | None = None
 
     @property
     def is_waiting(self) -> bool:
-        return self.newest != self._covered
+        return bool(self._tokens) or self._newest != self._covered
+
+    @property
+    def requests(self) -> Requests:
+        return Requests(tuple(sorted(self._tokens)), self._newest)
+
+    def on_polled(self) -> None:
+        self._parts.capture.control.is_woken = False
 
     async def start(self) -> None:
         """Raises AccessDenied and ClientError."""
@@ -59,20 +77,28 @@ class Barriers:
         partition = topic.partitions[0]
         end = (await self._parts.topics.ends(topic))[partition]
         # Any earlier record may be a request that has no response yet.
-        self._on_request(end - 1)
-        async with self._parts.topics.reader({partition: end}) as consumer:
+        self._on_request(end - 1, None)
+        async with self._parts.topics.reader({partition: max(0, end - _REREAD_RECORDS)}) as consumer:
             while True:
                 for record in await consumer.get_many():
                     if record.key == REQUEST_KEY:
-                        self._on_request(record.offset)
+                        self._on_request(record.offset, record.value)
 
-    def _on_request(self, offset: int) -> None:
-        self.newest = offset
+    def _on_request(self, offset: int, token: bytes | None) -> None:
+        if not token:
+            self._newest = offset
+        elif len(token) <= TOKEN_BYTES_MAX and len(self._tokens) < TOKENS_MAX:
+            self._tokens.add(token.decode(errors="replace"))
         self._parts.capture.control.is_woken = True
 
-    async def respond(self, offset: int) -> None:
-        """Call it in a turn, once everything that precedes this request is stored."""
-        if offset != self._covered:
-            response = (RESPONSE_KEY, str(offset).encode(), 0, None, ())
+    async def respond(self, requests: Requests) -> None:
+        """Call it in a turn, once everything that precedes these requests is stored."""
+        if requests.tokens:
+            self._tokens.difference_update(requests.tokens)
+            self._progress.state.on_barrier_passed(requests.tokens)
+            await self._progress.publish()
+        if requests.offset != self._covered:
+            response = (RESPONSE_KEY, str(requests.offset).encode(), 0, None, ())
             await self._parts.output.send_serialized(self._topic, [response], partition_of(OWN_TOPIC, self._topic), {"is_used": True})
-            self._covered = offset
+            self._covered = requests.offset
+        self._parts.capture.control.is_woken = self.is_waiting

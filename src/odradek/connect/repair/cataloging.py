@@ -14,7 +14,7 @@ from odradek.changes.source_state import Mark
 from odradek.client.errors import ClientError
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.plugin.errors import RetriableError
-from odradek.connect.repair.barriers import Barriers
+from odradek.connect.repair.barriers import Barriers, Requests
 from odradek.connect.repair.catalog_topic import CatalogTopic
 from odradek.connect.repair.job import Parts
 from odradek.connect.repair.odd_values import OddValues
@@ -23,9 +23,9 @@ from odradek.connect.tasks.host import TaskPlan
 
 
 class _Goal(NamedTuple):
-    """The end of the log after the request with this offset."""
+    """The end of the log after these requests."""
 
-    request: int
+    requests: Requests
     mark: Mark
 
 
@@ -35,7 +35,7 @@ class Cataloging:
 
     def __init__(self, plan: TaskPlan, parts: Parts, odd_values: OddValues, progress: Progress) -> None:
         self._parts, self._capture = parts, parts.capture
-        self._catalog, self._barriers = CatalogTopic(plan, parts, odd_values, progress), Barriers(parts)
+        self._catalog, self._barriers = CatalogTopic(plan, parts, odd_values, progress), Barriers(parts, progress)
         self._progress, self._state = progress, progress.state
         self._goal: _Goal | None = None
 
@@ -59,7 +59,7 @@ class Cataloging:
         await self._catalog.publish(may_become_ready=False)
 
     async def after_send(self) -> None:
-        self._capture.control.is_woken = False
+        self._barriers.on_polled()
         # The polls report an outage of the database, and the watch one of Kafka.
         with suppress(RetriableError, ClientError):
             reached = await self._reached_goal()
@@ -69,8 +69,7 @@ class Cataloging:
                 await self._progress.publish()
             if await self._catalog.publish(may_become_ready=True) and reached is not None:
                 await self._parts.output.flush()
-                await self._barriers.respond(reached.request)
-                self._capture.control.is_woken = self._barriers.is_waiting
+                await self._barriers.respond(reached.requests)
 
     async def _reached_goal(self) -> _Goal | None:
         capture = self._capture
@@ -79,8 +78,8 @@ class Cataloging:
             return None
         if self._goal is None or self._goal.mark.connection != capture.connection_count:
             self._goal = capture.control.barrier = None
-            request = self._barriers.newest
-            self._goal = _Goal(request, await self._progress.sample(capture.commit_end))
+            requests = self._barriers.requests
+            self._goal = _Goal(requests, await self._progress.sample(capture.commit_end))
             capture.control.barrier = self._goal.mark.position
         if not capture.has_passed(self._goal.mark.position):
             return None

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from typing import Final, final
 
 from odradek.changes.catalog import ROW_KEY
-from odradek.changes.placeholders import SUBSTITUTES_HEADER
+from odradek.changes.channels import SUBSTITUTES_HEADER
 from odradek.connect.connectors.cdc.capture import Capture
 from odradek.connect.connectors.cdc.envelope import OddRow
 from odradek.connect.core.source_offsets import Fields

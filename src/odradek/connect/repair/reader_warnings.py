@@ -8,6 +8,7 @@ import time
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Final, final
 
+from odradek.changes.readability import Condition
 from odradek.client.admin.admin import Admin
 from odradek.client.errors import ClientError
 from odradek.client.history.source_groups.status import (
@@ -57,11 +58,12 @@ class ReaderWarnings:
         now_s, problems = time.monotonic(), {one.topic: one.problem for one in states.values() if one.is_pending and not one.filling}
         self._pending_since_s = {topic: self._pending_since_s.get(topic, now_s) for topic in problems}
         reasons = {topic: self._reason(problem, now_s - self._pending_since_s[topic]) for topic, problem in problems.items()}
+        missing: set[str] = set()
         if self._reports_missing:
             captured = {state.topic for state in states.values() if state.phase != Phase.MISSING}
             missing = {state.topic for state in states.values() if state.topic} - captured
             reasons |= dict.fromkeys(missing, missing_table_reason(self._plan.id.connector))
-        await self._publish_if_due({state.topic for state in states.values()}, reasons)
+        await self._publish_if_due({state.topic for state in states.values()}, reasons, doubtful=missing)
 
     async def update_unrepaired(self, states: Mapping[str, TableState], drift: Drift) -> None:
         """Like `update`, for a source without `topic.repair`."""
@@ -69,12 +71,12 @@ class ReaderWarnings:
         by_mark = {CHANGED: migration_reason(connector), MISSING: missing_table_reason(connector)}
         reasons = {state.topic: truncation_reason(connector) for state in states.values() if state.has_skipped_truncate}
         reasons |= {table.topic: by_mark[table.mark] for table in drift.marked.values()}
-        await self._publish_if_due({state.topic for state in states.values()} | drift.reported_topics, reasons)
+        await self._publish_if_due({state.topic for state in states.values()} | drift.reported_topics, reasons, doubtful=set(reasons))
 
-    async def _publish_if_due(self, topics: set[str], reasons: Mapping[str, str]) -> None:
+    async def _publish_if_due(self, topics: set[str], reasons: Mapping[str, str], *, doubtful: set[str]) -> None:
         if self._relevant(reasons) == self._attempted and time.monotonic() < self._due_s:
             return
-        await self._publish(topics, reasons)
+        await self._publish(topics, reasons, doubtful=doubtful)
         self._attempted, self._due_s = self._relevant(reasons), time.monotonic() + (RETRY_S if self.problem else REFRESH_S)
 
     def _reason(self, problem: str, pending_s: float) -> str:
@@ -90,9 +92,11 @@ class ReaderWarnings:
         tables = [table for table in map(TableState.of, entries(offsets, TABLE).values()) if table.phase != Phase.MISSING]
         failure = failure_reason(self._plan.id.connector)
         reasons = {table.topic: f"it needs a repair, but {failure}" if table.is_pending else failure for table in tables}
-        await self._publish(set(reasons), reasons)
+        pending = {table.topic for table in tables if table.is_pending}
+        await self._publish(set(reasons), reasons, doubtful=reasons.keys() - pending)
 
-    async def _publish(self, topics: set[str], reasons: Mapping[str, str]) -> None:
+    async def _publish(self, topics: set[str], reasons: Mapping[str, str], *, doubtful: set[str]) -> None:
+        """The `doubtful` topics may still equal their tables."""
         problem = ""
         try:
             async with asyncio.timeout(TIMEOUT_S), Admin(settings=self._plan.client.admin()) as admin:
@@ -103,7 +107,7 @@ class ReaderWarnings:
                     if denial := await self._host.topic_problem(AclOperation.WRITE, topic):
                         problem = denial
                     else:
-                        await write_reason(admin, topic, reason)
+                        await write_reason(admin, topic, reason, Condition.DOUBTFUL if topic in doubtful else Condition.DIFFERENT)
         except (ClientError, TimeoutError, StoreFailed) as error:
             problem = str(error) or f"Kafka has not responded within {TIMEOUT_S:g} s"
         if problem and not self.problem:

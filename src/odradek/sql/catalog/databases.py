@@ -7,7 +7,8 @@ from dataclasses import dataclass, field
 
 import msgspec
 
-from odradek.changes.catalog import barrier_topic, catalog_topic
+from odradek.changes.catalog import catalog_topic
+from odradek.changes.channels import barrier_topic, default_transaction_topic
 from odradek.changes.database_url import DatabaseUrl
 from odradek.changes.source_config import WHOLE_DATABASE, SourceScope, followed_schemas, source_config
 from odradek.sql.syntax.cursor import stored_name
@@ -84,7 +85,7 @@ class DatabaseSource:
 
     @property
     def transaction_topic(self) -> str:
-        return f"{self.topic_prefix}.transaction"
+        return default_transaction_topic(self.topic_prefix)
 
     @property
     def topics(self) -> list[str]:

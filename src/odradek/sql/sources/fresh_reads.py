@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+import secrets
 from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final, final
 
+from odradek.changes.channels import REQUEST_KEY, barrier_topic
+from odradek.client import Producer
 from odradek.client.errors import ClientError
-from odradek.client.history.source_barrier import READING, await_barrier
+from odradek.client.history.source_groups.barrier import READING, await_barrier
 from odradek.sql.catalog.databases import DatabaseSource
 from odradek.sql.engine.cluster import Cluster
 from odradek.sql.engine.errors import Unavailable
@@ -19,21 +22,22 @@ from odradek.sql.engine.settings import OWN_WRITES, OWN_WRITES_TIMEOUT_MS, SqlSe
 from odradek.sql.errors import SqlError
 from odradek.sql.faults import INCOMPLETE
 from odradek.sql.sources.database_reads import DatabaseReads
-from odradek.sql.sources.source_catalogs import SourceCatalogs
+from odradek.sql.sources.source_catalogs import SourceCatalog, SourceCatalogs
 from odradek.sql.syntax.queries import Query
 
 # A source that has restarted may never respond to an earlier request.
 _RESEND_S: Final = 5.0
 # The clients of a barrier close after this time without a reader.
 _IDLE_S: Final = 60.0
+_TOKEN_RANDOM_BYTES: Final = 12
 
 
 @final
 class _Barrier:
     """The barrier of one source. Readers that arrive during a request share the next one."""
 
-    def __init__(self, cluster: Cluster, prefix: str) -> None:
-        self._cluster, self._prefix = cluster, prefix
+    def __init__(self, cluster: Cluster, prefix: str, catalog: SourceCatalog) -> None:
+        self._cluster, self._prefix, self.catalog = cluster, prefix, catalog
         self._waiters: set[asyncio.Future[None]] = set()
         self._has_waiters = asyncio.Event()
         self.task: asyncio.Task[None] | None = None
@@ -59,12 +63,10 @@ class _Barrier:
 
     async def _run(self) -> None:
         try:
-            async with self._cluster.new_producer() as producer, self._cluster.new_consumer(extra=dict(READING)) as consumer:
+            async with self._cluster.new_producer() as producer:
                 while await self._has_work():
                     covered = set(self._waiters)
-                    with suppress(TimeoutError):
-                        async with asyncio.timeout(_RESEND_S):
-                            await await_barrier(producer, consumer, self._prefix)
+                    if await self._pass(producer, covered):
                         for waiter in covered:
                             waiter.set_result(None)
                         self._waiters -= covered
@@ -72,6 +74,27 @@ class _Barrier:
             for waiter in self._waiters:
                 waiter.set_exception(error)
             self._waiters.clear()
+
+    async def _pass(self, producer: Producer, covered: set[asyncio.Future[None]]) -> bool:
+        """Return False if these readers have stopped waiting. A repeated request keeps its token, so a late response still counts."""
+        catalog, token = self.catalog, secrets.token_urlsafe(_TOKEN_RANDOM_BYTES)
+        with catalog.confirmation(token) as confirmation:
+            while not covered.isdisjoint(self._waiters) and catalog is self.catalog:
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(_RESEND_S):
+                        await self._request(producer, token, confirmation)
+                    return True
+        return False
+
+    async def _request(self, producer: Producer, token: str, confirmation: asyncio.Event) -> None:
+        if not self.catalog.is_listed:
+            await self.catalog.catch_up()
+        if self.catalog.is_of_earlier_release:
+            async with self._cluster.new_consumer(extra=dict(READING)) as consumer:
+                await await_barrier(producer, consumer, self._prefix)
+        else:
+            await producer.send(barrier_topic(self._prefix), token.encode(), key=REQUEST_KEY, partition=0)
+            await confirmation.wait()
 
     async def _has_work(self) -> bool:
         if not self._waiters:
@@ -124,9 +147,11 @@ class FreshReads:
             raise _incomplete(message, f"{remedy} To wait longer, raise {OWN_WRITES_TIMEOUT_MS.name}.") from None
 
     def _barrier(self, database: DatabaseSource) -> _Barrier:
-        prefix = database.topic_prefix
+        prefix, catalog = database.topic_prefix, self._catalogs.of(database)
         if prefix not in self._barriers:
-            self._barriers[prefix] = _Barrier(self._services.cluster, prefix)
+            self._barriers[prefix] = _Barrier(self._services.cluster, prefix, catalog)
+        # The source may have been dropped and created again.
+        self._barriers[prefix].catalog = catalog
         return self._barriers[prefix]
 
     async def _authorize(self, names: Sequence[str], permissions: Permissions) -> None:

@@ -10,8 +10,8 @@ import asyncio
 import logging
 import random
 import uuid
-from collections.abc import Awaitable, Callable
-from contextlib import suppress
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager, suppress
 from typing import Final, final
 
 import msgspec
@@ -65,6 +65,8 @@ class SourceCatalog:
         self._is_due = asyncio.Event()
         self._versions: dict[str, tuple[CatalogTable, str]] = {}
         self._record_count = 0
+        # By the token of a barrier request.
+        self._confirmations: dict[str, asyncio.Event] = {}
         # The record count and the state for which no command was needed.
         self._compared: tuple[int, object] = (-1, None)
         self.task = asyncio.create_task(self._run(), name=f"sql source {database.name}")
@@ -110,6 +112,15 @@ class SourceCatalog:
         while True:
             await self._read_heartbeats()
             await asyncio.sleep(_HEARTBEAT_POLL_S)
+
+    @contextmanager
+    def confirmation(self, token: str) -> Iterator[asyncio.Event]:
+        """The event is set when a progress record confirms the barrier request with this token."""
+        self._confirmations[token] = asyncio.Event()
+        try:
+            yield self._confirmations[token]
+        finally:
+            del self._confirmations[token]
 
     def wake(self) -> None:
         self._is_due.set()
@@ -163,6 +174,9 @@ class SourceCatalog:
         if record.key != PROGRESS_KEY:
             self._record_count += 1
             self._is_due.set()
+        elif self.published.progress is not None:
+            for token in self._confirmations.keys() & self.published.progress.confirmed:
+                self._confirmations[token].set()
 
     def _on_unreadable(self, error: Exception) -> None:
         log.warning("a source's catalog cannot be followed; retrying", extra={"source": self._name, "reason": str(error)})

@@ -7,10 +7,9 @@ from collections.abc import Sequence
 from typing import Final, final
 
 from odradek.base.backoff import Backoff
-from odradek.changes.readability import Condition, table_condition
-from odradek.changes.transactions import is_unsettled
+from odradek.changes.readability import is_in_commit_order
 from odradek.client import ClientError, TopicPartition
-from odradek.client.history.source_groups.status import read_reasons
+from odradek.client.history.source_groups.status import has_unsettled_topic
 from odradek.sql.engine.cluster import Cluster
 from odradek.sql.sources.source_catalogs import SourceCatalogs
 from odradek.sql.views.exchange import TOPIC
@@ -70,13 +69,9 @@ class ViewFences:
         if catalog is not None:
             await catalog.catch_up()
         if catalog is None or catalog.is_of_earlier_release:
-            status = (await read_reasons(self._cluster.admin, [log.topic])).get(log.topic, "")
-            return is_unsettled(status, log.collections)
-        for topic, collection in log.collections.items():
-            table = catalog.table(collection)
-            if table is None or table.is_retried or table_condition(table, read_columns(self._plan, topic)) is Condition.SETTLING:
-                return True
-        return False
+            return await has_unsettled_topic(self._cluster.admin, log.topic, log.collections)
+        tables = log.collections.items()
+        return not all(is_in_commit_order(catalog.table(collection), read_columns(self._plan, topic)) for topic, collection in tables)
 
     async def _read_to_end(self, topics: Sequence[str]) -> dict[TopicPartition, int]:
         cluster, delay_s = self._cluster, 0.0

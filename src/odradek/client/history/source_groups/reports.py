@@ -11,7 +11,7 @@ from odradek.changes.readability import SourceReport, TableReport
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.errors import BrokerError, ClientError
 from odradek.client.history.source_groups.heartbeats import Heartbeat, heartbeat_group, read_heartbeats, report_of_earlier_release
-from odradek.client.history.source_groups.status import read_reasons, reason_report
+from odradek.client.history.source_groups.status import read_report
 
 _RETRY_S: Final = 5.0
 
@@ -25,7 +25,7 @@ class GroupReports:
         self._admin, self._timeout_s, self._denied_retry_s = admin, timeout_s, denied_retry_s
         # By group, and then by topic.
         self._heartbeats: dict[str, dict[str, Heartbeat]] = {}
-        self._reasons: dict[str, str] = {}
+        self._tables: dict[str, TableReport] = {}
         # By the kind of lookup and its topic: when it last started, and when it may be repeated after a failure.
         self._started_s: dict[tuple[str, str], float] = {}
         self._retry_s: dict[tuple[str, str], float] = {}
@@ -44,7 +44,7 @@ class GroupReports:
         return report_of_earlier_release(of_catalog, self._heartbeats.get(heartbeat_group(topic), {}).values())
 
     def table(self, topic: str) -> TableReport:
-        return reason_report(topic, self._reasons.get(topic, ""))
+        return self._tables.get(topic, TableReport(topic))
 
     async def _look_up(self, kind: str, name: str, read: Callable[[str], Awaitable[None]], age_s_max: float) -> None:
         key, clock = (kind, name), asyncio.get_running_loop().time
@@ -68,4 +68,4 @@ class GroupReports:
         self._heartbeats[group] = await read_heartbeats(self._admin, group)
 
     async def _read_reason(self, topic: str) -> None:
-        self._reasons[topic] = (await read_reasons(self._admin, [topic])).get(topic, "")
+        self._tables[topic] = await read_report(self._admin, topic)

@@ -1,0 +1,39 @@
+"""Everything that passes between a CDC source and its readers outside of the catalog, and why it cannot be a catalog record.
+
+None of it reports the state of a source or a table. For a source with a catalog, only `odradek.changes.catalog` does that.
+
+- **Headers and the transaction topic are data.** Each describes one event or transaction, and a reader needs it on reaching that event,
+  which can be days later. The catalog is compacted to the present state, and Kafka does not order two topics.
+- **A barrier request is a command.** A reader with Write on the catalog could mark any table as ready. The response is in the catalog.
+- **Connect's REST API manages the connector**, also while no task runs to write a record. No read of a table or a view calls it.
+
+`odradek.client.history.source_groups` adapts the sources without a catalog, and release 0.4.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+# Marks the events of a repair, which belong to no transaction. A repair deletes keys with the schemas that they were written with.
+REPAIR_HEADER: Final = "__odradek.repair"
+# Its value for a row that differs from the key's previous record only in columns that were added, dropped or renamed.
+FILL_MARK: Final = "fill"
+# On an END record: the topics that were under repair at that transaction. See `odradek.changes.transactions`.
+UNSETTLED_HEADER: Final = "__odradek.unsettled"
+# On the deletes after a key change: the columns of the new key. See `odradek.changes.key_changes`.
+NEW_KEY_HEADER: Final = "__odradek.key.columns"
+# Lists the columns in which an event has null or zero instead of a value that does not fit its type, such as NaN.
+SUBSTITUTES_HEADER: Final = "__odradek.substitutes"
+
+# The value of a barrier request is a random ASCII token, which the source repeats in `CatalogProgress.confirmed`.
+REQUEST_KEY: Final = b"request"
+TOKEN_BYTES_MAX: Final = 32
+
+
+def barrier_topic(prefix: str) -> str:
+    return f"{prefix}.barrier"
+
+
+def default_transaction_topic(prefix: str) -> str:
+    """It has Debezium's BEGIN and END records. CREATE SOURCE never configures another name."""
+    return f"{prefix}.transaction"
