@@ -50,6 +50,8 @@ class CatalogColumn(msgspec.Struct, frozen=True, omit_defaults=True):
     declaration: str
     # Why the events lack the column, with the remedy. Using such a column must be an error.
     problem: str = ""
+    # The text of its `MissingValue`. Without one, an event that lacks the field has null.
+    missing_value: str = ""
 
 
 class CatalogTable(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -88,6 +90,8 @@ class CatalogTable(msgspec.Struct, frozen=True, omit_defaults=True):
     # After a fill, these refine `ready_offsets`: the end offsets with which each filled column became ready, and those for all others.
     filled_offsets: dict[str, tuple[int, ...]] = {}
     base_offsets: tuple[int, ...] | None = None
+    # The columns with a `missing_value` that the last event of some row may still lack.
+    unpublished: tuple[str, ...] = ()
 
     @property
     def collection(self) -> str:

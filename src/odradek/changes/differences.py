@@ -72,6 +72,8 @@ class Copy(NamedTuple):
     is_verbatim: Callable[[str, str], bool] = lambda name, label: False
     # Whether the source's catalog vouches for its columns. The newest event lacks a column of nulls that was added after it.
     is_described: bool = False
+    # The upper-case names of the columns whose missing value it gives to older rows.
+    completed: Collection[str] = ()
 
 
 def tag_of(version_id: str, marks: Iterable[Difference]) -> str:
@@ -132,6 +134,8 @@ def _later_changes(copy: Copy, own: Period, periods: list[Period], latest: Table
     for period in sorted(later, key=lambda one: one.last):
         found |= dict.fromkeys(_changed_columns(copy, own.version, period.version, latest), period)
     for name in latest.by_name.keys() - own.version.by_name.keys():
+        if name.upper() in copy.completed:
+            continue
         having = [one for one in later if name in one.version.by_name]
         # A default that is set later does not change rows. A column that appears while another disappears may be that one.
         if having and (having[0].version.by_name[name].is_filled or own.version.by_name.keys() - having[0].version.by_name.keys()):

@@ -33,6 +33,8 @@ class TableDefinition(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=T
     version: str
     columns: tuple[ColumnDefinition, ...] = ()
     source_types: dict[str, str] = {}
+    # By field; see `odradek.changes.missing_values`.
+    missing_values: dict[str, str] = {}
     # The schemas and names of the tables that inherit from it.
     children: tuple[tuple[str, str], ...] = ()
     problem: str | None = None

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final
@@ -31,6 +32,8 @@ _WRAPPING: Final[Mapping[str, tuple[bool, ...]]] = {
 AS_WRITTEN: Final = 0
 # A property of the value format of a database source's table, whose columns come from the database's catalog.
 DESCRIBED: Final = "described"
+# Another one. It is a JSON object with the text of each column's `MissingValue`.
+MISSING_VALUES: Final = "missingValues"
 _NAMED_DELIMITERS: Final = {"TAB": "\t", "SPACE": " "}
 KAFKA_TYPES: Final = ("INTEGER", "BIGINT", "DOUBLE", "STRING", "BYTES")
 CONTAINER_TYPES: Final = ("ARRAY", "MAP", "STRUCT")
@@ -59,6 +62,11 @@ class FormatSpec:
     @property
     def schema_id(self) -> int | None:
         return int(self.properties["schemaId"]) if "schemaId" in self.properties else None
+
+    @property
+    def missing_values(self) -> Mapping[str, str]:
+        texts: dict[str, str] = json.loads(self.properties.get(MISSING_VALUES, "{}"))
+        return texts
 
     def supports_wrapping(self, wrap: bool) -> bool:
         return wrap in _WRAPPING[self.name]

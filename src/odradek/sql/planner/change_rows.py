@@ -11,12 +11,17 @@ from functools import lru_cache
 from typing import Any, Final, TypeAlias, final
 
 from odradek.changes.differences import Cause, Copy, Difference, difference_texts, differences, is_same_key, tag_of, version_of
-from odradek.changes.envelopes import DELETE, NO_PART, ROW_OPERATIONS, SCHEMAS_CACHED, TRUNCATE, field_type
+from odradek.changes.envelopes import DELETE, NO_PART, ROW_OPERATIONS, SCHEMAS_CACHED, TRUNCATE, Part, field_type
 from odradek.changes.keys import written_identity
+from odradek.changes.missing_values import MissingValue
 from odradek.changes.order import TIMESTAMP, Stamp
 from odradek.changes.reader import Change, ChangeReader
+from odradek.schema.parsed_schema import SchemaType
+from odradek.serde.errors import SerdeError
+from odradek.serde.formats.codec import open_codec
+from odradek.serde.registered_schema import Schema
 from odradek.sql.catalog.model import Source
-from odradek.sql.errors import FormatError, IncompleteChange
+from odradek.sql.errors import FormatError, IncompleteChange, SqlError
 from odradek.sql.formats.change_columns import ColumnRules, TruncatedTime, is_verbatim
 from odradek.sql.formats.codecs import Formats
 from odradek.sql.formats.spec import DESCRIBED
@@ -46,7 +51,32 @@ def declared_copy(source: Source, used: Collection[str]) -> Copy:
         declared = types.get(name) or types.get(name.upper())
         return declared is not None and is_verbatim(declared, label, is_json=is_json)
 
-    return Copy([one.name for one in source.schema.keys], types.keys(), is_verbatim_column, DESCRIBED in source.value_format.properties)
+    spec, key = source.value_format, [column.name for column in source.schema.keys]
+    return Copy(key, types.keys(), is_verbatim_column, DESCRIBED in spec.properties, spec.missing_values.keys())
+
+
+def missing_values(source: Source) -> dict[str, Any]:
+    """By column, the value of the rows whose events lack it, unless that is null. Raises SqlError."""
+    texts, rules = source.value_format.missing_values, ColumnRules(is_json=False, is_key=False)
+    values = {}
+    for column in source.schema.values:
+        if column.name in texts:
+            written, value = _decoded_missing_value(texts[column.name])
+            try:
+                values[column.name] = rules.conversion(written, column.type)(value)
+            except _UNFIT_ERRORS as error:
+                raise SqlError(f"{unfit_text(column.name)} {column.type}. {error}") from error
+    return values
+
+
+@lru_cache(SCHEMAS_CACHED)
+def _decoded_missing_value(text: str) -> Part:
+    try:
+        missing = MissingValue.parse(text)
+        codec = open_codec(Schema(missing.schema, SchemaType.AVRO), {})
+        return codec.type, codec.decoder()(missing.data)
+    except (SerdeError, ValueError, EOFError, IndexError) as error:
+        raise SqlError(f"A source's catalog has an invalid default: {error}") from error
 
 
 def _used_values(source: Source, used: Collection[str]) -> list[Column]:
@@ -180,6 +210,9 @@ class ChangeRows:
             index, first = (self._keys if is_key else self._values).index(column), pinned.get(column.name, Field("", ANY))
             if (field := fields.get(column.name.upper() if is_key else column.name)) is not None:
                 steps.append((index, field.name, None, rules.conversion(field.type, column.type, first.type)))
+            elif column.name in spec.missing_values:
+                missing_type, missing = _decoded_missing_value(spec.missing_values[column.name])
+                steps.append((index, None, missing, rules.conversion(missing_type, column.type)))
             elif first.default is not None:
                 steps.append((index, None, default_value(first.type, first.default), rules.conversion(first.type, column.type)))
         return steps

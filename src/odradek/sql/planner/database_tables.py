@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
@@ -11,7 +12,7 @@ from odradek.sql.catalog.databases import ColumnDefinition, DatabaseSource, Sour
 from odradek.sql.catalog.model import Source, Upstream
 from odradek.sql.catalog.plan import Read
 from odradek.sql.errors import SqlError
-from odradek.sql.formats.spec import DESCRIBED, FormatSpec
+from odradek.sql.formats.spec import DESCRIBED, MISSING_VALUES, FormatSpec
 from odradek.sql.planner.change_notices import with_source_types
 from odradek.sql.planner.declarations import check_column_names
 from odradek.sql.planner.environment import inferred_column
@@ -68,13 +69,16 @@ def _declared(database: DatabaseSource, table: TableDefinition) -> Source:
     check_column_names(schema.columns)
     children = tuple(database.table_name(*child) for child in table.children)
     missing = tuple((column.field.upper(), column.problem) for column in table.columns if column.problem)
+    properties = {DESCRIBED: "true"}
+    if table.missing_values:
+        properties[MISSING_VALUES] = json.dumps({field.upper(): text for field, text in table.missing_values.items()})
     source = Source(
         database.table_name(table.schema, table.table),
         "TABLE",
         schema,
         table.topic,
         FormatSpec("AVRO", is_debezium=True),
-        FormatSpec("AVRO", {DESCRIBED: "true"}, is_debezium=True),
+        FormatSpec("AVRO", properties, is_debezium=True),
         is_read_only=True,
         staleness_limit_ms=database.staleness_limit_ms,
         has_source_order=True,
@@ -114,6 +118,8 @@ def outdated_columns(query: PersistentQuery, catalog: Catalog) -> Iterator[str]:
                 yield f"the column {old.standard_name} of {current.name} was dropped or renamed"
             elif old.name in dict(current.upstream.missing_columns):
                 yield f"the column {old.standard_name} of {current.name} is no longer captured"
+            elif current.value_format.missing_values.get(old.name) not in (None, planned.value_format.missing_values.get(old.name)):
+                yield f"the column {old.standard_name} of {current.name} was added again with a default"
             elif not _is_same_or_wider(old.type, new.type):
                 yield f"the column {old.standard_name} of {current.name} has changed from {old.type} to {new.type}"
             elif not _has_same_rules(old.source_type, new.source_type):

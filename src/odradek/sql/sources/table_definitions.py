@@ -73,7 +73,10 @@ def _definition(table: CatalogTable, version: str, described: Mapping[str, Catal
     for collection in table.children:
         schema, _, name = collection.partition(".")
         children.append((described[collection].schema, described[collection].name) if collection in described else (schema, name))
-    return msgspec.structs.replace(bare, columns=columns, source_types=table.source_types, children=tuple(children))
+    missing_values = {column.field: column.missing_value for column in table.columns if column.missing_value}
+    return msgspec.structs.replace(
+        bare, columns=columns, missing_values=missing_values, source_types=table.source_types, children=tuple(children)
+    )
 
 
 def _row_types(value_schema: str) -> dict[str, SqlType]:
