@@ -66,7 +66,7 @@ TASKS: Final[Mapping[str, Failure]] = {
     "log housekeeping": Failure(AGAIN, "retention, flushes and checkpoints come a second later"),
     "log cleaner": Failure(AGAIN, "compaction starts a second later"),
     "compaction of a log": Failure(GIVEN_UP, "one log is compacted later"),
-    "log scrubber": Failure(AGAIN, "the check of closed segments restarts after its initial delay"),
+    "log scrubber": Failure(AGAIN, "the check of the segments restarts after its initial delay"),
     "log repair": Failure(AGAIN, "a corrupt range is found or repaired later"),
     "timed flush": Failure(AGAIN, "flush.ms is exceeded by a second"),
     "loading of a coordinator": Failure(GIVEN_UP, "one partition's groups or transactions, until this node is elected its leader again"),

@@ -71,6 +71,24 @@ def test_leader_repairs_the_batch_at_which_a_follower_is_stuck(field, configs):
     run_cluster(scenario)
 
 
+@pytest.mark.parametrize("node_id", [1, 2], ids=["leader", "follower"])
+def test_active_segment_is_repaired_during_writes_although_no_replica_is_stuck(scrubs_often, node_id):
+    async def scenario(cluster):
+        await cluster.start()
+        await write_all(cluster)
+        intact = segment_of(cluster.node(node_id))
+        corrupt(cluster.node(node_id), 5)
+
+        for value in VALUES:
+            await write(cluster, value)
+            await asyncio.sleep(0.2)
+
+        await until(lambda: segment_of(cluster.node(node_id)).startswith(intact))
+        assert await cluster.values() == VALUES * 2
+
+    run_cluster(scenario)
+
+
 def test_replicas_that_are_all_corrupt_at_different_offsets_repair_each_other(scrubs_often):
     async def scenario(cluster):
         await cluster.start(configs=SMALL_SEGMENTS)

@@ -1,4 +1,4 @@
-"""The background check of closed segments reports real faults, and nothing that only changed while it was read."""
+"""The background check of segments reports real faults, and nothing that only changed while it was read."""
 
 import asyncio
 import errno
@@ -113,6 +113,18 @@ def test_reads_return_only_intact_batches_whichever_byte_is_corrupt():
             assert served, position
             assert intact.startswith(served, offset * len(data)), position
         assert blocked in ([1], [1, 2, 3]), position
+
+
+def test_active_segment_is_checked_while_it_grows():
+    shelf = Scrubbed([batch("a")])
+    shelf.remove_first_segment()
+    for _ in range(2 * STEP_BATCHES_MAX):
+        shelf.append_batch(batch("a"))
+    shelf.before_second_step = lambda: shelf.append_batch(batch("b"))
+    assert shelf.scrub() == ([], [])
+
+    flip(shelf.filesystem, shelf.log.segments.active.log.path, -1)
+    assert shelf.scrub() == ([PARTITION], [])
 
 
 def test_pass_continues_after_a_restart():

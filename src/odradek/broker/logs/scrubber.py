@@ -1,4 +1,4 @@
-"""Inspects all closed local segments slowly in the background, for corrupt batches and maximum timestamps that are too low.
+"""Inspects all local segments slowly in the background, for corrupt batches and maximum timestamps that are too low.
 
 The scrubber changes no segment; `healing` repairs what it finds. A pass continues after a restart.
 """
@@ -27,7 +27,7 @@ SAVE_INTERVAL_MS: Final = 10_000
 
 @final
 class Scrubber:
-    """Reads the segments in the order of their topics, partitions and offsets."""
+    """Reads the segments in the order of their topics, partitions and offsets. An active segment is read up to its current size."""
 
     def __init__(self, logs: LogDirectories, pool: Executor, state: ScrubState, clock: Clock, bytes_per_second: int) -> None:
         self._logs = logs
@@ -60,7 +60,7 @@ class Scrubber:
         """Make one pass, or the rest of an interrupted one."""
         state = self._state
         self._forget_removed()
-        for partition in sorted(held.topic_partition for held in self._logs if len(held.segments) > 1):
+        for partition in sorted(held.topic_partition for held in self._logs if len(held.segments) > 1 or held.segments.active.size):
             held = self._logs.get(partition)
             if held is not None:
                 await self._verify_log(held)
@@ -71,7 +71,7 @@ class Scrubber:
 
     async def _verify_log(self, held: Log) -> None:
         state = self._state
-        for base_offset in held.segments.base_offsets[:-1]:
+        for base_offset in list(held.segments.base_offsets):
             key = (held.topic_partition.topic, held.topic_partition.partition, base_offset)
             if state.position is not None and key <= state.position:
                 continue
@@ -83,7 +83,7 @@ class Scrubber:
 
     async def _verify_segment(self, held: Log, base_offset: int, key: LogOffset) -> None:
         segment = held.segments.floor(base_offset)
-        if segment is None or segment is held.segments.active or not is_in_service(held, segment):
+        if segment is None or segment.size == 0 or not is_in_service(held, segment):
             return
         try:
             progress = await Inspection(held, segment, self._pool, self._bytes_per_second).verify_all()
@@ -103,5 +103,5 @@ class Scrubber:
         for (topic, index, base_offset), size in list(self._state.low_timestamps.items()):
             held = self._logs.get(TopicPartition(topic, index))
             segment = None if held is None else held.segments.floor(base_offset)
-            if segment is None or segment.base_offset != base_offset or segment.size != size:
+            if segment is None or segment.base_offset != base_offset or segment.size < size:
                 del self._state.low_timestamps[topic, index, base_offset]

@@ -9,7 +9,7 @@ from odradek.base.prometheus import COUNTER, Family, Metric
 
 CORRUPT: Final = Metric("odradek_log_corrupt_segments", (), "Local segments in which the scrubber found a corrupt or unreadable batch.")
 LOW_TIMESTAMP: Final = Metric("odradek_log_low_timestamp_segments", (), "Local segments in which a lookup by time can miss records.")
-PASSES: Final = Metric("odradek_log_scrub_passes_total", (), "Completed checks of all closed local segments.", COUNTER)
+PASSES: Final = Metric("odradek_log_scrub_passes_total", (), "Completed checks of all local segments.", COUNTER)
 
 
 class ScrubResults(Protocol):

@@ -310,7 +310,7 @@ METADATA_STALE_TIMEOUT_MS = integer(
 LOG_SCRUB_BYTES_PER_SECOND = long(
     "odradek.log.scrub.bytes.per.second",
     4 << 20,
-    "The maximum rate at which a broker reads its closed segments in the background to find corrupt batches. "
+    "The maximum rate at which a broker reads its local segments, including active ones, in the background to find corrupt batches. "
     "0 disables all checks and repairs.",
     minimum=0,
 )
