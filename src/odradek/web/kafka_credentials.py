@@ -15,6 +15,7 @@ from odradek.client.errors import CredentialsRejected, MechanismNotSupported
 from odradek.config.client.load import load_client_settings
 from odradek.config.client.security_settings import SECURITY_SETTINGS
 from odradek.net.loopback import is_private
+from odradek.security.cluster_secret import ADMIN_USER, NODE_USER
 from odradek.security.sasl.bearer import has_expired
 from odradek.web.access.access import basic_authorization, unauthorized
 from odradek.web.refusal import HttpRefusal
@@ -72,6 +73,17 @@ def password_mechanisms(client: Mapping[str, str]) -> list[str]:
 def credential_candidates(user: str, secret: str, client: Mapping[str, str]) -> list[Credentials]:
     """The ways to present a password, or a token if `user` is empty."""
     return [Credentials(one, user, secret) for one in (password_mechanisms(client) if user else [OAUTH])]
+
+
+def scram_first(candidates: Sequence[Credentials], client: Mapping[str, str]) -> list[Credentials]:
+    """The order for credentials that every broker must accept, although only one checks them.
+
+    Over TLS, a broker can accept a SCRAM user's password with PLAIN too, which its peers of release 0.4.0 reject.
+    The built-in users of `up --secure` have only PLAIN.
+    """
+    if client["security.protocol"].upper() != "SASL_SSL" or candidates[0].user in (ADMIN_USER, NODE_USER):
+        return list(candidates)
+    return sorted(candidates, key=lambda candidate: candidate.mechanism == "PLAIN")
 
 
 async def accepted_credentials(candidates: Sequence[Credentials], client: Mapping[str, str], addresses: Iterable[Address]) -> Credentials:

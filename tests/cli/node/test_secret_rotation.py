@@ -20,7 +20,8 @@ from odradek.cli.node.security_folder import complete_folder, current_secret, im
 from odradek.client import Admin
 from odradek.client.connection.core.address import Address
 from odradek.protocol.messages.metadata import MetadataRequest
-from odradek.web.kafka_credentials import rejection
+from odradek.web.access.user_login import log_in
+from odradek.web.kafka_credentials import credential_candidates, rejection
 from tests.console.harness import started
 from tests.support.odradek_node import free_port
 from tests.support.polling import eventually, wait_until
@@ -155,6 +156,12 @@ def login(user, password, mechanism="PLAIN", options=""):
     }
 
 
+async def console_mechanism(cluster, user, password):
+    client = login(user, password)
+    accepted = await log_in(credential_candidates(user, password, client), client, cluster.addresses)
+    return accepted.credentials.mechanism
+
+
 async def token_login(bootstrap):
     async with Admin(bootstrap, login("alice", "secret")) as admin:
         token = await admin.tokens.create()
@@ -197,6 +204,9 @@ def test_rotation_keeps_the_cluster_writable_and_shuts_out_the_old_secret(folder
         succeed("acl create --user alice --write orders --yes")
         succeed("user create alice --password-stdin", b"secret\n")
         eventually(lambda: cluster.accepts(login("alice", "secret")), [True] * 3)
+        # A node of release 0.4.0 would reject PLAIN for this user.
+        assert asyncio.run(console_mechanism(cluster, "alice", "secret")) == "SCRAM-SHA-512"
+        assert asyncio.run(console_mechanism(cluster, "admin", old.password_by_user["admin"])) == "PLAIN"
         old_logins = [*(login(*pair) for pair in old.password_by_user.items()), asyncio.run(token_login(cluster.bootstrap))]
 
         succeed("cluster secret create --data a")

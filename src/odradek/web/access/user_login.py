@@ -15,7 +15,7 @@ from typing import Final, final
 from odradek.client.connection.core.address import Address
 from odradek.web.access.access import unauthorized
 from odradek.web.access.identity import connected_as, principal_of
-from odradek.web.kafka_credentials import OAUTH, Credentials, accepted_credentials, connector_as
+from odradek.web.kafka_credentials import OAUTH, Credentials, accepted_credentials, connector_as, scram_first
 from odradek.web.refusal import HttpRefusal
 
 log = logging.getLogger("odradek.web")
@@ -90,7 +90,7 @@ class UserLogin:
 
 async def log_in(candidates: Sequence[Credentials], client: Mapping[str, str], addresses: Sequence[Address]) -> UserLogin:
     """Raises HttpRefusal: 401 if a broker accepts no candidate, and 503 if no broker responds."""
-    credentials = await accepted_credentials(candidates, client, addresses)
+    credentials = await accepted_credentials(scram_first(candidates, client), client, addresses)
     principal = await _token_principal(credentials, client, addresses) if credentials.mechanism == OAUTH else f"User:{credentials.user}"
     return UserLogin(credentials, principal, client, addresses)
 
