@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import os
+import signal
 from multiprocessing import get_context
 from multiprocessing.connection import Connection
 from types import TracebackType
@@ -32,6 +34,10 @@ class RegistryProcess:
     @property
     def port(self) -> int:
         return int(self.url.rpartition(":")[2])
+
+    def freeze(self) -> None:
+        """Stop responding without closing a connection, like a machine that has lost power."""
+        os.kill(self._process.pid, signal.SIGSTOP)
 
     def kill(self) -> None:
         self._process.kill()

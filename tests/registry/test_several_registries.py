@@ -11,6 +11,7 @@ import pytest
 from odradek.base.errors import StartRefused
 from odradek.testing import Kafka
 from tests.registry.asking import Asking, record
+from tests.registry.registry_process import RegistryProcess
 from tests.registry.registry_server import RegistryServer
 from tests.support.polling import eventually, wait_until
 
@@ -72,6 +73,20 @@ def test_other_registry_writes_when_the_leader_has_stopped(broker: Kafka) -> Non
         assert ask.register("b", record("A", x="int", y=("int", 0))) == known + 1
     finally:
         second.__exit__(None, None, None)
+
+
+def test_write_that_was_forwarded_to_a_silent_leader_ends_with_the_election(broker: Kafka) -> None:
+    with RegistryProcess(broker.bootstrap, "silent", session_s=6) as leader:
+        Asking(leader.url).register("a", record("A", x="int"))
+        with RegistryServer(broker.bootstrap, topic="silent") as follower:
+            known = Asking(follower.url).register("b", record("B", x="int"))
+            leader.freeze()
+
+            response = httpx.post(f"{follower.url}/subjects/c/versions", json={"schema": '"int"'}, timeout=120)
+
+            # On a busy machine, the election can precede the request.
+            assert response.is_success or "it was replaced before it responded" in response.text
+            assert Asking(follower.url).register("d", record("D", x="int")) > known
 
 
 def test_registry_does_not_start_when_its_topic_would_lose_schemas(broker: Kafka) -> None:

@@ -60,16 +60,25 @@ class ElectionSettings:
 
 @final
 class LedElsewhere(Exception):
-    """Another registry is the leader. Await `check` with the client's `Authorization` header before forwarding a write to `url`."""
+    """Another registry is the leader. Await `check` with the client's `Authorization` header before forwarding a write to `url`.
+
+    `replaced` is set when an election has chosen a leader at another address.
+    """
 
     def __init__(
-        self, elected: Assignment, topic: LeaderTopic, catch_up: Callable[[], Awaitable[None]], tls: ssl.SSLContext | None
+        self,
+        elected: Assignment,
+        topic: LeaderTopic,
+        catch_up: Callable[[], Awaitable[None]],
+        tls: ssl.SSLContext | None,
+        replaced: asyncio.Event,
     ) -> None:
         assert elected.leader is not None
         super().__init__(elected.leader.url)
         self.url = elected.leader.url
         self.topic = topic.topic
         self.tls = tls
+        self.replaced = replaced
         self.catch_up = catch_up
         self.check = partial(topic.require_same, elected)
 
@@ -94,6 +103,7 @@ class Leadership:
         self._topic = topic
         self._elected = Assignment()
         self._known = asyncio.Event()
+        self._replaced = asyncio.Event()
         self._was_leading = False
         self._is_elected = False
 
@@ -139,7 +149,7 @@ class Leadership:
         except TimeoutError:
             raise Refusal(Code.LEADER_UNKNOWN, "Leader not known: no registry can write now; retry the request") from None
         if not self._is_elected:
-            raise LedElsewhere(self._elected, self._topic, self._catch_up, self._settings.leader_tls)
+            raise LedElsewhere(self._elected, self._topic, self._catch_up, self._settings.leader_tls, self._replaced)
 
     async def run(self, access: GroupAccess, identity: Identity, settled: Callable[[], Awaitable[None]]) -> None:
         """Stay in the group until cancelled. `settled` waits for the write in progress to finish."""
@@ -171,6 +181,10 @@ class Leadership:
         self._known.clear()
 
     async def _take(self, assignment: Assignment, identity: Identity, *, is_leading: bool) -> None:
+        previous = self._elected.leader
+        if previous is not None and (assignment.leader is None or assignment.leader.url != previous.url):
+            self._replaced.set()
+            self._replaced = asyncio.Event()
         self._elected = assignment
         self._was_leading = is_leading
         if assignment.leader is None:

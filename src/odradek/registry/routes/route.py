@@ -55,7 +55,7 @@ async def _led_elsewhere(request: Request, elsewhere: LedElsewhere) -> Reply:
         if caller_of(request).has_acls and not is_private(elsewhere.url):
             raise Refusal(Code.FORWARDING_FAILED, f"The leader at {elsewhere.url} has no TLS, so it gets no Kafka credentials")
         await elsewhere.check(request.headers.get("authorization"))
-        reply = await forwarded(request, elsewhere.url, elsewhere.topic, elsewhere.tls)
+        reply = await forwarded(request, elsewhere)
         # Catch up, so that the client's next request to this registry sees the change.
         await elsewhere.catch_up()
     except Refusal as refusal:
