@@ -31,10 +31,11 @@ from odradek.raft.control_records import QuorumHistory
 from odradek.raft.snapshot_files import BOOTSTRAP_SNAPSHOT, encode_snapshot, write_snapshot
 from odradek.raft.voters import VoterSet
 from odradek.storage.directories.meta_properties import META_PROPERTIES, MetaProperties, read_meta_properties, write_meta_properties
+from odradek.storage.files.disk_space import BALLAST_NAME
 from odradek.storage.files.filesystem import FileSystem, RealFileSystem
 
-# Files that an unused directory may contain: from a mount point, a failed start, git (two names) and macOS.
-HARMLESS_NAMES = frozenset({"lost+found", ".lock", ".gitkeep", ".gitignore", ".DS_Store"})
+# Files that an unused directory may contain: from a mount point, a failed start, git (two names), macOS and `rm -r DIR/*`.
+HARMLESS_NAMES = frozenset({"lost+found", ".lock", ".gitkeep", ".gitignore", ".DS_Store", BALLAST_NAME})
 
 
 class InitialQuorum(Enum):

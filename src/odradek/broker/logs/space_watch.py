@@ -15,13 +15,12 @@ from typing import Final, final
 
 from odradek.storage.directories.log_directories import LogDirectories
 from odradek.storage.directories.log_directory import LogDirectory
-from odradek.storage.files.disk_space import resume_bytes_for
+from odradek.storage.files.disk_space import BALLAST_NAME, resume_bytes_for
 from odradek.storage.files.filesystem import FileSystem
 
 log = logging.getLogger("odradek.broker.disks")
 
 CHECK_S: Final = 1.0
-BALLAST_NAME: Final = ".odradek-ballast"
 BALLAST_BLOCK_BYTES: Final = 256 << 10
 # The ballast is written at this check, or as soon as less space than this is free.
 BALLAST_DELAY_CHECKS: Final = 300

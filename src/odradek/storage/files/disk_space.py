@@ -19,6 +19,7 @@ from odradek.storage.files.filesystem import FileSystem
 AUTOMATIC: Final = -1
 AUTOMATIC_BYTES_MIN: Final = 64 << 20
 AUTOMATIC_BYTES_MAX: Final = 1 << 30
+BALLAST_NAME: Final = ".odradek-ballast"
 BALLAST_BYTES_MAX: Final = 32 << 20
 # Several nodes may share a disk, so each measures again after it has written this part of the reserve.
 MEASUREMENTS_PER_RESERVE: Final = 16
