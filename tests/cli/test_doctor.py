@@ -92,6 +92,11 @@ class Cluster:
         self.apis: ApiVersionsResponse | None = None
         self.hangs_up_on: tuple[type[Message], ...] = ()
         self.port = 0
+        self.cluster_id = "c"
+        self.quorum_epoch = 1
+        self.replicas = [1]
+        self.configs: dict[str, str] = {}
+        self.fenced_port = 0
 
     def respond(self, request: Message, version: int) -> Message | None:
         host, port = self.advertised or Address("127.0.0.1", self.port)
@@ -102,14 +107,23 @@ class Cluster:
                 return self.apis
             case DescribeConfigsRequest():
                 factor = DescribeConfigsResourceResult(name="offsets.topic.replication.factor", value=str(self.copies_of_offsets))
-                return DescribeConfigsResponse(results=[DescribeConfigsResult(resource_type=4, resource_name="1", configs=[factor])])
+                requested = self.configs.keys() & request.resources[0].configuration_keys
+                others = [DescribeConfigsResourceResult(name=name, value=self.configs[name]) for name in requested]
+                return DescribeConfigsResponse(
+                    results=[DescribeConfigsResult(resource_type=4, resource_name="1", configs=[factor, *others])]
+                )
             case DescribeAclsRequest():
                 return DescribeAclsResponse(error_code=ErrorCode.SECURITY_DISABLED)
             case DescribeClusterRequest():
-                brokers = [DescribeClusterBroker(1, host, port), DescribeClusterBroker(2, host, port, is_fenced=self.is_fenced)]
-                return DescribeClusterResponse(cluster_id="c", brokers=brokers[: 1 + self.is_fenced])
+                brokers = [
+                    DescribeClusterBroker(1, host, port),
+                    DescribeClusterBroker(2, host, self.fenced_port or port, is_fenced=self.is_fenced),
+                ]
+                return DescribeClusterResponse(cluster_id=self.cluster_id, brokers=brokers[: 1 + self.is_fenced])
             case MetadataRequest():
-                partitions = [MetadataResponsePartition(partition_index=0, leader_id=self.leader_id, replica_nodes=[1], isr_nodes=[1])]
+                partitions = [
+                    MetadataResponsePartition(partition_index=0, leader_id=self.leader_id, replica_nodes=self.replicas, isr_nodes=[1])
+                ]
                 topics = [MetadataResponseTopic(name="orders", partitions=partitions)]
                 return MetadataResponse(brokers=[MetadataResponseBroker(1, host, port)], controller_id=1, topics=topics)
             case FindCoordinatorRequest() if not self.has_coordinator:
@@ -120,7 +134,9 @@ class Cluster:
             case DescribeQuorumRequest():
                 now_ms = time.time_ns() // 1_000_000 + self.ahead_ms
                 leader = ReplicaState(replica_id=1, log_end_offset=1, last_fetch_timestamp=now_ms, last_caught_up_timestamp=now_ms)
-                partition = DescribeQuorumResponsePartitionData(leader_id=1, leader_epoch=1, high_watermark=1, current_voters=[leader])
+                partition = DescribeQuorumResponsePartitionData(
+                    leader_id=1, leader_epoch=self.quorum_epoch, high_watermark=1, current_voters=[leader]
+                )
                 return DescribeQuorumResponse(topics=[DescribeQuorumResponseTopicData("__cluster_metadata", [partition])])
         return None
 
@@ -139,6 +155,43 @@ def test_healthy_cluster_has_nothing_to_complain_of() -> None:
 
     assert ailments(found) == []
     assert "the clocks agree" in found[-1].what
+
+
+def test_under_replication_is_a_warning() -> None:
+    cluster = Cluster()
+    cluster.replicas = [1, 2]
+
+    labels = {finding.what: finding.label for finding in of_cluster(cluster) if finding.label != "ok"}
+
+    assert labels == {"under-replicated partitions: 1": "WARN"}
+
+
+def test_corrupt_segments_of_a_broker_of_release_0_4_are_reported() -> None:
+    cluster = Cluster()
+    cluster.configs = {"odradek.log.corrupt.segments": "2"}
+
+    (ailment,) = ailments(of_cluster(cluster))
+
+    assert ailment.startswith("corrupt segments on broker 1: 2")
+
+
+@pytest.mark.parametrize("is_listed", [True, False], ids=["bootstrap", "fenced"])
+@pytest.mark.parametrize(("cluster_id", "expected"), [("other", "{} is in other"), ("c", "run as a second cluster: {} ")])
+def test_second_cluster_at_the_address_of_a_member_is_reported(monkeypatch, is_listed: bool, cluster_id: str, expected: str) -> None:
+    monkeypatch.setattr("odradek.cli.doctor.split_checks.PROMPT_S_MAX", TIMEOUT_S)
+    rebuilt, stray = Cluster(is_fenced=not is_listed), Cluster()
+    rebuilt.quorum_epoch = 60_000_000
+    stray.cluster_id = cluster_id
+
+    async def run() -> None:
+        async with ScriptedBroker(rebuilt.respond) as first, ScriptedBroker(stray.respond) as second:
+            rebuilt.port = first.port
+            rebuilt.fenced_port = stray.port = second.port
+            addresses = [first.address, second.address] if is_listed else [first.address]
+            (ailment,) = ailments([finding async for finding in findings(addresses, TIMEOUT_S)])
+            assert expected.format(second.address) in ailment
+
+    asyncio.run(run())
 
 
 def test_name_that_nobody_knows_and_port_where_nobody_listens() -> None:

@@ -151,3 +151,11 @@ def test_client_without_rights_reads_who_gives_them(at: Mapping[str, str]) -> No
 
 def test_client_with_the_right_settings_gets_in(at: Mapping[str, str]) -> None:
     assert examined(at["SASL_SSL"], LOGIN | TLS | {"security.protocol": "SASL_SSL"}) == (0, WELL)
+
+
+def test_doctor_with_the_right_settings_causes_no_warning_at_the_broker(at: Mapping[str, str], caplog: pytest.LogCaptureFixture) -> None:
+    with caplog.at_level("WARNING"):
+        examined(at["SASL_SSL"], LOGIN | TLS | {"security.protocol": "SASL_SSL"})
+
+    about_listener = [record for record in caplog.records if getattr(record, "listener", None) == "SASL_SSL"]
+    assert [(record.msg, getattr(record, "reason", "")) for record in about_listener] == []

@@ -16,6 +16,7 @@ from odradek.base.identifiers import NodeId
 from odradek.base.quick_dataclass import dataclass
 from odradek.broker.cluster_view.encoded_topics import EncodedTopics
 from odradek.broker.metrics.client_telemetry import ClientTelemetry
+from odradek.broker.quorum.foreign_requests import ForeignRequests
 from odradek.broker.requests.slices import Slices
 from odradek.config.settings import Settings
 
@@ -88,6 +89,7 @@ class Node:
     # None without TLS and SASL.
     credentials: CredentialWatch | None = field(init=False, default=None)
     problems: Callable[[], Iterable[Problem]] | None = field(init=False, default=None)
+    foreign_requests: ForeignRequests = field(init=False, default_factory=ForeignRequests)
     # The other brokers.
     brokers: BrokerPeers = field(init=False)
     moves: ReplicaMoves = field(init=False)

@@ -137,11 +137,11 @@ def test_log_and_doctor_report_other_certificates_until_they_are_replaced(tmp_pa
         assert (
             run_line(f"odradek context add own -b 127.0.0.1:{node.port} --tls-ca {trusted} --set ssl.keystore.location={client}").code == 0
         )
-        assert doctor() == (1, [("ok", "CN=client"), ("BAD", "CN=broker"), ("BAD", "CN=controller")])
+        assert doctor() == (1, [("WARN", "CN=client"), ("BAD", "CN=broker"), ("BAD", "CN=controller")])
 
         for name in ("broker", "controller"):
             authority.issue(name).write(tmp_path / f"{name}.pem")
-        eventually(doctor, (0, [("ok", "CN=client")]))
+        eventually(doctor, (0, [("WARN", "CN=client")]))
 
 
 def test_service_reports_the_certificate_that_it_serves(tmp_path, caplog):

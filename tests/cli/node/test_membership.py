@@ -96,6 +96,18 @@ def test_cluster_that_cannot_be_joined_is_named(
     assert not (tmp_path / "data").exists()
 
 
+def test_reachable_machine_reports_once_that_it_has_created_a_cluster(tmp_path, monkeypatch):
+    notices = []
+    monkeypatch.setattr("odradek.cli.node.up._warn", notices.append)
+    monkeypatch.setattr("odradek.cli.node.exposure.is_loopback", lambda host: False)
+    monkeypatch.setattr("odradek.cli.node.up.run_node", lambda *arguments, **options: 0)
+
+    for _ in range(2):
+        assert main(["up", "--data", str(tmp_path / "data"), "--host", "127.0.0.1", "--port", "0"]) == ExitCode.DONE
+
+    assert sum("has created a new cluster" in notice for notice in notices if notice) == 1
+
+
 def test_directory_of_another_cluster_is_left_alone(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     (tmp_path / "meta.properties").write_text("version=1\ncluster.id=5L6g3nShT-eMCtK--X86sw\nnode.id=4\n")
 

@@ -29,6 +29,7 @@ def concluded(replica: ReplicaEvidence, found: PartitionDescription = FOUND, lea
     ("replica", "found", "cause"),
     [
         (ReplicaEvidence(None), FOUND, Cause.BROKER_GONE),
+        (ReplicaEvidence(FENCED, has_stale_metadata=True), FOUND, Cause.STALE_METADATA),
         (ReplicaEvidence(FENCED), FOUND, Cause.BROKER_GONE),
         (ReplicaEvidence(SERVING, is_unreadable=True), FOUND, Cause.DIRECTORY_FAILED),
         # Fenced a moment ago, when the partition was described: that says nothing of its disk.

@@ -99,7 +99,9 @@ def _result(
     if resource.resource_type == ResourceType.BROKER and resource.resource_name and wanted.keys == {CORRUPT_SEGMENTS_KEY}:
         entries = [_corrupt_segments(node)]
     if resource.resource_type == ResourceType.BROKER and resource.resource_name and wanted.keys == {PROBLEMS_KEY}:
-        problems = () if node.problems is None else node.problems()
+        problems = node.foreign_requests.problems(node.node_id, node.clock.monotonic_ms())
+        if node.problems is not None:
+            problems += node.problems()
         entries = [DescribeConfigsResourceResult(name=PROBLEMS_KEY, value=encode_problems(problems), read_only=True)]
     if resource.resource_type == ResourceType.BROKER and resource.resource_name and wanted.keys == {CREDENTIALS_KEY} and node.credentials:
         entries = [DescribeConfigsResourceResult(name=CREDENTIALS_KEY, value=node.credentials.describe(), read_only=True)]

@@ -7,6 +7,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from odradek.base.error_codes import ErrorCode
+from odradek.base.errors import RequestRefused
 from odradek.broker.quorum.raft_peers import respond
 from odradek.protocol import api_keys
 
@@ -29,4 +31,9 @@ QUORUM_KEYS: Final = frozenset(
 
 async def handle(node: Node, request: Message, context: RequestContext) -> Message:
     """Return the local replica's response, which may wait for new data."""
-    return await respond(node.quorum, request, context.api_version)
+    try:
+        return await respond(node.quorum, request, context.api_version)
+    except RequestRefused as error:
+        if error.code == ErrorCode.INCONSISTENT_CLUSTER_ID:
+            node.foreign_requests.note(context.client_host, node.clock.monotonic_ms())
+        raise

@@ -69,6 +69,7 @@ def run(options: argparse.Namespace) -> int:
     if options.keep:
         print("Copy that file to the other surviving machines, and run there: odradek cluster rebuild --data DIR --snapshot FILE")
     print("Start the survivors as usual, and then the replacements of the lost nodes, with empty disks.")
+    print("Then run `odradek doctor` from your clients' network: it reports old members that still serve.")
     print("A partition accepts acks=all writes again once min.insync.replicas of its replicas are in sync.")
     return ExitCode.DONE
 
@@ -114,6 +115,7 @@ def _plan(options: argparse.Namespace, survivors: Sequence[Survivor], settings: 
     print("\n".join(loss_lines(latest.image, surviving_ids)))
     if latest.damage is not None:
         print(f"warning: the metadata log is damaged after offset {latest.image.offset}: {latest.damage}")
+    print("Keep the lost machines off until their disks are empty: if they cannot reach the survivors, they can run as a second cluster.")
     if voter_ids and voter.key.node_id not in voter_ids:
         print(f"warning: node {voter.key.node_id} was not a voter, so old voters notice the rebuild only when `odradek up` starts them")
     quorum_epoch = max(survivor.stored.quorum_epoch for survivor in survivors)

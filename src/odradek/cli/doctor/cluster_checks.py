@@ -74,10 +74,12 @@ async def _describe_quorum(admin: AdminClient) -> QuorumDescription | None:
 
 async def _check_brokers(admin: AdminClient, listing: ClusterListing, cluster: Cluster) -> AsyncIterator[Finding]:
     for problem in await broker_problems(Questions(admin.requester, PROMPT_S_MAX), listing, await _describe_quorum(admin)):
-        yield Finding(problem.what, problem.remedy, is_hint=problem.is_early_warning)
+        yield Finding(problem.what, problem.remedy, is_warning=problem.is_early_warning)
     count = sum(bool(partition.out_of_sync_ids) for topic in cluster.topics.values() for partition in topic.partitions.values())
     if count:
-        yield Finding(f"under-replicated partitions: {count}", "`odradek topic describe --all-topics --why` shows the reason", is_hint=True)
+        yield Finding(
+            f"under-replicated partitions: {count}", "`odradek topic describe --all-topics --why` shows the reason", is_warning=True
+        )
 
 
 async def _check_factors(admin: AdminClient, listing: ClusterListing, topics: Collection[str]) -> AsyncIterator[Finding]:

@@ -7,6 +7,7 @@ from collections.abc import AsyncIterator, Iterable, Iterator, Mapping
 from typing import Final
 
 from odradek.base.errors import SettingError
+from odradek.cli.doctor.authentication_checks import ClientLogin
 from odradek.cli.doctor.finding import Finding
 from odradek.cli.doctor.port_inspection import presented_certificate
 from odradek.client.admin.admin_client import AdminClient
@@ -18,7 +19,7 @@ from odradek.config.client.security_settings import SECURITY_SETTINGS
 from odradek.net.client_tls import client_expiries
 from odradek.security.certificate_expiry import DAY_MS, CertificateExpiry
 
-# Until then, an approaching expiry is only a hint.
+# Until then, an approaching expiry is only a warning.
 URGENT_MS: Final = 14 * DAY_MS
 _RENEW: Final = "replace it, or remove it from the truststore if it is unused; `odradek cluster secret` replaces the CA of `up --secure`"
 
@@ -37,16 +38,16 @@ def expiry_findings(owner: str, expiries: Iterable[CertificateExpiry]) -> Iterat
         if expiry.is_near(now_ms):
             verb = "expires" if expiry.expires_ms > now_ms else "expired"
             what = f"the certificate {expiry.subject} of {owner} ({expiry.store}) {verb} on {expiry.date}"
-            yield Finding(what, _RENEW, is_hint=expiry.expires_ms - now_ms > URGENT_MS)
+            yield Finding(what, _RENEW, is_warning=expiry.expires_ms - now_ms > URGENT_MS)
 
 
 async def check_credentials(
-    admin: AdminClient, addresses: Mapping[int, Address], timeout_s: float, *, is_tls: bool
+    admin: AdminClient, addresses: Mapping[int, Address], timeout_s: float, login: ClientLogin
 ) -> AsyncIterator[Finding]:
     """Any broker shows a TLS client the certificate of its listener. Odradek also reports its other ones to an authorized user."""
     rotating = []
     for node_id, address in sorted(addresses.items()):
-        expiries = await presented_certificate(address, timeout_s) if is_tls else []
+        expiries = await presented_certificate(address, login.connector, timeout_s) if login.is_tls else []
         try:
             reported = await broker_credentials(admin, node_id)
         except ClientError:
@@ -60,5 +61,5 @@ async def check_credentials(
         yield Finding(
             f"the rotation of the cluster secret is unfinished on brokers {', '.join(rotating)}, so the old secret still works",
             "`odradek cluster secret status` shows the next step",
-            is_hint=True,
+            is_warning=True,
         )

@@ -9,7 +9,7 @@ from typing import Final, final
 from odradek.base.quick_dataclass import dataclass
 from odradek.cli.doctor.authentication_checks import OPEN, ClientLogin, login_ailment, mismatch
 from odradek.cli.doctor.finding import Finding
-from odradek.cli.doctor.port_inspection import Spoken, Stranger, inspect_port
+from odradek.cli.doctor.port_inspection import Spoken, Stranger, apis_for_client, inspect_port
 from odradek.client.connection.core.address import Address
 from odradek.client.connection.core.negotiation import BrokerVersions
 from odradek.protocol.messages.fetch import FetchRequest
@@ -45,6 +45,12 @@ async def check_port(address: Address, timeout_s: float, login: ClientLogin = OP
     reached = await _reach(address, timeout_s)
     if isinstance(reached, Finding):
         return reached
+    # A broker logs each probe that does not match its security protocol, so the port is probed only if the client's settings fail.
+    if login.protocol != OPEN.protocol:
+        apis = await apis_for_client(address, login.connector, timeout_s)
+        if apis:
+            accepted = Finding(f"{address} accepts this client", reached.hint(address), is_hint=True)
+            return _check_versions(address, Spoken(login.is_tls, apis)) or accepted
     spoken = await inspect_port(address, timeout_s)
     if spoken is Stranger.HTTP:
         return Finding(

@@ -1,6 +1,6 @@
-"""Detects, without credentials or a truststore, whether a port speaks the Kafka protocol and whether it requires TLS or SASL.
+"""Detects whether a port speaks the Kafka protocol and whether it requires TLS or SASL.
 
-The probe sends only requests that are safe to send without authentication.
+`inspect_port` needs no credentials or truststore, and sends only requests that are safe to send without authentication.
 """
 
 from __future__ import annotations
@@ -8,13 +8,14 @@ from __future__ import annotations
 import asyncio
 import ssl
 from collections.abc import AsyncIterator, Sequence
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, closing
 from dataclasses import replace
 from enum import Enum, auto
 from typing import Final, final
 
-from odradek.base.errors import ProtocolViolation
+from odradek.base.errors import OdradekError, ProtocolViolation
 from odradek.base.quick_dataclass import dataclass
+from odradek.client.connection.connector import Connector
 from odradek.client.connection.core.address import Address
 from odradek.protocol.headers import RequestHeader, encode_request_header
 from odradek.protocol.message import Message
@@ -62,13 +63,28 @@ async def inspect_port(address: Address, timeout_s: float) -> Spoken | Stranger:
     return plain if plain is not Stranger.SILENT else await _inspected(address, _trusting(), timeout_s)
 
 
-async def presented_certificate(address: Address, timeout_s: float) -> list[CertificateExpiry]:
+async def apis_for_client(address: Address, connector: Connector, timeout_s: float) -> Sequence[ApiVersion]:
+    """The APIs of a listener that serves the client of `connector`, or nothing if it does not."""
+    try:
+        reader, writer = await asyncio.wait_for(connector(address), timeout_s)
+        with closing(writer):
+            response = await first_response(reader, writer, ApiVersionsRequest(), timeout_s)
+            apis = ApiVersionsResponse.decode(response, 0, OLDEST_VERSION)[0].api_keys
+            # A listener responds to ApiVersions even before SASL authentication.
+            is_served = await first_response(reader, writer, MetadataRequest(topics=[]), timeout_s)
+    except (OSError, EOFError, OdradekError):
+        return ()
+    return apis if is_served else ()
+
+
+async def presented_certificate(address: Address, connector: Connector, timeout_s: float) -> list[CertificateExpiry]:
     """The certificate of a TLS listener, or nothing if the handshake fails."""
     try:
-        async with _connected(address, _trusting(), timeout_s) as (_, writer):
+        _, writer = await asyncio.wait_for(connector(address), timeout_s)
+        with closing(writer):
             session = writer.get_extra_info("ssl_object")
             certificate = session and session.getpeercert(binary_form=True)
-    except OSError:
+    except (OSError, EOFError, OdradekError):
         return []
     return expiries_in(ssl.DER_cert_to_PEM_cert(certificate), str(address)) if certificate else []
 

@@ -21,6 +21,7 @@ from odradek.cli.doctor.credential_checks import check_credentials, client_certi
 from odradek.cli.doctor.finding import Finding
 from odradek.cli.doctor.network_checks import SILENT_PORT_HELP, check_port
 from odradek.cli.doctor.port_inspection import CLIENT_ID
+from odradek.cli.doctor.split_checks import check_split
 from odradek.cli.output.table import JSON
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.client.admin.admin_client import connected
@@ -58,16 +59,21 @@ async def _examine(addresses: Sequence[Address], timeout_s: float, login: Client
     found: list[Finding] = []
     async for finding in findings(addresses, timeout_s, login):
         found.append(finding)
-        print(json.dumps({"what": finding.what, "is_well": finding.is_well, "help": finding.help_line}) if is_json else _line(finding))
+        print(_json(finding) if is_json else _line(finding))
         sys.stdout.flush()
     ailing = [finding for finding in found if not finding.is_well]
     if not is_json and not ailing:
-        print("all is well: a client can work with this cluster")
+        verdict = "the warnings need attention, but" if any(finding.is_warning for finding in found) else "all is well:"
+        print(f"{verdict} a client can work with this cluster")
     return ExitCode.REFUSED if ailing else ExitCode.DONE
 
 
+def _json(finding: Finding) -> str:
+    return json.dumps({"what": finding.what, "is_well": finding.is_well, "is_warning": finding.is_warning, "help": finding.help_line})
+
+
 def _line(finding: Finding) -> str:
-    line = f"{'ok ' if finding.is_well else 'BAD'}   {finding.what}"
+    line = f"{finding.label:<6}{finding.what}"
     return line if finding.help_line is None else f"{line}\n      {'hint' if finding.is_hint else 'help'}: {finding.help_line}"
 
 
@@ -90,10 +96,16 @@ async def findings(addresses: Sequence[Address], timeout_s: float, login: Client
                 is_way_clear = is_way_clear and finding.is_well
                 yield finding
             if is_way_clear:
-                async for finding in check_cluster(admin, await admin.describe_cluster()):
+                listing = await admin.describe_cluster()
+                fenced = [broker.address for broker in listing.brokers.values() if broker.is_fenced]
+                split = await check_split([*reachable, *fenced], login.connector, timeout_s)
+                if split is not None:
+                    yield split
+                    return
+                async for finding in check_cluster(admin, listing):
                     yield finding
                 advertised = {node_id: broker.address for node_id, broker in brokers.items()}
-                async for finding in check_credentials(admin, advertised, timeout_s, is_tls=login.is_tls):
+                async for finding in check_credentials(admin, advertised, timeout_s, login):
                     yield finding
     except ClientError as error:
         yield Finding(f"cannot fetch the cluster metadata: {error}", "check the brokers' logs")

@@ -7,7 +7,7 @@ import stat
 from ipaddress import ip_address
 
 from odradek.cli.node.machine_addresses import is_local_only
-from odradek.config.broker.listeners import LOCALHOST, Endpoint, SecurityProtocol, listeners
+from odradek.config.broker.listeners import LOCALHOST, WILDCARD_HOSTS, Endpoint, SecurityProtocol, listeners
 from odradek.config.broker.security_settings import AUTHORIZER_CLASS_NAME
 from odradek.config.broker.table import SSL_CLIENT_AUTH
 from odradek.config.settings import Settings
@@ -34,6 +34,13 @@ def loopback_name_notice(host: str | None) -> str | None:
     if host is None or is_loopback(host.strip("[]")) or not is_local_only(host):
         return None
     return f"other machines cannot reach this node: {host} resolves to a loopback address here. Correct /etc/hosts, or pass an IP address"
+
+
+def new_cluster_notice(host: str | None) -> str | None:
+    """The warning for a machine that has created a cluster without `--join`, or None if it cannot have had peers at this `--host`."""
+    if host is None or host in WILDCARD_HOSTS or is_loopback(host.strip("[]")):
+        return None
+    return "this machine has created a new cluster. If it replaces a member of another, stop it, empty its data directory, and add --join"
 
 
 def make_new_files_private(settings: Settings, *, keeps_group: bool = False) -> None:

@@ -17,7 +17,7 @@ from odradek.broker.ready_report import ReadyReport
 from odradek.cli.common.assignments import add_variable_arguments, parse_assignments
 from odradek.cli.node.cluster_folder import refuse_cluster
 from odradek.cli.node.companion_choice import add_companion_arguments, check_companions, chosen_ports
-from odradek.cli.node.exposure import exposure_notice, loopback_name_notice, make_new_files_private
+from odradek.cli.node.exposure import exposure_notice, loopback_name_notice, make_new_files_private, new_cluster_notice
 from odradek.cli.node.local_cluster import NODES_MAX, automatic_replication
 from odradek.cli.node.member_file import read_member_file
 from odradek.cli.node.membership import choose_host, cluster_addresses, membership_of, start_member_tasks
@@ -103,7 +103,9 @@ def run(options: argparse.Namespace) -> int:
         notice = exposure_notice(settings)
         for path in log_directories(settings):
             refuse_cluster(Path(path))
-        format_if_empty(settings, joined=membership.cluster_id)
+        formatted_id = format_if_empty(settings, joined=membership.cluster_id)
+    if formatted_id is not None and membership.cluster_id is None and options.join is None:
+        _warn(new_cluster_notice(options.host))
     if membership.cluster_id is not None:
         membership.remember()
     if membership.prepare is not None:

@@ -19,7 +19,7 @@ from odradek.broker.metrics.address import MetricsAddress
 from odradek.broker.ready_report import ReadyReport
 from odradek.cli.node.cluster_folder import described_cluster, format_nodes, has_fixed_voters, refuse_other_data
 from odradek.cli.node.companion_plan import registry_properties
-from odradek.cli.node.exposure import exposure_notice, make_new_files_private
+from odradek.cli.node.exposure import exposure_notice, make_new_files_private, new_cluster_notice
 from odradek.cli.node.growth_marker import growth_marker
 from odradek.cli.node.local_cluster import cluster_properties
 from odradek.cli.node.log_lines import name_node_in_log
@@ -99,6 +99,9 @@ def _local_nodes(options: argparse.Namespace, file: PropertiesFile, given: Mappi
     before = described_cluster(folder)
     has_grown = before is not None and before.nodes_count < FULL_REPLICATION_FACTOR <= options.nodes
     _format(folder, settings_by_node)
+    notice = new_cluster_notice(options.host)
+    if before is None and notice is not None:
+        log.warning(notice)
     if has_grown:
         growth_marker(settings_by_node[1]).touch()
     prepare = partial(_prepare, log_options(options), folder, settings_by_node)

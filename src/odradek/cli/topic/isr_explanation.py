@@ -12,6 +12,7 @@ from odradek.client.connection.core.cluster import NO_LEADER, TopicDescription
 
 _SENTENCES: Final[Mapping[Cause, str]] = {
     Cause.BROKER_GONE: "its broker is down",
+    Cause.STALE_METADATA: "its broker is running, but its metadata is stale",
     Cause.DIRECTORY_FAILED: "its log directory has failed",
     Cause.WITHDRAWN: "its broker has withdrawn it because of a full or slow disk, corruption or too many open files",
     Cause.NO_LEADER: "the partition has no leader",

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Final
 
 from odradek.client.admin.core.cluster_calls import ClusterListing, QuorumDescription
@@ -10,6 +11,7 @@ from odradek.client.admin.requesting import Asking
 from odradek.client.errors import BrokerError, UnsupportedByBroker
 from odradek.config.resource_type import ResourceType
 from odradek.protocol.node_problems import PROBLEMS_KEY, Problem, decode_problems
+from odradek.protocol.tracing import CORRUPT_SEGMENTS_KEY
 
 # A node fetches the metadata log at least twice a second.
 FETCHING_MS_MAX: Final = 3_000
@@ -22,13 +24,13 @@ async def broker_problems(questions: Asking, listing: ClusterListing, quorum: Qu
     """A broker reports nothing to a user who may not describe its configs."""
     serving = [node_id for node_id, broker in listing.brokers.items() if not broker.is_fenced]
     outcomes = await questions.each_prompt(DescribeSettings([PROBLEMS_KEY]), map(_resource, serving))
-    problems = []
+    without_report = [resource for resource, settings in outcomes.done.items() if PROBLEMS_KEY not in settings]
+    problems = await _problems_of_older_brokers(questions, without_report)
     for node_id in sorted(listing.brokers):
         reported = outcomes.done.get(_resource(node_id), {}).get(PROBLEMS_KEY)
         if reported is not None and reported.value:
             problems += decode_problems(reported.value)
-        silent_ms = None if quorum is None else quorum.silent_ms(node_id)
-        if quorum is None or silent_ms is None or silent_ms > FETCHING_MS_MAX:
+        if quorum is None or not _is_fetching(quorum, node_id):
             continue
         error = outcomes.refused.get(_resource(node_id))
         if _is_behind(quorum, node_id):
@@ -38,6 +40,28 @@ async def broker_problems(questions: Asking, listing: ClusterListing, quorum: Qu
             remedy = "check its file descriptors, max.connections and the network"
             problems.append(Problem(f"broker {node_id} is not fenced, but does not respond to a new connection", remedy))
     return problems
+
+
+async def _problems_of_older_brokers(questions: Asking, brokers: Sequence[Resource]) -> list[Problem]:
+    """Release 0.4.0 reports only its count of corrupt segments, and does not repair them."""
+    outcomes = await questions.each_prompt(DescribeSettings([CORRUPT_SEGMENTS_KEY]), brokers)
+    remedy = "search its log for `segment is corrupt`, check the disk, and upgrade the broker, which then repairs them from other replicas"
+    problems = []
+    for broker in brokers:
+        count = outcomes.done.get(broker, {}).get(CORRUPT_SEGMENTS_KEY)
+        if count is not None and count.value not in (None, "0"):
+            problems.append(Problem(f"corrupt segments on broker {broker.name}: {count.value}", remedy))
+    return problems
+
+
+def has_stale_metadata(quorum: QuorumDescription, node_id: int) -> bool:
+    """Whether the node is running, but cannot keep up with the metadata log."""
+    return _is_fetching(quorum, node_id) and _is_behind(quorum, node_id)
+
+
+def _is_fetching(quorum: QuorumDescription, node_id: int) -> bool:
+    silent_ms = quorum.silent_ms(node_id)
+    return silent_ms is not None and silent_ms <= FETCHING_MS_MAX
 
 
 def _resource(node_id: int) -> Resource:

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import TopicPartition
+from odradek.client.admin.broker_problems import has_stale_metadata
 from odradek.client.admin.core.cluster_calls import ClusterListing, QuorumDescription
 from odradek.client.admin.core.missing_replicas import MissingReplica, ReplicaEvidence, conclude
 from odradek.client.admin.core.offset_calls import UNKNOWN_OFFSET
@@ -31,7 +32,8 @@ async def missing_replicas(
     """
     if not partitions:
         return []
-    last_heard_ms = _last_heard_ms(listing, await _quorum(admin))
+    quorum = await _quorum(admin)
+    last_heard_ms = _last_heard_ms(listing, quorum)
     reassignments = await _reassignments(admin)
     logs = await _logs(admin, partitions, {broker_id for broker_id, broker in listing.brokers.items() if not broker.is_fenced})
     written_since = await _ends_when_left(admin, partitions, last_heard_ms, logs)
@@ -47,6 +49,7 @@ async def missing_replicas(
             log_end_offset=written_since.get(replica) if log is None else log.end_offset,
             is_responding=log is not None,
             is_withdrawn=replica.broker_id in partitions[replica.partition].offline_ids,
+            has_stale_metadata=quorum is not None and has_stale_metadata(quorum, replica.broker_id),
             is_unreadable=log is not None and log.is_unreadable,
             size_bytes=None if log is None else log.size_bytes,
         )
@@ -76,7 +79,7 @@ def _last_heard_ms(listing: ClusterListing, quorum: QuorumDescription | None) ->
     """The last metadata fetch of each broker that is down, by the quorum leader's clock."""
     if quorum is None:
         return {}
-    up = {broker_id for broker_id, broker in listing.brokers.items() if not broker.is_fenced}
+    up = {broker_id for broker_id, broker in listing.brokers.items() if not broker.is_fenced or has_stale_metadata(quorum, broker_id)}
     replicas = {**quorum.observers, **quorum.voters}
     return {
         node_id: replica.last_fetch_ms for node_id, replica in replicas.items() if node_id not in up and replica.last_fetch_ms is not None

@@ -21,6 +21,7 @@ class Cause(StrEnum):
     """Why a replica is not in sync."""
 
     BROKER_GONE = "broker-gone"
+    STALE_METADATA = "stale-metadata"
     DIRECTORY_FAILED = "directory-failed"
     WITHDRAWN = "withdrawn"
     NO_LEADER = "no-leader"
@@ -32,6 +33,7 @@ class Cause(StrEnum):
 
 WAITS_FOR: Final[Mapping[Cause, str]] = {
     Cause.BROKER_GONE: "the broker to restart and catch up",
+    Cause.STALE_METADATA: "the broker to apply the metadata log; check whether its disk is full or slow",
     Cause.DIRECTORY_FAILED: "the disk to be repaired and the broker to be restarted",
     Cause.WITHDRAWN: "the end of the problem that `odradek cluster status` names",
     Cause.NO_LEADER: "a leader to replicate from",
@@ -61,6 +63,7 @@ class ReplicaEvidence:
     size_bytes: int | None = None
     # The metadata has kept showing the replica as offline.
     is_withdrawn: bool = False
+    has_stale_metadata: bool = False
 
 
 @final
@@ -99,6 +102,8 @@ def _missing(
 
 
 def _cause(found: PartitionDescription, replica: ReplicaEvidence, records_behind: int | None) -> Cause:
+    if replica.has_stale_metadata:
+        return Cause.STALE_METADATA
     if replica.broker is None or replica.broker.is_fenced:
         return Cause.BROKER_GONE
     if replica.is_unreadable:
