@@ -9,9 +9,11 @@ from contextlib import closing, contextmanager, suppress
 import psycopg
 import pytest
 
+from odradek.connect.connectors.jdbc.source import JdbcSource
 from odradek.connect.connectors.postgres_changes.replication import Replication
 from odradek.connect.connectors.postgres_changes.settings import ChangesSettings
 from odradek.connect.plugin.errors import ConnectError, RetriableError
+from odradek.connect.plugin.harness import try_source
 from odradek.connect.plugin.settings import settings_from
 from tests.connect.connectors.test_cdc_recovery import only_mariadb, only_postgres, polled
 from tests.connect.connectors.test_cdc_recovery import server as server
@@ -51,6 +53,19 @@ def test_a_pooler_is_rejected_before_its_sessions_change(shop, server, mode):
             with pytest.raises(ConnectError, match="connection pooler"), shop.running():
                 pass
             assert application.execute("SHOW ALL").fetchall() == before
+
+
+@only_postgres
+def test_a_jdbc_connector_leaves_the_sessions_of_a_pooler_unchanged(shop, server):
+    with (
+        pooler(server, "pool_mode = transaction", "default_pool_size = 1") as port,
+        psycopg.connect(host="127.0.0.1", port=port, dbname="postgres", application_name="shop", autocommit=True) as application,
+    ):
+        before = application.execute("SHOW ALL").fetchall()
+        url, query = server.jdbc_url.replace(str(server.port), str(port)), "SELECT current_setting('intervalstyle') AS style"
+        read = try_source(JdbcSource, {"connection.url": url, "mode": "bulk", "query": query, "topic.prefix": "styles"}, count=1)
+        assert read.records[0].value == {"style": "iso_8601"}
+        assert application.execute("SHOW ALL").fetchall() == before
 
 
 @only_postgres
@@ -104,14 +119,15 @@ def test_a_snapshot_takes_no_predicate_locks(shop):
 @only_mariadb
 # PyMySQL's finalizers try to read the rest of a result from the lost connection. They must run within this test.
 @pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
-def test_a_stalled_snapshot_yields_to_a_migration_and_resumes(shop):
-    shop.sql("CREATE TABLE t (id int PRIMARY KEY, note mediumtext)")
+@pytest.mark.parametrize(("engine", "statement"), [("InnoDB", "ALTER TABLE t ADD n int"), ("MyISAM", "DELETE FROM t WHERE id = -1")])
+def test_a_stalled_snapshot_yields_to_a_migration_and_resumes(shop, engine, statement):
+    shop.sql(f"CREATE TABLE t (id int PRIMARY KEY, note mediumtext) ENGINE = {engine}")
     # The rows exceed the sockets' buffers, so the query is still running.
     shop.sql("INSERT INTO t VALUES " + ", ".join(f"({number}, repeat('x', 200000))" for number in range(100)))
     shop.configure(max_batch_size="2")
     with shop.running() as poll:
         records = list(poll())
-        shop.sql("SET lock_wait_timeout = 60", "ALTER TABLE t ADD n int")
+        shop.sql("SET lock_wait_timeout = 60", statement)
         while len(records) < 100:
             with suppress(RetriableError):
                 records += poll()

@@ -6,6 +6,7 @@ from contextlib import ExitStack, closing, nullcontext, suppress
 from itertools import count
 
 import odradek.sql
+from tests.connect.application import unharmed_application, with_limited_lock_waits
 from tests.connect.copies.events import Recorder
 from tests.connect.copies.history import MIGRATIONS
 from tests.connect.copies.readers import Iceberg, JdbcSink, Query, Reading, Rejected, View
@@ -69,9 +70,10 @@ class Playback:
     def _capture(self):
         history, server, name = self._history, self._server, self._name
         server.run([f"CREATE DATABASE {name}"])
-        self._connection = self._stack.enter_context(closing(server.connect(name)))
+        self._connection = self._stack.enter_context(closing(with_limited_lock_waits(server.connect(name))))
         self._table = SourceTable(self._connection, history.database, random.Random(history.seed))
         self._connection.cursor().execute("CREATE TABLE marks (id int PRIMARY KEY)")
+        self._stack.enter_context(unharmed_application(server, name, ["items"], self._table.turn))
         for part in ("key", "value"):
             self._services.request("registry", f"/config/{self._topic}-{part}", "PUT", {"compatibility": history.compatibility})
         config = server.connector(name, "copies") | {

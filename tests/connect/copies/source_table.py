@@ -1,5 +1,6 @@
 """Writes to and migrates the table `items` in PostgreSQL or MySQL."""
 
+import threading
 from contextlib import suppress
 from itertools import count, pairwise
 
@@ -27,6 +28,8 @@ class SourceTable:
 
     def __init__(self, connection, database, rng):
         self._connection, self._database, self._numbers = connection, database, count(1)
+        # It keeps the application from waiting for these statements.
+        self.turn = threading.Lock()
         self._is_postgres = database == "postgres"
         self._other_types = [one for one in OTHER_TYPES if getattr(one, database)]
         self.columns = FIRST_COLUMNS | {self._new_name(): one for one in rng.sample(self._other_types, 2)}
@@ -37,7 +40,7 @@ class SourceTable:
         self._fill(rng, 10)
 
     def run(self, statement, values=None):
-        with psycopg.ClientCursor(self._connection) if self._is_postgres else self._connection.cursor() as cursor:
+        with self.turn, psycopg.ClientCursor(self._connection) if self._is_postgres else self._connection.cursor() as cursor:
             cursor.execute(statement, values)
             self.statements.append(cursor.mogrify(statement, values)[:200])
 

@@ -8,6 +8,7 @@ import argparse
 import json
 import random
 import tempfile
+import threading
 import time
 from collections import Counter
 from contextlib import ExitStack
@@ -19,6 +20,7 @@ from pyiceberg.catalog import load_catalog
 from pyiceberg.exceptions import NoSuchTableError
 
 from odradek.testing import Kafka
+from tests.connect.application import unharmed_application
 from tests.connect.differential.column_types import TEXTS, Kind, integers
 from tests.connect.differential.servers import WAIT_S, Postgres, Worker, wait
 from tests.support.polling import Deadline
@@ -140,13 +142,14 @@ def rewind(worker, name, rng):
     worker.request("PUT", f"/connectors/{name}/resume")
 
 
-def outage(server, worker, histories):
+def outage(server, worker, histories, application_turn):
     """Stop the sinks for so long that compaction removes changes that they have not read."""
     for name in ("jdbc", "s3"):
         worker.request("PUT", f"/connectors/{name}/stop")
     for count in (8, 1, 1):
         time.sleep(3)
-        server.run([one.statement() for one in histories for _ in range(count)], "shop")
+        with application_turn:
+            server.run([one.statement() for one in histories for _ in range(count)], "shop")
     for name in ("jdbc", "s3"):
         worker.request("PUT", f"/connectors/{name}/resume")
 
@@ -184,6 +187,9 @@ def run(seed, count, *, is_exact, has_tombstones, faults=FAULTS):
         worker = stack.enter_context(Worker("odradek", kafka.bootstrap, directory, settings | {"heartbeat.interval.ms": 1_000}))
         server.run(["CREATE DATABASE shop"])
         server.run([sql for one in histories for sql in one.creation] + ["CREATE TABLE ticks (id serial PRIMARY KEY)"], "shop")
+        application_turn = threading.Lock()
+        tables = [history.name for history in histories]
+        application = stack.enter_context(unharmed_application(server, "shop", tables, application_turn))
         topics = [kafka.create_topic(one.topic, settings=COMPACTED) for one in histories]
         ticks, configs = kafka.create_topic("shop.public.ticks"), connectors(server, directory, histories, has_tombstones)
         for name in ("source", "jdbc", "s3"):
@@ -192,16 +198,18 @@ def run(seed, count, *, is_exact, has_tombstones, faults=FAULTS):
         for turn, fault in enumerate(rng.sample(faults, len(faults)), 1):
             # The fault comes when the first half of a transaction has reached the topics.
             first, second = ([one.statement() for one in histories for _ in range(3)] for _ in range(2))
-            server.run(["BEGIN", *first, "INSERT INTO ticks DEFAULT VALUES", *second, "COMMIT"], "shop")
+            with application_turn:
+                server.run(["BEGIN", *first, "INSERT INTO ticks DEFAULT VALUES", *second, "COMMIT"], "shop")
             wait(lambda turn=turn: len({one.key for one in ticks.records()}) >= turn, f"transaction {turn}")
             print(fault, flush=True)
             if fault == "kill":
                 worker.kill()
                 worker.start()
             elif fault == "restart":
-                server.restart()
+                with application.disconnected():
+                    server.restart()
             elif fault == "outage":
-                outage(server, worker, histories)
+                outage(server, worker, histories, application_turn)
             else:
                 rewind(worker, fault, rng)
         # A target that has this row has processed everything before it.

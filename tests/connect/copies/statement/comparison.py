@@ -8,29 +8,29 @@ import argparse
 import os
 import random
 import sys
+import time
 import traceback
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
+from tests.connect.application import LOCK_WAIT_S, PATIENT_LOCK_WAIT_S
 from tests.connect.copies.statement.playback import Playback, database_of
 from tests.connect.copies.statement.services import running
 
 PARALLEL = 6
-# For the sample in the test suite, which must not depend on the speed of the machine.
-PATIENT_LOCK_WAIT_S = 30
 
 
 def play(services, seed, *, errors, is_verbose, lock_wait_s=PATIENT_LOCK_WAIT_S):
     """Returns the faults and the counts, and adds the errors of reads to `errors`."""
-    playback = Playback(services, seed, lock_wait_s)
+    playback, started_s = Playback(services, seed, lock_wait_s), time.monotonic()
     try:
         oracle = playback.run()
         faults, counts = oracle.faults, oracle.counts
         errors.update(oracle.errors)
     except Exception:
         faults, counts = [("the history was not played", traceback.format_exc())], Counter()
-    lines = [f"{seed} {database_of(seed)} -> {'DIFFERS' if faults else 'equal'} {dict(counts)}"]
+    lines = [f"{seed} {database_of(seed)} -> {'DIFFERS' if faults else 'equal'} in {time.monotonic() - started_s:.0f} s {dict(counts)}"]
     lines += playback.log if is_verbose or faults else []
     lines += [f"{symptom}: {details}" for symptom, details in faults]
     print("\n  ".join(lines), flush=True)
@@ -60,7 +60,7 @@ def main():
     parser.add_argument("--parallel", type=int, default=PARALLEL)
     parser.add_argument("--verbose", action="store_true", help="also print the statements of histories without a fault")
     parser.add_argument("--log", help="append the servers' output to this file")
-    parser.add_argument("--lock-wait", type=int, default=1, help="the seconds that the application may wait for a lock")
+    parser.add_argument("--lock-wait", type=int, default=LOCK_WAIT_S, help="the seconds that the application may wait for a lock")
     options = parser.parse_args()
     seeds = options.seed or range(options.first, options.first + options.count)
     return bool(compare(seeds, parallel=options.parallel, is_verbose=options.verbose, log=options.log, lock_wait_s=options.lock_wait))

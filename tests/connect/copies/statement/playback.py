@@ -7,11 +7,13 @@ from contextlib import closing, suppress
 
 import psycopg
 
-from tests.connect.copies.statement.application import Application, limit_lock_waits
+from tests.connect.application import FAULT, Application, with_limited_lock_waits
 from tests.connect.copies.statement.history import INCIDENTS, MIGRATIONS, VIEWS, Generator
 from tests.connect.copies.statement.oracle import DATABASE_ERRORS, Oracle, Session
 
 STEPS = 8
+APPLICATION_TABLES = ("items", "log", "parted")
+PROBES = ("SELECT count(*) FROM {table}", "UPDATE {table} SET n = 0 WHERE id = -1", "DELETE FROM {table} WHERE id = -1")
 # The errors of the application's statements that capture could cause: a missing replica identity, a deadlock and a lock timeout.
 HARMFUL_STATES = ("55000", "40P01", "55P03", 1213, 1205)
 
@@ -36,7 +38,7 @@ class Playback:
             self._connection, self._session = connection, session
             self._oracle = Oracle(self._services, connection, random.Random(self._rng.random()))
             self._apply(self._generator.setup())
-            with Application(self._connect(), self._oracle.faults, self._turn):
+            with Application(self._connect, APPLICATION_TABLES, self._oracle.faults, self._turn, PROBES):
                 try:
                     self._require(f"CREATE SOURCE {self._name} FROM '{url}'")
                     with self._oracle:
@@ -46,12 +48,12 @@ class Playback:
             if self._kind == "postgres":
                 slots = connection.execute("SELECT slot_name FROM pg_replication_slots WHERE database = current_database()").fetchall()
                 assert slots + connection.execute("SELECT pubname FROM pg_publication").fetchall() == []
+        self._services.drop_database(self._kind, self._name)
         return self._oracle
 
     def _connect(self):
         connection = self._services.databases[self._kind].connect(self._name)
-        limit_lock_waits(connection, self._kind, self._lock_wait_s)
-        return connection
+        return with_limited_lock_waits(connection, self._lock_wait_s)
 
     def _require(self, statement):
         outcome = self._session.until_accepted(statement)
@@ -106,7 +108,7 @@ class Playback:
             except DATABASE_ERRORS as error:
                 cursor.execute("ROLLBACK")
                 if (getattr(error, "sqlstate", None) if self._kind == "postgres" else error.args[0]) in HARMFUL_STATES:
-                    self._oracle.faults.append(("a statement of the application fails", f"{statements}: {error}"))
+                    self._oracle.faults.append((FAULT, f"{statements}: {error}"))
                 return f" -- {str(error).splitlines()[0][:80]}"
         return ""
 

@@ -121,6 +121,11 @@ class Services:
             connection.cursor().execute(f"CREATE DATABASE {name}")
         return f"{'postgresql' if kind == 'postgres' else 'mysql'}://{server.user}@127.0.0.1:{server.port}/{name}"
 
+    def drop_database(self, kind, name):
+        """Otherwise each history would be slower than the last, because a MySQL source lists the tables of all databases."""
+        with closing(self.databases[kind].connect()) as connection:
+            connection.cursor().execute(f"DROP DATABASE {name}{' WITH (FORCE)' if kind == 'postgres' else ''}")
+
 
 @contextmanager
 def running(kinds, log=None):

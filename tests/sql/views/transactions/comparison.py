@@ -10,6 +10,7 @@ import argparse
 import json
 import random
 import tempfile
+import threading
 from collections import Counter
 from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
@@ -18,6 +19,7 @@ import odradek.sql
 from odradek.client import TopicPartition
 from odradek.client.blocking import Admin, Consumer
 from odradek.testing import Kafka
+from tests.connect.application import unharmed_application, with_limited_lock_waits
 from tests.connect.differential.servers import DATABASES, WAIT_S, Worker, wait
 from tests.sql.views.transactions import workload
 from tests.support.sql_server import BROKER_SETTINGS, ServerProcess
@@ -75,13 +77,14 @@ class History:
         self._services, self._rng, self._name, self._has_repair = services, random.Random(seed), f"h{seed}", has_repair
         self._queries = {f"V{seed}_{number}": workload.query(self._rng) for number in range(view_count)}
         self._commits, self._selected = ({view: [] for view in self._queries} for _ in range(2))
+        self._turn = threading.Lock()
 
     def run(self, rounds, has_kills=True):
         services, rng = self._services, self._rng
         services.database.run([f"CREATE DATABASE {self._name}"])
-        with closing(services.database.connect(self._name)) as connection:
+        with closing(with_limited_lock_waits(services.database.connect(self._name))) as connection, ExitStack() as stack:
             self._cursor = connection.cursor()
-            self._start()
+            self._start(stack)
             faults = dict(zip(rng.sample(range(rounds), 3), ("worker", "server", "truncate"), strict=True))
             for number in range(rounds):
                 for _ in range(rng.randint(1, 8)):
@@ -95,11 +98,12 @@ class History:
             wait(lambda view=view, last=commits[-1]: self._refreshed(view) == last, f"{view}: {self._queries[view]}")
         return self._check()
 
-    def _start(self):
+    def _start(self, stack):
         services, name = self._services, self._name
         for table in workload.TABLES:
             self._cursor.execute(f"CREATE TABLE {table} ({workload.COLUMNS})")
         self._commit(map(workload.first_rows, workload.TABLES))
+        stack.enter_context(unharmed_application(services.database, name, workload.TABLES, self._turn))
         if services.worker.kind == "debezium":
             services.kafka.create_topic(f"{name}.transaction", partitions=1)
         config = {"topic.repair" if self._has_repair else "provide.transaction.metadata": "true"}
@@ -121,8 +125,9 @@ class History:
         return self._services.has_topics(self._name, workload.TABLES)
 
     def _commit(self, statements):
-        for statement in ("BEGIN", *statements, "COMMIT"):
-            self._cursor.execute(statement)
+        with self._turn:
+            for statement in ("BEGIN", *statements, "COMMIT"):
+                self._cursor.execute(statement)
         for view, query in self._queries.items():
             self._cursor.execute(query)
             self._commits[view].append(workload.result(self._cursor.fetchall()))

@@ -5,7 +5,7 @@ from __future__ import annotations
 import ssl
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack, closing
-from typing import TYPE_CHECKING, Any, final
+from typing import TYPE_CHECKING, Any, Final, final
 
 from odradek.base.errors import SettingError
 from odradek.connect.connectors.jdbc.address import MYSQL_DRIVER, POSTGRESQL_DRIVER, DatabaseAddress
@@ -17,7 +17,9 @@ from odradek.connect.converters.json_text import json_text
 from odradek.connect.plugin.errors import ConnectError
 
 if TYPE_CHECKING:
-    from sqlalchemy import Engine
+    from sqlalchemy import Connection, Engine
+
+_TRANSACTION_SETTINGS: Final = "; ".join(statement.replace("SET ", "SET LOCAL ", 1) for statement in SESSION_SETTINGS)
 
 
 @final
@@ -35,6 +37,7 @@ class Connections:
         """Raises SettingError if the TLS settings cannot be applied, and ModuleNotFoundError if the driver is missing."""
         self._address = address
         # It gets a new connection before any setting is changed, and a function that opens another one. It raises to reject it.
+        # Without it, a pooler may share the session with an application, so the settings last only for each transaction.
         self.check_session: Callable[[Any, Callable[[], Any]], None] | None = None
         # They override the arguments that the address implies.
         self.driver_options: Mapping[str, str] = {}
@@ -57,6 +60,12 @@ class Connections:
         url = sqlalchemy.URL.create(driver, address.user, address.password, address.host, address.port, address.database, query)
         self.engine: Engine = sqlalchemy.create_engine(url, pool_pre_ping=True, **options)
         sqlalchemy.event.listen(self.engine, "do_connect", self._connect)
+        if self.engine.dialect.name == "postgresql":
+            sqlalchemy.event.listen(self.engine, "begin", self._on_begin)
+
+    def _on_begin(self, connection: Connection) -> None:
+        if self.check_session is None:
+            connection.exec_driver_sql(_TRANSACTION_SETTINGS, execution_options={"stream_results": False})
 
     def _connect(self, dialect: Any, _: object, positional: list[Any], named: dict[str, Any]) -> Any:
         def connect() -> Any:
@@ -72,7 +81,7 @@ class Connections:
             except BaseException:
                 connection.close()
                 raise
-        if dialect.name == "postgresql":
+        if dialect.name == "postgresql" and self.check_session is not None:
             with closing(connection.cursor()) as cursor:
                 cursor.execute("; ".join(SESSION_SETTINGS))
             connection.commit()

@@ -2,6 +2,7 @@
 
 A query holds a metadata lock on its table. DDL and FLUSH TABLES wait for that lock, and all other statements then queue behind them. The
 connector's user cannot see other users' sessions, so it sends a query of its own, and checks whether that one is in the queue.
+With MyISAM, Aria and MEMORY, a query also holds a table lock, for which every write waits.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ _PROBE_WAIT_S: Final = 0.1
 _RESPONSE_TIMEOUT_S: Final = 10
 _IS_QUEUED: Final = """
     SELECT 1 FROM information_schema.PROCESSLIST
-    WHERE ID = %s AND STATE IN ('Waiting for table metadata lock', 'Waiting for table flush')"""
+    WHERE ID = %s AND STATE IN ('Waiting for table metadata lock', 'Waiting for table flush', 'Waiting for table level lock')"""
 # After a restart or a failover, the ID alone may be that of the application's session.
 _IS_SAME_SESSION: Final = "SELECT 1 FROM information_schema.PROCESSLIST WHERE ID = %s AND HOST = %s"
 
