@@ -125,6 +125,7 @@ def test_a_sink_or_an_iceberg_table_learns_of_a_drop_and_a_failure_from_the_cata
     wait_until(lambda: f"may be stale: the connector {shop.name} has failed" in warning("t"))
 
 
+@both
 def test_the_catalog_confirms_a_barrier_after_the_commits_before_it(shop):
     shop.sql("CREATE TABLE t (id int PRIMARY KEY)")
     shop.start()
