@@ -29,14 +29,24 @@ def cpu_s(process_id: int) -> float:
     return used_s
 
 
-def resident_bytes(process_id: int) -> int:
-    """The resident set of a process.
+def process_tree(process_id: int) -> list[int]:
+    """A process and its descendants."""
+    found = [process_id]
+    for children in Path(f"/proc/{process_id}/task").glob("*/children"):
+        with suppress(OSError):  # it has ended meanwhile
+            for child in children.read_text().split():
+                found += process_tree(int(child))
+    return found
+
+
+def resident_bytes(process_id: int, *, is_peak: bool = False) -> int:
+    """The resident set of a process, or the largest that it has had.
 
     Raises:
         OSError: there is no such process.
     """
     for line in Path(f"/proc/{process_id}/status").read_text().splitlines():
-        if line.startswith("VmRSS:"):
+        if line.startswith("VmHWM:" if is_peak else "VmRSS:"):
             return int(line.split()[1]) * 1024
     raise ProcessLookupError(process_id)
 

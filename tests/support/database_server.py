@@ -73,6 +73,10 @@ class DatabaseServer:
         shutil.rmtree(self._directory, ignore_errors=True)
 
     @property
+    def process_id(self):
+        return self._process.pid
+
+    @property
     def jdbc_url(self) -> str:
         """As Java writes it, with the user."""
         return f"jdbc:{self._kind}://127.0.0.1:{self.port}/{'postgres' if self._kind == 'postgresql' else 'test'}?user={self.user}"
