@@ -261,7 +261,7 @@ def translated_to_c(names: list[str]) -> list[Extension]:
         NotCompiled: mypyc is missing, or rejects the sources.
     """
     try:
-        from mypyc.build import mypycify
+        from mypyc.build import include_dir, mypycify
     except ImportError as error:
         raise NotCompiled(f"mypyc is not installed ({error})") from error
     os.environ["MYPYPATH"] = str(SOURCE)
@@ -281,7 +281,10 @@ def translated_to_c(names: list[str]) -> list[Extension]:
     except (Exception, SystemExit) as error:
         # mypyc exits on a type error, after printing it.
         raise NotCompiled(f"mypyc rejected the sources ({type(error).__name__}: {error})") from error
+    # An isolated build has mypyc's headers in a new directory each time, which would defeat a compiler cache.
+    headers = shutil.copytree(include_dir(), C_FILES / "runtime", dirs_exist_ok=True)
     for extension in extensions:
+        extension.include_dirs = [path.replace(include_dir(), str(headers)) for path in extension.include_dirs]
         # This script holds the compiler options.
         extension.depends = [*extension.depends, __file__]
         if len(extension.sources) > C_UNITS_COUNT:
