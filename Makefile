@@ -44,7 +44,6 @@ help:
 	@echo '                      FOLDER=storage or FOLDER=coordinator/group does that for one folder of tests'
 	@echo 'make test-fresh       as CI, but with a fresh seed and another sample of the long searches (FOLDER=)'
 	@echo 'make test-kills       run each kill test ROUNDS=30 times with fresh seeds (ONLY=exactly_once selects by name)'
-	@echo 'make passed-groups    run the packaging tests whose inputs have changed, so that CI can omit them again'
 	@echo 'make check            formatting, lint, types, import layers and generated files'
 	@echo 'make docs             build the manual as a searchable site in build/site'
 	@echo 'make format           format the sources'
@@ -134,10 +133,6 @@ test-fresh:
 
 test-kills: $(VENV)/.development $(VENV)/.compiled
 	$(BIN)/python -m tests.repeat kills $(or $(ROUNDS),30) -k '$(ONLY)'
-
-.PHONY: passed-groups
-passed-groups: $(VENV)/.development
-	$(BIN)/python -m tests.passed_groups
 
 # Runs before the slow checks.
 known-folder:

@@ -13,6 +13,7 @@ from __future__ import annotations
 import gc
 import logging
 import os
+import shlex
 import ssl
 import sys
 from collections import Counter
@@ -106,9 +107,12 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: p
         terminalreporter.write_line(f"skipped {count}: {reason}")
     retries = [one for one in terminalreporter.stats.get("warnings", []) if SetupRetry.__name__ in one.message]
     terminalreporter.write_line(f"server starts retried after a timeout or a port clash: {len(retries)}")
-    if (seed := sampling.run_seed()) != sampling.FIXED:
+    seed = sampling.run_seed()
+    if seed != sampling.FIXED:
         terminalreporter.write_line(f"`{sampling.SEED_VARIABLE}={seed} pytest TEST_ID` repeats a test's input")
-        for report in terminalreporter.getreports("failed"):
+    for report in [*terminalreporter.getreports("failed"), *terminalreporter.getreports("error")]:
+        terminalreporter.write_line(f"to repeat: {sampling.SEED_VARIABLE}={seed} pytest {shlex.quote(report.nodeid)}")
+        if seed != sampling.FIXED:
             terminalreporter.write_line(f"for tests/kept_seeds.txt: {seed} {report.nodeid}")
     if sampling.is_sampled(config):
         terminalreporter.write_line(sampling.summary(config))

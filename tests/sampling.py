@@ -1,14 +1,13 @@
 """Selects the tests of a run from ODRADEK_SAMPLE, which the Makefile sets, and seeds them.
 
 - `quick`: the tests in `quick_selection.txt`. Other files are not even imported.
-- `fixed`, or unset: every file, with a sample of the long searches that never changes. CI runs this.
+- `fixed`, or unset: a fixed seed, and a sample of the slow tests that the commit selects, or ODRADEK_ROTATION. CI runs this.
 - `fresh`: another sample, with a fresh seed. Any other word is used as that seed.
 - `all`: every test, with a fresh seed.
 
 A sample has one in so many of a file's tests with the mark `sampled`. With `sampled_files` it has one in so many files, for tests that
-share an expensive start. The mark `always` and the quick selection override this, as does naming a file or a test.
-
-Every sample omits the groups of `passed_groups.toml` that have passed with the same inputs. It never omits what `required.py` selects.
+share an expensive start and for `slow_files.txt`. Every test is in at least one sample in five, on average.
+The mark `always`, the quick selection and `required.py` override this, as does naming a file or a test.
 
 ODRADEK_SEED overrides the seed. A test's input depends only on that seed and on the test's id.
 """
@@ -18,6 +17,7 @@ from __future__ import annotations
 import hashlib
 import os
 import random
+import subprocess
 from collections import defaultdict
 from collections.abc import Collection, Sequence
 from pathlib import Path
@@ -26,13 +26,15 @@ from typing import Final
 import pytest
 
 from tests import required
-from tests.passed_groups import unchanged_groups
 
 MARK: Final = "sampled"
 FILES_MARK: Final = "sampled_files"
 ALWAYS_MARK: Final = "always"
 SAMPLE_VARIABLE: Final = "ODRADEK_SAMPLE"
 SEED_VARIABLE: Final = "ODRADEK_SEED"
+ROTATION_VARIABLE: Final = "ODRADEK_ROTATION"
+ONE_IN_MAX: Final = 5
+SLOW_FILES_ONE_IN: Final = 4
 QUICK: Final = "quick"
 FIXED: Final = "fixed"
 FRESH: Final = "fresh"
@@ -61,6 +63,7 @@ class Selection:
 
 
 QUICK_SELECTION: Final = Selection(entries_of("quick_selection.txt"))
+SLOW_FILES: Final = frozenset(entries_of("slow_files.txt"))
 
 
 def configure(config: pytest.Config) -> None:
@@ -69,6 +72,18 @@ def configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", f"{ALWAYS_MARK}: a kill test or a release test, which every sample has")
     # The workers inherit the variable.
     os.environ.setdefault(SEED_VARIABLE, {QUICK: FIXED, FRESH: fresh_seed(), ALL: fresh_seed()}.get(SAMPLE, SAMPLE))
+    if ROTATION_VARIABLE not in os.environ:
+        os.environ[ROTATION_VARIABLE] = rotation_of(run_seed(), config.rootpath)
+
+
+def rotation_of(seed: str, checkout: Path) -> str:
+    """The word that selects the slow tests. With the fixed seed it is the commit, or a fresh word outside a repository."""
+    if seed != FIXED:
+        return seed
+    try:
+        return subprocess.check_output(["git", "rev-parse", "HEAD"], cwd=checkout, text=True, stderr=subprocess.DEVNULL)[:8]
+    except (OSError, subprocess.CalledProcessError):
+        return fresh_seed()
 
 
 def fresh_seed() -> str:
@@ -102,9 +117,7 @@ def sample(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Remove the tests that this run omits from `items`."""
     if not is_sampled(config):
         return
-    kept = selected(items, None if SAMPLE == QUICK else run_seed())
-    passed_files = tuple(f"{path}::" for group in unchanged_groups() for path in group.tests)
-    kept = {name for name in kept if not name.startswith(passed_files)}
+    kept = selected(items, None if SAMPLE == QUICK else os.environ[ROTATION_VARIABLE])
     if SAMPLE != QUICK:
         kept |= required.additions([item.nodeid for item in items], kept, required.citations())
     config.hook.pytest_deselected(items=[item for item in items if item.nodeid not in kept])
@@ -126,25 +139,34 @@ def _drawn(items: Sequence[pytest.Item], seed: str) -> set[str]:
     for item in items:
         # The path is relative, so that the sample does not depend on where the checkout is.
         path = item.nodeid.partition("::")[0]
-        if mark := item.get_closest_marker(MARK):
-            tests[path, mark.kwargs["one_in"]].add(item.nodeid)
-        if mark := item.get_closest_marker(FILES_MARK):
-            files[mark.kwargs["one_in"]][path].add(item.nodeid)
+        file_one_in = _one_in(item, FILES_MARK, SLOW_FILES_ONE_IN if path in SLOW_FILES else 1)
+        files[file_one_in][path].add(item.nodeid)
+        # The chances of both draws multiply.
+        test_one_in = min(_one_in(item, MARK, 1), ONE_IN_MAX // file_one_in)
+        tests[path, test_one_in].add(item.nodeid)
     omitted = {name for (_, one_in), names in tests.items() for name in left_out(names, one_in, seed)}
     omitted |= {name for one_in, by_path in files.items() for path in left_out(by_path, one_in, seed) for name in by_path[path]}
     return {item.nodeid for item in items} - omitted
 
 
+def _one_in(item: pytest.Item, mark_name: str, default: int) -> int:
+    mark = item.get_closest_marker(mark_name)
+    one_in = default if mark is None else mark.kwargs["one_in"]
+    if one_in > ONE_IN_MAX:
+        raise pytest.UsageError(f"{item.nodeid}: a test must run at least once in {ONE_IN_MAX} samples; lower its one_in={one_in}")
+    return one_in
+
+
 def summary(config: pytest.Config) -> str:
     """What the run omitted, and how to run it."""
     if SAMPLE != QUICK:
-        omitted = ["part of the long searches", *(f"the unchanged group {group.name}" for group in unchanged_groups())]
-        return f"omitted: {', '.join(omitted)}; `make test SAMPLE={run_seed()}` repeats this sample, SAMPLE=all runs them"
+        command = f"{ROTATION_VARIABLE}={os.environ[ROTATION_VARIABLE]} make test SAMPLE={run_seed()}"
+        return f"omitted: part of the slow tests; `{command}` repeats this sample, and SAMPLE=all runs them"
     ignored = [is_ignored(config, path) for path in Path(__file__).parent.rglob("test_*.py")]
     return (
         f"omitted: the compiled build, mypy, the check of generated files, and {sum(ignored)} of {len(ignored)} test files: slow tests,\n"
         "  kill and upgrade tests, and those that need Java, Go, Node.js, a database or a browser.\n"
-        "  `make test SAMPLE=fixed` runs them as CI does, with a sample of the long searches; SAMPLE=all runs every test."
+        "  `make test SAMPLE=fixed` runs them as CI does, with a sample of the slow tests; SAMPLE=all runs every test."
     )
 
 

@@ -113,7 +113,7 @@ def test_overview_reports_drops_and_a_failed_task_and_names_the_query(pipeline, 
 
 
 @pytest.mark.parametrize("path", OTHER_PAGES)
-@pytest.mark.sampled(one_in=6)
+@pytest.mark.sampled(one_in=5)
 def test_page_has_no_accessibility_violation(page, path):
     assert page.goto(path).ok
     assert accessibility_violations(page) == []

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import subprocess
+from collections import Counter
 from types import SimpleNamespace
 
 import pytest
 from hypothesis import given, strategies
 
-from tests.sampling import QUICK_SELECTION, Selection, left_out, selected
+from tests.sampling import FIXED, QUICK_SELECTION, SLOW_FILES, Selection, left_out, rotation_of, selected
 
 NAMES = [f"tests/test_kills.py::test_{number}" for number in range(10)]
 
@@ -44,6 +46,34 @@ def test_every_sample_includes_the_quick_selection_and_the_kill_tests():
         omitted = {one.nodeid for one in items} - selected(items, str(seed))
         assert len(omitted) == 6
         assert omitted < {one.nodeid for one in files}
+
+
+def test_every_slow_test_is_in_one_sample_in_five_even_with_both_marks():
+    marks = pytest.mark.sampled_files(one_in=4), pytest.mark.sampled(one_in=3)
+    items = [item(f"tests/test_{file}.py::test_{number}", *marks) for file in range(4) for number in range(3)]
+    items += [item(f"{path}::test") for path in sorted(SLOW_FILES)[:4]]
+
+    counts = Counter(name for rotation in range(1_000) for name in selected(items, str(rotation)))
+
+    assert [test.nodeid for test in items if not 200 <= counts[test.nodeid] <= 300] == []
+    with pytest.raises(pytest.UsageError, match="at least once in 5"):
+        selected([item(NAMES[0], pytest.mark.sampled(one_in=6))], "any")
+
+
+def test_fixed_sample_rotates_with_the_commit(tmp_path):
+    git = ["git", "-C", tmp_path, "-c", "user.name=test", "-c", "user.email=test@example.com", "-c", "commit.gpgsign=false"]
+    subprocess.run([*git, "init", "--quiet"], check=True)
+    rotations = []
+    for subject in ("first", "second"):
+        subprocess.run([*git, "commit", "--quiet", "--allow-empty", "--message", subject], check=True)
+        rotations.append(rotation_of(FIXED, tmp_path))
+
+    assert rotations[0] != rotations[1] == rotation_of(FIXED, tmp_path)
+    assert rotation_of("4a5cea7a", tmp_path) == "4a5cea7a"
+
+
+def test_slow_files_exist(pytestconfig):
+    assert [path for path in SLOW_FILES if not (pytestconfig.rootpath / path).is_file()] == []
 
 
 def test_selection_reaches_only_the_paths_that_hold_its_tests():

@@ -21,7 +21,6 @@ def test_all_recorded_views_get_their_released_plans(recordings):
     assert sum(map(len, found)) >= 200
 
 
-@pytest.mark.sampled(one_in=10)
 @pytest.mark.parametrize("part", range(20))
 def test_recorded_views_continue_with_their_state(recordings, part):
     assert [one for recording in recordings[part::20] for one in continued(recording)] == []

@@ -19,7 +19,7 @@ def test_a_sweep_has_every_crash_point(is_automatic):
         assert {crash_point(seed, stage, round_index) for seed in seeds for round_index in range(ROUNDS)} == set(points)
 
 
-@pytest.mark.sampled(one_in=6)
+@pytest.mark.sampled(one_in=5)
 @pytest.mark.parametrize("seed", [4, 7, 10, 13, 16, 19])
 def test_nothing_is_lost_or_duplicated(seed):
     outcome = simulate_elasticity(seed)
