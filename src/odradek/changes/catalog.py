@@ -82,7 +82,7 @@ class CatalogTable(msgspec.Struct, frozen=True, omit_defaults=True):
     topic_id: str = ""
     # For a blocked table: whether its repair is retried, so that its topic can get a repair's events at any time.
     is_retried: bool = False
-    # Why the running snapshot will not be enough, so that the table has to be read again.
+    # Why the running snapshot is waiting, or will not be enough.
     setback: str = ""
     # Set if the repair is a *fill*: the lower-case names of the columns that were added, dropped or renamed. All others are ready.
     # It also has the columns with a value that their type cannot hold. Without a repair, such a table is BLOCKED.
@@ -90,6 +90,8 @@ class CatalogTable(msgspec.Struct, frozen=True, omit_defaults=True):
     # After a fill, these refine `ready_offsets`: the end offsets with which each filled column became ready, and those for all others.
     filled_offsets: dict[str, tuple[int, ...]] = {}
     base_offsets: tuple[int, ...] | None = None
+    # The estimated time until its first snapshot has been read, including the tables before it.
+    seconds_left: int | None = None
     # The columns with a `missing_value` that the last event of some row may still lack.
     unpublished: tuple[str, ...] = ()
 

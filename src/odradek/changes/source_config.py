@@ -17,6 +17,10 @@ from odradek.changes.url_options import LIBPQ_OPTIONS, TLS_OPTIONS
 CONNECTOR_CLASSES: Final = {POSTGRESQL: "postgres-changes", MYSQL: "mysql-changes"}
 # A larger change blocks its table.
 RECORD_BYTES_MAX: Final = 16 << 20
+# A view that falls further behind skips to a later commit. Retention deletes whole segments.
+TRANSACTION_BYTES_MAX: Final = 1 << 30
+_TRANSACTION_SEGMENT_BYTES: Final = 64 << 20
+_BATCH_BYTES: Final = 256 << 10
 # The setting for each option of a URL.
 _OPTIONS: Final = {
     POSTGRESQL: {name: f"database.{name}" for name in TLS_OPTIONS},
@@ -65,6 +69,7 @@ def source_config(
         "database.user": url.user,
         "topic.prefix": prefix,
         "table.catalog": "true",
+        "snapshot.while.streaming": "true",
         "topic.repair": "true",
         "topic.repair.check.interval.ms": "1000",
         "record.format": "debezium",
@@ -74,6 +79,12 @@ def source_config(
         "topic.creation.default.partitions": str(partitions),
         "topic.creation.default.replication.factor": str(replicas),
         "topic.creation.default.max.message.bytes": str(RECORD_BYTES_MAX),
+        "topic.creation.groups": "transactions",
+        "topic.creation.transactions.include": _escaped(f"{prefix}.transaction"),
+        "topic.creation.transactions.retention.bytes": str(TRANSACTION_BYTES_MAX),
+        "topic.creation.transactions.segment.bytes": str(_TRANSACTION_SEGMENT_BYTES),
+        "producer.override.compression.type": "lz4",
+        "producer.override.batch.size": str(_BATCH_BYTES),
         "producer.override.max.request.size": str(RECORD_BYTES_MAX),
     }
     if url.password is not None:

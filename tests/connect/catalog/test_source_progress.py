@@ -89,7 +89,7 @@ def test_a_snapshot_reports_a_lost_position_before_it_ends(shop, monkeypatch):
 
     monkeypatch.setattr(source_class(shop), "poll", poll_when_permitted)
     shop.sql("CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t VALUES (1), (2), (3), (4), (5)")
-    shop.start(max_batch_size="1", snapshot_fetch_size="1")
+    shop.start(max_batch_size="1", snapshot_fetch_size="1", snapshot_while_streaming="false")
     wait_until(lambda: shop.records(f"{shop.name}.{shop.schema}.t"))
     assert shop.catalog().progress.setback == ""
     if shop.is_postgres:

@@ -20,6 +20,7 @@ from odradek.connect.converters.avro_schemas import avro_of
 from odradek.connect.data.errors import DataError
 from odradek.connect.error_redaction import error_redactor
 from odradek.connect.plugin.errors import ConnectError, RetriableError
+from odradek.connect.repair.first_snapshots import FirstSnapshots
 from odradek.connect.repair.job import Parts
 from odradek.connect.repair.odd_values import OddValues
 from odradek.connect.repair.progress import Progress
@@ -44,8 +45,8 @@ class _Description(NamedTuple):
 class CatalogTopic:
     """`snapshot_rows` has the progress of the initial snapshot, by topic."""
 
-    def __init__(self, plan: TaskPlan, parts: Parts, odd_values: OddValues, progress: Progress) -> None:
-        self._odd_values = odd_values
+    def __init__(self, plan: TaskPlan, parts: Parts, odd_values: OddValues, progress: Progress, snapshots: FirstSnapshots) -> None:
+        self._odd_values, self._snapshots = odd_values, snapshots
         self._parts, self._watch, self._capture = parts, parts.watch, parts.capture
         self._progress, self._state = progress, progress.state
         settings = parts.capture.settings
@@ -125,6 +126,7 @@ class CatalogTopic:
         published = self._published.tables.get(table.collection)
         if published is not None and not (with_progress and table.is_settling):
             table = replace(table, rows=published.rows, estimated_rows=published.estimated_rows)
+            table = replace(table, seconds_left=published.seconds_left if table.is_settling else None)
         return table != published
 
     async def _with_ready_offsets(self, tables: Sequence[CatalogTable]) -> list[CatalogTable]:
@@ -178,7 +180,7 @@ class CatalogTopic:
     def _with_status(self, description: _Description, published: CatalogTable | None) -> CatalogTable:
         table = description.table
         shape, state = self._watch.shapes[table.collection], self._watch.states[table.collection]
-        rows = state.rows if state.is_pending else self.snapshot_rows.get(table.topic, 0)
+        rows = state.rows if state.is_pending else self._snapshots.row_counts.get(table.collection, self.snapshot_rows.get(table.topic, 0))
         facts = TableFacts(
             previous=None if published is None else published.status,
             obstacle=shape.problem or self._redacted(table.problem or state.problem),
@@ -193,9 +195,9 @@ class CatalogTopic:
             filling |= {column.lower() for column in odd_columns}
             if status is TableStatus.READY:
                 status, problem = TableStatus.BLOCKED, self._odd_values.problem(table.collection)
-        setback = ""
+        setback = self._redacted(self._snapshots.setback(table.collection))
         # A snapshot always leaves a table without a key to a repair.
-        if self._capture.is_snapshotting and facts.repair_reason and not (facts.obstacle or shape.has_row_keys):
+        if self._capture.is_snapshotting and facts.repair_reason and not (facts.obstacle or shape.has_row_keys or state.first_snapshot):
             setback = f"it will be read again after the snapshot, because {facts.repair_reason}"
         return replace(
             table,
@@ -208,6 +210,7 @@ class CatalogTopic:
             rows=rows,
             is_retried=status is TableStatus.BLOCKED and state.is_pending and not shape.problem,
             setback=setback,
+            seconds_left=self._snapshots.seconds_left.get(table.collection),
             estimated_rows=_details(shape).estimated_rows,
             topic_id=self._watch.topic_infos[table.collection].topic_id.hex(),
         )

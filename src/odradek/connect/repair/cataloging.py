@@ -16,6 +16,7 @@ from odradek.connect.data.record import ConnectRecord
 from odradek.connect.plugin.errors import RetriableError
 from odradek.connect.repair.barriers import Barriers, Requests
 from odradek.connect.repair.catalog_topic import CatalogTopic
+from odradek.connect.repair.first_snapshots import FirstSnapshots
 from odradek.connect.repair.job import Parts
 from odradek.connect.repair.odd_values import OddValues
 from odradek.connect.repair.progress import Progress
@@ -33,9 +34,9 @@ class _Goal(NamedTuple):
 class Cataloging:
     """Its methods need the turn. After each, the caller must cancel outdated jobs."""
 
-    def __init__(self, plan: TaskPlan, parts: Parts, odd_values: OddValues, progress: Progress) -> None:
+    def __init__(self, plan: TaskPlan, parts: Parts, odd_values: OddValues, progress: Progress, snapshots: FirstSnapshots) -> None:
         self._parts, self._capture = parts, parts.capture
-        self._catalog, self._barriers = CatalogTopic(plan, parts, odd_values, progress), Barriers(parts, progress)
+        self._catalog, self._barriers = CatalogTopic(plan, parts, odd_values, progress, snapshots), Barriers(parts, progress)
         self._progress, self._state = progress, progress.state
         self._goal: _Goal | None = None
 

@@ -24,6 +24,7 @@ from odradek.connect.plugin.errors import ConnectError, RetriableError, Toleranc
 from odradek.connect.repair.cataloging import Cataloging
 from odradek.connect.repair.drift import Drift
 from odradek.connect.repair.earlier_rows import EarlierRows
+from odradek.connect.repair.first_snapshots import FirstSnapshots
 from odradek.connect.repair.job import Parts, TableJob
 from odradek.connect.repair.keyless_job import KeylessJob
 from odradek.connect.repair.known_exclusions import KnownExclusions
@@ -100,11 +101,14 @@ class Repairs:
         self._truncates = SkippedTruncates(self._parts)
         self._drift = Drift(self._parts, offsets)
         self._unsettled = UnsettledTopics(plan, self._parts) if capture.settings.provide_transaction_metadata else None
-        self._cataloging = Cataloging(plan, self._parts, self._odd_values, progress) if capture.settings.table_catalog else None
+        self._snapshots = FirstSnapshots(self._parts, progress, self.record_bytes_max)
+        self._cataloging = (
+            Cataloging(plan, self._parts, self._odd_values, progress, self._snapshots) if capture.settings.table_catalog else None
+        )
         self._progress = progress
         self._row_keys = RowKeys()
         self._earlier_rows = None if capture.partial_rows is None else EarlierRows(self._parts, capture.partial_rows, self._odd_values)
-        self._size_limits = SizeLimits(plan.client)
+        self._size_limits = SizeLimits(plan.client, has_catalog=capture.settings.table_catalog)
         # The warnings of an earlier configuration with the setting must end.
         self._has_old_warnings = not capture.settings.topic_repair and any(one.definition for one in self._watch.states.values())
         self._requests: dict[str, TableRequest] = {}
@@ -133,6 +137,7 @@ class Repairs:
             # A view can be created as soon as the watch has created the topics of its tables.
             await self._unsettled.publish()
         await self._watch.start()
+        self._snapshots.start()
         await self._drift.start(is_enabled=not (self._capture.settings.topic_repair or self._problem(REPAIR)))
         if self._cataloging:
             await self._cataloging.start()
@@ -288,6 +293,7 @@ class Repairs:
         if self._capture.connection_count and not self._capture.is_snapshotting:
             await self._drift.check_if_due()
         if self._cataloging:
+            await self._snapshots.advance()
             await self._odd_values.settle()
             await self._cataloging.after_send()
             await self._drop_outdated_jobs()
@@ -320,7 +326,7 @@ class Repairs:
             return REPAIR, self._accept_repair(waiting[REPAIR])
         now_s = time.monotonic()
         pending = [name for name, state in self._watch.states.items() if state.is_pending and not self._watch.is_ruled_out(name)]
-        if due := [name for name in pending if self._retry_s.get(name, 0.0) <= now_s]:
+        if due := [name for name in pending if not self._watch.states[name].first_snapshot and self._retry_s.get(name, 0.0) <= now_s]:
             # A table that is truncated again and again must not hold back the others.
             name = min(due, key=lambda one: (one <= self._job_name, one))
             return name, self._repair(name)
@@ -420,7 +426,9 @@ class Repairs:
 
     def _report(self) -> None:
         """The task's status names the topics that differ. Their counts change too often for the status topic."""
-        shown = {name: one.shown() for name, one in self._watch.states.items() if one.is_pending or one.foreign}
+        shown = {
+            name: one.shown() for name, one in self._watch.states.items() if (one.is_pending and not one.first_snapshot) or one.foreign
+        }
         lines = [
             f"the topic of {name} " + (f"may differ from it: {one['problem']}" if one["problem"] else f"is being repaired: {one['reason']}")
             for name, one in sorted(shown.items(), key=lambda item: not item[1]["problem"])[:NOTICE_TABLES_MAX]

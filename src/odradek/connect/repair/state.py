@@ -65,6 +65,8 @@ class TableState(NamedTuple):
     has_skipped_truncate: bool = False
     # The text of the pending repair's `Scope`, unless it covers the whole table.
     scope: str = ""
+    # While `first_snapshots` reads the table: its position, as JSON. A repair with a `scope` follows it.
+    first_snapshot: str = ""
 
     @classmethod
     def of(cls, fields: Fields) -> TableState:
@@ -78,7 +80,7 @@ class TableState(NamedTuple):
     def filling(self) -> frozenset[str]:
         """The only columns in which the topic differs from the table, while a fill is running."""
         scope = Scope.parse(self.scope)
-        return scope.columns if scope is not None and self.is_pending and not self.problem else frozenset()
+        return scope.columns if scope is not None and self.is_pending and not (self.problem or self.first_snapshot) else frozenset()
 
     def shown(self) -> dict[str, Any]:
         """The REST representation."""

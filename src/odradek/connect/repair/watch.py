@@ -35,6 +35,7 @@ CHECK_DELAY_S_MAX: Final = 60.0
 RETRY_S: Final = 1.0
 # With `table.catalog`, a cheap probe detects DDL, so only the topics and the privileges need this check.
 UNPROMPTED_CHECK_INTERVAL_S: Final = 30.0
+_FIRST_SNAPSHOT: Final = "its first snapshot is not complete"
 _COLUMNS_CHANGED: Final = "columns were added, dropped or renamed"
 
 
@@ -69,6 +70,8 @@ class Watch:
         self.revision = 0
         self._due_s, self._is_flushed = 0.0, True
         self._has_catalog = capture.settings.table_catalog
+        # Whether `first_snapshots` replaces the initial snapshot of the source.
+        self._reads_while_streaming = capture.starts_with_snapshot and capture.settings.snapshot_while_streaming
         # The result of the probe before the last check; when the next probe is due, and from when a change prompts one.
         self._definitions: object = None
         self._probe_due_s = self._probe_allowed_s = 0.0
@@ -81,12 +84,20 @@ class Watch:
         """The first check precedes the initial snapshot, so that it reveals DDL during the snapshot."""
         if self._is_automatic:
             await self._check((), is_snapshot_next=self._capture.starts_with_snapshot)
+            if self._reads_while_streaming:
+                await self._plan_first_snapshots()
         elif repaired := [state.topic for state in self.states.values() if state.topic and state.definition]:
             await self._announcements.withdraw(repaired)
         for name, state in () if self._is_automatic else self.states.items():
             if not state.is_pending:
                 await self.update(name, definition="")  # so that turning the setting on again repairs the table
         await self._flush()
+
+    async def _plan_first_snapshots(self) -> None:
+        for name in self.shapes:
+            if self.states[name].first_snapshot or not self.states[name].is_pending:
+                await self.update(name, phase=Phase.SNAPSHOTTING.value, reason=_FIRST_SNAPSHOT, scope=Scope().text, first_snapshot="{}")
+                self._is_flushed = False
 
     async def refreshed(self) -> None:
         """Wait for a new check, without the turn. If it finds that the caller's table has changed, the caller is cancelled."""
@@ -134,6 +145,10 @@ class Watch:
             position="",
             scope="" if scope is None else scope.text,
         )
+        if state.first_snapshot and self.states[name].scope:
+            await self.update(name, phase=state.phase, rows=state.rows)
+        else:
+            await self.update(name, first_snapshot="")
         shape = self.shapes.get(name)
         if self._has_catalog and shape is not None and (shape.problem or shape.has_row_keys):
             await self.update(name, problem=shape.problem, is_suspended=True)
@@ -244,7 +259,9 @@ class Watch:
         started_ms = wall_clock_ms()
         definitions = await self._probe() if self._has_catalog else None
         self.shapes = {str(one.table): one for one in await self._capture.in_thread(self._capture.shapes)}
-        if self._has_catalog:
+        if self._reads_while_streaming:
+            self._capture.control.unsnapshotted = set(self.shapes)
+        elif self._has_catalog:
             self._capture.control.unsnapshotted = {name for name, shape in self.shapes.items() if shape.problem or shape.has_row_keys}
         self.topic_of = {name: self._outlet.routed(table_topic(settings, one.table)) for name, one in self.shapes.items()}
         self._tables_by_topic = {table_topic(settings, one.table): name for name, one in self.shapes.items()}

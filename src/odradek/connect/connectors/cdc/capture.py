@@ -10,6 +10,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Collection, Generator, Mapping, Sequence
 from typing import Any, Final, NamedTuple, Protocol, TypeVar
 
+from odradek.connect.connectors.cdc.column_chunks import ColumnChunk
 from odradek.connect.connectors.cdc.envelope import ChangeEvents, UnconvertibleValue, Values
 from odradek.connect.connectors.cdc.incremental import ChunkSource, Window, Windows
 from odradek.connect.connectors.cdc.log_news import LogNews
@@ -214,6 +215,10 @@ class Capture(ABC):
         """The next chunk. None if it could lack a change that was streamed, which is briefly invisible. Raises UnreadableTable."""
 
     @abstractmethod
+    def read_columns(self, table: Table, after: Sequence[str], limit: int) -> ColumnChunk | None:
+        """The next rows by primary key, with every streamed change. None at the end. Raises TableBusy and UnreadableTable."""
+
+    @abstractmethod
     def _source(self, table: Table, time_us: int) -> dict[str, Any]: ...
 
     def source(self, table: Table) -> dict[str, Any]:
@@ -223,6 +228,8 @@ class Capture(ABC):
     @property
     def is_awaited_passed(self) -> bool:
         if self.control.barrier is not None and self.has_passed(self.control.barrier):
+            return True
+        if self.control.snapshot_turn is not None and self.has_passed(self.control.snapshot_turn):
             return True
         return self.control.awaited is not None and self.has_passed(self.control.awaited)
 

@@ -165,6 +165,12 @@ class ChangeEvents:
             record.key, record.key_schema = {ROW_KEY: self._digest(value["before" if after is None else "after"])}, self._key_schema
         return record
 
+    def convert_columns(self, columns: Sequence[Sequence[Any]]) -> tuple[dict[str, Sequence[Any]], dict[str, Sequence[Any]]]:
+        """The fields of many keys and rows, by name. A value that cannot be converted becomes an exception, which no schema accepts."""
+        fields = {field.name: field for field in (*self._keys, *self._fields)}
+        values = {name: _converted(field, columns[field.position]) for name, field in fields.items()}
+        return {field.name: values[field.name] for field in self._keys}, {field.name: values[field.name] for field in self._fields}
+
     def _digest(self, row: Mapping[str, Any]) -> str:
         """It includes the types, so that a repair writes all rows again after a migration."""
         content = [(field.name, field.schema.type, field.schema.name, row[field.name]) for field in self._fields]
@@ -269,6 +275,23 @@ class ChangeEvents:
         if mode == "warn":
             log.warning("a column value was replaced with null", extra={"column": column, "reason": reason})
         return None
+
+
+def _converted(field: EventField, column: Sequence[Any]) -> Sequence[Any]:
+    if field.if_null is not None:
+        return [field.if_null] * len(column)
+    read = field.read
+    try:
+        return [None if value is None else read(value) for value in column]
+    except (ValueError, OverflowError):
+        return [None if value is None else _value_or_error(read, value) for value in column]
+
+
+def _value_or_error(read: Callable[[Any], Any], value: Any) -> Any:
+    try:
+        return read(value)
+    except (ValueError, OverflowError) as error:
+        return error
 
 
 def table_topic(settings: CdcSettings, table: Table) -> str:

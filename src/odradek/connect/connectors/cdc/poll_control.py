@@ -18,6 +18,9 @@ class PollControl:
     # A poll returns when one of these positions has passed. `Turns` sets the first for a job, and `Cataloging` the second.
     awaited: LogPosition | None = None
     barrier: LogPosition | None = None
+    # `FirstSnapshots` sets these: whether it has work, and a position like the two above.
+    has_snapshot: bool = False
+    snapshot_turn: LogPosition | None = None
     # `Barriers` sets this from another thread, to end a poll that waits for changes.
     is_woken: bool = False
     # `Watch` sets these: the tables with a compacted topic, and those that an initial snapshot leaves to a repair.
@@ -27,4 +30,4 @@ class PollControl:
     @property
     def is_hurried(self) -> bool:
         """Whether a poll must not wait for changes."""
-        return self.has_job or self.is_woken or self.barrier is not None
+        return self.has_job or self.has_snapshot or self.is_woken or self.barrier is not None

@@ -39,6 +39,10 @@ class CdcSettings(ExactSourceSettings, TlsSettings):
         "It implies topic.repair, and [changes some records](reference/cdc.md#the-table-catalog).",
         default=False,
     )
+    snapshot_while_streaming: bool = setting(
+        "Stream from the start, and [read the tables in chunks](reference/cdc.md#snapshots-while-streaming). It needs table.catalog.",
+        default=False,
+    )
     topic_repair_check_interval_ms: int = setting(
         "How often to check the definitions of the tables, and with topic.repair also the topics.", default=5_000, minimum=100
     )
@@ -179,6 +183,8 @@ class CdcSettings(ExactSourceSettings, TlsSettings):
             problems["topic.prefix"] = 'Missing required configuration "topic.prefix" which has no default value.'
         if self.table_catalog and not _CATALOG_PREFIX.fullmatch(self.topic_prefix):
             problems["table.catalog"] = "table.catalog=true needs a topic.prefix of at most 100 letters, digits, dots, _ and -"
+        if self.snapshot_while_streaming and not self.table_catalog:
+            problems["snapshot.while.streaming"] = "snapshot.while.streaming=true needs table.catalog=true"
         if unknown := set(self.skipped_operations) - {"c", "u", "d", "t", "none"}:
             problems["skipped.operations"] = f"skipped.operations accepts c, u, d, t and none, but not {', '.join(sorted(unknown))}"
         return problems

@@ -8,6 +8,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, final
 
 from odradek.connect.connectors.cdc.capture import Capture, Details, InThread, LogPosition, Shape, WholeTable, wait_briefly
+from odradek.connect.connectors.cdc.column_chunks import NOT_VISIBLE, ColumnChunk, TableBusy
 from odradek.connect.connectors.cdc.envelope import ChangeEvents
 from odradek.connect.connectors.cdc.incremental import UnreadableTable, Window
 from odradek.connect.connectors.cdc.row_ranges import RowRange, ValueKind
@@ -166,13 +167,30 @@ class MySqlCapture(Capture):
     def has_passed(self, position: LogPosition) -> bool:
         return self.binlog is not None and self.binlog.is_between_transactions and self.binlog.reached >= position
 
-    def read_window(self, progress: Progress, size: int) -> tuple[Window, Progress] | None:
+    def _prepare_chunk(self) -> bool:
+        """Whether the next chunk will include every streamed change."""
         if (binlog := self.binlog) is None:
-            return None
+            return False
         is_tracked = self._server.is_mariadb or bool(binlog.position.gtids)
         # Without GTIDs or a pause between commits, only its locks show that a transaction in MySQL's binlog is not visible yet.
         self._chunks.checks_locks = not (is_tracked or self._server.await_commits(_COMMITS_WAIT_S))
-        if is_tracked and not wait_briefly(lambda: self._is_visible(binlog)):
+        return not is_tracked or wait_briefly(lambda: self._is_visible(binlog))
+
+    def read_columns(self, table: Table, after: Sequence[str], limit: int) -> ColumnChunk | None:
+        if not self._prepare_chunk():
+            raise TableBusy(NOT_VISIBLE)
+        if self._chunks.checks_locks:
+            limit = min(limit, self.settings.incremental_snapshot_chunk_size)
+        try:
+            chunk = self._chunks.read_columns(table, after, limit)
+        except RowsLocked as error:
+            raise TableBusy("a transaction is changing its next rows") from error
+        if self._is_denied(table):
+            raise UnreadableTable(_UNREADABLE)
+        return chunk
+
+    def read_window(self, progress: Progress, size: int) -> tuple[Window, Progress] | None:
+        if not self._prepare_chunk():
             return None
         try:
             found = self._windows.read(progress, min(size, self._chunk_size))

@@ -4,8 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
+from decimal import InvalidOperation
+from functools import partial
 from typing import Final, final
 
+from odradek.connect.connectors.cdc.column_chunks import ColumnChunk, TableBusy
 from odradek.connect.connectors.cdc.incremental import Chunk, KeyRange, UnreadableTable
 from odradek.connect.connectors.cdc.selection import Table
 from odradek.connect.connectors.cdc.signals import Request, Signal
@@ -54,6 +57,21 @@ class MySqlChunks:
         with self._permanent_errors(UnreadableTable):
             found = list(self._server.snapshot(table, keys, is_chunk=True, checks_locks=self.checks_locks))
         return Chunk(self._records.of_table(table, found[0][0]) if found else None, [(row, key) for _, row, key in found])
+
+    def read_columns(self, table: Table, after: Sequence[str], limit: int) -> ColumnChunk | None:
+        """See `Capture.read_columns`. It also raises RowsLocked."""
+        try:
+            with self._permanent_errors(UnreadableTable):
+                key = self.primary_key(Request(table.schema, table.name))
+                if not key or len(after) not in (0, len(key)):
+                    raise UnreadableTable("its primary key has changed")
+                builder_of = partial(self._records.of_table, table)
+                return self._server.columns(table, KeyRange(key, after, limit=limit), builder_of, checks_locks=self.checks_locks)
+        except pymysql.MySQLError as error:
+            raise TableBusy(str(error)) from error
+        except (ConnectError, ValueError, InvalidOperation) as error:
+            # The stored key does not fit a column whose type has changed.
+            raise UnreadableTable(str(error)) from error
 
     def insert_signal(self, signal: Signal) -> None:
         """Raises ConnectError."""

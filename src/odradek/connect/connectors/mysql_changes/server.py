@@ -5,14 +5,17 @@ from __future__ import annotations
 import logging
 import re
 import time
-from collections.abc import Generator, Iterator, Mapping, Sequence
+from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack, closing, contextmanager, suppress
 from decimal import Decimal
-from itertools import starmap
+from itertools import chain, starmap
+from operator import length_hint
 from typing import Any, Final, NamedTuple, final
 
 from odradek.base.errors import Misuse
 from odradek.base.install_hint import install_command
+from odradek.connect.connectors.cdc.column_chunks import CHUNK_BYTES_MAX, CHUNK_S_MAX, ColumnChunk
+from odradek.connect.connectors.cdc.envelope import ChangeEvents
 from odradek.connect.connectors.cdc.incremental import KeyRange, UnreadableTable
 from odradek.connect.connectors.cdc.selection import Table
 from odradek.connect.connectors.jdbc.address import MYSQL_DRIVER
@@ -46,6 +49,11 @@ _WRITE_TIMEOUT_S: Final = 86_400
 _SESSION: Final = f"SET time_zone = '+00:00', net_write_timeout = {_WRITE_TIMEOUT_S}, sql_select_limit = {2**64 - 1}"
 # A lock request is soon withdrawn and retried. If the worker stalls while it has the lock, the server ends the session.
 _LOCKING_SESSION: Final = "SET SESSION lock_wait_timeout = 1, wait_timeout = 1"
+# A chunk checks its size after this many rows.
+_FETCH_ROWS: Final = 16
+_VALUE_BYTES: Final = 8
+# The types whose values `_strict_value` or `_snapshot_value` can change.
+_ADJUSTED_TYPES: Final = frozenset({*DATE_TYPES, "enum", "set", "bit"})
 COMMITS_WAIT_S: Final = 3.0
 _COMMITS_RETRY_S: Final = 0.002
 _PARSE_ERROR: Final = 1064
@@ -249,7 +257,45 @@ class Server:
         A whole table is read by its primary key, and from its start if that is no longer `keys.key`. A chunk raises UnreadableTable if
         its key does not order the rows. With `checks_locks`, the query fails if a transaction is changing one of them.
         """
+        with closing(self._selected(table, keys, is_chunk=is_chunk, checks_locks=checks_locks)) as batches:
+            for definition, rows in batches:
+                kinds = list(definition.columns.values())
+                for row in rows:
+                    yield definition, list(map(self._value, row, kinds)), list(row[len(kinds) :])
+
+    def columns(
+        self, table: Table, keys: KeyRange, builder_of: Callable[[Definition], ChangeEvents], *, checks_locks: bool
+    ) -> ColumnChunk | None:
+        """Like a chunk of `snapshot`, within the limits of `column_chunks`. None if it has no rows."""
+        rows: list[Any] = []
+        size_bytes, end_s = 0, time.monotonic() + CHUNK_S_MAX
+        definition, is_complete = None, True
+        with closing(self._selected(table, keys, is_chunk=True, checks_locks=checks_locks, is_impatient=True)) as batches:
+            for current, batch in batches:
+                definition = current
+                rows += batch
+                size_bytes += sum(map(length_hint, chain.from_iterable(batch))) + _VALUE_BYTES * len(batch) * len(batch[0])
+                if size_bytes >= CHUNK_BYTES_MAX or time.monotonic() >= end_s:
+                    is_complete = False
+                    break
+        if definition is None:
+            return None
+        kinds = list(definition.columns.values())
+        columns = list(map(self._column, zip(*rows, strict=True), kinds))
+        return ColumnChunk(
+            builder_of(definition), columns, rows[-1][len(kinds) :], size_bytes, is_last=is_complete and len(rows) != keys.limit
+        )
+
+    def _column(self, values: Sequence[Any], kind: ColumnType) -> Sequence[Any]:
+        return [self._value(value, kind) for value in values] if kind.name in _ADJUSTED_TYPES else values
+
+    def _selected(
+        self, table: Table, keys: KeyRange, *, is_chunk: bool, checks_locks: bool, is_impatient: bool = False
+    ) -> Generator[tuple[Definition, Sequence[Any]], None, None]:
+        """Batches of the driver's rows, which end with the text of the key."""
         with closing(self.connect()) as connection, ExitStack() as stack:
+            if is_impatient:
+                _query(connection, "SET SESSION lock_wait_timeout = 1")
             name = f"{quoted(table.schema)}.{quoted(table.name)}"
             # The server's default level could return uncommitted rows, or lock every row.
             _query(connection, "SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ")
@@ -263,7 +309,6 @@ class Server:
             if is_chunk or definition.primary_key:
                 stack.enter_context(self._yielding(connection, name))
             key = keys.key if is_chunk else definition.primary_key if definition.is_resumable else ()
-            kinds = list(definition.columns.values())
             selected = [_expression(*one) for one in definition.columns.items()]
             selected += [
                 f"HEX({quoted(one)})" if definition.columns[one].name == "bytes" else f"CAST({quoted(one)} AS CHAR)" for one in key
@@ -272,8 +317,8 @@ class Server:
             cursor = connection.cursor(pymysql.cursors.SSCursor)
             cursor.execute(f"SELECT {', '.join(selected)} FROM {name} t {clauses}{' FOR SHARE NOWAIT' * checks_locks}", parameters)
             with self._cancelling(connection, cursor):
-                for row in cursor:
-                    yield definition, list(map(self._value, row, kinds)), list(row[len(kinds) :])
+                while rows := cursor.fetchmany(_FETCH_ROWS):
+                    yield definition, rows
 
     def _yielding(self, connection: Any, quoted_table: str) -> AbstractContextManager[None]:
         return yielding(self.connect, connection, quoted_table, (pymysql.MySQLError, OSError))

@@ -340,8 +340,9 @@ class MySqlChanges(CdcSource[MySqlSettings]):
         binlog, records = self._binlog, list[ConnectRecord]()
         end_s, binlog.has_waited = time.monotonic() + POLL_S_MAX, False
         # A read at the end of the binlog blocks until a heartbeat, which would delay a repair.
-        until = (self.capture.control.awaited or self.capture.log_end()) if self.capture.control.has_job else None
-        until = min(filter(None, (until, self.capture.control.barrier)), default=None)
+        control = self.capture.control
+        until = (control.awaited or control.snapshot_turn or self.capture.log_end()) if control.has_job or control.has_snapshot else None
+        until = min(filter(None, (until, control.barrier, control.snapshot_turn)), default=None)
         while len(records) < self.settings.max_batch_size and time.monotonic() < end_s and not self._incremental.is_due:
             if until is not None and self.capture.has_passed(until):
                 break

@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, final
 
 from odradek.connect.connectors.cdc.capture import Capture, InThread, LogPosition, Shape, WholeTable, wait_briefly
+from odradek.connect.connectors.cdc.column_chunks import NOT_VISIBLE, ColumnChunk, TableBusy
 from odradek.connect.connectors.cdc.envelope import ChangeEvents
 from odradek.connect.connectors.cdc.incremental import Window
 from odradek.connect.connectors.cdc.selection import Table
@@ -184,6 +185,13 @@ class PostgresCapture(Capture):
 
     def read_window(self, progress: Progress, size: int) -> tuple[Window, Progress] | None:
         return self._windows.read(progress, size) if wait_briefly(self.visibility.is_complete) else None
+
+    def read_columns(self, table: Table, after: Sequence[str], limit: int) -> ColumnChunk | None:
+        if not wait_briefly(self.visibility.is_complete):
+            raise TableBusy(NOT_VISIBLE)
+        chunk = self._chunks.read_columns(table, after, limit)
+        self.large_values.on_queried(table)
+        return chunk
 
     def _source(self, table: Table, time_us: int) -> dict[str, Any]:
         assert self.stream is not None, "a position has just passed"

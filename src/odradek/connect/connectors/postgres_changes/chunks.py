@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Generator, Iterator, Sequence
 from contextlib import contextmanager
-from typing import Any, final
+from typing import TYPE_CHECKING, Any, Final, final
 
 from odradek.connect.connectors.cdc.capture import WholeTable
+from odradek.connect.connectors.cdc.column_chunks import ColumnChunk, TableBusy
 from odradek.connect.connectors.cdc.incremental import Chunk, KeyRange, UnreadableTable
 from odradek.connect.connectors.cdc.selection import Table
 from odradek.connect.connectors.cdc.signals import Request, Signal
@@ -20,6 +21,12 @@ from odradek.connect.connectors.postgres_changes.settings import ChangesSettings
 from odradek.connect.connectors.postgres_changes.tables import CapturedTable, Tables
 from odradek.connect.connectors.postgres_changes.visibility import CURRENT_SNAPSHOT, visibility_in
 from odradek.connect.plugin.errors import ConnectError
+
+if TYPE_CHECKING:
+    from sqlalchemy import Connection
+
+# The stream waits for a chunk. Without statistics, the planner could sort the rest of the table for each one.
+_CHUNK_SESSION: Final = "SET TRANSACTION READ ONLY; SET lock_timeout = '250ms'; SET enable_sort = off; SET jit = off"
 
 
 @final
@@ -77,6 +84,38 @@ class PostgresChunks:
             builder = self._tables.records(connection, layout)
             rows = [row for batch in self._tables.rows(connection, captured, layout, keys) for row in batch]
             return Chunk(builder, [(row, [row[index] for index in indexes]) for row in rows])
+
+    def read_columns(self, table: Table, after: Sequence[str], limit: int) -> ColumnChunk | None:
+        """See `Capture.read_columns`."""
+        captured = self._find(Request(table.schema, table.name))
+        try:
+            with self._replication.snapshot_connection() as connection, self._replication.lock.yielding(connection):
+                return self._copy(connection, captured, after, limit)
+        except sqlalchemy.exc.DBAPIError as error:
+            raise (TableBusy if is_passing(error) else UnreadableTable)(reason_of(error)) from error
+        except ConnectError as error:
+            raise UnreadableTable(str(error)) from error
+
+    def _copy(self, connection: Connection, captured: CapturedTable, after: Sequence[str], limit: int) -> ColumnChunk | None:
+        # The connector's settings can be read without psycopg.
+        from odradek.connect.connectors.postgres_changes.copy_out import columns_of, copy_out
+
+        connection.exec_driver_sql(_CHUNK_SESSION)
+        # The query's lock keeps the definition valid. LOCK TABLE would need a privilege on all columns.
+        connection.exec_driver_sql(f"SELECT FROM {identifier(*captured.table[1:])} LIMIT 0", ())
+        self._tables.check_readable(connection, captured.table)
+        layout = self._tables.snapshot_layout(connection, captured)
+        key = layout.primary_key
+        if not key or not self._tables.keeps_snapshot_order(layout):
+            raise UnreadableTable("its primary key has changed")
+        builder = self._tables.records(connection, layout)
+        driver: Any = connection.connection.driver_connection
+        data, is_complete = copy_out(driver, *self._tables.range_query(captured, layout, KeyRange(key, after, limit=limit)))
+        if not data:
+            return None
+        columns = columns_of(data, len(layout.columns))
+        end = [str(columns[builder.positions[name]][-1]) for name in key]
+        return ColumnChunk(builder, columns, end, len(data), is_last=is_complete and len(columns[0]) < limit)
 
     def read_whole(self, table: Table) -> WholeTable:
         """Raises UnreadableTable."""

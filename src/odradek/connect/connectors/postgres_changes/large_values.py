@@ -56,6 +56,10 @@ class LargeValues:
         lsn: int = partial.record.value["source"]["lsn"]
         return lsn < self._queried_lsns.get(partial.builder.table, self._start_lsn)
 
+    def on_queried(self, table: Table) -> None:
+        """The topic gets values that may be newer than the stream."""
+        self._queried_lsns[table] = self.position()
+
     def position(self) -> int:
         return self._replication.wal_end()
 
@@ -83,7 +87,7 @@ class LargeValues:
 
     def _read_current(self, table: TableRecords, partials: Sequence[PartialRow]) -> None:
         found = self._current_rows.find_all(table, [tuple(partial.values) for partial in partials])
-        self._queried_lsns[table.table] = self.position()
+        self.on_queried(table.table)
         for partial, current in zip(partials, found, strict=True):
             if current is not None:
                 # A null has replaced the large value, and may not fit the event's schema.

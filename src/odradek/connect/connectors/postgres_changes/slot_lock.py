@@ -63,7 +63,7 @@ class SlotLock:
         """Raises SlotInUse, or the database's error."""
         self._ended, self._sockets_lock = threading.Event(), threading.Lock()
         self._sockets: set[socket.socket] = set()
-        self._yielding_pid: int | None = None
+        self._yielding_pids: set[int] = set()
         with ExitStack() as stack:
             self._connection = stack.enter_context(own_session(engine)).execution_options(isolation_level="AUTOCOMMIT")
             stack.enter_context(self.guarding(descriptor_of(self._connection)))
@@ -116,26 +116,27 @@ class SlotLock:
 
     @contextmanager
     def yielding(self, connection: Connection) -> Iterator[None]:
-        """End this session during the block if another one waits for its lock on a table. Only one session can yield at a time."""
-        self._yielding_pid = connection.exec_driver_sql("SELECT pg_backend_pid()").scalar_one()
+        """End this session during the block if another one waits for its lock on a table."""
+        pid = connection.exec_driver_sql("SELECT pg_backend_pid()").scalar_one()
+        self._yielding_pids.add(pid)
         try:
             yield
         finally:
-            self._yielding_pid = None
+            self._yielding_pids.discard(pid)
 
     def _renew(self) -> None:
         due_s = time.monotonic() + self._lease_s / _RENEWALS_PER_LEASE
         while not self._ended.wait(BLOCKING_CHECK_S):
-            pid = self._yielding_pid
-            if pid is None and time.monotonic() < due_s:
+            pids = self._yielding_pids.copy()
+            if not pids and time.monotonic() < due_s:
                 continue
             due_s = time.monotonic() + self._lease_s / _RENEWALS_PER_LEASE
             deadline = threading.Timer(self._lease_s, self._end)
             deadline.start()
             try:
-                if pid is None:
+                if not pids:
                     self._connection.exec_driver_sql("SELECT")
-                else:
+                for pid in pids:
                     self._connection.exec_driver_sql(_END_IF_BLOCKING, {"pid": pid})
             except sqlalchemy.exc.SQLAlchemyError:
                 self._end()

@@ -348,6 +348,9 @@ class PostgresChanges(CdcSource[ChangesSettings]):
                 records = await self._in_thread(self._snapshot_batch)
                 # Until an offset is stored, a gap would look like a first start.
                 self.requests_offset_flush = is_first or not self._needs_snapshot
+                if is_first and not records and self.settings.snapshot_while_streaming:
+                    self._idle_offset = self._emitted
+                    return []
             if not records and not self.is_dry_run:
                 self._incremental.add_topic_signals(await self._signal_topic.read())
                 records, self._idle_offset = await self._in_thread(self._changes)

@@ -26,6 +26,8 @@ if TYPE_CHECKING:
 log = logging.getLogger("odradek.connect")
 
 _TEXT_TYPE_ID: Final = 25
+# `concat` calls the type's output function, as pgoutput and COPY do; a cast to text differs for char, inet and boolean.
+_AS_TEXT: Final = "CASE WHEN num_nulls(t.{0}) = 0 THEN concat(t.{0}) END"
 # Each table that stores rows, followed by its partitioned ancestors.
 _LINEAGES: Final = """
     SELECT t.oid::bigint, c.oid::bigint, n.nspname, c.relname FROM pg_class t
@@ -306,14 +308,11 @@ class Tables:
         money_scale = connection.exec_driver_sql("SELECT scale(1::money::numeric)").scalar_one()
         return TableRecords(self._settings, self.selection, ColumnReaders(self._settings, money_scale), self._headers, layout)
 
-    def _select(self, captured: CapturedTable, layout: TableLayout, key: Sequence[str]) -> str:
+    def _select(self, captured: CapturedTable, layout: TableLayout, key: Sequence[str], expression: str = _AS_TEXT) -> str:
         needed = {*key, *self.selection.key_columns(layout.lineage, layout.columns)}
-        # `concat` calls the type's output function, as pgoutput does; a cast to text differs for char, inet and boolean.
         # Excluded columns are not selected, so the user needs no privilege on them.
         columns = [
-            f"CASE WHEN num_nulls(t.{identifier(name)}) = 0 THEN concat(t.{identifier(name)}) END"
-            if name in needed or self.selection.has_column(layout.lineage, name)
-            else "NULL"
+            expression.format(identifier(name)) if name in needed or self.selection.has_column(layout.lineage, name) else "NULL"
             for name in layout.columns
         ]
         table = identifier(captured.table.schema, captured.table.name)
@@ -331,7 +330,15 @@ class Tables:
         self, connection: Connection, captured: CapturedTable, layout: TableLayout, keys: KeyRange
     ) -> Generator[list[tuple[Any, ...]], None, None]:
         """Batches of rows as text."""
-        text = self._select(captured, layout, keys.key)
+        result = connection.execution_options(stream_results=True).exec_driver_sql(*self.range_query(captured, layout, keys, _AS_TEXT))
+        for rows in result.partitions(self._settings.max_batch_size):
+            yield [tuple(row) for row in rows]
+
+    def range_query(
+        self, captured: CapturedTable, layout: TableLayout, keys: KeyRange, expression: str = "t.{0}"
+    ) -> tuple[str, tuple[object, ...]]:
+        """A query with its parameters. `expression` is the template for a column."""
+        text = self._select(captured, layout, keys.key, expression)
         # The qualified names refer to the columns and not to their text, so the order matches the comparison below.
         order = [f"t.{identifier(name)}" for name in keys.key]
         for operator, bound in ((">", keys.after), ("<=", keys.until)):
@@ -342,10 +349,7 @@ class Tables:
         if order:
             text += " ORDER BY " + ", ".join(f"{one} DESC" if keys.is_descending else one for one in order)
         # With a parameter, the server accepts only one statement, whatever the condition contains.
-        text += " LIMIT %s"
-        result = connection.execution_options(stream_results=True).exec_driver_sql(text, (*keys.after, *keys.until, keys.limit))
-        for rows in result.partitions(self._settings.max_batch_size):
-            yield [tuple(row) for row in rows]
+        return f"{text} LIMIT %s", (*keys.after, *keys.until, keys.limit)
 
 
 def _primary_key(connection: Connection, table_id: int) -> list[str]:
