@@ -28,13 +28,13 @@ class Placeholder:
     def __init__(self, text: str = UNAVAILABLE_VALUE) -> None:
         self._text, self._bytes = text, text.encode()
         hstore = json.dumps({text: text}, separators=(",", ":"))
-        self._texts = (text, b64encode(self._bytes).decode(), unavailable_uuid(text), hstore)
+        self.texts = (text, b64encode(self._bytes).decode(), unavailable_uuid(text), hstore)
 
     def columns(self, row: Mapping[str, Any]) -> tuple[str, ...]:
         """Return the columns that have the placeholder."""
         found: tuple[str, ...] = ()
         for name, value in row.items():
-            if (value in self._texts) if (kind := type(value)) is str else (kind not in _NEVER_LARGE and self._matches(value)):
+            if (value in self.texts) if (kind := type(value)) is str else (kind not in _NEVER_LARGE and self._matches(value)):
                 found += (name,)
         return found
 
@@ -44,7 +44,7 @@ class Placeholder:
         if isinstance(value, dict):
             # A geometry or an hstore.
             value = value.get("wkb", value.get(self._text))
-        return value == self._bytes if isinstance(value, bytes) else isinstance(value, str) and value in self._texts
+        return value == self._bytes if isinstance(value, bytes) else isinstance(value, str) and value in self.texts
 
     def _has_its_bytes(self, items: list[Any]) -> bool:
         """An array of numbers has one item for each byte. In JSON, decimals have the unscaled value."""

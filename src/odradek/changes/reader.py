@@ -22,7 +22,7 @@ from odradek.changes.versions import SourceColumn, TableVersion, Versions
 from odradek.values.model import ANY, Field, Type
 
 # ByLogicalTableRouter adds this key field when a topic has several tables.
-_ROUTED_KEY: Final = "__dbz__physicalTableIdentifier"
+ROUTED_KEY: Final = "__dbz__physicalTableIdentifier"
 
 
 @final
@@ -56,7 +56,7 @@ class ChangeReader:
         self._placeholder = placeholder
         self._operation_of = _declared_operation if has_only_events else operation_of
         # A record without a log position has that of the previous event in its partition.
-        self._positions: dict[int, int] = {}
+        self.positions: dict[int, int] = {}
 
     def take_versions(self) -> Versions:
         """Return the versions that were seen since the last call."""
@@ -74,8 +74,8 @@ class ChangeReader:
         event_type, event = value
         operation = DELETE if event is None else self._operation_of(event)
         if operation and event is not None and (position := log_position(event.get("source"))) is not None:
-            self._positions[partition] = position
-        stamp = timestamp_ms, self._positions.get(partition, 0), partition, offset
+            self.positions[partition] = position
+        stamp = timestamp_ms, self.positions.get(partition, 0), partition, offset
         # A transaction marker takes one offset, and a delete with its tombstone takes two.
         if offset - self.next_offsets.get(partition, offset) > 1:
             self.versions.note_gap(stamp)
@@ -89,13 +89,18 @@ class ChangeReader:
             if not version.columns:
                 row_type, version = _described(ANY, key_names, tuple(row))
             self.versions.note(version, stamp)
-            if is_snapshot := operation == "r" and _ROUTED_KEY not in key_names and _is_complete_snapshot(event.get("source")):
+            if is_snapshot := operation == "r" and ROUTED_KEY not in key_names and _is_complete_snapshot(event.get("source")):
                 self.versions.note_snapshot(stamp)
             return Change(operation, stamp, row, self._placeholder.columns(row), row_type, version.id, version, is_snapshot)
         if operation == DELETE and (key_names or event) and all(one[0] != REPAIR_HEADER for one in headers):
             self.versions.note(version := _described(event_type, key_names, ())[1], stamp)
             return Change(operation, stamp, version=version)
         return Change(operation, stamp)
+
+
+def table_version(event: Type, key_names: tuple[str, ...]) -> TableVersion:
+    """Return the version that a record shows. A tombstone's type is ANY."""
+    return _described(event, key_names, ())[1]
 
 
 def _is_complete_snapshot(source: object) -> bool:

@@ -5,26 +5,32 @@ python -m tests.sql.copies.captured_comparison HISTORIES [FIRST_SEED]
 
 import json
 import random
+import shutil
 import sys
+import tempfile
 import time
 from collections import Counter
 from dataclasses import replace
 from itertools import count
+from pathlib import Path
 
 import pytest
 
 from odradek.client import TopicPartition
+from odradek.client.admin.admin_client import wall_clock_ms
 from odradek.client.blocking import Admin, Producer
 from odradek.sql.adhoc.declared_source import StateScan
 from odradek.sql.adhoc.run import QueryCancelled
 from odradek.sql.catalog.catalog import Catalog
 from odradek.sql.catalog.model import Upstream
-from odradek.sql.copies import column_copy
-from odradek.sql.copies.captured_rows import key_layout
-from odradek.sql.copies.space import CopySpace
+from odradek.sql.copies import blocks, table_copy
+from odradek.sql.copies.block_files import FileBudget
+from odradek.sql.copies.table_copies import TableCopies
+from odradek.sql.copies.table_layout import key_layout
 from odradek.sql.engine.index_reads import choose_index
 from odradek.sql.errors import SqlError
 from odradek.sql.planner.change_rows import ChangeRows
+from odradek.streams.settings import StreamsSettings
 from odradek.testing import Kafka
 from tests.sql.adhoc.conftest import Cluster
 from tests.sql.formats.test_debezium import table
@@ -43,8 +49,14 @@ EVENTS = (
     "recreate",
     "change_columns",
     "run_out_of_space",
+    "restart",
+    "kill",
+    "damage",
+    "add_column",
+    "restore_while_stopped",
 )
 TOPIC = "t"
+MAPPED_BYTES = 4_000
 KEYS = range(-20, 60)
 TOPIC_SETTINGS = {"cleanup.policy": "delete", "retention.ms": -1, "internal.segment.bytes": 4_000}
 COMPACTING = {"cleanup.policy": "compact", "delete.retention.ms": 0, "min.cleanable.dirty.ratio": 0}
@@ -56,15 +68,20 @@ def captured_table(columns):
 
 
 class History:
-    """Each of EVENTS is a method. The rows are about ten times as large as the memory for their copy."""
+    """Each of EVENTS is a method. The rows are several times as large as the memory for their copy."""
 
-    def __init__(self, kafka, rng):
+    def __init__(self, kafka, rng, folder):
         self.kafka, self.rng, self.cluster = kafka, rng, Cluster(kafka)
-        self.space, self.counts = CopySpace(700), Counter()
+        self.folder, self.counts, self.added = folder, Counter(), {}
+        self.start()
         self.times_ms = count(time.time_ns() // 1_000_000 - 600_000)
         self.source = captured_table("id INT PRIMARY KEY, n INT, s STRING")
         self.partition_count = rng.choice((1, 2))
         self.create()
+
+    def start(self):
+        settings = StreamsSettings("copies", {"state.dir": str(self.folder / "state")})
+        self.copies = TableCopies(settings, FileBudget(MAPPED_BYTES), lambda: {"T": self.source}, wall_clock_ms)
 
     def scan_table(self, name, bounds):
         index = choose_index({"key": key_layout(self.source)}, bounds.conditions, bounds.alias, self.cluster.functions)
@@ -73,7 +90,7 @@ class History:
     def outcome(self, text, *, is_kept=True, rejects_faults=False):
         """A table without a database source reads its whole topic for each query."""
         source = self.source if is_kept else replace(self.source, upstream=None)
-        options = {"copies": self.space, "scan_table": self.scan_table} if is_kept else {}
+        options = {"table_copies": self.copies, "scan_table": self.scan_table} if is_kept else {}
         try:
             return self.cluster.query(text, catalog=Catalog({"T": source}), rejects_faults=rejects_faults, **options), self.cluster.warnings
         except SqlError as error:
@@ -97,7 +114,7 @@ class History:
         latest = {json.loads(key)["id"]: value for key, value in log if value != b"{"}
         assert rows == [(key, json.loads(value)["after"]["s"]) for key, value in sorted(latest.items()) if value]
         assert "fit" not in str(warnings), "the query does not use the column with such values"
-        assert self.space.used["memory"] <= 700
+        assert self.copies.budget.mapped_bytes <= MAPPED_BYTES
         self.counts["errors" if kept[0] is None else "warnings" if kept[1] else "results"] += 1
 
     def send(self, producer, key, value):
@@ -105,7 +122,7 @@ class History:
 
     def event(self, key, n=None):
         row = {"id": key, "n": n or self.rng.randrange(100), "s": self.rng.choice((None, f"é{self.rng.random()}"))}
-        return json.dumps({"op": "u", "after": row})
+        return json.dumps({"op": "u", "after": row | self.added})
 
     def changes(self, keys=KEYS):
         return [(key, None if self.rng.random() < 0.25 else self.event(key)) for key in self.rng.choices(keys, k=80)]
@@ -198,12 +215,61 @@ class History:
 
     def run_out_of_space(self):
         self.write(self.changes())
-        limits, self.space.limits = self.space.limits, {"memory": 0, "disk": 0}
+        self.copies.budget.disk_bytes_max = 0
         assert "The copies of tables need more than" in str(self.outcome("SELECT id FROM t"))
-        self.space.limits = limits
+        self.copies.budget.disk_bytes_max = None
 
     def change_columns(self):
         self.source = captured_table("id INT PRIMARY KEY, s STRING, n DOUBLE")
+
+    def compare_without_rebuild(self):
+        copy = self.copies.of(self.source)
+        build_count = copy.build_count
+        self.compare()
+        assert copy.build_count == build_count
+
+    def add_column(self):
+        """The copy applies events with the new field before the column is declared. Later events lack the field again."""
+        self.added = {"extra": 5}
+        self.write(self.changes())
+        self.compare()
+        declared = ", ".join(f"{column.name} {column.type}" for column in self.source.schema.values)
+        earlier, self.source = self.source, captured_table(f"id INT PRIMARY KEY, {declared}, extra INT")
+        self.compare_without_rebuild()
+        assert self.outcome("SELECT id, extra FROM t ORDER BY id") == self.outcome("SELECT id, extra FROM t ORDER BY id", is_kept=False)
+        self.source, self.added = earlier, {}
+        self.compare_without_rebuild()
+
+    def restart(self):
+        self.copies.close()
+        self.write(self.changes())
+        self.start()
+        self.compare_without_rebuild()
+
+    def kill(self):
+        """The files are ahead of their checkpoint."""
+        self.restart()
+        shutil.copytree(self.folder / "state", self.folder / "killed")
+        self.copies.close()
+        shutil.rmtree(self.folder / "state")
+        (self.folder / "killed").rename(self.folder / "state")
+        self.start()
+        self.compare_without_rebuild()
+
+    def damage(self):
+        self.copies.close()
+        path = self.rng.choice(sorted(self.folder.rglob("table-*/*"), key=lambda path: path.stat().st_size))
+        data = bytearray(path.read_bytes())
+        data[self.rng.randrange(len(data))] ^= 1
+        self.start()
+        self.rng.choice((path.unlink, lambda: path.write_bytes(data), lambda: path.write_bytes(b"")))()
+        self.compare()
+        assert self.copies.of(self.source).build_count == 1
+
+    def restore_while_stopped(self):
+        self.restore()
+        self.copies.close()
+        self.start()
 
 
 def compare_history(seed):
@@ -212,13 +278,16 @@ def compare_history(seed):
     with (
         Kafka(BROKER_SETTINGS | {"log.initial.task.delay.ms": 0, "log.cleaner.backoff.ms": 50}) as kafka,
         pytest.MonkeyPatch.context() as patch,
+        tempfile.TemporaryDirectory() as folder,
     ):
-        patch.setattr(column_copy, "CHUNK_ROWS", 16)
-        history = History(kafka, rng)
+        patch.setattr(blocks, "BLOCK_ROWS", 16)
+        patch.setattr(table_copy, "FILE_BYTES_MIN", 300)
+        history = History(kafka, rng, Path(folder))
         history.compare()
         for event in rng.sample(EVENTS, len(EVENTS)):
             getattr(history, event)()
             history.compare()
+        history.copies.close()
         return history.counts
 
 

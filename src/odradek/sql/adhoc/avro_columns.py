@@ -130,9 +130,11 @@ class _Builder:
         if isinstance(found, nodes.UnionType):
             indexes = [index for index, name in enumerate(branch_names(found)) if name]
             if len(indexes) == 1:
-                return _union(len(found.branches), {indexes[0]: self._value(found.branches[indexes[0]], source, target, is_wanted)}, None)
+                return union_reader(
+                    len(found.branches), {indexes[0]: self._value(found.branches[indexes[0]], source, target, is_wanted)}, None
+                )
             reads, assemble = self._fields([found.branches[index] for index in indexes], source, target, used)
-            return _union(len(found.branches), dict(zip(indexes, reads, strict=True)), assemble)
+            return union_reader(len(found.branches), dict(zip(indexes, reads, strict=True)), assemble)
         if isinstance(found, nodes.ArrayType | nodes.MapType):
             return self._collection(found, source, target, is_wanted)
         if target.base in STANDARD_TYPES and not is_wanted:
@@ -148,15 +150,15 @@ class _Builder:
 
     def _collection(self, node: nodes.ArrayType | nodes.MapType, source: SqlType, target: SqlType, is_wanted: bool) -> Read:
         if isinstance(node, nodes.ArrayType) and isinstance(source, ArrayType) and isinstance(target, ArrayType):
-            return _blocks(self._value(node.items, source.item, target.item, is_wanted))
+            return list_reader(self._value(node.items, source.item, target.item, is_wanted))
         if not (isinstance(source, MapType) and isinstance(target, MapType) and source.key == STRING):
             raise _Unsupported
         if isinstance(node, nodes.ArrayType):
             old, new = (StructType((Field("key", one.key), Field("value", one.value))) for one in (source, target))
-            entries = _blocks(self._value(node.items, old, new, is_wanted))
+            entries = list_reader(self._value(node.items, old, new, is_wanted))
         else:
             parts = [_bytes(None, STRING, is_wanted), self._value(node.values, source.value, target.value, is_wanted)]
-            entries = _blocks(_sequence(parts, lambda arrays, _: _struct(arrays if is_wanted else [])))
+            entries = list_reader(_sequence(parts, lambda arrays, _: _struct(arrays if is_wanted else [])))
         storage = storage_of(target)
 
         def without_repeated_keys(cursor: AvroCursor, at: Numbers) -> tuple[pa.Array, Numbers]:
@@ -189,7 +191,7 @@ def _sequence(reads: Sequence[Read], assemble: Callable[[Sequence[pa.Array], int
     return read
 
 
-def _union(count: int, branches: Mapping[int, Read], assemble: Callable[[Sequence[pa.Array], int], pa.Array] | None) -> Read:
+def union_reader(count: int, branches: Mapping[int, Read], assemble: Callable[[Sequence[pa.Array], int], pa.Array] | None) -> Read:
     """`branches` omits null. Several branches become a struct."""
 
     def read(cursor: AvroCursor, at: Numbers) -> tuple[pa.Array, Numbers]:
@@ -209,7 +211,7 @@ def _union(count: int, branches: Mapping[int, Read], assemble: Callable[[Sequenc
     return read
 
 
-def _blocks(item: Read) -> Read:
+def list_reader(item: Read) -> Read:
     """Each round reads the next item of all lists that have one."""
 
     def read(cursor: AvroCursor, at: Numbers) -> tuple[pa.Array, Numbers]:

@@ -21,10 +21,13 @@ from odradek.sql.adhoc.topics import Ranges, Topics, location
 from odradek.sql.adhoc.transaction_ends import TransactionEnds
 from odradek.sql.adhoc.unreadable_records import UnreadableRecords
 from odradek.sql.catalog import model
-from odradek.sql.copies.captured_copy import CATCH_UPS_MAX, IDLE_S_MAX, CapturedCopy, TopicAccess
-from odradek.sql.copies.captured_rows import ALL_KEYS, CapturedRows
 from odradek.sql.copies.column_copy import UnstorableValue
 from odradek.sql.copies.space import CopySpace
+from odradek.sql.copies.table_copies import TableCopies
+from odradek.sql.copies.table_layout import ALL_KEYS, TableLayout
+from odradek.sql.copies.table_snapshot import Progress, TableSnapshot
+from odradek.sql.copies.table_writer import TableWriter
+from odradek.sql.copies.topic_follower import CATCH_UPS_MAX, TopicAccess, log_starts
 from odradek.sql.errors import FormatError
 from odradek.sql.formats.codecs import Formats
 from odradek.sql.functions.values import hashable
@@ -47,6 +50,13 @@ class StateScan(NamedTuple):
     index_ranges: Sequence[tuple[bytes, bytes]] | None = None
 
 
+class CopyAccess(NamedTuple):
+    """How a query reads a table of a database source. All users share its copy, so `formats` are the server's."""
+
+    copies: TableCopies
+    formats: Formats
+
+
 @final
 class DeclaredSource:
     is_declared = True
@@ -62,7 +72,9 @@ class DeclaredSource:
         run: Run,
         copies: CopySpace,
         ends: TransactionEnds | None = None,
+        shared: CopyAccess | None = None,
     ) -> None:
+        self._shared = shared
         self._copies = copies
         self._ends = ends
         self.columns = query_columns(source)
@@ -79,8 +91,8 @@ class DeclaredSource:
         if source.kind == "TABLE":
             if (scan := self._from_state(used, bounds)) is not None:
                 return scan
-            if self._ends is not None:
-                return self._from_copy(used, bounds, self._ends)
+            if self._shared is not None:
+                return self._from_copy(used, bounds, self._shared)
             # A later record may replace one that lies within the bounds, even from another partition, so a table cannot skip any.
             bounds = Bounds()
         elif source.timestamp is not None:
@@ -123,20 +135,17 @@ class DeclaredSource:
         name = self._source.name
         return Scan(f"read the view {name} by {scan.index_label}" if scan.index_label else f"scan the state of table {name}", produce)
 
-    def _from_copy(self, used: Sequence[int], bounds: Bounds, ends: TransactionEnds) -> Scan:
+    def _from_copy(self, used: Sequence[int], bounds: Bounds, shared: CopyAccess) -> Scan:
         source, by_key = self._source, self._scan_state(bounds)
         ranges = self._topics.ranges(source.topic, Bounds())
         names = [self.columns[index].name for index in used]
         key_ranges = ALL_KEYS if by_key.index_ranges is None else by_key.index_ranges
 
-        def is_valid(copy: object) -> bool:
-            return isinstance(copy, CapturedCopy) and copy.source == source
-
         def produce() -> Iterator[ColumnBatch]:
-            copy = self._copies.copy(source.name, lambda: CapturedCopy(source, self._copies), is_valid, IDLE_S_MAX)
+            access = TopicAccess(self._topics, shared.formats, self._run, self._ends)
             # The shared copy has all columns, and this query may not need the one with such a value.
             with suppress(UnstorableValue):
-                return copy.read(names, key_ranges, TopicAccess(self._topics, self._formats, self._run, ends))
+                return shared.copies.of(source).read(source, names, key_ranges, access)
             return self._captured_rows(ranges, used)
 
         if by_key.index_label:
@@ -197,13 +206,16 @@ class DeclaredSource:
         """Like `_latest_rows`, for a Debezium table. Its copy belongs to this scan."""
         source, names = self._source, [self.columns[index].name for index in used]
         partition_count = self._topics.partition_count(source.topic)
-        starts = {partition.partition: offsets.first for partition, offsets in ranges.items()}
-        rows = CapturedRows(source, names, starts, partition_count, self._copies)
+        starts = log_starts(ranges)
+        empty = TableSnapshot(TableLayout(source, names), [], Progress(offsets=starts, record_ends=starts))
+        writer = TableWriter(empty, self._copies.store, self._formats, partition_count)
         scan = self._table_records(ranges)
         if self._ends is not None and partition_count == 1:
             scan = self._ends.completed(scan)
         unreadable = UnreadableRecords(source.name, self._run)
-        rows.apply(scan, self._formats, unreadable)
+        for records in scan:
+            writer.apply(records, unreadable)
+        rows = writer.commit()
         unreadable.finish()
         rows.report(names, {partition.partition: offsets.until for partition, offsets in ranges.items()}, self._formats, self._run)
         return rows.select(names, ALL_KEYS)

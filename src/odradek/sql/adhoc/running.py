@@ -18,7 +18,7 @@ from odradek.base.errors import OdradekError
 from odradek.client.admin.admin_client import AdminClient
 from odradek.sql.adhoc.column_cache import ColumnCache
 from odradek.sql.adhoc.conditions import Bounds
-from odradek.sql.adhoc.declared_source import DeclaredSource, StateScan
+from odradek.sql.adhoc.declared_source import CopyAccess, DeclaredSource, StateScan
 from odradek.sql.adhoc.execution import Execution
 from odradek.sql.adhoc.json_topic import ColumnsChanged
 from odradek.sql.adhoc.loop_bridge import LoopBridge
@@ -34,6 +34,7 @@ from odradek.sql.catalog import model
 from odradek.sql.catalog.catalog import Catalog
 from odradek.sql.catalog.references import expand_views
 from odradek.sql.copies.space import CopySpace
+from odradek.sql.copies.table_copies import TableCopies
 from odradek.sql.dialect import Dialect
 from odradek.sql.duck.storage import rows_of
 from odradek.sql.errors import LimitExceeded, Position, SqlError, nearest
@@ -84,6 +85,7 @@ class QueryContext:
     guard: TopicGuard = field(default_factory=TopicGuard)
     scan_table: Callable[[str, Bounds], StateScan] = lambda name, bounds: StateScan()
     copies: CopySpace = field(default_factory=CopySpace)
+    table_copies: TableCopies | None = None
     memory_bytes: int = MEMORY_BYTES_DEFAULT
     spill_bytes: int = SPILL_BYTES_DEFAULT
     is_strict: bool = False
@@ -326,11 +328,13 @@ class _RunningQuery:
                 raise UnknownSource(f"{name} does not exist.", reference.position, hint)
             name = similar[0]
         self._bridge.call(context.guard.read(declared[name].topic))
-        source, ends = declared[name], None
+        source, ends, shared = declared[name], None, None
         if source.upstream is not None:
             # It follows the topics beyond the offsets that the query has fixed.
             topics = Topics(context.admin, self._bridge, self._run)
-            ends = TransactionEnds(source, topics, context.server_formats or context.formats, self._run)
+            formats = context.server_formats or context.formats
+            ends = TransactionEnds(source, topics, formats, self._run)
+            shared = None if context.table_copies is None else CopyAccess(context.table_copies, formats)
         return DeclaredSource(
-            source, partial(context.scan_table, name), self._topics, context.formats, self._bridge, self._run, context.copies, ends
+            source, partial(context.scan_table, name), self._topics, context.formats, self._bridge, self._run, context.copies, ends, shared
         )

@@ -31,6 +31,11 @@ class UnreadableRecords:
     def replace(self, readable: ConsumerRecord) -> None:
         self._deferred.pop(readable.key, None)
 
+    @property
+    def deferred_keys(self) -> list[bytes | None]:
+        """The keys for which `replace` has an effect."""
+        return list(self._deferred)
+
     def finish(self) -> None:
         for detail in self._deferred.values():
             self._report(detail)

@@ -63,11 +63,14 @@ class BoundLookup:
     index_id: str | None
     columns: tuple[Column, ...]
     project: Callable[[Row], Row]
+    # The projected columns.
+    names: Sequence[str]
     limit: int | None
 
 
 class _Clearance(NamedTuple):
-    table: LocalTable
+    # None for a captured table, which is read from its copy.
+    table: LocalTable | None
     health: object
 
 
@@ -99,7 +102,9 @@ class BoundLookups:
             return None
         conditions = conjuncts(query.where)
         unfiltered = replace(query, where=None)
-        source = pull_source(query, state.catalog, pulls.functions) if conditions and is_simple(unfiltered) else None
+        if not conditions or not is_simple(unfiltered):
+            return None
+        source = pull_source(query, state.catalog, pulls.functions, allows_schema=True)
         if source is None or not source.needs_every_key or source.schema.headers:
             return None
         slots = {slot.column.name: slot for condition in conditions if (slot := _slot_of(condition, source))}
@@ -122,6 +127,7 @@ class BoundLookups:
             index_id=usable[0],
             columns=projection.columns,
             project=picker(positions),
+            names=[stored[position] for position in positions],
             limit=query.limit,
         )
 
@@ -136,7 +142,7 @@ class BoundLookups:
             return None
         try:
             check_login(caller)
-            rows = _read(lookup, values, clearance.table)
+            rows = self._read_copy(lookup, values) if clearance.table is None else _read(lookup, values, clearance.table)
             if rows is None:
                 return None
             self._admit(permissions)
@@ -144,7 +150,11 @@ class BoundLookups:
             return None
         caller.audit("READ", "TOPIC", source.topic)
         self.run_count += 1
-        return list(map(lookup.project, rows[: lookup.limit]))
+        return rows[: lookup.limit]
+
+    def _read_copy(self, lookup: BoundLookup, values: Sequence[Any]) -> list[Row] | None:
+        snapshot = self._services.table_copies.for_lookup(lookup.source)
+        return None if snapshot is None else snapshot.get(tuple(values), lookup.names)
 
     def forget_outdated(self) -> None:
         if self._state is not self._services.state or len(self._clearances) > _CLEARANCES_MAX:
@@ -167,6 +177,31 @@ class BoundLookups:
             clearances[key] = renewed
         return rows
 
+    async def checked_copy(
+        self, rows: Rows, check: ReadCheck, names: Sequence[str], settings: SqlSettings, permissions: Permissions
+    ) -> Rows:
+        """Like `checked`, for an ad hoc query of these sources. A captured table is cleared only if all its columns can be read."""
+        self.forget_outdated()
+        source = self._state.catalog.sources.get(names[0]) if len(names) == 1 else None
+        if source is None or source.upstream is None:
+            return await check.attach(rows)
+        clearances, key = self._clearances, (source.name, settings, permissions.is_read_only)
+        if key not in clearances:
+            return await check.attach(rows)
+        health, renewed = self._health(source.name), None
+        try:
+            await check.attach(rows)
+            watch = self._databases.watch(names, permissions.caller, None)
+            is_healthy = watch is not None and not rows.warnings and not await watch.findings(is_push=False)
+            if is_healthy and health is not None and health == self._health(source.name):
+                renewed = _Clearance(None, health)
+        except BaseException:
+            await rows.close()
+            raise
+        finally:
+            clearances[key] = renewed
+        return rows
+
     def _health(self, name: str) -> object:
         of_queries = self._warnings.evidence(name)
         if of_queries is None or not self._services.state.catalog.databases:
@@ -185,6 +220,8 @@ def _slot_of(condition: Expression, source: Source) -> Slot | None:
 
 def _read(lookup: BoundLookup, values: Sequence[Any], table: LocalTable) -> list[Row] | None:
     if lookup.index_id is None:
-        return table.get(tuple(values))
-    prefix = b"".join([value_encoder(slot.column.type)(value) for slot, value in zip(lookup.slots, values, strict=True)])
-    return table.find(lookup.index_id, [(prefix, prefix + END)], ROWS_MAX)
+        rows = table.get(tuple(values))
+    else:
+        prefix = b"".join([value_encoder(slot.column.type)(value) for slot, value in zip(lookup.slots, values, strict=True)])
+        rows = table.find(lookup.index_id, [(prefix, prefix + END)], ROWS_MAX)
+    return None if rows is None else list(map(lookup.project, rows))

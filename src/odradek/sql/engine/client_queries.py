@@ -18,7 +18,7 @@ from odradek.sql.binder.names import matching
 from odradek.sql.catalog.catalog import Catalog
 from odradek.sql.catalog.model import Source
 from odradek.sql.catalog.plan import QueryPlan
-from odradek.sql.copies.captured_rows import key_layout
+from odradek.sql.copies.table_layout import key_layout
 from odradek.sql.dialect import Dialect
 from odradek.sql.engine.bound_lookups import BoundLookup, BoundLookups
 from odradek.sql.engine.errors import TooManyQueries
@@ -203,7 +203,7 @@ class ClientQueries:
             rows.on_close.append(snapshots.close)
             rows.query_id = query_id
             await keep(rows).settle()
-            return await check.attach(rows)
+            return await self.lookups.checked_copy(rows, check, names, settings, permissions)
 
     async def backfilling_views(self, query: Query, permissions: Permissions, *, is_strict: bool) -> list[str]:
         """The views in a query that have yet to catch up for the first time, or that read such a view.
@@ -292,6 +292,7 @@ class ClientQueries:
             server_formats=services.formats,
             scan_table=scan_table,
             copies=services.copies,
+            table_copies=services.table_copies.copies,
             memory_bytes=settings[ADHOC_BYTES],
             spill_bytes=settings[ADHOC_SPILL_BYTES],
             is_strict=settings[ADHOC_STRICT],

@@ -106,6 +106,7 @@ class Engine:
                 raise StartRefused(f"this service was terminated; delete {services.commands.topic}, or use another ksql.service.id")
             if self._runs_all:
                 await services.plans.save()
+            await stack.enter_async_context(services.table_copies.running(is_server=is_server))
             stack.push_async_callback(self.catalogs.close)
             stack.push_async_callback(self.queries.close)
             await self.queries.start()

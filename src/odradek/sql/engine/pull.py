@@ -89,11 +89,11 @@ def is_simple(query: Query) -> bool:
     return False
 
 
-def pull_source(query: Query, catalog: Catalog, functions: Functions) -> Source | None:
+def pull_source(query: Query, catalog: Catalog, functions: Functions, *, allows_schema: bool = False) -> Source | None:
     """Return the source of a query that ksqlDB would accept as a pull query, or None."""
     if not isinstance(query, Select) or not isinstance(query.source, SourceRef):
         return None
-    if query.source.schema == "" or (query.source.schema and not query.emit):
+    if query.source.schema == "" or (query.source.schema and not query.emit and not allows_schema):
         return None
     if query.window or query.group_by or query.partition_by or query.having or query.distinct or query.order_by or query.ctes:
         return None

@@ -16,6 +16,7 @@ from odradek.sql.adhoc.column_cache import ColumnCache
 from odradek.sql.copies.space import CopySpace
 from odradek.sql.engine.cluster import Cluster, as_sql_errors
 from odradek.sql.engine.command_log import CommandLog
+from odradek.sql.engine.copy_keeper import CopyKeeper
 from odradek.sql.engine.errors import Unavailable
 from odradek.sql.engine.failure_marks import failure_mark
 from odradek.sql.engine.owner_registry import OwnerRegistry
@@ -70,6 +71,7 @@ class Services:
         self.column_cache = ColumnCache(settings[ADHOC_CACHE_BYTES])
         self.plans = PlanArchive(self.cluster)
         self.copies = CopySpace(settings[COPIES_BYTES], settings[COPIES_SPILL_BYTES])
+        self.table_copies = CopyKeeper(self)
         self.processing_log = ProcessingLog(self.cluster)
         self.secret_topics = SecretTopics(self.cluster, self.processing_log.topic)
         try:

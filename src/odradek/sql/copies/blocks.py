@@ -1,0 +1,183 @@
+"""A *block* is an immutable batch of changes in key order, with a bitmap of those that are still the latest of their keys.
+
+A key is live in at most one block of a table. So blocks need no order, a scan compares no keys, and any blocks can be merged.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, replace
+from itertools import pairwise
+from math import ceil
+from typing import Final, final
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from odradek.sql.adhoc.avro_cursor import Numbers
+from odradek.sql.copies.arrays import arrow_of, flags_of, key_hashes, numbers_of
+from odradek.sql.copies.block_files import BlockFile
+
+BLOCK_ROWS: Final = 65_536
+BLOCK_BYTES: Final = 8 << 20
+KEY: Final = "key"
+TIMESTAMP: Final = "timestamp"
+# This column is not in row order. It has the sorted hashes of the keys, each with its row number in the lowest bits.
+_INDEX: Final = "index"
+_ROW_BITS: Final = np.uint64(0xFFFF)
+# A binary search for this many keys costs less than the vectorized use of the index.
+_SEARCHED_KEYS_MAX: Final = 8
+
+# Returns the batch, if it stays in memory, or its file.
+Store = Callable[[pa.RecordBatch], "pa.RecordBatch | BlockFile"]
+
+
+@final
+class SortedKeys:
+    def __init__(self, array: pa.Array) -> None:
+        self.array = array
+        self.count = len(array)
+        _, offsets, data = array.buffers()
+        self._offsets = memoryview(offsets).cast("i")[array.offset :]
+        self._data = memoryview(data)
+
+    def at(self, row: int) -> bytes:
+        return self._data[self._offsets[row] : self._offsets[row + 1]].tobytes()
+
+    def search(self, key: bytes) -> int:
+        """Return the first row whose key is not smaller."""
+        return bisect_left(range(self.count), key, key=self.at)
+
+
+def following(key: bytes) -> bytes:
+    """Return the smallest larger key."""
+    return key + b"\0"
+
+
+@final
+@dataclass(frozen=True, slots=True, eq=False, kw_only=True)
+class Block:
+    """Reading it raises DamagedCopy."""
+
+    content: pa.RecordBatch | BlockFile
+    first: bytes
+    last: bytes
+    row_count: int
+    size_bytes: int
+    oldest_ms: int
+    # How many merges have narrowed its range of keys.
+    level: int
+    live_count: int
+    # One bit for each row, in Arrow's order. None means that all rows are live.
+    live_bits: bytes | None = None
+
+    def read(self) -> pa.RecordBatch:
+        return self.content.read() if isinstance(self.content, BlockFile) else self.content
+
+    def keys(self) -> SortedKeys:
+        return SortedKeys(self.read().column(KEY))
+
+    def is_live(self, row: int) -> bool:
+        return self.live_bits is None or bool(self.live_bits[row >> 3] >> (row & 7) & 1)
+
+    def live_flags(self) -> Numbers:
+        if self.live_bits is None:
+            return np.ones(self.row_count, bool)
+        return np.unpackbits(np.frombuffer(self.live_bits, np.uint8), count=self.row_count, bitorder="little").view(bool)
+
+    def only_live(self, rows: pa.RecordBatch, start: int = 0) -> pa.RecordBatch:
+        """Filter consecutive rows of this block, which begin at `start`."""
+        if self.live_bits is None:
+            return rows
+        return rows.filter(pa.Array.from_buffers(pa.bool_(), len(rows), [None, pa.py_buffer(self.live_bits)], offset=start))
+
+    def without(self, live_rows: Numbers) -> Block:
+        flags = self.live_flags()
+        flags[live_rows] = False
+        return replace(self, live_count=self.live_count - len(live_rows), live_bits=np.packbits(flags, bitorder="little").tobytes())
+
+    def find(self, wanted: SortedKeys, hashes: Numbers) -> tuple[Numbers, Numbers] | None:
+        """Return the positions of the wanted keys that are live here, and their rows. `hashes` has the `key_hashes` of the wanted keys."""
+        start, end = wanted.search(self.first), wanted.search(following(self.last))
+        if start == end:
+            return None
+        if end - start <= _SEARCHED_KEYS_MAX:
+            positions, rows = self._search(wanted, range(start, end))
+        else:
+            positions, rows = self._look_up(wanted.array[start:end], hashes[start:end])
+            positions = positions + start
+        return (positions, rows) if len(rows) else None
+
+    def _search(self, wanted: SortedKeys, candidates: range) -> tuple[Numbers, Numbers]:
+        keys = self.keys()
+        found = {}
+        for position in candidates:
+            key = wanted.at(position)
+            row = keys.search(key)
+            if keys.at(row) == key and self.is_live(row):
+                found[position] = row
+        return np.array(list(found)), np.array(list(found.values()))
+
+    def _look_up(self, wanted: pa.Array, hashes: Numbers) -> tuple[Numbers, Numbers]:
+        batch = self.read()
+        index = numbers_of(batch.column(_INDEX), np.uint64)
+        # A search for ascending values has far fewer cache misses.
+        order = hashes.argsort()
+        ascending = hashes[order]
+        starts = index.searchsorted(ascending & ~_ROW_BITS)
+        counts = index.searchsorted(ascending | _ROW_BITS, "right") - starts
+        positions = np.repeat(order, counts)
+        if not len(positions):
+            return positions, positions
+        entries = np.repeat(starts + counts - counts.cumsum(), counts) + np.arange(len(positions))
+        rows = (index[entries] & _ROW_BITS).astype(np.int64)
+        is_same = flags_of(pc.equal(batch.column(KEY).take(arrow_of(rows)), wanted.take(arrow_of(positions))))
+        is_found = is_same & self.live_flags()[rows]
+        return positions[is_found], rows[is_found]
+
+
+def key_order(changes: pa.RecordBatch) -> Numbers:
+    """The sort is stable."""
+    return numbers_of(pc.sort_indices(changes.column(KEY)))
+
+
+def new_blocks(changes: pa.RecordBatch, order: Numbers, level: int, store: Store) -> Iterator[Block]:
+    """`order` selects changes with distinct, ascending keys."""
+    size_bytes = changes.nbytes * len(order) / len(changes)
+    count = min(len(order), ceil(max(len(order) / BLOCK_ROWS, size_bytes / BLOCK_BYTES)))
+    bounds = [len(order) * number // count for number in range(count)]
+    for start, end in pairwise([*bounds, len(order)]):
+        rows = changes.take(arrow_of(order[start:end]))
+        keys = SortedKeys(rows.column(KEY))
+        index = np.sort(key_hashes(keys.array) & ~_ROW_BITS | np.arange(len(rows), dtype=np.uint64))
+        yield Block(
+            content=store(rows.append_column(_INDEX, arrow_of(index))),
+            first=keys.at(0),
+            last=keys.at(len(rows) - 1),
+            row_count=len(rows),
+            size_bytes=rows.nbytes,
+            oldest_ms=int(numbers_of(rows.column(TIMESTAMP)).min()),
+            level=level,
+            live_count=len(rows),
+        )
+
+
+def ordered_slices(blocks: Sequence[Block], start: bytes) -> Iterator[list[tuple[Block, int, int]]]:
+    """Divide the keys from `start` on into ascending ranges. Yield the rows that the blocks have in each, at most one block's worth."""
+    while blocks := [block for block in blocks if block.last >= start]:
+        start = max(start, min(block.first for block in blocks))
+        covering = [block for block in blocks if block.first <= start]
+        ends = [block.first for block in blocks if block.first > start]
+        starts = []
+        for block in covering:
+            keys = block.keys()
+            rows_max = min(BLOCK_ROWS, BLOCK_BYTES * block.row_count // block.size_bytes)
+            starts.append(keys.search(start))
+            end_row = starts[-1] + max(1, rows_max // len(covering))
+            if end_row < block.row_count:
+                ends.append(keys.at(end_row))
+        end = min(ends, default=following(max(block.last for block in covering)))
+        yield [(block, first, block.keys().search(end)) for block, first in zip(covering, starts, strict=True)]
+        start = end

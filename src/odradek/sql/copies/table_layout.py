@@ -1,0 +1,150 @@
+"""The columns and keys in the blocks of a Debezium table.
+
+A stored key starts with the bytes that an index of the primary key would have, so the ranges of `index_reads` select rows by key.
+A stored column is named by a number that is never reused. A block from before a column was added has that column's missing value.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from itertools import count
+from typing import Any, Final, NamedTuple, final
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from odradek.sql.catalog.model import Source
+from odradek.sql.copies.arrays import numbers_of, repeated
+from odradek.sql.copies.blocks import KEY, TIMESTAMP
+from odradek.sql.duck.storage import storage_of
+from odradek.sql.functions.java_numbers import EXACT
+from odradek.sql.planner.change_rows import missing_values
+from odradek.sql.planner.source_rows import source_columns
+from odradek.sql.types.sql_types import BYTES, NUMERIC, STRING, Row
+from odradek.sql.views.encoding import END, are_plain, normalized, pack
+from odradek.sql.views.indexes import IndexLayout, key_index_columns
+
+ALL_KEYS: Final = ((b"", END),)
+POSITION: Final = "position"
+PARTITION: Final = "partition"
+OFFSET: Final = "offset"
+# The number of the change's tag in the table's list of tags.
+TAG: Final = "tag"
+HAS_ROW: Final = "has_row"
+# These columns precede the table's.
+CHANGE_TYPES: Final = {
+    KEY: pa.binary(),
+    TIMESTAMP: pa.int64(),
+    POSITION: pa.int64(),
+    PARTITION: pa.int64(),
+    OFFSET: pa.int64(),
+    TAG: pa.int32(),
+    HAS_ROW: pa.bool_(),
+}
+_ORDERED_INTEGER: Final = np.dtype([("is_present", "u1"), ("biased", ">u8")])
+
+
+class StoredColumn(NamedTuple):
+    number: int
+    type: str
+    missing_value: str
+
+
+def key_layout(source: Source) -> IndexLayout:
+    return IndexLayout(source.schema, key_index_columns(source.schema))
+
+
+def key_signature(source: Source) -> str:
+    """Tables with different signatures cannot share any block."""
+    keys = [(column.name, str(column.type)) for column in source.schema.keys]
+    return repr((source.topic, source.key_format.name, source.value_format.name, source.timestamp, keys))
+
+
+def captured_names(source: Source) -> set[str]:
+    missing = dict(source.upstream.missing_columns if source.upstream else ())
+    return {column.name for column in source_columns(source)} - missing.keys()
+
+
+@final
+class TableLayout:
+    """Stores the columns with these `names`. Those that equal an `earlier` one keep its number. Others start at `next_number`."""
+
+    def __init__(
+        self, source: Source, names: Collection[str], earlier: Mapping[str, StoredColumn] | None = None, next_number: int = 0
+    ) -> None:
+        self.source = source
+        self.names = names
+        self.stored_names = {"ROWPARTITION": PARTITION, "ROWOFFSET": OFFSET}
+        if source.timestamp is None:
+            self.stored_names["ROWTIME"] = TIMESTAMP
+        self.columns = [column for column in source_columns(source) if column.name in names and column.name not in self.stored_names]
+        self.storages = {column.name: storage_of(column.type) for column in self.columns}
+        self.missing_values = missing_values(source)
+        self.stored: dict[str, StoredColumn] = {}
+        numbers = count(next_number)
+        for column in self.columns:
+            known = (earlier or {}).get(column.name)
+            definition = str(column.type), repr(self.missing_values.get(column.name))
+            self.stored[column.name] = known if known and known[1:] == definition else StoredColumn(next(numbers), *definition)
+            self.stored_names[column.name] = str(self.stored[column.name].number)
+        self.next_number = next(numbers)
+        self.schema = pa.schema(CHANGE_TYPES | {self.stored_names[name]: storage.arrow for name, storage in self.storages.items()})
+        self._declared_names = {stored: name for name, stored in self.stored_names.items()}
+        self._key_types = [column.type for column in source.schema.keys]
+        self._index = key_layout(source)
+        self._is_sort_key_unique = are_plain(self._key_types) and len(self._index.columns) == len(self._key_types)
+
+    def serves(self, source: Source, names: Collection[str]) -> bool:
+        """Whether these columns are the same in another version of the table's definition."""
+        if source is self.source:
+            return True
+        other = TableLayout(source, names, self.stored, self.next_number)
+        return key_signature(source) == key_signature(self.source) and other.next_number == self.next_number
+
+    def select(self, rows: pa.RecordBatch, stored_names: Sequence[str]) -> pa.RecordBatch:
+        present = set(rows.schema.names)
+        for stored_name in set(stored_names) - present:
+            name = self._declared_names[stored_name]
+            rows = rows.append_column(stored_name, repeated(self.storages[name].array([self.missing_values.get(name)]), len(rows)))
+        return rows.select(stored_names)
+
+    def value(self, rows: pa.RecordBatch, row: int, name: str) -> Any:
+        try:
+            array = rows.column(self.stored_names[name])
+        except KeyError:
+            return self.missing_values.get(name)
+        return self.storages[name].load(array[row].as_py())
+
+    def stored_key(self, key: Row | bytes) -> bytes:
+        if isinstance(key, bytes):
+            # It does not fit the primary key. No other key starts with this byte.
+            return b"\0" + key
+        sort_key = self._index.sort_key(key)
+        if self._is_sort_key_unique:
+            return sort_key
+        identity = [
+            EXACT.normalize(value) if sql_type == NUMERIC and value is not None else normalized(sql_type, value)
+            for sql_type, value in zip(self._key_types, key, strict=True)
+        ]
+        return sort_key + pack(identity)
+
+    def stored_keys(self, columns: Sequence[pa.Array]) -> pa.Array:
+        """Like `stored_key`, for the key columns of many rows."""
+        pairs = list(zip(self._key_types, columns, strict=True))
+        if not self._is_sort_key_unique or any(array.null_count for array in columns):
+            keys = zip(*(storage_of(sql_type).values(array) for sql_type, array in pairs), strict=True)
+            return pa.array(list(map(self.stored_key, keys)), pa.binary())
+        parts = []
+        for sql_type, array in pairs:
+            if sql_type in (STRING, BYTES):
+                parts += [b"\1", pc.replace_substring(array.cast(pa.binary()), b"\0", b"\0\1"), b"\0\0"]
+            else:
+                parts.append(_ordered_integers(array.cast(pa.int64())))
+        return parts[0] if len(parts) == 1 else pc.binary_join_element_wise(*parts, b"")
+
+
+def _ordered_integers(array: pa.Array) -> pa.Array:
+    encoded = np.ones(len(array), _ORDERED_INTEGER)
+    encoded["biased"] = numbers_of(array, np.uint64) ^ np.uint64(1 << 63)
+    return pa.Array.from_buffers(pa.binary(encoded.itemsize), len(array), [None, pa.py_buffer(encoded.tobytes())]).cast(pa.binary())

@@ -1,0 +1,207 @@
+"""The latest row of each key of a Debezium table at some offsets, and what is known to be wrong with those rows."""
+
+from __future__ import annotations
+
+from bisect import bisect_left, bisect_right
+from collections import Counter
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from functools import cached_property
+from operator import attrgetter, itemgetter
+from typing import Final, NamedTuple, final
+
+import msgspec
+import numpy as np
+import pyarrow as pa
+
+from odradek.changes.differences import Cause, marks_of, tag_of, version_of
+from odradek.changes.versions import Versions
+from odradek.client import ConsumerRecord
+from odradek.sql.adhoc.run import BATCH_ROWS, Run
+from odradek.sql.adhoc.sources import ColumnBatch
+from odradek.sql.copies.arrays import arrow_of, concatenated, numbers_of
+from odradek.sql.copies.block_files import BlockFile
+from odradek.sql.copies.blocks import BLOCK_BYTES, KEY, TIMESTAMP, Block, SortedKeys, following, key_order, ordered_slices
+from odradek.sql.copies.table_layout import HAS_ROW, PARTITION, POSITION, TAG, TableLayout
+from odradek.sql.errors import IncompleteChange
+from odradek.sql.faults import IncompleteResult
+from odradek.sql.formats.codecs import Formats
+from odradek.sql.planner.change_rows import ChangeRows, declared_copy, unfit_text
+from odradek.sql.types.sql_types import Row
+
+# Ascending, disjoint ranges of stored keys, without their ends.
+KeyRanges = Sequence[tuple[bytes, bytes]]
+
+_CHANGE_COLUMNS: Final = (KEY, TIMESTAMP, POSITION, PARTITION, TAG, HAS_ROW)
+
+
+class Progress(msgspec.Struct, frozen=True, kw_only=True):
+    """What the applied records have left besides their rows. It is stored. Offsets and positions are by partition."""
+
+    # The next offset to apply, and the one after the last record.
+    offsets: dict[int, int]
+    record_ends: dict[int, int]
+    # The log position of the last event.
+    positions: dict[int, int] = {}
+    versions: str = ""
+    # The number of rows of every tag so far. A block stores a tag as its index here. The empty tag is not counted.
+    tags: dict[str, int] = msgspec.field(default_factory=lambda: {"": 0})
+    # By tag, why the values of the first such row did not fit.
+    reasons: dict[str, list[str]] = {}
+    # By upper-case name, offsets before which no event has the field.
+    field_starts: dict[str, dict[int, int]] = {}
+    # Offsets before which every record was readable, if a later one was not.
+    unreadable_from: dict[int, int] | None = None
+    # The partition, offset, timestamp, key and value of the last record with a value.
+    last_event: tuple[int, int, int, bytes | None, bytes] | None = None
+
+
+class ChangeBatch(NamedTuple):
+    """The latest changes of some keys. One without a row has its key columns, unless they do not fit the primary key."""
+
+    row_count: int
+    columns: list[pa.Array]
+    timestamps_ms: pa.Array
+    positions: pa.Array
+    partitions: pa.Array
+    tags: pa.Array
+    has_row: pa.Array
+    # See `TableLayout.stored_key`.
+    keys: pa.Array
+
+
+@final
+class TableSnapshot:
+    """It is immutable, and keeps its files. Any thread may read it. Reads raise DamagedCopy."""
+
+    def __init__(self, layout: TableLayout, blocks: Sequence[Block], progress: Progress) -> None:
+        self.layout = layout
+        self.blocks = blocks
+        self.progress = progress
+        self.source = layout.source
+        self.offsets = progress.offsets
+        self.versions = progress.versions
+        self.tag_counts = {tag: count for tag, count in progress.tags.items() if count}
+        self.row_count = sum(self.tag_counts.values())
+
+    @cached_property
+    def last_event(self) -> ConsumerRecord | None:
+        fields = self.progress.last_event
+        return None if fields is None else ConsumerRecord(self.source.topic, *fields)
+
+    def report(self, used: Collection[str], ends: Mapping[int, int], formats: Formats, run: Run) -> None:
+        """Report the faults that concern these columns, after all records up to `ends` were applied."""
+        tags = self._relevant_tags(used)
+        counts: Counter[str] = Counter()
+        for tag, count in self.tag_counts.items():
+            counts[tags[tag]] += count
+        reader = ChangeRows(self.source, formats, used, lambda *_: None)
+        reader.events.versions = Versions(self.versions)
+        reader.events.next_offsets = self.progress.record_ends
+        reader.events.note_ends(ends)
+        for warning in reader.warnings(counts, self._count_until):
+            run.report_fault(warning)
+        name = self.source.name
+        for tag, reasons in self.progress.reasons.items():
+            unfit = [unfit_text(column) for cause, column in marks_of(tags[tag]) if cause is Cause.UNFIT]
+            shown = [reason for reason in reasons if any(text in reason for text in unfit)]
+            for _ in range(self.tag_counts[tag]) if shown else ():
+                run.report_unreadable(name, f"Rows of {name} with a value that cannot be read", shown[-1])
+
+    def has_faults(self, formats: Formats) -> bool:
+        """Whether a query of all columns would report anything."""
+        try:
+            self.report(self.layout.names, self.offsets, formats, Run(rejects_faults=True))
+        except (IncompleteResult, IncompleteChange):
+            return True
+        return self.progress.unreadable_from is not None
+
+    def _relevant_tags(self, used: Collection[str]) -> dict[str, str]:
+        """Map each tag to the one that a reader of only these columns would have found."""
+        relevant = declared_copy(self.source, used).columns or ()
+        return {tag: tag_of(version_of(tag), [mark for mark in marks_of(tag) if mark[1] in relevant]) for tag in self.progress.tags}
+
+    def _count_until(self, version_id: str, time_ms: int) -> int:
+        has_version = np.array([bool(tag) and tag.startswith(version_id) for tag in self.progress.tags])
+        count = 0
+        for block in self.blocks:
+            if block.oldest_ms <= time_ms:
+                tags, timestamps = block.only_live(block.read().select([TAG, TIMESTAMP])).columns
+                count += int(np.count_nonzero(has_version[numbers_of(tags, np.int32)] & (numbers_of(timestamps) <= time_ms)))
+        return count
+
+    def verify(self, key_ranges: KeyRanges, check: Callable[[], None]) -> None:
+        """Find damage before a read has returned any rows."""
+        for block in self.blocks:
+            if isinstance(block.content, BlockFile) and _overlapping(key_ranges, block):
+                check()
+                block.content.verify()
+
+    def select(self, names: Sequence[str], key_ranges: KeyRanges) -> Iterator[ColumnBatch]:
+        """Parts with few rows are combined and sorted, so a small result is one batch in key order."""
+        stored_names = [self.layout.stored_names[name] for name in names]
+        small: list[pa.RecordBatch] = []
+        for block in sorted(self.blocks, key=attrgetter("first")):
+            ranges = _overlapping(key_ranges, block)
+            if not ranges:
+                continue
+            batch = block.read()
+            keys = SortedKeys(batch.column(KEY))
+            bounds = [(keys.search(start), keys.search(end)) for start, end in ranges]
+            is_small = sum(end - start for start, end in bounds) < BATCH_ROWS
+            wanted = [*stored_names, HAS_ROW, KEY] if is_small else [*stored_names, HAS_ROW]
+            rows = concatenated([block.only_live(self.layout.select(batch[start:end], wanted), start) for start, end in bounds])
+            # For a small part, this also ends the reference to the mapped file.
+            if is_small or rows.column(HAS_ROW).false_count:
+                rows = rows.filter(rows.column(HAS_ROW))
+            if len(rows) and not is_small:
+                yield ColumnBatch(len(rows), rows.columns[: len(names)])
+            elif len(rows):
+                small.append(rows)
+            if sum(map(len, small)) >= BATCH_ROWS or sum(part.get_total_buffer_size() for part in small) >= BLOCK_BYTES:
+                yield ColumnBatch(sum(map(len, small)), _in_key_order(small).columns[: len(names)])
+                small = []
+        if small:
+            yield ColumnBatch(sum(map(len, small)), _in_key_order(small).columns[: len(names)])
+
+    def changes(self, names: Sequence[str], after: bytes = b"") -> Iterator[ChangeBatch]:
+        """Yield the changes whose stored keys are larger than `after`, in the order of those keys."""
+        stored_names = [self.layout.stored_names[name] for name in names]
+        wanted = list(dict.fromkeys([*_CHANGE_COLUMNS, *stored_names]))
+        tags = pa.array(list(self._relevant_tags(names).values()), pa.string())
+        for slices in ordered_slices(self.blocks, following(after)):
+            parts = [block.only_live(self.layout.select(block.read()[start:end], wanted), start) for block, start, end in slices]
+            rows = _in_key_order(parts)
+            if len(rows):
+                keys, timestamps_ms, positions, partitions, tag_numbers, has_row = map(rows.column, _CHANGE_COLUMNS)
+                columns = list(map(rows.column, stored_names))
+                yield ChangeBatch(len(rows), columns, timestamps_ms, positions, partitions, tags.take(tag_numbers), has_row, keys)
+
+    def get(self, key: Row, names: Sequence[str]) -> list[Row] | None:
+        """Return the row with this key, if any. None means that a file has to be verified first, which is too slow for the event loop."""
+        stored_key = self.layout.stored_key(key)
+        for block in self._largest_first:
+            if not block.first <= stored_key <= block.last:
+                continue
+            if isinstance(block.content, BlockFile) and not block.content.was_verified:
+                return None
+            batch = block.read()
+            keys = SortedKeys(batch.column(0))
+            row = keys.search(stored_key)
+            if keys.at(row) == stored_key and block.is_live(row):
+                has_row = batch.column(HAS_ROW)[row].as_py()
+                return [tuple([self.layout.value(batch, row, name) for name in names])] if has_row else []
+        return []
+
+    @cached_property
+    def _largest_first(self) -> list[Block]:
+        return sorted(self.blocks, key=attrgetter("level", "live_count"), reverse=True)
+
+
+def _overlapping(key_ranges: KeyRanges, block: Block) -> KeyRanges:
+    first = bisect_right(key_ranges, block.first, key=itemgetter(1))
+    return key_ranges[first : bisect_left(key_ranges, following(block.last), key=itemgetter(0))]
+
+
+def _in_key_order(sorted_parts: Sequence[pa.RecordBatch]) -> pa.RecordBatch:
+    rows = concatenated(sorted_parts)
+    return rows if len(sorted_parts) == 1 else rows.take(arrow_of(key_order(rows)))
