@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final, TypeAlias
 
+from odradek.base.units import duration_text
 from odradek.sql.json_values import type_text
 from odradek.sql.results import Answer
 from odradek.sql.types.schema import Column
@@ -117,10 +118,15 @@ def _views(entity: Entity) -> _Table:
     return "NAME TOPIC STATE LAG BACKFILL_PERCENT STALENESS_SECONDS", (list(map(one.get, fields)) for one in views)
 
 
+def _time_left(entry: Entity) -> list[str]:
+    seconds = entry.get("snapshotSecondsLeft")
+    return [f"about {duration_text(seconds * 1_000)} left"] if seconds else []
+
+
 def _database_source(entity: Entity) -> _Table:
     """The first row is the source itself."""
     source = entity["source"]
-    details = [source["url"], f"connector {source['connector']}"]
+    details = [source["url"], f"connector {source['connector']}", *_time_left(source)]
     if source["retainedWalBytes"] is not None:
         details.append(f"{source['retainedWalBytes']:,} bytes of WAL retained")
     rows = [
@@ -131,7 +137,7 @@ def _database_source(entity: Entity) -> _Table:
             table["name"],
             table["state"],
             table["snapshotPercent"],
-            f"topic {table['topic']}",
+            ", ".join([f"topic {table['topic']}", *_time_left(table)]),
             table["problem"],
             table.get("stalenessSeconds"),
         )

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
+from odradek.base.units import duration_text
 from odradek.cli.output.report import Report, listing
 from odradek.cli.problems import CommandFailed
 
@@ -26,6 +27,8 @@ def progress_text(source: Mapping[str, Any]) -> str:
     parts = [f"snapshot: {ready_count} of {len(tables)} tables, {row_count:,} rows"]
     if source["snapshotPercent"]:
         parts.append(f"about {source['snapshotPercent']}%")
+    if seconds_left := source.get("snapshotSecondsLeft"):
+        parts.append(f"{duration_text(seconds_left * 1_000)} left")
     if source["problem"]:
         parts.append(source["problem"].splitlines()[0])
     return "; ".join(parts)

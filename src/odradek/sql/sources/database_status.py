@@ -27,9 +27,16 @@ def snapshot_percent(tables: Collection[CatalogTable]) -> int | None:
     active = [table for table in tables if table.status in (TableStatus.SNAPSHOTTING, TableStatus.REPAIRING)]
     if not active:
         return None
-    total = sum(max(table.rows, table.estimated_rows or 0) for table in active)
+    is_first = any(table.seconds_left is not None for table in active)
+    finished = sum(table.rows for table in tables if is_first and table.status is TableStatus.READY)
+    total = finished + sum(max(table.rows, table.estimated_rows or 0) for table in active)
     is_unknown = all(table.estimated_rows is None for table in active)
-    return 0 if is_unknown or not total else min(99, 100 * sum(table.rows for table in active) // total)
+    return 0 if is_unknown or not total else min(99, 100 * (finished + sum(table.rows for table in active)) // total)
+
+
+def snapshot_seconds_left(tables: Collection[CatalogTable]) -> int | None:
+    """The source's estimate for the first snapshots. Each table's time includes the tables before it."""
+    return max((table.seconds_left for table in tables if table.seconds_left is not None), default=None)
 
 
 def connector_state(status: Any) -> tuple[str, str | None]:
@@ -100,6 +107,7 @@ class DatabaseStatus:
             "state": state,
             "tableCount": len(tables),
             "snapshotPercent": snapshot_percent(tables),
+            "snapshotSecondsLeft": snapshot_seconds_left(tables) if state == "SNAPSHOTTING" else None,
             "stalenessSeconds": staleness,
             "retainedWalBytes": slot.get("wal_bytes"),
             "problem": problem,
@@ -138,6 +146,7 @@ def _table(database: DatabaseSource, table: CatalogTable, source_staleness_s: fl
         "rows": table.rows,
         "estimatedRows": table.estimated_rows,
         "snapshotPercent": snapshot_percent([table]),
+        "snapshotSecondsLeft": table.seconds_left,
         "stalenessSeconds": source_staleness_s if table.status is TableStatus.READY and not problem else None,
         "problem": problem or table.setback or (table.problem if table.status is TableStatus.BLOCKED else None),
     }
