@@ -40,8 +40,11 @@ def spread_over_nodes():
 
 
 async def active_controller():
+    """Return the controller's host. Node ids follow the order of joining, so `kafka-2` need not be node 2."""
     async with open_admin(1) as admin:
-        return (await admin.describe_quorum()).leader_id
+        leader_id = (await admin.describe_quorum()).leader_id
+        address = (await admin.describe_cluster()).brokers[leader_id].address
+    return next(host for host in NODES if name_of(host) == address.host)
 
 
 async def restore_preferred_leaders():
