@@ -89,6 +89,26 @@ def test_full_cluster_is_read_and_administered_after_a_restart_and_resumes_write
     run_cluster(scenario, PATIENT)
 
 
+def test_full_cluster_accepts_the_state_of_services_but_not_their_data():
+    state_topics = ["_schemas", "connect-configs", "connect-status", "_confluent-ksql-default__command_topic"]
+    changelog = "_confluent-ksql-default_query_VIEW_T_1-rows-changelog"
+
+    async def scenario(cluster):
+        await cluster.start()
+        for topic in (*state_topics, changelog):
+            await cluster.create(topic, [NODE_IDS])
+        await asyncio.sleep(3)
+        for node in cluster.nodes:
+            fill(node)
+        await asyncio.sleep(5)
+
+        for topic in state_topics:
+            await cluster.until(partial(cluster.write, cluster.admin, b"state", topic=topic))
+        assert not await succeeds(cluster.write(cluster.admin, b"row", topic=changelog))
+
+    run_cluster(scenario)
+
+
 def test_full_leader_stays_withdrawn_across_a_restart_until_deleted_records_free_its_disk():
     async def scenario(cluster):
         await cluster.start()

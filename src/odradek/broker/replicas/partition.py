@@ -18,7 +18,8 @@ from typing import TYPE_CHECKING, Final, final
 
 from odradek.base.error_codes import NO_ERROR, ErrorCode
 from odradek.base.errors import StorageFailure
-from odradek.base.identifiers import NO_LEADER_EPOCH, REMOTE_LOG_METADATA_TOPIC, TopicPartition, Uuid
+from odradek.base.identifiers import NO_LEADER_EPOCH, TopicPartition, Uuid
+from odradek.broker.replicas.reserve_topics import may_use_reserve
 from odradek.broker.requests.purgatory import ParkedOperation, Purgatory
 from odradek.config.topic.log_configuration import LogConfiguration
 from odradek.controller.topic_names import is_internal_topic
@@ -58,6 +59,7 @@ class Partition:
         "_follow_up",
         "_in_sync_count",
         "_in_sync_min",
+        "_may_use_reserve",
         "_purgatory",
         "_transaction_guards",
         "fetched_bytes",
@@ -123,6 +125,7 @@ class Partition:
         self.is_flush_refused = False
         self.registration: PartitionRegistration | None = None
         self.is_internal = is_internal_topic(topic)
+        self._may_use_reserve = may_use_reserve(topic)
         self.produce_rules = _RULES.of(log.configuration)
         # Whether `acks=all` is accepted: the ISR has `min.insync.replicas` members, capped at the replication factor.
         self.has_enough_in_sync = True
@@ -272,8 +275,7 @@ class Partition:
             return True
         if self.is_withdrawn:
             return space.admit_records(size)
-        # Tiered storage frees local space only after it has recorded a copy.
-        if self.is_internal or self.topic == REMOTE_LOG_METADATA_TOPIC:
+        if self._may_use_reserve:
             return space.admit_internal(size)
         return space.admit_records(size) if self.is_leader else space.admit_replicated(size)
 

@@ -84,6 +84,7 @@ class PartitionRegistry:
         "_image",
         "_logs",
         "_maybe_stale",
+        "_missing_directories",
         "_node_id",
         "_offline",
         "_on_placement",
@@ -124,6 +125,7 @@ class PartitionRegistry:
         self._waiting: set[tuple[str, int]] = set()
         # Replicas of a running reassignment whose logs may be left from an earlier assignment. They are checked once there is a leader.
         self._maybe_stale: set[tuple[str, int]] = set()
+        self._missing_directories: set[Uuid] = set()
         # Directories that an operator has chosen for replicas that this node does not host yet.
         self.chosen_directories: dict[tuple[str, int], Uuid] = {}
         # Called with the topic id and index of a partition whose log directory has failed.
@@ -406,6 +408,16 @@ class PartitionRegistry:
             return is_first
         return not self._logs.is_online(directory_id)
 
+    def _report_missing_directory(self, name: TopicPartition, directory_id: Uuid) -> None:
+        """Warn once for each directory, because a replaced disk affects all of its partitions."""
+        fields = {"partition": str(name), "directory_id": uuid_to_text(directory_id)}
+        if directory_id in self._missing_directories:
+            log.debug("another partition of a missing directory starts empty", extra=fields)
+            return
+        self._missing_directories.add(directory_id)
+        fields["affected"] = "all partitions of that directory"
+        log.warning("partition starts empty: its log is in a directory that is not in log.dirs", extra=fields)
+
     def _open(self, topic: str, topic_id: Uuid, index: int, configuration: LogConfiguration, directory_id: Uuid) -> Partition | None:
         name = TopicPartition(topic, index)
         if self._deleted.pop(name, None) is not None:
@@ -424,10 +436,7 @@ class PartitionRegistry:
                 existing = self._logs.create(name, topic_id, configuration, directory_id)
                 if directory_id != LOST_DIRECTORY and directory_id not in NO_DIRECTORIES and not self._logs.is_online(directory_id):
                     # As in Apache Kafka, removing a directory from log.dirs discards its contents.
-                    log.warning(
-                        "partition starts empty: its log is in a directory that is not in log.dirs",
-                        extra={"partition": str(name), "directory_id": uuid_to_text(directory_id)},
-                    )
+                    self._report_missing_directory(name, directory_id)
             else:
                 existing.configuration = configuration
                 # An equal value, so that all partitions of the topic share one object.

@@ -4,7 +4,7 @@ Each kind of write stops at its own limit, so that the more important ones conti
 
     the reserve          records from producers; the directory is *full*
     half the reserve     records from leaders, which were accepted just before those became full too
-    half the ballast     committed offsets and the other internal topics
+    half the ballast     committed offsets, the other internal topics, and the services' state topics
     no limit             the metadata log, transaction markers, indexes, checkpoints and compaction
 
 Other programs do not respect these limits. A ballast file therefore occupies some space, and is removed when they have taken the rest.

@@ -31,3 +31,4 @@ def test_second_cluster_is_reported_until_its_machine_rejoins(tmp_path):
         machines.lose_disk(0)
         machines.serve(0)
         machines.await_health()
+        assert machines.output(0).count("partition starts empty") == 1
