@@ -18,7 +18,7 @@ from typing import Any, Final, final
 from odradek.serde.avro_encoder import DEPTH_MAX, TYPES_MAX, FastEncoder, fast_encoder
 
 # Fewer values are cheaper to encode one by one.
-BATCH_MIN: Final = 8
+BATCH_MIN: Final = 16
 _INTEGER_LIMITS: Final = {"int": 2**31, "long": 2**63}
 # The numbers below this have a varint of at most two bytes.
 _TWO_BYTES: Final = 1 << 14
@@ -181,18 +181,18 @@ def _is_constant(values: Sequence[Any]) -> bool:
 
 def _integers(limit: int, encode_value: FastEncoder, values: Sequence[Any], classes: set[type]) -> _Parts:
     if classes == {int}:
-        if _is_constant(values) and -limit <= values[0] < limit:
-            return [_longs(values[:1])[0]]
-        if -limit <= min(values) and max(values) < limit:
-            return [_longs(values)]
+        if _is_constant(values):
+            return [encode_value(values[0]) or [None] * len(values)]
+        smallest, largest = min(values), max(values)
+        if -limit <= smallest and largest < limit:
+            return _large_longs(values, smallest, largest) if smallest >= _TWO_BYTES else [_longs(values)]
     return [list(map(encode_value, values))]
 
 
 def _strings(encode_value: FastEncoder, values: Sequence[Any], classes: set[type]) -> _Parts:
     try:
         if classes == {str} and _is_constant(values):
-            content = values[0].encode()
-            return [_longs([len(content)])[0] + content]
+            return [encode_value(values[0]) or [None] * len(values)]
         if classes == {str}:
             return _sized(list(map(str.encode, values)))
     except UnicodeEncodeError:
@@ -224,7 +224,7 @@ def _unscaled(values: Sequence[Decimal], precision: int, scale: int) -> list[int
 
 def _sized(contents: Sequence[bytes]) -> _Parts:
     sizes = list(map(len, contents))
-    return [_longs(sizes[:1])[0] if _is_constant(sizes) else _longs(sizes), contents]
+    return [_longs(sizes[:1])[0] if _is_constant(sizes) else _varints([size + size for size in sizes]), contents]
 
 
 @cache
@@ -239,14 +239,23 @@ def _longs(numbers: Sequence[int]) -> list[bytes]:
     return _varints([number + number if number >= 0 else ~(number + number) for number in numbers])
 
 
+def _large_longs(numbers: Sequence[int], smallest: int, largest: int) -> _Parts:
+    """A part for each 14 bits that all of these positive numbers have. Times and log positions differ only in the first parts."""
+    inner, _ = _varint_tables()
+    # The lowest bit is the sign.
+    parts: _Parts = [[inner[(number & 0x1FFF) * 2] for number in numbers]]
+    shift = 13
+    while smallest >> shift != largest >> shift:
+        if smallest >> shift < _TWO_BYTES:
+            return [*parts, _varints([number >> shift for number in numbers])]
+        parts.append([inner[number >> shift & 0x3FFF] for number in numbers])
+        shift += 14
+    return [*parts, _varints([smallest >> shift])[0]]
+
+
 def _varints(numbers: Sequence[int]) -> list[bytes]:
-    """The numbers of a column often share their upper bits, which are then encoded once."""
     inner, last = _varint_tables()
-    largest = max(numbers)
-    if largest < _TWO_BYTES:
-        return [last[number] for number in numbers]
-    upper: Sequence[bytes] | Mapping[int, bytes] = last
-    if largest >> 14 >= _TWO_BYTES:
-        distinct = list({number >> 14 for number in numbers})
-        upper = dict(zip(distinct, _varints(distinct), strict=True))
-    return [last[number] if number < _TWO_BYTES else inner[number & 0x3FFF] + upper[number >> 14] for number in numbers]
+    if max(numbers) < _TWO_BYTES**2:
+        return [last[number] if number < _TWO_BYTES else inner[number & 0x3FFF] + last[number >> 14] for number in numbers]
+    pairs = zip(numbers, _varints([number >> 14 for number in numbers]), strict=True)
+    return [last[number] if number < _TWO_BYTES else inner[number & 0x3FFF] + upper for number, upper in pairs]

@@ -5,6 +5,7 @@ from random import Random
 
 import pytest
 
+from odradek.connect.connectors.postgres_changes.wal_records import WalRecords
 from odradek.connect.repair import first_snapshots
 from odradek.connect.tasks.batch_conversion import BatchConversion
 from odradek.connect.tasks.conversion import SourceOutlet
@@ -37,7 +38,7 @@ def general(shop, worker):
 
 @pytest.fixture
 def pairs(monkeypatch):
-    """Each record of a batch with what the general path writes for it. The source of `general` gets no batches."""
+    """Each record of a batch with what the general path writes for it. The source of `general` gets no batches or shortcuts."""
     found, outlets = {"snapshot": [], "stream": []}, {}
     create, of_records, convert_chunk = SourceOutlet.__init__, BatchConversion.of_records, first_snapshots.convert_chunk
 
@@ -46,6 +47,10 @@ def pairs(monkeypatch):
         outlets[outlet.batches] = outlet
         if connector["topic.prefix"].startswith("general"):
             outlet.batches = None
+
+    def note_routine(wal, relation_id, note=WalRecords._note_routine):
+        if not wal._settings.topic_prefix.startswith("general"):
+            note(wal, relation_id)
 
     def written(batches, record):
         outgoing = outlets[batches].write(record)
@@ -63,20 +68,28 @@ def pairs(monkeypatch):
         return rows, unusual
 
     monkeypatch.setattr(SourceOutlet, "__init__", create_outlet)
+    monkeypatch.setattr(WalRecords, "_note_routine", note_routine)
     monkeypatch.setattr(BatchConversion, "of_records", compare_records)
     monkeypatch.setattr(first_snapshots, "convert_chunk", compare_chunk)
     return found
 
 
+def origin(source, record):
+    event = source._converter.read(record.topic, record.value, ())[0]
+    if event is None or event["op"] == "r":
+        return None
+    return event["op"], event["transaction"], event["source"] | {"name": None, "sequence": None}
+
+
 def histories(source):
-    """By table, its unreadable columns and the records of each key, without their schema IDs and origins."""
+    """By table, its unreadable columns and the records of each key, without their schema IDs and times of processing."""
     found = {}
     for name, table in source.settled().items():
         assert table.status == "ready" or table.filling, table.problem
         keys = {}
         for record in source.records(table.topic):
             rows = record.value and record.value[5 : record.value.rindex(VERSION)]
-            keys.setdefault(record.key[5:], []).append((rows, list(record.headers)))
+            keys.setdefault(record.key[5:], []).append((rows, list(record.headers), origin(source, record)))
         found[name] = table.filling, keys
     return found
 

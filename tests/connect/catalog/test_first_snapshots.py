@@ -126,7 +126,7 @@ def test_a_chunk_ends_early_at_its_size_limit(shop, monkeypatch):
     create_large(shop, 40, note="repeat('x', 60000)")
     starts = []
     before_each_chunk(monkeypatch, starts.append)
-    shop.start()
+    shop.start(producer_override_buffer_memory="300000", producer_override_batch_size="70000")
     assert len(shop.records(shop.assert_equal("large")["large"].topic)) == 40
     assert 0 < starts[1] < 40
     with Admin(shop.bootstrap) as admin:

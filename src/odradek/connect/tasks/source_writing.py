@@ -156,10 +156,12 @@ async def place_topics(producer: Producer, topics: Mapping[str, Sequence[Row]]) 
     """Send all rows, waiting for buffer space if necessary. Raises Misuse for a record that can never be sent."""
     block = BlockDelivery()
     for topic, rows in topics.items():
-        remaining = rows
-        while remaining := remaining[placed_together(producer, topic, remaining, block) :]:
-            block.add(await sent_to(producer, Outgoing(topic, *remaining[0])))
-            remaining = remaining[1:]
+        remaining = iter(rows)
+        producer.place(topic, remaining, block, are_rows=True)
+        # `place` stops at a full buffer or an unknown topic.
+        for row in remaining:
+            block.late.append(await sent_to(producer, Outgoing(topic, *row)))
+            producer.place(topic, remaining, block, are_rows=True)
     return block
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import lru_cache
 from typing import Any, Final, final
 
 from odradek.base.java_hashes import in_hash_map_order
@@ -21,9 +22,13 @@ _VALUE: Final = struct_of(
     name="io.debezium.connector.common.TransactionMetadataValue", version=1,
 )  # fmt: skip
 
+# An application's transactions change the same few sets of tables.
+_in_java_order: Final = lru_cache(maxsize=256)(in_hash_map_order)
+_topic_name: Final = lru_cache(maxsize=256)(topic_name)
+
 
 def transaction_topic(settings: CdcSettings) -> str:
-    return topic_name(f"{settings.topic_prefix}{settings.topic_delimiter}{settings.topic_transaction}")
+    return _topic_name(f"{settings.topic_prefix}{settings.topic_delimiter}{settings.topic_transaction}")
 
 
 @final
@@ -34,24 +39,31 @@ class Transaction:
         self.id, self._time_ms = transaction_id, time_ms
         self._topic = transaction_topic(settings)
         self._counts: dict[str, int] = {}
-        self._total = 0
+        self.event_count = 0
 
     def add(self, table: Table, records: list[ConnectRecord], event_id: str) -> list[ConnectRecord]:
         """Number the events, and return them after the BEGIN record if they are the first."""
-        begin = [self._boundary("BEGIN", self.id)] if records and not self._total else []
+        begin = [self.begin()] if records and not self.event_count else []
         name = f"{table.schema}.{table.name}"
         for record in records:
             if record.value is not None:
-                self._total += 1
-                self._counts[name] = order = self._counts.get(name, 0) + 1
-                record.value["transaction"] = {"id": event_id, "total_order": self._total, "data_collection_order": order}
+                self.number(name, record, event_id)
         return begin + records
+
+    def begin(self) -> ConnectRecord:
+        return self._boundary("BEGIN", self.id)
+
+    def number(self, table_name: str, event: ConnectRecord, event_id: str) -> None:
+        """The first event must follow the record of `begin`."""
+        self.event_count += 1
+        self._counts[table_name] = order = self._counts.get(table_name, 0) + 1
+        event.value["transaction"] = {"id": event_id, "total_order": self.event_count, "data_collection_order": order}
 
     def end(self, event_id: str) -> list[ConnectRecord]:
         """The END record, after the BEGIN record if the transaction has no events."""
-        tables = [{"data_collection": name, "event_count": self._counts[name]} for name in in_hash_map_order(self._counts)]
-        begin = [] if tables else [self._boundary("BEGIN", self.id)]
-        return [*begin, self._boundary("END", event_id, self._total, tables)]
+        tables = [{"data_collection": name, "event_count": self._counts[name]} for name in _in_java_order(tuple(self._counts))]
+        begin = [] if tables else [self.begin()]
+        return [*begin, self._boundary("END", event_id, self.event_count, tables)]
 
     def _boundary(self, status: str, event_id: str, count: int | None = None, tables: list[Any] | None = None) -> ConnectRecord:
         value = {"status": status, "id": event_id, "event_count": count, "data_collections": tables, "ts_ms": self._time_ms}

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable
-from datetime import date
+from datetime import date, datetime, timedelta
 from decimal import Decimal
 from typing import Final, NamedTuple
 
@@ -25,6 +25,10 @@ MONTH_US: Final = DAY_US * 1_461 // 48
 # The Gregorian calendar repeats every 400 years.
 _CYCLE_DAYS: Final = 146_097
 _EPOCH_ORDINAL: Final = date(1970, 1, 1).toordinal()
+_EPOCH: Final = datetime.fromisoformat("1970-01-01")
+_MICROSECOND: Final = timedelta(microseconds=1)
+# Python parses these several times faster.
+_USUAL_TIMESTAMP: Final = re.compile(r"[1-9]\d{3}-\d\d-\d\d(?: (?:[01]\d|2[0-3]):[0-5]\d:[0-5]\d(?:\.\d{1,6})?)?", re.ASCII)
 _DATE: Final = re.compile(r"([+-]?\d{4,})-(\d\d)-(\d\d)(?:[ T](.+?))??( BC)?")
 _TIME: Final = re.compile(r"(\d\d):(\d\d)(?::(\d\d)(?:\.(\d+))?)?(?:Z|([+-])(\d\d)(?::(\d\d))?(?::(\d\d))?)?")
 _INTERVAL: Final = re.compile(r"P(?:(-?\d+)Y)?(?:(-?\d+)M)?(?:(-?\d+)D)?(?:T(?:(-?\d+)H)?(?:(-?\d+)M)?(?:(-?[\d.]+)S)?)?")
@@ -58,6 +62,8 @@ def quoted(name: str) -> str:
 
 def parse_timestamp(text: str) -> int:
     """Microseconds since 1970 for a date or timestamp, in PostgreSQL's format or in ISO 8601. Without an offset, it is in UTC."""
+    if _USUAL_TIMESTAMP.fullmatch(text):
+        return (datetime.fromisoformat(text) - _EPOCH) // _MICROSECOND
     year, month, day, clock, era = _groups(_DATE, text, "a timestamp")
     cycles, year_in_cycle = divmod((1 - int(year) if era else int(year)) - 1, 400)
     days = date(year_in_cycle + 1, int(month), int(day)).toordinal() + cycles * _CYCLE_DAYS - _EPOCH_ORDINAL

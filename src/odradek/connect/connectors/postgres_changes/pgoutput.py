@@ -13,7 +13,7 @@ from odradek.connect.connectors.cdc.envelope import UNCHANGED, Unchanged
 EPOCH_US: Final = 946_684_800_000_000
 # The text of a value must depend on neither the server's time zone nor the database's encoding.
 TEXT_SETTINGS: Final = ("SET timezone = 'UTC'", "SET client_encoding = 'UTF8'")
-_TEXT, _UNCHANGED = b"tu"
+_TEXT, _UNCHANGED, _NEW = b"tuN"
 _unpack_int: Final = struct.Struct(">I").unpack_from
 # The text of each column, or None for null.
 Values = tuple[str | Unchanged | None, ...]
@@ -40,7 +40,7 @@ class Relation:
 
 
 @final
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Begin:
     """A transaction that was committed at `commit_lsn`."""
 
@@ -50,7 +50,7 @@ class Begin:
 
 
 @final
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Commit:
     """The end of a transaction. The WAL continues at `end_lsn`."""
 
@@ -101,6 +101,8 @@ def read_message(data: bytes) -> Message | None:
 
 def _read(data: bytes) -> Message | None:
     match data[:1]:
+        case b"U" if data[5] == _NEW:
+            return Change("u", _unpack_int(data, 1)[0], None, _values(data, 6)[0])
         case b"I":
             return Change("c", _unpack_int(data, 1)[0], None, _values(data, 6)[0])
         case b"B":
@@ -111,11 +113,10 @@ def _read(data: bytes) -> Message | None:
         case b"R":
             return _relation(data)
         case b"U":
-            before, position = (None, 5) if data[5:6] == b"N" else _values(data, 6)
+            before, position = _values(data, 6)
             after = _values(data, position + 1)[0]
-            if before is not None:
-                # The old row has the unchanged TOASTed values of the replica identity's columns. Its other columns are null.
-                after = tuple(old if new is UNCHANGED and old is not None else new for old, new in zip(before, after, strict=True))
+            # The old row has the unchanged TOASTed values of the replica identity's columns. Its other columns are null.
+            after = tuple(old if new is UNCHANGED and old is not None else new for old, new in zip(before, after, strict=True))
             return Change("u", _unpack_int(data, 1)[0], before, after, data[5:6] == b"K")
         case b"O":
             return Origin(_text(data, 9)[0], struct.unpack_from(">Q", data, 1)[0])

@@ -70,6 +70,8 @@ T = TypeVar("T")
 # A poll returns after this time, or with this much WAL data, even in the middle of a transaction.
 POLL_S_MAX: Final = 0.5
 POLL_BYTES_MAX: Final = 8 << 20
+# With `table.catalog`, a poll that has drained the stream lets the next changes gather this long. A poll costs as much as ten transactions.
+GATHER_S: Final = 0.02
 # A repair runs between polls.
 REPAIR_POLL_S: Final = 0.002
 # Listing the tables is costly, so it is done with only one in this many checks of the publication.
@@ -431,7 +433,7 @@ class PostgresChanges(CdcSource[ChangesSettings]):
             replication.slot, self._wal.replay.start_lsn, self._publication.streamed_names(Definition.parse(self._marks[_PUBLICATION]))
         )
         stream.reports_flush = not replication.accepts_any_standby()
-        self._checks_since_confirmation = 0
+        self._checks_since_confirmation, self._gathered_s = 0, 0.0
         stream.confirm(confirmed_lsn)  # an older offset must not move the slot back
         self.capture.stream = stream, self._wal
         self.capture.connection_count += 1
@@ -495,6 +497,8 @@ class PostgresChanges(CdcSource[ChangesSettings]):
         idle_s, end_s = min(self.settings.poll_interval_ms / 1_000, POLL_S_MAX), time.monotonic() + POLL_S_MAX
         if self.capture.control.is_hurried:
             idle_s = min(idle_s, REPAIR_POLL_S)
+        elif self.settings.table_catalog:
+            time.sleep(max(self._gathered_s - time.monotonic(), 0))
         while len(records) < count_max and size < POLL_BYTES_MAX and time.monotonic() < end_s:
             if wal.is_in_transaction:
                 found = stream.read(POLL_S_MAX)
@@ -503,6 +507,7 @@ class PostgresChanges(CdcSource[ChangesSettings]):
             else:
                 found = self._await_message(stream, idle_s)
             if found is None:
+                self._gathered_s = time.monotonic() + GATHER_S if records else 0.0
                 break
             lsn, data = found
             count = len(records)

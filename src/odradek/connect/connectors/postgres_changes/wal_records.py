@@ -61,6 +61,9 @@ class WalRecords:
         self.previous_lsn = resume_lsn(offset) if self._passed.commit_lsn and offset.get("ts_usec") != 0 else 0
         self._builders: dict[int, TableRecords | None] = {}
         self._unreported: set[int] = set()
+        # The builders and names of the tables whose next insert or update needs no special case, unless its row does.
+        self._routine: dict[int, tuple[TableRecords, str]] = {}
+        self._allows_routine = not (settings.signal_data_collection or is_at_row or {"c", "u"}.intersection(settings.skipped_operations))
         # Those that were described since the last change.
         self._last_relations: list[int] = []
         # Until a transaction arrives, idle offsets name the last one of the stored offset, or else the start of this stream.
@@ -82,26 +85,25 @@ class WalRecords:
 
     def add(self, lsn: int, message: Message, batch: list[ConnectRecord]) -> None:
         """Append the message's records to the batch. Raises ConnectError if a value cannot be converted, or Gap."""
+        if type(message) is Change and self._add_routine(lsn, message, batch):
+            return
         match message:
-            case Change() | Truncate() if self._is_replaying:
-                pass
-            case Commit() if self._is_replaying:
-                self._is_replaying = self.is_in_transaction = False
             case Begin() if self.replay.is_delivered(message):
                 self._is_replaying = self.is_in_transaction = True
+            case Begin():
+                self._open_transaction(lsn, message)
+            case Commit() if self._is_replaying:
+                self._is_replaying = self.is_in_transaction = False
+            case Commit():
+                self._commit(message.end_lsn, batch)
+            case Change() | Truncate() if self._is_replaying:
+                pass
             case Change() if self._settings.table_catalog:
                 self._add_described_change(lsn, message, batch)
             case Change() | Truncate():
                 self._add_event(lsn, message, batch)
-            case Begin():
-                self._start(message)
-                self._capture.visibility.streamed.append(message.transaction_id)
-                self.is_in_transaction = True
-                if self._settings.provide_transaction_metadata:
-                    self._metadata = Transaction(self._settings, self._id_at(lsn), message.time_us // 1_000)
-            case Commit():
-                self._commit(message.end_lsn, batch)
             case Relation():
+                self._routine.clear()
                 self._capture.on_relation(Table(message.id, message.schema, message.name))
                 self._current_rows.forget_tables()
                 self._shared_keys = self._shared_keys if self._has_same_columns(message) else None
@@ -110,6 +112,42 @@ class WalRecords:
                 self._last_relations = [*self._last_relations[-1:], message.id]
             case Origin():
                 self._origin = message
+
+    def _open_transaction(self, lsn: int, begin: Begin) -> None:
+        self._start(begin)
+        self._capture.visibility.streamed.append(begin.transaction_id)
+        self.is_in_transaction = True
+        if self._settings.provide_transaction_metadata:
+            self._metadata = Transaction(self._settings, self._id_at(lsn), begin.time_us // 1_000)
+
+    def _add_routine(self, lsn: int, change: Change, batch: list[ConnectRecord]) -> bool:
+        """A shortcut for `_add_event`. It has no effect if it returns false."""
+        routine, row = self._routine.get(change.relation_id), change.after
+        if routine is None or row is None or change.before is not None or UNCHANGED in row or self._capture.window is not None:
+            return False
+        (table, name), begin, metadata = routine, self._begin, self._metadata
+        if None in row and table.accepting(row) is not table:
+            return False
+        source = table.source(begin.time_us, begin.transaction_id, lsn, self.previous_lsn, self._origin)
+        try:
+            record = table.record(change.operation, None, row, source, time.time_ns() // 1_000_000)
+        except UnconvertibleValue:
+            return False
+        if metadata is not None:
+            if not metadata.event_count:
+                batch.append(metadata.begin())
+                batch[-1].source_offset = self._offset_at(self._event, self._truncation)
+            metadata.number(name, record, f"{begin.transaction_id}:{lsn}")
+        self._event, self._truncation = self._event + 1, 0
+        record.source_offset = self._offset_at(self._event, 0)
+        batch.append(record)
+        return True
+
+    def _note_routine(self, relation_id: int) -> None:
+        """Call it after a change that was not delivered before, because no later one was."""
+        table = self._builders.get(relation_id)
+        if table is not None and table.key_schema is not None and not (table.layout.computed or table.has_deferrable_key):
+            self._routine[relation_id] = table, str(table.table)
 
     def _add_described_change(self, lsn: int, change: Change, batch: list[ConnectRecord]) -> None:
         """With `table.catalog`, a change gets its generated columns."""
@@ -158,9 +196,10 @@ class WalRecords:
     def _commit(self, end_lsn: int, batch: list[ConnectRecord]) -> None:
         self.end_lsn, self.previous_lsn, self.is_in_transaction = end_lsn, end_lsn, False
         if self._metadata is not None and self._begin.commit_lsn >= self._passed.commit_lsn:
-            for record in self._metadata.end(self._id_at(end_lsn)):
+            boundaries = self._metadata.end(self._id_at(end_lsn))
+            for record in boundaries[:-1]:
                 record.source_offset = self._offset_at(self._event, self._truncation) | self._incremental.offset
-                batch.append(record)
+            batch += boundaries
         self._offset = transaction_offset(self._settings, self._begin, end_lsn, self._marks)
         if batch:
             batch[-1].source_offset = self._offset_at(self._event, self._truncation) | self._incremental.offset
@@ -195,6 +234,8 @@ class WalRecords:
                 record.source_offset = self._offset_at(*previous) | self._incremental.offset
             records[-1].source_offset = offset
             batch += records
+        if self._allows_routine and type(event) is Change:
+            self._note_routine(event.relation_id)
 
     def _report(self, event: Change | Truncate) -> None:
         """Pass an event that has not been delivered before to the repairs."""
