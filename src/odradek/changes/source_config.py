@@ -70,6 +70,7 @@ def source_config(
         "topic.prefix": prefix,
         "table.catalog": "true",
         "snapshot.while.streaming": "true",
+        "table.catalog.defaults": "true",
         "topic.repair": "true",
         "topic.repair.check.interval.ms": "1000",
         "record.format": "debezium",

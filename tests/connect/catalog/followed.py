@@ -13,6 +13,7 @@ from odradek.changes.source_config import WHOLE_DATABASE, parse_url, source_conf
 from odradek.client import Admin, Consumer, Producer, TopicPartition
 from odradek.client.history.source_barrier import READING, await_barrier
 from odradek.connect.converters.choice import converter_for
+from odradek.connect.repair.constants import decoded_constant
 from odradek.connect.repair.topics import next_records
 from tests.support.polling import wait_until
 
@@ -121,10 +122,11 @@ class Followed:
     def topic_rows(self, table):
         latest = {record.key: record for record in self.records(table.topic)}
         rows = Counter()
+        missing = {column.field: decoded_constant(column.missing_value) for column in table.columns if not column.problem}
         for record in latest.values():
             event = self._converter.read(table.topic, record.value, record.headers)[0]
             if event and event["after"]:
-                rows[tuple(event["after"].get(column.field) for column in table.columns if not column.problem)] += 1
+                rows[tuple(event["after"].get(field, value) for field, value in missing.items())] += 1
         return rows
 
     def assert_equal(self, *names):

@@ -86,6 +86,7 @@ def test_changes_that_a_crash_repeats_are_hidden_from_readers(shop, monkeypatch)
     offsets = [entry for entry in shop.worker(f"GET /connectors/{shop.name}/offsets")[1]["offsets"] if "server" in entry["partition"]]
     shop.sql(VISIT, REVISE, "UPDATE pages SET id = -id", "INSERT INTO pages VALUES (1, 0, 0, 'other')")
     topic = shop.assert_equal("pages")["pages"].topic
+    existed = published_rows(shop, shop.settled()["pages"])
     shop.stop()
     assert shop.worker(f"PATCH /connectors/{shop.name}/offsets", {"offsets": offsets})[0] == 200
     statuses, send = [], SourceTask.send
@@ -99,6 +100,19 @@ def test_changes_that_a_crash_repeats_are_hidden_from_readers(shop, monkeypatch)
     shop.resume()
     assert shop.assert_equal("pages")["pages"].ready_offsets == (len(shop.records(topic)),)
     assert set(statuses) == {"catching_up"}
+    repeated = published_rows(shop, shop.settled()["pages"])[len(existed) :]
+    assert repeated == existed[-10:]
+
+
+def test_a_short_value_outside_of_its_row_is_found(shop, monkeypatch):
+    monkeypatch.delattr(CurrentRows, "find_all")
+    shop.sql("CREATE TABLE t (id int PRIMARY KEY, n int, short text, long text) WITH (toast_tuple_target = 128)")
+    shop.sql("ALTER TABLE t ALTER short SET STORAGE EXTERNAL", "INSERT INTO t VALUES (1, 0, repeat('a', 200), repeat('b', 9000))")
+    shop.sql("UPDATE t SET long = NULL")
+    shop.start()
+    shop.settled()
+    shop.sql("UPDATE t SET n = 1")
+    assert len(published_rows(shop, shop.assert_equal("t")["t"])) == 2
 
 
 def test_large_values_of_every_kind_stay_the_same(shop):

@@ -1,13 +1,21 @@
 """The pure decisions that narrow a repair."""
 
+from decimal import Decimal
+
 import pytest
 
 from odradek.connect.connectors.cdc.capture import Shape
+from odradek.connect.connectors.cdc.declarations import Declaration
+from odradek.connect.connectors.cdc.row_ranges import other_rows
 from odradek.connect.connectors.cdc.selection import Table
-from odradek.connect.connectors.mysql_changes.statements import changed_columns
+from odradek.connect.connectors.mysql_changes.column_clauses import column_clause
+from odradek.connect.connectors.mysql_changes.partition_bounds import rows_below
+from odradek.connect.connectors.mysql_changes.statements import altering_clauses, changed_columns
 from odradek.connect.connectors.postgres_changes.partition_bounds import row_range
 from odradek.connect.repair.chunk_size import ChunkSize
-from odradek.connect.repair.scope import Scope, scope_of_change
+from odradek.connect.repair.narrowing import scope_of_change
+from odradek.connect.repair.outlines import Outline
+from odradek.connect.repair.scope import Scope
 
 
 @pytest.mark.parametrize(
@@ -48,7 +56,9 @@ def test_bounds_that_only_the_database_can_compare_give_no_range(type_name, boun
 
 def shape(*facts, key=("id",), **columns):
     of_columns = [fact for own in columns.values() for fact in own]
-    return Shape(Table(1, "s", "t"), list(columns), key, [*facts, *of_columns], (), column_facts=columns)
+    return Outline.of(
+        Shape(Table(1, "s", "t"), list(columns), key, [*facts, *of_columns], (), column_facts=columns, column_count=len(columns))
+    )
 
 
 @pytest.mark.parametrize(
@@ -76,3 +86,69 @@ def test_chunks_stay_small_only_if_their_rows_are_slow(round_trips_s, row_s, exp
     for _ in range(20):
         size.on_read(round_trips_s + row_s * size.rows)
     assert size.rows == expected
+
+
+@pytest.mark.parametrize(
+    ("definition", "expected"),
+    [
+        ("bool DEFAULT b'0' NOT NULL", 0),
+        ("INT NOT NULL AFTER `id`", 0),
+        ("bigint DEFAULT '-5' COMMENT 'default 6'", -5),
+        ("numeric(5, 2) DEFAULT -1.5", Decimal("-1.50")),
+        ("varchar(9) COLLATE utf8mb4_bin DEFAULT 'It''s, A'", "It's, A"),
+        ("enum('A', 'b') DEFAULT 'A'", "A"),
+        ("date DEFAULT NULL", None),
+        *(
+            (definition, "unknown")
+            for definition in (
+                "int DEFAULT 1.5", "int DEFAULT 1e3", "int DEFAULT 0x10", "int DEFAULT (id + 1)", "int DEFAULT id", "int DEFAULT 1 + 1",
+                "int AS (id)", "int NOT NULL AUTO_INCREMENT", "decimal(5, 1) DEFAULT 1.25", "varchar(9) DEFAULT 'a' 'b'",
+                "varchar(9) DEFAULT x'41'", "char(3) DEFAULT 'a '", "text DEFAULT 'é'", "enum('A') DEFAULT 'a'", "enum('A') NOT NULL",
+                "date NOT NULL", "date DEFAULT '0000-00-00'", "datetime DEFAULT CURRENT_TIMESTAMP", "double DEFAULT 1.5e3",
+            )
+        ),
+    ],
+)  # fmt: skip
+def test_the_value_that_mysql_gives_to_older_rows(definition, expected):
+    (tokens,) = altering_clauses(f"ALTER TABLE s.t ADD COLUMN `c` {definition}, ALGORITHM=INSTANT")
+    clause = column_clause(tokens)
+    assert repr(clause.value if clause.is_plain else "unknown") == repr(expected)
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "is_wider"),
+    [
+        ("character varying(9)", "character varying(10)", True),
+        ("character varying(9)", "text", True),
+        ("varchar(9)", "text", True),
+        ("varchar(100)", "tinytext", False),
+        ("int(10) unsigned", "bigint(20)", True),
+        ("int", "bigint unsigned", False),
+        ("decimal(5,2)", "decimal(9,2)", True),
+        ("numeric(5,2)", "numeric(9,3)", False),
+        ("enum('a')", "enum('a','b')", True),
+        ("enum('a')", "enum('A','b')", False),
+        ("character(3)", "character(4)", False),
+        ("timestamp without time zone", "timestamp with time zone", False),
+    ],
+)
+def test_only_a_wider_type_keeps_values(old, new, is_wider):
+    assert Declaration(new).keeps_values_of(Declaration(old)) == is_wider
+    assert not Declaration(old).keeps_values_of(Declaration(new))
+    assert not Declaration(new, is_required=True).keeps_values_of(Declaration(old))
+
+
+def test_the_rows_outside_of_many_partitions_have_a_short_condition():
+    rows = other_rows([row_range("k", "integer", f"FOR VALUES FROM ({n}) TO ({n + 1})") for n in range(2_000) if n != 7])
+    assert rows.condition == 'NOT (t."k" >= 0 AND t."k" < 7 OR t."k" >= 8 AND t."k" < 2000) OR t."k" IS NULL'
+    assert [value for value in (None, -1, 0, 7, 8, 1_999, 2_000) if rows.includes(value, None)] == [None, -1, 7, 2_000]
+
+
+@pytest.mark.parametrize(
+    ("expression", "bound"),
+    [("`at`", "'2026-01-01'"), ("to_days(`at`)", "739982"), ("year(`at`)", "2026"), ("unix_timestamp(`at`)", "1767225600")],
+)
+def test_the_bound_of_a_mysql_partition(expression, bound):
+    assert rows_below(expression, bound, {"at": "timestamp"}).high == 1_767_225_600_000_000
+    assert rows_below(expression, "MAXVALUE", {"at": "timestamp"}) is None
+    assert rows_below("month(`at`)", bound, {"at": "timestamp"}) is None

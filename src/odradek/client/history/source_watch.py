@@ -19,6 +19,7 @@ from odradek.client.consumer.core.fetched_part import FetchedPart
 from odradek.client.consumer.core.reading_plan import OffsetRange, ReadingPlan
 from odradek.client.consumer.partition_reader import PartitionReader
 from odradek.client.errors import BrokerError, ClientError
+from odradek.client.history.source_groups.readers import register_reader, unregister_reader
 from odradek.client.history.source_groups.reports import GroupReports
 
 _TIMEOUT_S: Final = 5.0
@@ -40,13 +41,32 @@ class SourceWatch:
         # It has only this topic's table.
         self._catalog = Catalog()
         self._catalog_id, self._next_offset = ZERO_UUID, 0
+        self._is_registered = False
 
     async def warning(self) -> str:
         """Why the topic may differ from its table now, if so."""
         if self._may_have_catalog:
             await self._refresh_catalog()
         table, source = await self._reports()
-        return " ".join(verdict.text for verdict in decide(table, source, _READER, wall_clock_ms()))
+        texts = [verdict.text for verdict in decide(table, source, _READER, wall_clock_ms())]
+        unpublished = [column for described in self._catalog.tables.values() for column in described.unpublished]
+        await self._request_rows(is_needed=bool(unpublished))
+        if unpublished:
+            remedy = "If this lasts, run `odradek connect compare CONNECTOR TABLE --repair --force`"
+            texts.append(difference_warning(self._topic, f"older rows lack the default of {', '.join(unpublished)} so far. {remedy}"))
+        return " ".join(texts)
+
+    async def _request_rows(self, *, is_needed: bool) -> None:
+        """The source publishes the rows with a new column's default only for a reader that it can find."""
+        if is_needed == self._is_registered:
+            return
+        with suppress(ClientError, TimeoutError):
+            async with asyncio.timeout(_TIMEOUT_S):
+                if is_needed:
+                    await register_reader(self._admin, self._topic)
+                else:
+                    await unregister_reader(self._admin, self._topic)
+            self._is_registered = is_needed
 
     async def _reports(self) -> tuple[TableReport, SourceReport | None]:
         topic, groups = self._topic, self._groups

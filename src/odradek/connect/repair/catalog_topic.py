@@ -20,6 +20,7 @@ from odradek.connect.converters.avro_schemas import avro_of
 from odradek.connect.data.errors import DataError
 from odradek.connect.error_redaction import error_redactor
 from odradek.connect.plugin.errors import ConnectError, RetriableError
+from odradek.connect.repair.added_columns import AddedColumns
 from odradek.connect.repair.first_snapshots import FirstSnapshots
 from odradek.connect.repair.job import Parts
 from odradek.connect.repair.odd_values import OddValues
@@ -207,6 +208,8 @@ class CatalogTopic:
             filled_offsets=published.filled_offsets if published else {},
             base_offsets=published.base_offsets if published else None,
             filling=tuple(sorted(filling)),
+            columns=_with_missing_values(table.columns, state.added),
+            unpublished=tuple(sorted(state.added.unpublished)),
             rows=rows,
             is_retried=status is TableStatus.BLOCKED and state.is_pending and not shape.problem,
             setback=setback,
@@ -235,6 +238,11 @@ class CatalogTopic:
                 version = None if is_outdated and not shape.problem else version
             descriptions[name] = _Description(version, table)
         return descriptions
+
+
+def _with_missing_values(columns: Sequence[CatalogColumn], added: AddedColumns) -> tuple[CatalogColumn, ...]:
+    texts = {name: constant.missing_value for name, constant in added.constants.items()}
+    return tuple(replace(column, missing_value=texts.get(column.name, "")) for column in columns)
 
 
 def _details(shape: Shape) -> Details:

@@ -5,6 +5,8 @@ topic. Two kinds of previous event cannot be used, and the database is queried i
 
 - During a repair, one from before its cause, because a migration may have rewritten the value. In a fill, that holds only for its columns.
 - For a change of key, one that may be newer than the change. It could be another row's, and no later event would correct that.
+
+After a crash, the stream repeats events that the topic has, together with later ones. Such an event gets the values of its original.
 """
 
 from __future__ import annotations
@@ -13,7 +15,7 @@ import asyncio
 import sqlite3
 import time
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
+from contextlib import aclosing, suppress
 from typing import Any, Final, NamedTuple, final
 
 from odradek.client.errors import ClientError
@@ -35,6 +37,8 @@ _ITEM_BYTES: Final = 60
 # After a longer outage, the table is left to a repair.
 ATTEMPTS_MAX: Final = 30
 _RETRY_S: Final = 1.0
+# Between the commit times of the database and the timestamps of the records.
+_CLOCK_SKEW_MS: Final = 300_000
 
 Event = Mapping[str, Any]
 
@@ -131,10 +135,21 @@ class EarlierRows:
         if not own:
             return
         first_records = {_key(record): record for record in reversed(records)}
-        events = await self._previous_events(name, [record for record in first_records.values() if id(record) in partials])
+        table = self._tables.get(name) or await self._open(name, own[0])
+        leading = [record for record in first_records.values() if id(record) in partials]
+        events = await self._previous_events(name, table, leading)
+        is_repairing = self._watch.states[name].is_pending
+        originals = {} if is_repairing else await self._originals(name, table, own, leading, events)
+        unknown = [record for record in leading if _key(record) not in events and id(record) not in originals]
+        if unknown and (not is_repairing or self._watch.states[name].filling):
+            table.stored.include_small_records()
+            table.recent = None
+            events |= await self._previous_events(name, table, unknown)
         for record in records:
-            if (partial := partials.get(id(record))) is not None:
-                self._fill(name, partial, events.get(_key(record)))
+            if id(record) in originals:
+                self._copy_values(name, partials[id(record)], originals[id(record)]["after"], set())
+            elif id(record) in partials:
+                self._fill(name, partials[id(record)], events.get(_key(record)))
             events[_key(record)] = record.value
         if incomplete := [partial for partial in own if partial.missing_fields]:
             await self._parts.capture.in_thread(lambda: self._source.query(incomplete))
@@ -153,6 +168,9 @@ class EarlierRows:
         # A row that starts to match the publication's filter arrives as an insert.
         if not (earlier_row or is_overtaken or is_repairing or partial.first.value["op"] == "c"):
             raise DataError("the topic lacks the row")
+        self._copy_values(name, partial, earlier_row, doubtful_fields)
+
+    def _copy_values(self, name: str, partial: PartialRow, earlier_row: Event, doubtful_fields: set[str]) -> None:
         # The earlier value of such a column may be a substitute.
         odd_columns = [*self._odd_values.columns(name), *(earlier_row.reasons if isinstance(earlier_row, OddRow) else ())]
         doubtful_fields |= {partial.builder.field_names.get(column, column) for column in odd_columns}
@@ -164,11 +182,35 @@ class EarlierRows:
         doubt = self._doubts.get(name)
         return doubt is None or event is None or event["source"]["lsn"] < doubt.lsn or event["ts_ms"] < doubt.time_ms
 
-    async def _previous_events(self, name: str, records: Sequence[ConnectRecord]) -> dict[str, Event | None]:
+    async def _originals(
+        self,
+        name: str,
+        table: _TableRows,
+        partials: Sequence[PartialRow],
+        leading: Sequence[ConnectRecord],
+        events: Mapping[str, Event | None],
+    ) -> dict[int, Event]:
+        """By the `id` of a repeated change's first record. A key's further events follow from its `leading` one."""
+        topic, (key_converter, value_converter) = self._watch.topic_of[name], self._parts.outlet.converters
+        overtaken = {id(record) for record in leading if _lsn(events.get(_key(record)) or record.value) >= _lsn(record.value)}
+        originals = {}
+        for partial in filter(self._source.may_be_overtaken, partials):
+            record = partial.record
+            if partial.first is record and id(record) not in overtaken:
+                continue
+            async with aclosing(table.stored.history(key_converter.write(topic, record.key, record.key_schema, []) or b"")) as values:
+                async for value in values:
+                    event = value_converter.read(topic, value, ())[0]
+                    if _lsn(event) == _lsn(record.value) and event["op"] == record.value["op"]:
+                        originals[id(partial.first)] = event
+                    if _lsn(event) <= _lsn(record.value):
+                        break
+        return originals
+
+    async def _previous_events(self, name: str, table: _TableRows, records: Sequence[ConnectRecord]) -> dict[str, Event | None]:
         """The last events that were sent with the keys of these records."""
         if not records:
             return {}
-        table = self._tables.get(name) or await self._open(name)
         if table.recent is None:
             await self._parts.output.flush()
             await table.stored.catch_up()
@@ -184,13 +226,15 @@ class EarlierRows:
             events[wanted[key]] = value_converter.read(topic, value, ())[0]
         return events
 
-    async def _open(self, name: str) -> _TableRows:
+    async def _open(self, name: str, first: PartialRow) -> _TableRows:
         if problem := await self._parts.host.topic_problem(AclOperation.READ, self._watch.topic_of[name]):
             raise DataError(problem)
         if (topic := self._watch.topic_infos.get(name)) is None:
             raise DataError("the table has no topic yet")
         self._versions[name] = topic.version
-        self._tables[name] = _TableRows(LatestValues(self._parts.topics, topic))
+        may_repeat = self._source.may_be_overtaken(first) and not self._watch.states[name].is_pending
+        history_ms = first.record.value["source"]["ts_ms"] - _CLOCK_SKEW_MS if may_repeat else None
+        self._tables[name] = _TableRows(LatestValues(self._parts.topics, topic, history_ms))
         return self._tables[name]
 
     def _remember(self, name: str, records: Sequence[ConnectRecord]) -> None:
@@ -212,6 +256,11 @@ class EarlierRows:
 
 def _key(record: ConnectRecord) -> str:
     return repr(record.key)
+
+
+def _lsn(event: Event) -> int:
+    lsn: int = event["source"]["lsn"]
+    return lsn
 
 
 def _size_bytes(event: Event | None) -> int:

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import sys
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager, closing
@@ -24,6 +25,7 @@ from odradek.client.consumer.consumer import Consumer
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
 from odradek.client.producer.core.partitioner import partition_of_key
 from odradek.connect.connectors.cdc.capture import Capture
+from odradek.connect.connectors.cdc.envelope import ChangeEvents
 from odradek.connect.connectors.cdc.incremental import UnreadableTable, Window
 from odradek.connect.connectors.cdc.signals import Progress, Request
 from odradek.connect.data.losses import counting_losses
@@ -32,7 +34,7 @@ from odradek.connect.data.schema import STRING
 from odradek.connect.plugin.errors import ConnectError
 from odradek.connect.repair.chunk_size import ChunkSize
 from odradek.connect.repair.key_index import KeyIndex, key_id
-from odradek.connect.repair.state import TABLE, Comparison, Phase, partition_of
+from odradek.connect.repair.state import TABLE, Comparison, Phase, TableState, partition_of
 from odradek.connect.repair.stored_events import DELETE_MARK, ORIGIN_HEADER, StoredEvents
 from odradek.connect.repair.topics import Offsets, TopicInfo, Topics, next_records
 from odradek.connect.repair.turns import Output, Turns
@@ -48,6 +50,10 @@ PROGRESS_INTERVAL_S: Final = 2.0
 DELETES_LEAD_S: Final = 2.0
 # In any case, the rows have later timestamps than the deletes.
 _TIMESTAMP_LEAD_S: Final = 0.005
+# From this lag of the stream, a window has several chunks, up to about this much memory.
+READ_AHEAD_LAG_S: Final = 0.25
+WINDOW_BYTES_MAX: Final = 64 << 20
+_ROW_BYTES: Final = 800
 _RETRY_S: Final = 0.05
 # The digest of every row in a repair, which compares only keys.
 _PRESENT: Final = 1
@@ -76,7 +82,8 @@ class TableJob:
         if name not in self._watch.shapes:
             raise UnreadableTable("it was dropped, or is no longer captured")
         self._name, self._shape, self._topic = name, self._watch.shapes[name], self._watch.topic_of[name]
-        self._events = StoredEvents(self._capture.settings, self._outlet, self._shape, self._topic, is_unwrapped=self._is_unwrapped)
+        added = self._watch.states.get(name, TableState()).added
+        self._events = StoredEvents(self._capture.settings, self._outlet, self._shape, self._topic, added, is_unwrapped=self._is_unwrapped)
         table, key = self._shape.table, self._shape.key
         self._start = Progress([Request(table.schema, table.name, surrogate_key=key[0] if len(key) == 1 else "")])
         self._partition = partition_of(TABLE, name)
@@ -131,6 +138,12 @@ class TableJob:
         async with self._turns.caught_up():
             await self._set_marks()
 
+    def _current_builder(self) -> ChangeEvents:
+        try:
+            return self._capture.builder(self._shape.table)
+        except ConnectError as error:
+            raise UnreadableTable(str(error)) from error
+
     async def _check_access(self) -> None:
         if problem := self._watch.sharing_problem(self._name) or await self._host.topic_problem(AclOperation.READ, self._topic):
             raise UnreadableTable(problem)
@@ -174,6 +187,9 @@ class TableJob:
                     await self._watch.refreshed()
                 yield index, consumer
 
+    def _scan_start(self) -> Progress:
+        return self._start
+
     async def _scan_starts(self) -> Offsets:
         return dict.fromkeys(self._info.partitions, 0)
 
@@ -195,7 +211,7 @@ class TableJob:
         return found
 
     async def _scan_table(self, index: KeyIndex, on_progress: Callable[[int], Awaitable[None]]) -> None:
-        progress = self._start
+        progress = self._scan_start()
         while True:
             window, progress = await self._read(progress, is_held=False)
             with counting_losses(None):
@@ -248,7 +264,7 @@ class TableJob:
                 while records := await next_records(consumer, {partition: end}):
                     if index.extra_offsets(number, records[0].offset, records[-1].offset):
                         await self._scan_topic(index, tail, await self._topics.ends(self._info))
-                        async with self._turns.caught_up():
+                        async with self._turns.caught_up(has_queried=False):
                             await self._delete(index, tail, records)
 
     async def _delete(self, index: KeyIndex, tail: Consumer, records: Sequence[ConsumerRecord]) -> None:
@@ -262,13 +278,36 @@ class TableJob:
         await self._store(phase=Phase.DELETING.value, deletes=state.deletes + len(deletes), foreign=self._foreign)
 
     async def _snapshot(self) -> None:
-        while (state := self._watch.states[self._name]).is_pending:
+        lag_s = 0.0
+        while (state := self._watch.states[self._name]).phase == Phase.SNAPSHOTTING:
             window, progress = await self._read(self._start._replace(**json.loads(state.position or "{}")), is_held=True)
+            if lag_s >= READ_AHEAD_LAG_S:
+                await self._read_ahead(window, progress, time.monotonic() + lag_s)
+            read_s = time.monotonic()
             async with self._turns.caught_up():
+                lag_s = time.monotonic() - read_s
                 is_valid = self._capture.window is window
                 self._capture.hold(None)
                 if is_valid:
                     await self._send_chunk(window, progress)
+
+    async def _read_ahead(self, window: Window, progress: Progress, until_s: float) -> None:
+        """Add more chunks to a held window, because each window has to wait for the stream's whole lag."""
+
+        def extend() -> Window | None:
+            found = self._capture.read_window(progress._replace(after=window.end), self._chunk_size.rows)
+            if found is None or not _has_same_columns(window, found[0]):
+                return None
+            window.rows |= found[0].rows
+            window.end = found[0].end
+            return found[0]
+
+        size_bytes = _size_bytes(window)
+        while window.end and self._capture.window is window and size_bytes < WINDOW_BYTES_MAX and time.monotonic() < until_s:
+            chunk = await self._turns.query(extend)
+            if chunk is None:
+                return
+            size_bytes += _size_bytes(chunk)
 
     async def _send_chunk(self, window: Window, progress: Progress) -> None:
         state = self._watch.states[self._name]
@@ -277,7 +316,8 @@ class TableJob:
             record.source_partition, record.source_offset = self._partition, offset
         await self._output.send(records)
         if not window.end:
-            await self._store(phase=Phase.OK.value, rows=state.rows + len(records), position="", scope="", has_skipped_truncate=False)
+            await self._watch.update(self._name, rows=state.rows + len(records))
+            await self._watch.finish_repair(self._name)
             return
         position = json.dumps({"key_columns": progress.key_columns, "after": window.end, "until": progress.until})
         await self._watch.update(self._name, rows=state.rows + len(records), position=position)
@@ -297,3 +337,13 @@ class TableJob:
         for record in records:
             record.headers = headers
         return records
+
+
+def _has_same_columns(window: Window, chunk: Window) -> bool:
+    if window.builder is None or chunk.builder is None:
+        return False
+    return (window.key, window.builder.positions, window.builder.schema) == (chunk.key, chunk.builder.positions, chunk.builder.schema)
+
+
+def _size_bytes(window: Window) -> int:
+    return sum(_ROW_BYTES + sum(map(sys.getsizeof, row)) for row, _ in window.rows.values())

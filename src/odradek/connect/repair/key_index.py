@@ -82,6 +82,12 @@ class KeyIndex:
         while rows := cursor.fetchmany(count):
             yield [label for (label,) in rows]
 
+    def extra_labels(self, count: int) -> Iterator[list[str]]:
+        """The labels of the keys that only the topic has, in batches and in order."""
+        cursor = self._database.execute("SELECT label FROM differences WHERE kind = 'extra' ORDER BY label")
+        while rows := cursor.fetchmany(count):
+            yield [label for (label,) in rows]
+
     def comparison(self, rows: int) -> Comparison:
         counts = dict(self._database.execute("SELECT kind, count(*) FROM differences GROUP BY 1"))
         ((changed,),) = self._database.execute("SELECT count(*) FROM changed")

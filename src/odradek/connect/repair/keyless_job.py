@@ -3,13 +3,17 @@
 1. Read the whole table in one snapshot, and collect the table's changes meanwhile, which are withheld.
 2. Once the stream has passed the snapshot, add the changes that the snapshot lacks. The counts are now exact, and changes are published.
 3. Delete the keys that the counts lack, and write those that the topic lacks. A key determines its row, so the others are right.
+
+If the topic was exact when the changes were first withheld, step 1 counts its keys instead, and reads only the scope's ranges.
 """
 
 from __future__ import annotations
 
 import asyncio
 import threading
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import suppress
+from functools import partial
 from typing import Any, Final, final
 
 from odradek.changes.catalog import ROW_KEY
@@ -22,8 +26,10 @@ from odradek.connect.data.schema import STRING
 from odradek.connect.repair.job import Parts, TableJob
 from odradek.connect.repair.key_index import KeyIndex
 from odradek.connect.repair.odd_values import OddValues
+from odradek.connect.repair.published_rows import CountsUnknown, PublishedRows
+from odradek.connect.repair.range_filter import RangeFilter
 from odradek.connect.repair.row_keys import RowCounts, RowKeys
-from odradek.connect.repair.state import Phase
+from odradek.connect.repair.scope import Scope
 
 BATCH_ROWS: Final = 1_024
 _RETRY_S: Final = 0.05
@@ -44,9 +50,12 @@ class KeylessJob(TableJob):
         self._check_repairable()
         await self._check_access()
         try:
-            self._counts, self._builder = await self._count_rows()
-        except BaseException:
-            self._row_keys.forget(self._topic)
+            self._counts, self._builder = await self._recount_rows() or await self._count_rows()
+        except BaseException as error:
+            # The job that replaces a cancelled one needs the collected changes.
+            if not (isinstance(error, asyncio.CancelledError) and self._name in self._watch.recountable):
+                self._watch.recountable.discard(self._name)
+                self._row_keys.forget(self._topic)
             raise
         finally:
             await asyncio.to_thread(self._close_table)
@@ -55,11 +64,53 @@ class KeylessJob(TableJob):
             await self._delete_extra_keys(index, tail)
             await self._start_snapshot()
             for keys in index.missing_labels(BATCH_ROWS):
-                async with self._turns.caught_up():
+                async with self._turns.caught_up(has_queried=False):
                     await self._send_rows(keys)
-        async with self._turns.caught_up():
+        async with self._turns.caught_up(has_queried=False):
             self._counts.drop_rows()
-            await self._store(phase=Phase.OK.value)
+            await self._watch.finish_repair(self._name)
+
+    async def _recount_rows(self) -> tuple[RowCounts, ChangeEvents] | None:
+        """None unless the topic has the counts."""
+        scope = Scope.parse(self._watch.states[self._name].scope)
+        if scope is not None and self._name in self._watch.recountable and not self._odd_values.columns(self._name):
+            with suppress(CountsUnknown):
+                return await self._count_published(scope)
+            await asyncio.to_thread(self._close_table)
+        self._watch.recountable.discard(self._name)
+        return None
+
+    async def _count_published(self, scope: Scope) -> tuple[RowCounts, ChangeEvents]:
+        async with self._turns.caught_up():
+            source = self._capture.source(self._shape.table)
+            await self._output.flush()
+        builder = await self._turns.query(self._current_builder)
+        if not (builder.has_row_keys and scope.awaited_columns <= self._watch.states[self._name].added.constants.keys()):
+            raise CountsUnknown
+        counts, changed = self._row_keys.collect(self._topic), RangeFilter(scope.ranges, builder)
+        published = PublishedRows(self._topics, self._watch.topic_infos[self._name], self._events)
+        await published.add_to(counts, changed)
+        table = await self._open_ranges(scope) if scope.ranges else None
+        if table is not None:
+            await self._read_table(table, counts, source)
+
+        def is_counted(change: Mapping[str, Any], row: Mapping[str, Any]) -> bool:
+            published.check_new(change)
+            return table is not None and changed.includes(self._events.completed(row)) and table.includes(change)
+
+        async with self._turns.caught_up():
+            if self._name not in self._watch.recountable or not counts.settle(is_counted):
+                raise CountsUnknown
+            self._watch.recountable.discard(self._name)
+            await self._set_marks()
+        return counts, builder
+
+    async def _open_ranges(self, scope: Scope) -> WholeTable:
+        while True:
+            table = await self._turns.query(partial(self._open_table, scope.condition))
+            if isinstance(table, WholeTable):
+                return table
+            await asyncio.sleep(_RETRY_S)
 
     async def _count_rows(self) -> tuple[RowCounts, ChangeEvents]:
         while True:
@@ -77,15 +128,15 @@ class KeylessJob(TableJob):
             raise UnreadableTable("it has gained a primary key")
         await self._read_table(table, counts, source)
         async with self._turns.caught_up():
-            if not counts.settle(table.includes):
+            if not counts.settle(lambda change, _: table.includes(change)):
                 raise UnreadableTable("its changes do not match its snapshot")
             await self._set_marks()
         return counts, table.builder
 
-    def _open_table(self) -> WholeTable | UnreadableTable | None:
+    def _open_table(self, condition: str = "") -> WholeTable | UnreadableTable | None:
         try:
             with self._reading:
-                self._table = self._capture.read_whole(self._shape.table)
+                self._table = self._capture.read_whole(self._shape.table, condition)
                 return self._table
         except UnreadableTable as error:
             return error  # raising it would close the stream
@@ -108,6 +159,8 @@ class KeylessJob(TableJob):
                 records = [table.builder.record("r", None, row, source, 0) for row in rows]
             except UnconvertibleValue as error:
                 raise UnreadableTable(str(error)) from error
+            for record in records:
+                self._row_keys.omit_constants(record)
             counts.add_snapshot(records)
             self._odd_values.note(records)
             row_count += len(rows)
@@ -132,6 +185,6 @@ class KeylessJob(TableJob):
 
     def _record(self, key: str, row: dict[str, Any] | None, source: dict[str, Any]) -> ConnectRecord:
         record = self._builder.record("r", None, None, source, source["ts_ms"])
-        record.value["after"] = row
+        record.value["after"] = row and self._events.completed(row)
         record.key, record.key_schema, record.headers = {ROW_KEY: key}, self._builder.key_schema, _HEADERS
         return record

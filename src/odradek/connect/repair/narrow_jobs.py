@@ -6,22 +6,17 @@ from typing import Final, final
 
 from odradek.changes.reader import FILL_MARK
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
-from odradek.connect.connectors.cdc.envelope import ChangeEvents
-from odradek.connect.connectors.cdc.incremental import UnreadableTable, Window
+from odradek.connect.connectors.cdc.incremental import Window
 from odradek.connect.connectors.cdc.signals import Progress
 from odradek.connect.data.errors import DataError
-from odradek.connect.plugin.errors import ConnectError
 from odradek.connect.repair.job import Parts, TableJob
+from odradek.connect.repair.range_filter import UNCOMPARABLE, RangeFilter, ScopeUnusable
 from odradek.connect.repair.scope import Scope
 from odradek.connect.repair.state import Phase
 from odradek.connect.repair.topics import TIMEOUT_S, Offsets
 
 # With LogAppendTime, the records have the time of the brokers' clocks.
 _CLOCK_SKEW_MS: Final = 60_000
-
-
-class ScopeUnusable(Exception):
-    """The table needs a whole repair."""
 
 
 @final
@@ -52,23 +47,23 @@ class RangeJob(TableJob):
         self._scope = scope
         request = self._start.current
         assert request is not None, "a job has one table"
+        self._whole_table = self._start
         self._start = Progress([request._replace(condition=scope.condition)])
 
     async def _prepare(self) -> None:
         await super()._prepare()
-        builder = await self._turns.query(self._builder)
-        columns = {rows.column for rows in self._scope.ranges}
-        if not columns <= builder.field_names.keys():
-            raise ScopeUnusable("its events lack the column that selects the changed rows")
-        self._field_names = builder.field_names
-        self._field_schemas = builder.schema.by_name["after"].by_name
-        self._is_by_key = columns <= set(self._shape.key)
+        self._filter = RangeFilter(self._scope.ranges, await self._turns.query(self._current_builder))
+        self._is_by_key = {rows.column for rows in self._scope.ranges} <= set(self._shape.key)
 
-    def _builder(self) -> ChangeEvents:
-        try:
-            return self._capture.builder(self._shape.table)
-        except ConnectError as error:
-            raise UnreadableTable(str(error)) from error
+    def _scan_start(self) -> Progress:
+        return self._whole_table if self._scope.has_deletes else self._start
+
+    async def _snapshot(self) -> None:
+        if self._scope.ranges:
+            await super()._snapshot()
+            return
+        async with self._turns.caught_up(has_queried=False):
+            await self._watch.finish_repair(self._name)
 
     async def _scan_starts(self) -> Offsets:
         if not self._scope.since_ms:
@@ -78,13 +73,12 @@ class RangeJob(TableJob):
         return {partition: mark if found[partition] < 0 else min(mark, found[partition]) for partition, mark in self._marks.items()}
 
     def _covers(self, record: ConsumerRecord) -> bool:
+        if self._scope.has_deletes:
+            return True
         try:
             values = self._events.key_values(record.key, record.headers) if self._is_by_key else self._events.row(record)
-            for rows in self._scope.ranges:
-                field = self._field_names[rows.column]
-                is_null = values.get(field) is None and not self._is_by_key
-                if not is_null and rows.includes(values.get(field), self._field_schemas[field].name):
-                    return True
-        except (ValueError, DataError) as error:
-            raise ScopeUnusable("a record cannot be compared with the changed partitions or foreign keys") from error
-        return False
+        except DataError as error:
+            raise ScopeUnusable(UNCOMPARABLE) from error
+        if self._is_by_key and not self._filter.fields <= values.keys():
+            raise ScopeUnusable(UNCOMPARABLE)
+        return bool(values) and self._filter.includes(values)

@@ -22,15 +22,17 @@ from odradek.connect.data.schema import STRING
 from odradek.connect.plugin.connector import RETAINED
 from odradek.connect.plugin.errors import ConnectError, RetriableError, ToleranceExceeded
 from odradek.connect.repair.cataloging import Cataloging
+from odradek.connect.repair.default_fills import DefaultFills
 from odradek.connect.repair.drift import Drift
 from odradek.connect.repair.earlier_rows import EarlierRows
 from odradek.connect.repair.first_snapshots import FirstSnapshots
 from odradek.connect.repair.job import Parts, TableJob
 from odradek.connect.repair.keyless_job import KeylessJob
 from odradek.connect.repair.known_exclusions import KnownExclusions
-from odradek.connect.repair.narrow_jobs import FillJob, RangeJob, ScopeUnusable
+from odradek.connect.repair.narrow_jobs import FillJob, RangeJob
 from odradek.connect.repair.odd_values import NotingOutput, OddValues
 from odradek.connect.repair.progress import Progress
+from odradek.connect.repair.range_filter import ScopeUnusable
 from odradek.connect.repair.reader_warnings import ReaderWarnings
 from odradek.connect.repair.requirements import comparison_problems, record_format, repair_problems, unwraps
 from odradek.connect.repair.row_keys import RowKeys
@@ -106,7 +108,8 @@ class Repairs:
             Cataloging(plan, self._parts, self._odd_values, progress, self._snapshots) if capture.settings.table_catalog else None
         )
         self._progress = progress
-        self._row_keys = RowKeys()
+        self._row_keys = RowKeys(self._watch.added_columns)
+        self._default_fills = DefaultFills(self._parts)
         self._earlier_rows = None if capture.partial_rows is None else EarlierRows(self._parts, capture.partial_rows, self._odd_values)
         self._size_limits = SizeLimits(plan.client, has_catalog=capture.settings.table_catalog)
         # The warnings of an earlier configuration with the setting must end.
@@ -222,7 +225,10 @@ class Repairs:
             await self._cancel()
         for name in restarted:
             self._retry_s.pop(name, None)
-            self._row_keys.forget(self._watch.states[name].topic)
+            if name in self._watch.recountable:
+                self._row_keys.collect(self._watch.states[name].topic)
+            else:
+                self._row_keys.forget(self._watch.states[name].topic)
             self._odd_values.on_repair_needed(name)
             if self._earlier_rows:
                 self._earlier_rows.on_repair_needed(name)
@@ -261,6 +267,7 @@ class Repairs:
         await self._suspend(name, str(error))
 
     async def _suspend(self, name: str, problem: str) -> None:
+        self._watch.recountable.discard(name)
         # The changes of a table whose rows are being counted are withheld too, but its repair needs all of them.
         if name in self._watch.suspended and not (self._cataloging and self._job_name == name and self._job is not None):
             if self._cataloging:
@@ -295,6 +302,7 @@ class Repairs:
         if self._cataloging:
             await self._snapshots.advance()
             await self._odd_values.settle()
+            await self._default_fills.start_if_needed()
             await self._cataloging.after_send()
             await self._drop_outdated_jobs()
         if self._job is None and self._capture.connection_count and (work := self._next_job()):

@@ -1,18 +1,21 @@
 """Gives each row of a table without a primary key its own record key, so that its compacted topic has equal rows as often as it does.
 
 The key is the row's digest and a number. With n equal rows, the numbers are 0 to n - 1: an insert takes the next, and a delete the last.
-That needs the exact counts at the position of the stream. They are in a temporary file, so they are read from the table at each start.
+That needs the exact counts at the position of the stream. They are in a temporary file, so they are rebuilt at each start.
+The digest omits an added column while it has its missing value, so that older rows keep their keys.
 """
 
 from __future__ import annotations
 
 import pickle
 import sqlite3
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final, final
 
 from odradek.changes.catalog import ROW_KEY
+from odradek.connect.connectors.cdc.envelope import row_digest
 from odradek.connect.data.record import ConnectRecord
+from odradek.connect.repair.added_columns import AddedColumns
 
 CACHE_KIB: Final = 1 << 10
 _TABLES: Final = f"""
@@ -35,7 +38,7 @@ class RowCounts:
     def __init__(self) -> None:
         self._database = sqlite3.connect("")
         self._database.executescript(_TABLES)
-        self._is_settled = False
+        self.is_settled = False
 
     def close(self) -> None:
         self._database.close()
@@ -45,8 +48,12 @@ class RowCounts:
             row_id = self._store(record, None)
             self._database.execute(_ADD, (record.key[ROW_KEY], 1, row_id))
 
+    def add_published(self, keys: Iterable[str]) -> None:
+        """Count rows by the keys that they have in the topic."""
+        self._database.executemany(_ADD, ((key.partition("-")[0], 1, None) for key in keys))
+
     def _store(self, record: ConnectRecord, source: bytes | None) -> int | None:
-        content = None if record.value["after"] is None else pickle.dumps(record.value["after"])
+        content = pickle.dumps(_row_of(record))
         values = record.key[ROW_KEY], _CHANGES[record.value["op"]], content, source
         return self._database.execute("INSERT INTO rows VALUES (NULL, ?, ?, ?, ?)", values).lastrowid
 
@@ -55,7 +62,7 @@ class RowCounts:
         change = _CHANGES.get(event.value["op"])
         if change is None:
             return False
-        if not self._is_settled:
+        if not self.is_settled:
             self._store(event, pickle.dumps(event.value["source"]))
             return True
         digest = event.key[ROW_KEY]
@@ -75,13 +82,13 @@ class RowCounts:
         found = self._database.execute("SELECT count FROM counts WHERE digest = ?", (digest,)).fetchone()
         return int(found[0]) if found else 0
 
-    def settle(self, is_in_snapshot: Callable[[Mapping[str, Any]], bool]) -> bool:
-        """Call it once the stream has passed the snapshot. False if the changes contradict the snapshot."""
-        for row_id, digest, change, source in self._database.execute("SELECT id, digest, change, source FROM rows WHERE source NOT NULL"):
-            if not is_in_snapshot(pickle.loads(source)):
+    def settle(self, is_in_snapshot: Callable[[Mapping[str, Any], Mapping[str, Any]], bool]) -> bool:
+        """Call it once the stream has passed the snapshot, with a test of a change's `source` and row. False if they contradict."""
+        for row_id, digest, change, content, source in self._database.execute("SELECT * FROM rows WHERE source NOT NULL"):
+            if not is_in_snapshot(pickle.loads(source), pickle.loads(content)):
                 self._database.execute(_ADD, (digest, change, row_id if change > 0 else None))
         self._database.execute("DELETE FROM counts WHERE count = 0")
-        self._is_settled = True
+        self.is_settled = True
         return self._database.execute("SELECT 1 FROM counts WHERE count < 0").fetchone() is None
 
     def keys(self, count: int) -> Iterator[list[str]]:
@@ -104,6 +111,11 @@ class RowCounts:
         found = self._database.execute(sql, (digest, int(number))).fetchone()
         return None if found is None else pickle.loads(found[0])
 
+    def drop_snapshot(self) -> None:
+        """Keep only the collected changes, for another attempt."""
+        self._database.execute("DELETE FROM counts")
+        self._database.execute("DELETE FROM rows WHERE source IS NULL")
+
     def drop_rows(self) -> None:
         """Keep only the counts."""
         self._database.execute("DELETE FROM rows")
@@ -113,7 +125,8 @@ class RowCounts:
 class RowKeys:
     """The counts of a task's tables, by topic. The changes of a table without counts are withheld, or a repair deletes them."""
 
-    def __init__(self) -> None:
+    def __init__(self, added_columns: Callable[[str], AddedColumns]) -> None:
+        self._added_columns = added_columns
         self._counts: dict[str, RowCounts] = {}
 
     def start(self, topic: str) -> RowCounts:
@@ -121,6 +134,23 @@ class RowKeys:
         self.forget(topic)
         self._counts[topic] = RowCounts()
         return self._counts[topic]
+
+    def collect(self, topic: str) -> RowCounts:
+        """Like `start`, but it keeps the changes that have been collected since the counts were last settled."""
+        counts = self._counts.get(topic)
+        if counts is None or counts.is_settled:
+            return self.start(topic)
+        counts.drop_snapshot()
+        return counts
+
+    def omit_constants(self, event: ConnectRecord) -> None:
+        """Correct the digest in an event's key."""
+        constants = self._added_columns(event.topic).constants
+        if not constants or event.value_schema is None:
+            return
+        row = _row_of(event)
+        omitted = {constant.field for constant in constants.values() if ascii(row.get(constant.field)) == constant.printed}
+        event.key[ROW_KEY] = row_digest(event.value_schema, row, omitted)
 
     def forget(self, topic: str) -> None:
         if (counts := self._counts.pop(topic, None)) is not None:
@@ -139,6 +169,14 @@ class RowKeys:
             counts = self._counts.get(record.topic)
             if counts is None or record.value is None:
                 continue
-            if ROW_KEY not in (record.key or ()) or not counts.apply(record):
+            has_row_key = ROW_KEY in (record.key or ())
+            if has_row_key:
+                self.omit_constants(record)
+            if not (has_row_key and counts.apply(record)):
                 wrong.add(record.topic)
         return wrong
+
+
+def _row_of(event: ConnectRecord) -> dict[str, Any]:
+    row: dict[str, Any] = event.value["after"] or event.value["before"] or {}
+    return row

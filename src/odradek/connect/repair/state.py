@@ -14,6 +14,7 @@ from typing import Any, Final, NamedTuple
 from odradek.connect.core.configs import Written
 from odradek.connect.core.source_offsets import Fields, SourceOffsets
 from odradek.connect.plugin.connector import RETAINED
+from odradek.connect.repair.added_columns import AddedColumns, parse_added_columns
 from odradek.connect.repair.scope import Scope
 
 # The offset topic has a connector's requests under its name with this prefix.
@@ -65,6 +66,10 @@ class TableState(NamedTuple):
     has_skipped_truncate: bool = False
     # The text of the pending repair's `Scope`, unless it covers the whole table.
     scope: str = ""
+    # The same for a repair that follows it, if there is one.
+    next_scope: str | None = None
+    # The text of its `AddedColumns`.
+    added_columns: str = ""
     # While `first_snapshots` reads the table: its position, as JSON. A repair with a `scope` follows it.
     first_snapshot: str = ""
 
@@ -77,10 +82,15 @@ class TableState(NamedTuple):
         return self.phase not in (Phase.OK, Phase.MISSING)
 
     @property
+    def added(self) -> AddedColumns:
+        return parse_added_columns(self.added_columns)
+
+    @property
     def filling(self) -> frozenset[str]:
         """The only columns in which the topic differs from the table, while a fill is running."""
         scope = Scope.parse(self.scope)
-        return scope.columns if scope is not None and self.is_pending and not (self.problem or self.first_snapshot) else frozenset()
+        is_only_repair = self.is_pending and not (self.problem or self.first_snapshot) and self.next_scope is None
+        return scope.columns if scope is not None and is_only_repair else frozenset()
 
     def shown(self) -> dict[str, Any]:
         """The REST representation."""

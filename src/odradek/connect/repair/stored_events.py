@@ -17,6 +17,8 @@ from odradek.connect.connectors.cdc.envelope import table_topic
 from odradek.connect.connectors.cdc.settings import CdcSettings
 from odradek.connect.converters.json_text import json_bytes, json_text, parsed_json, with_quoted_floats
 from odradek.connect.data.errors import DataError
+from odradek.connect.repair.added_columns import AddedColumns
+from odradek.connect.repair.constants import decoded_constant
 from odradek.connect.tasks.conversion import SourceOutlet
 from odradek.connect.tasks.source_writing import Row
 from odradek.records.record import Header
@@ -42,7 +44,10 @@ _UNDECODABLE: Final = 0
 class StoredEvents:
     """Its methods raise RetriableError or SerdeError if the registry fails."""
 
-    def __init__(self, settings: CdcSettings, outlet: SourceOutlet, shape: Shape, topic: str, *, is_unwrapped: bool) -> None:
+    def __init__(
+        self, settings: CdcSettings, outlet: SourceOutlet, shape: Shape, topic: str, added: AddedColumns, *, is_unwrapped: bool
+    ) -> None:
+        self._missing_values = {constant.field: decoded_constant(constant.missing_value) for constant in added.constants.values()}
         self._key, self._value = outlet.converters
         self._registry: RegistryClient | None = getattr(self._value, "registry", None) or getattr(self._key, "registry", None)
         self._topic, self._unlogged, self._is_unwrapped = topic, shape.unlogged, is_unwrapped
@@ -71,10 +76,19 @@ class StoredEvents:
             return {}
         return found if isinstance(found, dict) else {}
 
+    def event(self, record: ConsumerRecord) -> Mapping[str, Any]:
+        """Empty unless the record is a change event. Raises DataError."""
+        event = self._value.read(self._topic, record.value, record.headers)[0]
+        return event if _is_envelope(event) else {}
+
     def row(self, record: ConsumerRecord) -> Mapping[str, Any]:
         """Empty unless the record is a change event with a row. Raises DataError."""
-        event = self._value.read(self._topic, record.value, record.headers)[0]
-        return (event["after"] or {}) if _is_envelope(event) else {}
+        row: dict[str, Any] = self.event(record).get("after") or {}
+        return row and self.completed(row)
+
+    def completed(self, row: Mapping[str, Any]) -> dict[str, Any]:
+        """The row with the missing values of the columns that it lacks."""
+        return {**self._missing_values, **row}
 
     def digest(self, value: bytes | None, headers: Sequence[Header]) -> int | None:
         """Of the row, in which a null equals an absent column. None for a delete."""
@@ -88,6 +102,7 @@ class StoredEvents:
             row = {name: one for name, one in row.items() if not name.startswith("__")}
         if not isinstance(row, dict):
             return None if row is None else _UNDECODABLE
+        row = self.completed(row)
         for name in self._reformatted:
             # It may be absent, null or masked.
             with suppress(KeyError, TypeError, ValueError):

@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager, suppress
 from typing import Protocol, TypeVar, final
 
-from odradek.connect.connectors.cdc.capture import Capture
+from odradek.connect.connectors.cdc.capture import Capture, LogPosition
 from odradek.connect.connectors.cdc.incremental import UnreadableTable
 from odradek.connect.core.source_offsets import Fields
 from odradek.connect.data.record import ConnectRecord
@@ -41,6 +41,8 @@ class Turns:
     def __init__(self, capture: Capture) -> None:
         self._capture = capture
         self._wanted, self._offered, self._returned = asyncio.Event(), asyncio.Event(), asyncio.Event()
+        # The connection and the position that `caught_up` has last waited for.
+        self._goal: tuple[int, LogPosition] | None = None
 
     async def offer(self, wait_s: float) -> None:
         """Let the job take one turn, if it wants one within that time."""
@@ -83,12 +85,17 @@ class Turns:
                     return found
 
     @asynccontextmanager
-    async def caught_up(self) -> AsyncIterator[None]:
-        """A turn between two transactions, after every change that an earlier query has seen was sent."""
+    async def caught_up(self, *, has_queried: bool = True) -> AsyncIterator[None]:
+        """A turn between two transactions, after every change that an earlier query has seen was sent.
+
+        A caller that has read no rows since its last such turn does not have to wait for the stream's lag again.
+        """
         capture = self._capture
         try:
             while True:
-                connection, position = await self.query(lambda: (capture.connection_count, capture.log_end()))
+                if has_queried or self._goal is None or self._goal[0] != capture.connection_count:
+                    self._goal = await self.query(lambda: (capture.connection_count, capture.log_end()))
+                connection, position = self._goal
                 capture.control.awaited = position
                 # Another connection may have reached another server, with other positions.
                 while connection == capture.connection_count:

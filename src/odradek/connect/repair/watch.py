@@ -8,19 +8,24 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import Any, Final, final
 
 from odradek.client.admin.admin_client import wall_clock_ms
 from odradek.client.errors import ClientError
 from odradek.connect.connectors.cdc.capture import Capture, Shape
 from odradek.connect.connectors.cdc.envelope import ChangeEvents, table_topic
+from odradek.connect.connectors.cdc.incremental import UnreadableTable
 from odradek.connect.core.source_offsets import Fields
 from odradek.connect.data.record import ConnectRecord
-from odradek.connect.plugin.errors import RetriableError
+from odradek.connect.plugin.errors import ConnectError, RetriableError
+from odradek.connect.repair.added_columns import AddedColumns, Constant
 from odradek.connect.repair.announcements import Announced, Announcements
+from odradek.connect.repair.constants import constants_of
+from odradek.connect.repair.narrowing import new_constants, scope_of_change, scope_of_columns
+from odradek.connect.repair.outlines import Outline, Outlines, Sighting
 from odradek.connect.repair.requirements import RecordFormat
-from odradek.connect.repair.scope import Scope, scope_of_change, scope_of_columns
+from odradek.connect.repair.scope import DEFAULTS, Scope
 from odradek.connect.repair.state import TABLE, Phase, TableState, digests, entries, partition_of
 from odradek.connect.repair.topics import TopicInfo, Topics
 from odradek.connect.repair.turns import Output
@@ -75,8 +80,9 @@ class Watch:
         # The result of the probe before the last check; when the next probe is due, and from when a change prompts one.
         self._definitions: object = None
         self._probe_due_s = self._probe_allowed_s = 0.0
-        # With a catalog: the shape behind each state's `definition`, and the start of that check. They do not survive a restart.
-        self._compared: dict[str, tuple[Shape, int]] = {}
+        self._outlines = Outlines(output, offsets, f"{formats.fact} {formats.addition}")
+        # The tables without a primary key whose topics were exact, outside the repair's ranges, when their changes were first withheld.
+        self.recountable: set[str] = set()
         self._checked = asyncio.Event()
         self._announcements = Announcements(capture, topics, outlet)
 
@@ -129,9 +135,13 @@ class Watch:
     async def require_repair(self, name: str, reason: str, scope: Scope | None = None) -> None:
         """A repair that is pending starts again, and also covers the new scope."""
         state = self.states.get(name, TableState())
-        if scope is not None and state.is_pending:
-            pending = Scope.parse(state.scope)
-            scope = None if pending is None else pending.union(scope)
+        if state.is_pending:
+            scope = _union(state.scope, scope)
+        if state.next_scope is not None:
+            scope = _union(state.next_scope, scope)
+        if scope is not None and not scope.text:
+            scope = None
+        added = state.added.without(state.added.constants) if scope is None else state.added.before_repair(is_fill=bool(scope.columns))
         if not state.is_pending:
             log.info("a topic needs a repair", extra={"table": name, "reason": reason})
         await self.update(
@@ -144,6 +154,8 @@ class Watch:
             foreign=0,
             position="",
             scope="" if scope is None else scope.text,
+            next_scope=None,
+            added_columns=added.text,
         )
         if state.first_snapshot and self.states[name].scope:
             await self.update(name, phase=state.phase, rows=state.rows)
@@ -152,8 +164,31 @@ class Watch:
         shape = self.shapes.get(name)
         if self._has_catalog and shape is not None and (shape.problem or shape.has_row_keys):
             await self.update(name, problem=shape.problem, is_suspended=True)
+        if scope is None or scope.has_deletes:
+            self.recountable.discard(name)
+        elif not state.is_pending and shape is not None and shape.has_row_keys:
+            self.recountable.add(name)
         self.restarted.add(name)
         self._is_flushed = self.is_current = False
+
+    async def _queue_repair(self, name: str, reason: str, scope: Scope) -> None:
+        """Like `require_repair`, but a pending repair continues first. An application can cause these faster than a repair ends."""
+        state = self.states[name]
+        if not state.is_pending or state.first_snapshot or state.scope == DEFAULTS.text or self.shapes[name].has_row_keys:
+            await self.require_repair(name, reason, scope)
+            return
+        queued = scope if state.next_scope is None else _union(state.next_scope, scope)
+        await self.update(name, next_scope="" if queued is None else queued.text)
+        self._is_flushed = False
+
+    async def finish_repair(self, name: str) -> None:
+        state = self.states[name]
+        finished: dict[str, Any] = {"phase": Phase.OK.value, "scope": "", "has_skipped_truncate": False}
+        if state.next_scope is not None:
+            finished = {"phase": Phase.WAITING.value, "scope": state.next_scope, "next_scope": None, "rows": 0, "deletes": 0}
+            self.restarted.add(name)
+        await self.update(name, problem="", position="", added_columns=state.added.after_repair().text, **finished)
+        await self._output.flush()
 
     def is_ruled_out(self, name: str) -> bool:
         """Whether the catalog reports that the table cannot be repaired until its definition changes."""
@@ -170,6 +205,9 @@ class Watch:
         """The table whose events have this topic before any transformation."""
         return self._tables_by_topic.get(unrouted_topic)
 
+    def added_columns(self, unrouted_topic: str) -> AddedColumns:
+        return self.states.get(self.table_of(unrouted_topic) or "", TableState()).added
+
     def sharing_problem(self, name: str) -> str:
         others = [other for other, topic in self.topic_of.items() if topic == self.topic_of[name] and other != name]
         return f"the table {others[0]} has the same topic" if others else ""
@@ -182,12 +220,13 @@ class Watch:
         is_watching = self._is_automatic or capture.control.has_job
         is_new = not all(map(self._matches_catalog, versions)) or (reasons and not reasons.keys() <= set(map(str.lower, self.shapes)))
         has_ddl = news.take_ddl()
+        changed_columns = await self._take_column_news()
         now_s = time.monotonic()
         if is_watching and (is_new or has_ddl or now_s >= self._due_s):
             checked = await self._try_check({one.topic for one in records if one.key is None})
         elif self._has_catalog and (versions or now_s >= self._probe_due_s or (records and now_s >= self._probe_allowed_s)):
             checked = await self._try_check((), needs_ddl=not self.problem)
-        capture.note_cascades()
+        capture.note_unlogged_changes()
         reasons = news.take_reasons() | reasons
         reasons = {
             str(one.table).lower(): "its definition has changed" for one in versions if is_watching and not self._matches_catalog(one)
@@ -199,20 +238,86 @@ class Watch:
                 is_blocked_at_start = self.is_ruled_out(name)
             if reason and self._watches(name) and state.phase != Phase.MISSING and not is_blocked_at_start:
                 await self.require_repair(name, reason)
-        await self._require_narrow_repairs()
+        await self._require_narrow_repairs(changed_columns)
         await self._flush()
         return checked
 
-    async def _require_narrow_repairs(self) -> None:
-        changed = self._capture.news.take_changed_columns()
-        for name, shape in self.shapes.items() if changed else ():
-            if name.lower() in changed and not self.is_ruled_out(name):
-                await self.require_repair(name, _COLUMNS_CHANGED, scope_of_columns(shape, changed[name.lower()]))
-        cascaded = self._capture.news.take_cascaded_rows()
-        for name, ranges in cascaded.items():
-            if name in self.shapes and not self.is_ruled_out(name):
-                scope = Scope(ranges=tuple(ranges)) if self.shapes[name].key else None
-                await self.require_repair(name, "a foreign key may have cascaded a delete, which the binlog omits", scope)
+    async def _take_column_news(self) -> dict[str, set[str]]:
+        """Store the constants of a poll's statements, before a check finds their columns. Returns the columns that need a fill."""
+        changed, constants = self._capture.news.take_changed_columns(), self._capture.news.take_constants()
+        if not (changed or constants):
+            return {}
+        for name in self.states:
+            await self._retire(name, changed.get(name.lower(), ()))
+            values = constants.get(name.lower())
+            if not values:
+                continue
+            await self._add_constants(name, values)
+            stored = set(map(str.lower, self.states[name].added.constants))
+            await self._withdraw_fill(name, stored & values.keys())
+            if others := {column for column, value in values.items() if value is not None} - stored:
+                changed.setdefault(name.lower(), set()).update(others)
+        return changed
+
+    async def _retire(self, name: str, columns: Collection[str]) -> None:
+        if columns:
+            await self.update(name, added_columns=self.states[name].added.without(columns).text)
+
+    async def _add_constants(self, name: str, values: Mapping[str, Any]) -> None:
+        """Store those that can replace a fill. The keys of a table without a primary key depend on them, so not during its count."""
+        shape = self.shapes.get(name)
+        is_recountable = name in self.recountable
+        if shape is None or shape.problem or (shape.has_row_keys and self.states[name].is_pending and not is_recountable):
+            return
+        has_defaults = self._capture.settings.table_catalog_defaults
+        needed = {column: value for column, value in values.items() if (shape.has_row_keys if value is None else has_defaults)}
+
+        def convert() -> dict[str, Constant]:
+            try:
+                return constants_of(self._capture.builder(shape.table), needed)
+            except (ConnectError, UnreadableTable):
+                return {}
+
+        try:
+            constants = await self._capture.in_thread(convert) if needed else {}
+        except RetriableError:
+            return
+        if constants:
+            await self.update(name, added_columns=self.states[name].added.with_constants(constants).text)
+            self._is_flushed = False
+            if is_recountable:
+                self.restarted.add(name)
+
+    async def _withdraw_fill(self, name: str, constant: set[str]) -> None:
+        """A check can find a column before the stream reaches the statement with its value. A fill waits for the stream."""
+        state = self.states[name]
+        if state.filling.isdisjoint(constant):
+            return
+        if remaining := state.filling - constant:
+            await self.update(name, scope=Scope(columns=remaining).text)
+        else:
+            await self.update(name, phase=Phase.OK.value, scope="", position="")
+            self.restarted.add(name)
+
+    async def _require_narrow_repairs(self, changed_columns: Mapping[str, set[str]]) -> None:
+        changed_rows = self._capture.news.take_changed_rows()
+        if not (changed_columns or changed_rows):
+            return
+        for name in self.states:
+            if self.is_ruled_out(name) or self.states[name].phase == Phase.MISSING:
+                continue
+            columns = changed_columns.get(name.lower())
+            own_rows = [changed for changed in changed_rows if str(changed.table).lower() == name.lower()]
+            if name not in self.shapes:
+                # No check has succeeded yet.
+                if columns or own_rows:
+                    await self.require_repair(name, "it was altered")
+                continue
+            if columns:
+                await self.require_repair(name, _COLUMNS_CHANGED, scope_of_columns(self.shapes[name], columns))
+            if own_rows:
+                ranges = tuple(changed.rows for changed in own_rows if changed.rows is not None)
+                await self._queue_repair(name, own_rows[0].reason, Scope(ranges=ranges, has_deletes=len(ranges) < len(own_rows)))
 
     async def _flush(self) -> None:
         if not self._is_flushed:
@@ -226,7 +331,9 @@ class Watch:
         """A change can reveal DDL that was undone between two checks."""
         if (shape := self.shapes.get(str(version.table))) is None:
             return version.is_signal_table
-        return set(shape.columns) >= version.positions.keys() and set(shape.key) == set(version.key_columns)
+        state = self.states.get(str(version.table), TableState())
+        former = {column.lower() for column in version.positions.keys() - set(shape.columns)}
+        return former <= state.filling and state.added.allows(version.positions) and set(shape.key) == set(version.key_columns)
 
     async def _try_check(self, keyless_topics: Collection[str], *, needs_ddl: bool = False) -> asyncio.Event | None:
         """With `needs_ddl`, the probe replaces the check unless it has changed."""
@@ -277,16 +384,19 @@ class Watch:
                 self.topic_infos[name] = topic
             await self._compare(name, topic, is_snapshot_next=is_snapshot_next)
             if self._has_catalog:
-                self._compared[name] = self.shapes[name], started_ms
+                await self._outlines.store(name, Outline.of(self.shapes[name]), self.states[name].definition, started_ms)
             if topic is not None and name in self._capture.control.compacted:
                 version = f"{self.states[name].definition} {topic.version}"
                 announced.append(Announced(self.shapes[name].table, self.topic_of[name], topic, version))
         await self._announcements.update(announced)
         for name in self.states.keys() - self.shapes.keys():
             if self.states[name].phase != Phase.MISSING:
-                await self.update(name, **TableState(self.states[name].topic, Phase.MISSING.value)._asdict())
+                state = self.states[name]
+                retired = state.added.without(state.added.constants).text
+                await self.update(name, **TableState(state.topic, Phase.MISSING.value, added_columns=retired)._asdict())
+                self.recountable.discard(name)
                 self.topic_infos.pop(name, None)
-                self._compared.pop(name, None)
+                await self._outlines.forget(name)
                 self.restarted.add(name)
         self.is_current = True
         self._is_flushed &= before == self.states
@@ -316,21 +426,22 @@ class Watch:
         version = topic.version if topic and shape.has_record_keys else ""
         is_compacted = self._is_automatic and topic is not None and COMPACT in topic.policy
         (self._capture.control.compacted.add if is_compacted else self._capture.control.compacted.discard)(name)
+        last = self._outlines.last(name, state.definition) if self._has_catalog and version == state.topic_version else None
         reason, scope = "", None
         if is_snapshot_next:
             reason = "the topic is older than the snapshot" if topic and any((await self._topics.ends(topic)).values()) else ""
         elif not known:
             reason = state.reason if state.is_pending else "it has not been checked before"
-        elif not facts <= known <= current:
-            if name in self._compared and version == state.topic_version:
-                previous, previous_ms = self._compared[name]
-                scope = scope_of_change(previous, shape, previous_ms)
+        elif not facts <= known <= current or (last is not None and last.outline.declarations != shape.declarations):
+            if last is not None:
+                scope = await self._scope_since(name, last)
             reason = _change_reason(scope)
         elif version != state.topic_version:
             reason = "its topic was recreated, has gained partitions or has lost records"
         is_incomplete = shape.is_incomplete or (shape.has_record_keys and (shape.problem or (topic and topic.policy != COMPACT)))
         if shape.has_row_keys and not (reason or self._definitions is not None):
-            reason, scope = "it has no primary key, so its rows are counted at each start", None
+            reason = "it has no primary key, so its rows are counted at each start"
+            scope = None if is_snapshot_next else Scope(lacks_counts=True)
         if not (reason or state.is_pending) and is_incomplete:
             reason, scope = "its topic cannot stay complete", None
         if reason:
@@ -348,10 +459,21 @@ class Watch:
             definition=" ".join(sorted(current)),
         )
 
+    async def _scope_since(self, name: str, last: Sighting) -> Scope | None:
+        shape = self.shapes[name]
+        await self._retire(name, last.outline.declarations.keys() - shape.declarations.keys())
+        await self._add_constants(name, new_constants(last.outline, shape))
+        return scope_of_change(last.outline, Outline.of(shape), last.time_ms, self.states[name].added)
+
+
+def _union(stored: str, scope: Scope | None) -> Scope | None:
+    other = Scope.parse(stored)
+    return None if other is None or scope is None else other.union(scope)
+
 
 def _change_reason(scope: Scope | None) -> str:
     if scope is None:
         return "its definition, its storage or the record format has changed"
-    if scope.ranges:
+    if scope.ranges or scope.has_deletes:
         return "partitions were attached, removed or rewritten"
-    return _COLUMNS_CHANGED if scope.columns else ""
+    return _COLUMNS_CHANGED if scope.columns or scope.awaited_columns else ""

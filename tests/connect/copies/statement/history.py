@@ -23,7 +23,8 @@ VIEWS = {
 }
 MIGRATIONS = (
     "add_null", "add_default", "add_required", "drop_column", "rename_column", "retype", "widen_key", "truncate", "generated", "new_table",
-    "new_keyless", "drop_table", "rename_table", "swap", "drop_key", "add_key", "partition", "index", "bulk",
+    "new_keyless", "drop_table", "rename_table", "swap", "drop_key", "add_key", "partition", "index", "bulk", "set_default", "add_again",
+    "widen", "empty_partition",
 )  # fmt: skip
 INCIDENTS = ("kill worker", "kill sql", "restart task", "disconnect")
 
@@ -128,6 +129,28 @@ class Generator:
         name, kind, statement = self._new_column(table)
         default = self._literal(kind, may_be_null=False)
         return self._ddl([f"{statement} DEFAULT {default} NOT NULL", f"ALTER TABLE {table.name} ALTER {name} DROP DEFAULT"])
+
+    def _set_default(self, table):
+        added = self._add_default(table)
+        name, kind = list(table.columns.items())[-1]
+        changed = f"ALTER TABLE {table.name} ALTER {name} SET DEFAULT {self._literal(kind, may_be_null=False)}"
+        return [*added, [changed], [f"INSERT INTO {table.name} (id, n) VALUES ({self._rng.choice(IDS)}, 0)"]]
+
+    def _add_again(self, table):
+        """Events have a column of that name, but with other values."""
+        name, kind, add = self._new_column(table)
+        first, second = (f"{add} DEFAULT {self._literal(kind)}" for _ in range(2))
+        return self._ddl([first, f"UPDATE {table.name} SET n = n + 1 WHERE id < 9", f"ALTER TABLE {table.name} DROP COLUMN {name}", second])
+
+    def _widen(self, table):
+        for name, kind in table.columns.items():
+            if kind in (columns.INT, columns.VARCHAR):
+                return self._alter_type(table, name, "bigint" if kind is columns.INT else f"varchar({300 + next(self._numbers)})")
+        return self._alter_type(table, "n", "bigint")
+
+    def _empty_partition(self, _):
+        name = self._rng.choice(self.tables["parted"].partitions)
+        return [[f"TRUNCATE {name}" if self._is_postgres else f"ALTER TABLE parted TRUNCATE PARTITION {name}"]]
 
     def _drop_column(self, table):
         return table.columns and [[f"ALTER TABLE {table.name} DROP COLUMN {table.columns.popitem()[0]}"]]

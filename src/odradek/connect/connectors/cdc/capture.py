@@ -11,6 +11,7 @@ from collections.abc import Awaitable, Callable, Collection, Generator, Mapping,
 from typing import Any, Final, NamedTuple, Protocol, TypeVar
 
 from odradek.connect.connectors.cdc.column_chunks import ColumnChunk
+from odradek.connect.connectors.cdc.declarations import Declaration
 from odradek.connect.connectors.cdc.envelope import ChangeEvents, UnconvertibleValue, Values
 from odradek.connect.connectors.cdc.incremental import ChunkSource, Window, Windows
 from odradek.connect.connectors.cdc.log_news import LogNews
@@ -56,6 +57,8 @@ class Storage(NamedTuple):
     contents: str
     # None unless it is known to hold only these rows.
     rows: RowRange | None = None
+    # Whether it belongs to the partition that holds the rows of no other.
+    is_default: bool = False
 
 
 class Shape(NamedTuple):
@@ -80,6 +83,10 @@ class Shape(NamedTuple):
     # Which facts and additions belong to each column, and by ID to each storage. With them, a repair can be narrowed.
     column_facts: Mapping[str, Collection[str]] = {}
     storages: Mapping[int, Storage] = {}
+    declarations: Mapping[str, Declaration] = {}
+    # Only PostgreSQL has these: the last number that a column got, and by column and storage, the text that older rows have in it.
+    column_count: int = 0
+    missing_texts: Mapping[str, Mapping[int, str | None]] = {}
 
     @property
     def has_row_keys(self) -> bool:
@@ -195,11 +202,11 @@ class Capture(ABC):
         """It changes with every DDL statement that does not appear in `news`, and is much cheaper than `shapes`."""
 
     @abstractmethod
-    def read_whole(self, table: Table) -> WholeTable | None:
-        """The rows include every streamed change. None if one is not visible yet. Raises UnreadableTable."""
+    def read_whole(self, table: Table, condition: str) -> WholeTable | None:
+        """Those that match any `condition`. They include every streamed change. None if one is not visible yet. Raises UnreadableTable."""
 
-    def note_cascades(self) -> None:
-        """Report the tables whose rows the last poll has changed through foreign keys, if the log omits that. It follows `shapes`."""
+    def note_unlogged_changes(self) -> None:
+        """Report the tables whose rows the last poll has changed through foreign keys or DDL, without events. It follows `shapes`."""
         return
 
     def snapshot_end(self) -> LogPosition:

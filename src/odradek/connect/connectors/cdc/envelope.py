@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 import re
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from hashlib import blake2b
 from typing import Any, Final, NamedTuple
 from zlib import crc32
@@ -162,7 +162,10 @@ class ChangeEvents:
             for field in self._keys:
                 record.key[field.name] = image[field.name] if field.name in image else self._value(field, row[field.position])
         elif self.has_row_keys and (before is not None or after is not None):
-            record.key, record.key_schema = {ROW_KEY: self._digest(value["before" if after is None else "after"])}, self._key_schema
+            record.key, record.key_schema = (
+                {ROW_KEY: row_digest(self.schema, value["before" if after is None else "after"])},
+                self._key_schema,
+            )
         return record
 
     def convert_columns(self, columns: Sequence[Sequence[Any]]) -> tuple[dict[str, Sequence[Any]], dict[str, Sequence[Any]]]:
@@ -170,11 +173,6 @@ class ChangeEvents:
         fields = {field.name: field for field in (*self._keys, *self._fields)}
         values = {name: _converted(field, columns[field.position]) for name, field in fields.items()}
         return {field.name: values[field.name] for field in self._keys}, {field.name: values[field.name] for field in self._fields}
-
-    def _digest(self, row: Mapping[str, Any]) -> str:
-        """It includes the types, so that a repair writes all rows again after a migration."""
-        content = [(field.name, field.schema.type, field.schema.name, row[field.name]) for field in self._fields]
-        return blake2b(ascii(content).encode(), digest_size=16).hexdigest()
 
     def change(
         self, operation: str, before: Values | None, after: Values | None, source: Mapping[str, Any], now_ms: int
@@ -292,6 +290,13 @@ def _value_or_error(read: Callable[[Any], Any], value: Any) -> Any:
         return read(value)
     except (ValueError, OverflowError) as error:
         return error
+
+
+def row_digest(event_schema: Schema, row: Mapping[str, Any], omitted: Collection[str] = ()) -> str:
+    """It includes the types, so that a repair writes all rows again after a migration."""
+    fields = event_schema.by_name["after"].fields
+    content = [(field.name, field.schema.type, field.schema.name, row[field.name]) for field in fields if field.name not in omitted]
+    return blake2b(ascii(content).encode(), digest_size=16).hexdigest()
 
 
 def table_topic(settings: CdcSettings, table: Table) -> str:

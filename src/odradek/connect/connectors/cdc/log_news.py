@@ -5,12 +5,20 @@ The source notes each item during a poll. `odradek.connect.repair` takes it exac
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from typing import final
+from collections.abc import Iterable, Mapping
+from typing import Any, NamedTuple, final
 
 from odradek.connect.connectors.cdc.envelope import ChangeEvents
 from odradek.connect.connectors.cdc.row_ranges import RowRange
 from odradek.connect.connectors.cdc.selection import Table
+
+
+class ChangedRows(NamedTuple):
+    """Only these `rows` may have changed without events. With None, any row may have been deleted, but none has changed otherwise."""
+
+    table: Table
+    rows: RowRange | None
+    reason: str
 
 
 @final
@@ -21,7 +29,8 @@ class LogNews:
         self._reasons: dict[str, str] = {}
         self._versions: list[ChangeEvents] = []
         self._changed_columns: dict[str, set[str]] = {}
-        self._cascaded_rows: dict[str, list[RowRange]] = {}
+        self._constants: dict[str, dict[str, Any]] = {}
+        self._changed_rows: list[ChangedRows] = []
         self._skipped_truncates: set[Table] = set()
         self._altered: set[str] = set()
         self._failures: dict[str, str] = {}
@@ -61,12 +70,19 @@ class LogNews:
         taken, self._changed_columns = self._changed_columns, {}
         return taken
 
-    def note_cascaded_rows(self, table: Table, rows: RowRange) -> None:
-        """A foreign key may have deleted these rows."""
-        self._cascaded_rows.setdefault(str(table), []).append(rows)
+    def note_constants(self, table: Table, values: Mapping[str, Any]) -> None:
+        """A statement has added these columns, and has given all rows these values."""
+        self._constants.setdefault(str(table).lower(), {}).update(values)
 
-    def take_cascaded_rows(self) -> dict[str, list[RowRange]]:
-        taken, self._cascaded_rows = self._cascaded_rows, {}
+    def take_constants(self) -> dict[str, dict[str, Any]]:
+        taken, self._constants = self._constants, {}
+        return taken
+
+    def note_changed_rows(self, table: Table, rows: RowRange | None, reason: str) -> None:
+        self._changed_rows.append(ChangedRows(table, rows, reason))
+
+    def take_changed_rows(self) -> list[ChangedRows]:
+        taken, self._changed_rows = self._changed_rows, []
         return taken
 
     def note_skipped_truncate(self, table: Table) -> None:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import math
+from collections.abc import Collection
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 from enum import StrEnum
@@ -28,7 +30,7 @@ class ValueKind(StrEnum):
     TEXT = "text"
 
 
-class RowRange(msgspec.Struct, frozen=True):
+class RowRange(msgspec.Struct, frozen=True, omit_defaults=True):
     """The rows with one of the `values` or, if there are none, those from `low` to before `high`. `condition` is the same in SQL."""
 
     column: str
@@ -37,9 +39,18 @@ class RowRange(msgspec.Struct, frozen=True):
     values: frozenset[int | str] = frozenset()
     low: int | None = None
     high: int | None = None
+    has_null: bool = False
+    # If it has these instead of values and bounds, it selects all other rows.
+    excluded: tuple[RowRange, ...] = ()
+    # For `other_rows`: the column, `low` and `high` in SQL.
+    terms: tuple[str, str, str] = ("", "", "")
 
     def includes(self, value: object, schema_name: str | None) -> bool:
         """`value` is from a record. Raises ValueError unless the database would certainly decide the same."""
+        if value is None:
+            return self.has_null
+        if self.excluded:
+            return not any(rows.includes(value, schema_name) for rows in self.excluded)
         comparable = self._comparable(value, schema_name)
         if self.values or isinstance(comparable, str):
             return comparable in self.values
@@ -61,6 +72,25 @@ class RowRange(msgspec.Struct, frozen=True):
                     raise ValueError(str(error)) from error
                 return (time - _EPOCH) // _MICROSECOND
         raise ValueError(f"a record has no {self.kind} in {self.column}")
+
+
+def rows_between(column: str, kind: ValueKind, low: int | None, high: int | None, terms: tuple[str, str, str]) -> RowRange:
+    name, low_sql, high_sql = terms
+    conditions = [f"{name} {operator} {literal}" for operator, literal in ((">=", low_sql), ("<", high_sql)) if literal]
+    return RowRange(column, kind, " AND ".join(conditions) or f"{name} IS NOT NULL", low=low, high=high, terms=terms)
+
+
+def other_rows(ranges: Collection[RowRange]) -> RowRange:
+    """The rows in none of these partitions of one table. Adjacent ones are merged, because a table can have thousands."""
+    merged: list[RowRange] = []
+    for rows in sorted(ranges, key=lambda rows: (-math.inf if rows.low is None else rows.low, rows.condition)):
+        if merged and rows.low is not None and merged[-1].high == rows.low:
+            last = merged.pop()
+            merged.append(rows_between(rows.column, rows.kind, last.low, rows.high, (*last.terms[:2], rows.terms[2])))
+        else:
+            merged.append(rows)
+    first, listed = merged[0], " OR ".join(rows.condition for rows in merged)
+    return RowRange(first.column, first.kind, f"NOT ({listed}) OR {first.terms[0]} IS NULL", has_null=True, excluded=tuple(merged))
 
 
 def time_us(text: str) -> int:

@@ -43,6 +43,11 @@ class CdcSettings(ExactSourceSettings, TlsSettings):
         "Stream from the start, and [read the tables in chunks](reference/cdc.md#snapshots-while-streaming). It needs table.catalog.",
         default=False,
     )
+    table_catalog_defaults: bool = setting(
+        "With table.catalog, [announce a new column's constant default](reference/cdc.md#constant-defaults) in the catalog "
+        "instead of publishing every row again.",
+        default=False,
+    )
     topic_repair_check_interval_ms: int = setting(
         "How often to check the definitions of the tables, and with topic.repair also the topics.", default=5_000, minimum=100
     )
@@ -185,6 +190,8 @@ class CdcSettings(ExactSourceSettings, TlsSettings):
             problems["table.catalog"] = "table.catalog=true needs a topic.prefix of at most 100 letters, digits, dots, _ and -"
         if self.snapshot_while_streaming and not self.table_catalog:
             problems["snapshot.while.streaming"] = "snapshot.while.streaming=true needs table.catalog=true"
+        if self.table_catalog_defaults and not self.table_catalog:
+            problems["table.catalog.defaults"] = "table.catalog.defaults=true needs table.catalog=true"
         if unknown := set(self.skipped_operations) - {"c", "u", "d", "t", "none"}:
             problems["skipped.operations"] = f"skipped.operations accepts c, u, d, t and none, but not {', '.join(sorted(unknown))}"
         return problems

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Final, final
 
 from odradek.connect.connectors.cdc.capture import Capture, Details, InThread, LogPosition, Shape, WholeTable, wait_briefly
 from odradek.connect.connectors.cdc.column_chunks import NOT_VISIBLE, ColumnChunk, TableBusy
+from odradek.connect.connectors.cdc.declarations import Declaration
 from odradek.connect.connectors.cdc.envelope import ChangeEvents
 from odradek.connect.connectors.cdc.incremental import UnreadableTable, Window
 from odradek.connect.connectors.cdc.row_ranges import RowRange, ValueKind
@@ -16,6 +17,8 @@ from odradek.connect.connectors.cdc.selection import Selection, Table
 from odradek.connect.connectors.cdc.signals import Progress
 from odradek.connect.connectors.mysql_changes.cascades import Cascade, Cascades
 from odradek.connect.connectors.mysql_changes.chunks import MySqlChunks, RowsLocked
+from odradek.connect.connectors.mysql_changes.migrations import Migrations
+from odradek.connect.connectors.mysql_changes.partition_bounds import PARTITIONS
 from odradek.connect.connectors.mysql_changes.position import file_number
 from odradek.connect.connectors.mysql_changes.records import Records
 from odradek.connect.connectors.mysql_changes.server import Server, pymysql, quoted
@@ -34,7 +37,8 @@ _INTEGER_TYPE: Final = re.compile(r"(?:small|medium|big)?int\b")
 # MariaDB shows the default NULL as text.
 _COLUMNS: Final = """
     SELECT TABLE_SCHEMA, TABLE_NAME, COLUMN_NAME, COLUMN_KEY = 'PRI', COLUMN_TYPE, COLUMN_DEFAULT,
-        IS_NULLABLE = 'YES' AND COALESCE(COLUMN_DEFAULT, 'NULL') = 'NULL' AND EXTRA = ''
+        IS_NULLABLE = 'YES' AND COALESCE(COLUMN_DEFAULT, 'NULL') = 'NULL' AND EXTRA = '',
+        CONCAT_WS(' ', CHARACTER_SET_NAME, MD5(NULLIF(GENERATION_EXPRESSION, ''))), IS_NULLABLE = 'NO'
     FROM information_schema.COLUMNS WHERE TABLE_SCHEMA IN %s ORDER BY ORDINAL_POSITION"""
 
 
@@ -60,6 +64,9 @@ class MySqlCapture(Capture):
         # By table and lower-case name, the names of the integer columns.
         self._integer_columns: dict[tuple[Table, str], str] = {}
         self.cascades = Cascades(is_enabled=settings.table_catalog)
+        self._migrations = Migrations(self.news)
+        # The connection whose positions the known bounds of partitions have.
+        self._bounds_connection = 0
 
     def shapes(self) -> list[Shape]:
         tables = [one for one in self._chunks.tables() if not self._selection.is_signal_table(one)]
@@ -81,34 +88,56 @@ class MySqlCapture(Capture):
             for name, _, declared, *_ in columns[key.child.schema, key.child.name]
             if _INTEGER_TYPE.match(declared)
         }
+        self._migrations.on_shapes(readable)
+        self._read_bounds([shape for shape in readable if traits.is_partitioned(shape.table)])
         return [*map(traits.described, readable), *(shape._replace(details=Details({}, "")) for shape in unreadable)]
+
+    def _read_bounds(self, shapes: Sequence[Shape]) -> None:
+        if self._bounds_connection != self.connection_count:
+            self._migrations.bounds.forget()
+            self._bounds_connection = self.connection_count
+        for shape in shapes:
+            partitions = self._server.query(PARTITIONS, (shape.table.schema, shape.table.name))
+            types = {name: declared.type for name, declared in shape.declarations.items()}
+            self._migrations.bounds.add(shape.table, types, partitions, self.log_end())
+
+    def explains(self, captured: Table | None, sql: str) -> bool:
+        """Call it for all DDL, with the first table if that is captured. Returns whether its effect on rows has been reported."""
+        assert self.binlog is not None, "it has returned the statement"
+        if captured is None or self._bounds_connection != self.connection_count:
+            self._migrations.bounds.forget()
+        return captured is not None and self._migrations.on_statement(captured, sql, self.binlog.reached)
 
     def definitions_version(self) -> object:
         return self.connection_count
 
-    def note_cascades(self) -> None:
+    def note_unlogged_changes(self) -> None:
+        self._migrations.note_retyped()
         for cascade in self.cascades.take():
-            key, rows = cascade.key, self._deleted_rows(cascade)
-            if rows is None:
-                self.needs_repair(key.child, f"a foreign key may have cascaded a change of {key.parent}, which the binlog omits")
+            key, rows = cascade.key, self._cascaded_rows(cascade)
+            reason = f"a foreign key may have cascaded a change of {key.parent}, which the binlog omits"
+            if rows is None and not cascade.only_deletes:
+                self.needs_repair(key.child, reason)
             else:
-                self.news.note_cascaded_rows(key.child, rows)
+                self.news.note_changed_rows(key.child, rows, reason)
 
-    def _deleted_rows(self, cascade: Cascade) -> RowRange | None:
+    def _cascaded_rows(self, cascade: Cascade) -> RowRange | None:
         column = self._integer_columns.get((cascade.key.child, cascade.key.columns[0]))
         # Both `quoted` and a chunk's query would escape a percent sign.
-        if column is None or not cascade.deleted or "%" in column:
+        if column is None or not cascade.values or "%" in column:
             return None
-        numbers = ", ".join(map(str, sorted(cascade.deleted)))
-        return RowRange(column, ValueKind.INTEGER, f"t.{quoted(column)} IN ({numbers})", cascade.deleted)
+        condition = f"t.{quoted(column)} IN ({', '.join(map(str, sorted(cascade.values)))})"
+        if cascade.sets_null:
+            condition += f" OR t.{quoted(column)} IS NULL"
+        return RowRange(column, ValueKind.INTEGER, condition, cascade.values, has_null=cascade.sets_null)
 
-    def read_whole(self, table: Table) -> WholeTable | None:
+    def read_whole(self, table: Table, condition: str) -> WholeTable | None:
         binlog = self.binlog
         if binlog is None or (self._server.is_mariadb and not wait_briefly(lambda: self._is_visible(binlog))):
             return None
         if self._is_denied(table):
             raise UnreadableTable(_UNREADABLE)
-        batches = self._server.whole_table(table)
+        batches = self._server.whole_table(table, condition)
         definition, position = next(batches)
         end, connection_count = (file_number(position.file), position.pos), self.connection_count
 
@@ -132,14 +161,19 @@ class MySqlCapture(Capture):
         names = [one[0] for one in columns]
         key = self._selection.key_columns([table], names) or [name for name, is_primary, *_ in columns if is_primary]
         facts, additions = [f"key {key}"], list[str]()
-        for name, _, declared, default, starts_as_null in columns:
+        for name, _, declared, default, starts_as_null, *_ in columns:
             if name in key:
                 facts.append(f"{name} {declared} {default}")  # the schema is part of a key's bytes
             elif self._selection.has_column([table], name):
                 (additions if starts_as_null else facts).append(f"{name} {declared}")
         reformatted = [name for name, _, declared, *_ in columns if declared == "json"]
         column_facts = {name: [f"{name} {declared}"] for name, _, declared, *_ in columns}
-        return Shape(table, names, key, facts, additions, reformatted=reformatted, column_facts=column_facts)
+        declarations = {
+            name: Declaration(declared, conversions=conversions, is_required=bool(is_required))
+            for name, _, declared, _, _, conversions, is_required in columns
+            if self._selection.has_column([table], name)
+        }
+        return Shape(table, names, key, facts, additions, reformatted=reformatted, column_facts=column_facts, declarations=declarations)
 
     def builder(self, table: Table) -> ChangeEvents:
         return self._records.of_table(table, self._server.definition(table))

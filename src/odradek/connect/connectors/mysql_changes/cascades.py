@@ -40,10 +40,12 @@ class ForeignKey(NamedTuple):
 
 
 class Cascade(NamedTuple):
-    """If the key can only have deleted the rows with certain values of one column, `deleted` has those."""
+    """If they are known, the changed rows had and have one of the `values` in the key's first column, or null with `sets_null`."""
 
     key: ForeignKey
-    deleted: frozenset[Any] | None
+    values: frozenset[Any] | None
+    only_deletes: bool
+    sets_null: bool
 
 
 def cascading_keys(table: Table, definition: str) -> list[ForeignKey]:
@@ -65,33 +67,40 @@ class Cascades:
         self._is_enabled = is_enabled
         self.foreign_keys: Sequence[ForeignKey] = ()
         self._changes: dict[Table, set[str]] = {}
-        # The referenced values of the deleted rows. None stands for one that is not known to be an integer.
-        self._deleted: dict[ForeignKey, set[Any]] = {}
+        # The first referenced column of the changed rows. None stands for a value that is not known to be an integer.
+        self._values: dict[ForeignKey, set[Any]] = {}
 
     def on_rows(self, builder: ChangeEvents, operation: str, rows: Sequence[tuple[Any, Any]]) -> None:
         """`rows` has each row before and after the change."""
         if not self._is_enabled or operation == "c":
             return
         changes = self._changes.setdefault(builder.table, set())
+        for key in self.foreign_keys:
+            if key.parent == builder.table:
+                self._note_values(key, builder, rows)
         if operation == "d":
             changes.add(_DELETED)
-            self._note_deleted(builder, rows)
             return
         for name, position in builder.positions.items():
             if any(before[position] != after[position] for before, after in rows):
                 changes.add(name.lower())
 
-    def _note_deleted(self, builder: ChangeEvents, rows: Sequence[tuple[Any, Any]]) -> None:
-        for key in self.foreign_keys:
-            if key.parent == builder.table and len(key.referenced) == 1:
-                position = next((index for name, index in builder.positions.items() if name.lower() == key.referenced[0]), None)
-                values = (None if position is None else before[position] for before, _ in rows)
-                self._deleted.setdefault(key, set()).update(value if isinstance(value, int) else None for value in values)
+    def _note_values(self, key: ForeignKey, builder: ChangeEvents, rows: Sequence[tuple[Any, Any]]) -> None:
+        values = self._values.setdefault(key, set())
+        by_name = {name.lower(): position for name, position in builder.positions.items()}
+        if not by_name.keys() >= set(key.referenced):
+            values.add(None)
+            return
+        positions = [by_name[name] for name in key.referenced]
+        for before, after in rows:
+            if after is None or any(before[position] != after[position] for position in positions):
+                changed = (row[positions[0]] for row in (before, after) if row is not None)
+                values.update(value if isinstance(value, int) else None for value in changed)
 
     def take(self) -> list[Cascade]:
         """The foreign keys through which the collected changes may have reached a table."""
         changes, self._changes = self._changes, {}
-        deleted, self._deleted = self._deleted, {}
+        referenced, self._values = self._values, {}
         effects: dict[ForeignKey, set[str]] = {}
         parents = list(changes)
         while parents:
@@ -104,13 +113,14 @@ class Cascades:
                 if not effect <= changes.setdefault(key.child, set()):
                     changes[key.child] |= effect
                     parents.append(key.child)
-        children = {key.child for key in effects}
         cascades = []
         for key, effect in effects.items():
-            values = deleted.get(key, {None})
-            # The binlog lacks the rows that the parent has lost to another foreign key.
-            is_known = effect == {_DELETED} and key.parent not in children and None not in values
-            cascades.append(Cascade(key, frozenset(values) if is_known else None))
+            values = referenced.get(key, {None})
+            # The binlog lacks what another foreign key has done to the parent.
+            is_indirect = any(other.child == key.parent and key.effect(changed) for other, changed in effects.items())
+            actions = () if effect == {_DELETED} else (key.on_delete, key.on_update)
+            is_known = not is_indirect and None not in values and "SET DEFAULT" not in actions
+            cascades.append(Cascade(key, frozenset(values) if is_known else None, effect == {_DELETED}, "SET NULL" in actions))
         return cascades
 
 

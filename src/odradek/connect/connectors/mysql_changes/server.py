@@ -335,7 +335,7 @@ class Server:
                 cursor.close()
             raise
 
-    def whole_table(self, table: Table) -> Generator[Any, None, None]:
+    def whole_table(self, table: Table, condition: str) -> Generator[Any, None, None]:
         """The definition with the binlog position at which the rows are valid, and then batches of rows. Raises UnreadableTable."""
         name = f"{quoted(table.schema)}.{quoted(table.name)}"
         try:
@@ -346,7 +346,8 @@ class Server:
                 yield definition, position
                 kinds = list(definition.columns.values())
                 cursor = connection.cursor(pymysql.cursors.SSCursor)
-                cursor.execute(f"SELECT {', '.join(starmap(_expression, definition.columns.items()))} FROM {name}", ())
+                expressions = ", ".join(starmap(_expression, definition.columns.items()))
+                cursor.execute(f"SELECT {expressions} FROM {name} t WHERE {condition.replace('%', '%%') or 'TRUE'}", ())
                 with self._cancelling(connection, cursor):
                     while rows := cursor.fetchmany(self._settings.max_batch_size):
                         yield [list(map(self._value, row, kinds)) for row in rows]

@@ -497,6 +497,10 @@ class MySqlChanges(CdcSource[MySqlSettings]):
         return []
 
     def _report_ddl(self, statement: Statement, ddl: Ddl) -> None:
+        altered = Table(0, ddl.database, ddl.table or "")
+        if self.settings.table_catalog and self.capture.explains(altered if self._is_captured(altered) else None, statement.sql):
+            self._has_idle_offset = True
+            return
         tables = [Table(0, *name) for name in rewritten_tables(statement.sql, ddl, statement.database)]
         if ddl.table is None and without_leading_comments(statement.sql).upper().startswith(("DROP", "CREATE OR")):
             tables = [one for one in self._captured_tables() if one.schema == ddl.database]

@@ -18,6 +18,7 @@ _DDL: Final = re.compile(
 _DML: Final = re.compile(r"(?:INSERT|UPDATE|DELETE|REPLACE|LOAD|WITH|SET\s+STATEMENT)\b", re.IGNORECASE)
 # The group is empty for a comment or a string. The server executes the content of `/*! ... */`.
 _TOKEN: Final = re.compile(rf"/\*M?!\d*|\*/|/\*.*?\*/|(?:--\s|#)[^\n]*|'(?:[^'\\]|\\.)*'|({_NAME}|[.()*,=])", re.DOTALL)
+_CLAUSE_TOKEN: Final = re.compile(rf"/\*.*?\*/|(?:--\s|#)[^\n]*|([bB]?'(?:[^']|'')*'|-?\d+(?:\.\d+)?\b|{_NAME}|[^\s;])", re.DOTALL)
 _MODIFIERS: Final = frozenset({"low_priority", "high_priority", "delayed", "ignore", "into", "quick"})
 # The words that end the list of tables after each verb. An insert has only one table.
 _LIST_ENDS: Final = {"insert": (), "replace": (), "load": ("set",), "update": ("set",), "delete": ("where", "order", "returning")}
@@ -56,10 +57,10 @@ def ddl_of(sql: str, default_database: str) -> Ddl | None:
     sql = without_leading_comments(sql)
     if (found := _DDL.match(sql)) is None:
         return None
-    first = _unquoted(found["first"])
+    first = unquoted(found["first"])
     if found["database"]:
         return Ddl(first, None, is_truncate=False)
-    database, table = (first, _unquoted(found["second"])) if found["second"] else (default_database, first)
+    database, table = (first, unquoted(found["second"])) if found["second"] else (default_database, first)
     return Ddl(database, table, sql.upper().startswith("TRUNCATE"))
 
 
@@ -75,14 +76,13 @@ def rewritten_tables(sql: str, ddl: Ddl, default_database: str) -> set[tuple[str
     names = set() if words.startswith("create table if ") else {(ddl.database, ddl.table)}
     if verb in ("rename", "drop") or (verb == "alter" and _MOVING.search(rest)):
         for index, token in enumerate(tokens[2:], 2):
-            names.add((_unquoted(tokens[index - 2]) if tokens[index - 1] == "." else default_database, _unquoted(token)))
+            names.add((unquoted(tokens[index - 2]) if tokens[index - 1] == "." else default_database, unquoted(token)))
     return names
 
 
 def changed_columns(sql: str) -> set[str]:
     """The lower-case names of the columns that an ALTER TABLE adds, drops or renames. Empty if it may do anything else."""
-    # The meaning of a backslash depends on sql_mode, and that of an executable comment on the server's version.
-    if "\\" in sql or "/*!" in sql or "/*M!" in sql:
+    if _is_ambiguous(sql):
         return set()
     match [found[1].lower() for found in _TOKEN.finditer(sql) if found[1]]:
         case ["alter", "table", _, ".", _, *tokens] | ["alter", "table", _, *tokens] if _NOT_ONLY_COLUMNS.isdisjoint(tokens):
@@ -95,15 +95,31 @@ def changed_columns(sql: str) -> set[str]:
             case ["add", "column", "(", *_] | ["add", "(", *_]:
                 return set()
             case ["add", "column", name, *_] | ["add", name, *_] | ["drop", "column", name] | ["drop", name]:
-                names.append(_unquoted(name))
+                names.append(unquoted(name))
             case ["rename", "column", old, "to", new]:
-                names += (_unquoted(old), _unquoted(new))
+                names += (unquoted(old), unquoted(new))
             case [option, *_] if option in _CLAUSE_OPTIONS:
                 pass
             case _:
                 return set()
     # Otherwise a name stays in use, but for other values.
     return set(names) if len(set(names)) == len(names) else set()
+
+
+def altering_clauses(sql: str) -> list[list[str]]:
+    """The tokens of each clause of an ALTER TABLE, without its options. Only strings keep their case. Empty if they are not certain."""
+    if _is_ambiguous(sql):
+        return []
+    found = [token for token in _CLAUSE_TOKEN.findall(sql) if token]
+    match [token if token.startswith("'") else token.lower() for token in found]:
+        case ["alter", "table", _, ".", _, *tokens] | ["alter", "table", _, *tokens]:
+            return [clause for clause in _clauses(tokens) if clause and clause[0] not in _CLAUSE_OPTIONS]
+    return []
+
+
+def _is_ambiguous(sql: str) -> bool:
+    """The meaning of a backslash depends on sql_mode, and that of an executable comment on the server's version."""
+    return "\\" in sql or "/*!" in sql or "/*M!" in sql
 
 
 def _clauses(tokens: Iterable[str]) -> list[list[str]]:
@@ -141,11 +157,11 @@ def written_tables(sql: str, default_database: str) -> set[tuple[str, str]]:
         elif token == ".":
             is_qualified = bool(names)
         elif is_qualified:
-            names[-1], is_qualified = (names[-1] if token == "*" else (names[-1][1], _unquoted(token))), False
+            names[-1], is_qualified = (names[-1] if token == "*" else (names[-1][1], unquoted(token))), False
         elif (names and not _LIST_ENDS[verb]) or (depth == 0 and token in _LIST_ENDS[verb]):
             break
         elif token not in _MODIFIERS:
-            names.append((default_database.lower(), _unquoted(token)))
+            names.append((default_database.lower(), unquoted(token)))
     # The meaning of a backslash depends on sql_mode, so the ends of the strings are not certain.
     if verb not in ("update", "delete") or "\\" in sql:
         return set(names)
@@ -165,7 +181,7 @@ def _assigned_tables(tokens: Iterable[str]) -> set[str]:
         elif token != "=":
             column.append(token)
         elif column[-2:-1] == ["."] and column[:-2]:
-            targets.add(_unquoted(column[-3]))
+            targets.add(unquoted(column[-3]))
             column = None
         else:
             return set()
@@ -190,5 +206,5 @@ def _resolve(targets: set[str], join: list[tuple[str, str]]) -> set[tuple[str, s
     return {one for index, (_, name) in enumerate(join) if name in targets for one in join[max(index - 1, 0) : index + 1]}
 
 
-def _unquoted(name: str) -> str:
+def unquoted(name: str) -> str:
     return name[1:-1].replace("``", "`") if name[0] in '`"' else name

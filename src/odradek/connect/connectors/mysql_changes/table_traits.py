@@ -13,7 +13,9 @@ from odradek.connect.connectors.cdc.selection import Table
 from odradek.connect.connectors.mysql_changes.cascades import ForeignKey, cascading_keys
 from odradek.connect.connectors.mysql_changes.server import Server, orders_rows, pymysql, quoted
 
-_TABLES: Final = "SELECT TABLE_SCHEMA, TABLE_NAME, TABLE_TYPE, ENGINE, TABLE_ROWS FROM information_schema.TABLES WHERE TABLE_SCHEMA IN %s"
+_TABLES: Final = """
+    SELECT TABLE_SCHEMA, TABLE_NAME, TABLE_TYPE, ENGINE, TABLE_ROWS, CREATE_OPTIONS
+    FROM information_schema.TABLES WHERE TABLE_SCHEMA IN %s"""
 _COLUMNS: Final = """
     SELECT TABLE_SCHEMA, TABLE_NAME, COLUMN_NAME, COLUMN_TYPE, DATA_TYPE, COLUMN_KEY = 'PRI', PRIVILEGES,
         CONCAT_WS(' ', IS_NULLABLE, COLUMN_DEFAULT, COLLATION_NAME, EXTRA)
@@ -69,6 +71,9 @@ class TableTraits:
     def is_readable(self, table: Table) -> bool:
         return table not in self._unreadable and all("select" in column.privileges for column in self._columns[table])
 
+    def is_partitioned(self, table: Table) -> bool:
+        return table in self._tables and "partitioned" in (self._tables[table][3] or "")
+
     def has_key(self, table: Table) -> bool:
         """Whether the primary key orders the rows."""
         key = [column for column in self._columns[table] if column.is_primary]
@@ -77,7 +82,7 @@ class TableTraits:
     def obstacle(self, table: Table) -> Obstacle | None:
         if table not in self._tables:
             return None
-        kind, engine, _ = self._tables[table]
+        kind, engine, *_ = self._tables[table]
         name = f"`{table.schema}`.`{table.name}`"
         if not self.is_readable(table):
             return Obstacle("the connector's user may not select all its columns", f"Grant that user SELECT on {name}")

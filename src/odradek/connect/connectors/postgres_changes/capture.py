@@ -128,15 +128,15 @@ class PostgresCapture(Capture):
                 children=traits.children(captured.table),
                 estimated_rows=traits.estimated_rows(captured),
             )
-            found.append(shape._replace(problem=str(obstacle or ""), details=details, storages=shapes.storages(captured)))
+            found.append(shapes.narrowable(shape, captured)._replace(problem=str(obstacle or ""), details=details))
         return found
 
     def definitions_version(self) -> object:
         wait_briefly(self.visibility.is_complete)
         return tuple(self._replication.run(_DEFINITIONS_VERSION)[0])
 
-    def read_whole(self, table: Table) -> WholeTable | None:
-        return self._chunks.read_whole(table) if wait_briefly(self.visibility.is_complete) else None
+    def read_whole(self, table: Table, condition: str) -> WholeTable | None:
+        return self._chunks.read_whole(table, condition) if wait_briefly(self.visibility.is_complete) else None
 
     def commit_end(self) -> LogPosition:
         """The server sends only flushed WAL. The rest may have an asynchronous commit, which `log_end` then flushes."""

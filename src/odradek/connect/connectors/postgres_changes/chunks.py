@@ -117,14 +117,14 @@ class PostgresChunks:
         end = [str(columns[builder.positions[name]][-1]) for name in key]
         return ColumnChunk(builder, columns, end, len(data), is_last=is_complete and len(columns[0]) < limit)
 
-    def read_whole(self, table: Table) -> WholeTable:
+    def read_whole(self, table: Table, condition: str) -> WholeTable:
         """Raises UnreadableTable."""
-        batches = self._whole_table(self._find(Request(table.schema, table.name)))
+        batches = self._whole_table(self._find(Request(table.schema, table.name)), condition)
         builder, snapshot = next(batches)
         is_visible = visibility_in(snapshot)
         return WholeTable(builder, batches, lambda source: is_visible(source["txId"]))
 
-    def _whole_table(self, captured: CapturedTable) -> Generator[Any, None, None]:
+    def _whole_table(self, captured: CapturedTable, condition: str) -> Generator[Any, None, None]:
         """The builder with the snapshot, and then batches of rows. The session ends if the application's DDL waits for it."""
         try:
             with self._replication.snapshot_connection() as connection, self._replication.lock.yielding(connection):
@@ -136,7 +136,7 @@ class PostgresChunks:
                 self._tables.check_readable(connection, captured.table)
                 layout = self._tables.snapshot_layout(connection, captured)
                 yield self._tables.records(connection, layout), snapshot
-                yield from self._tables.rows(connection, captured, layout, KeyRange(()))
+                yield from self._tables.rows(connection, captured, layout, KeyRange((), condition=condition))
         except (sqlalchemy.exc.SQLAlchemyError, ConnectError) as error:
             raise UnreadableTable(reason_of(error)) from error
 

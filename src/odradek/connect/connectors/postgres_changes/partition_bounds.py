@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from odradek.connect.connectors.cdc.row_ranges import RowRange, ValueKind, time_us
+from odradek.connect.connectors.cdc.row_ranges import RowRange, ValueKind, rows_between, time_us
 from odradek.connect.connectors.postgres.text_format import quoted
 
 # The partitions of tables that are partitioned by one column, with its usual comparison. With the OID 0, pg_get_expr locks no table.
@@ -37,11 +37,10 @@ def row_range(column: str, type_name: str, bounds: str | None) -> RowRange | Non
         if listed is not None:
             literals = re.findall(_LITERAL, listed[1])
             values = frozenset(_text(literal) if kind is ValueKind.TEXT else _number(literal, kind) for literal in literals)
-            return RowRange(column, kind, f"{name} IN ({listed[1]})", values)
+            return RowRange(column, kind, f"{name} IN ({listed[1]})", values, terms=(name, "", ""))
         if ranged is not None and kind is not ValueKind.TEXT:
             low, high = (None if literal is None else _number(literal, kind) for literal in ranged.groups())
-            conditions = [f"{name} {operator} {literal}" for operator, literal in ((">=", ranged[1]), ("<", ranged[2])) if literal]
-            return RowRange(column, kind, " AND ".join(conditions) or "TRUE", low=low, high=high)
+            return rows_between(column, kind, low, high, (name, ranged[1] or "", ranged[2] or ""))
     except ValueError:
         pass  # such as infinity
     return None

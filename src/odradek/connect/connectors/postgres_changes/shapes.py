@@ -8,6 +8,7 @@ from functools import cache, cached_property, partial
 from typing import Any, Final, final
 
 from odradek.connect.connectors.cdc.capture import Details, Shape, Storage
+from odradek.connect.connectors.cdc.declarations import Declaration
 from odradek.connect.connectors.cdc.row_ranges import RowRange
 from odradek.connect.connectors.cdc.selection import Selection, Table
 from odradek.connect.connectors.postgres.text_format import oid_array
@@ -23,7 +24,9 @@ _STORAGE: Final = f"""
     FROM pg_class c JOIN pg_type t ON t.oid = c.reltype WHERE c.oid = ANY (CAST(%s AS oid[]))"""
 _COLUMNS: Final = """
     SELECT attrelid::bigint, attname AS name, concat_ws(' ', attnum, attname, atttypid, atttypmod) AS definition,
-        format_type(atttypid, atttypmod) AS declaration, attcollation::bigint AS collation,
+        format_type(atttypid, atttypmod) AS declaration, attcollation::bigint AS collation, attnum,
+        CASE WHEN atthasmissing THEN array_to_string(attmissingval, '') END AS missing_text,
+        (SELECT relnatts FROM pg_class c WHERE c.oid = attrelid) AS column_count,
         atthasmissing AS fills_rows, atthasdef OR attidentity <> '' AS has_default, attgenerated <> '' AS is_generated,
         concat_ws(' ', attnotnull, (SELECT md5(regexp_replace(adbin::text, ':location -?[0-9]+', '', 'g')) FROM pg_attrdef
             WHERE adrelid = attrelid AND adnum = attnum)) AS constraints,
@@ -84,27 +87,43 @@ class Shapes:
         unlogged = [one.name for one in self._columns[table.id] if one.is_generated and one.name not in sent]
         return Shape(table, names, key, facts, additions, unlogged, problem, column_facts=column_facts)
 
-    def storages(self, captured: CapturedTable) -> dict[int, Storage]:
+    def narrowable(self, shape: Shape, captured: CapturedTable) -> Shape:
+        """The shape with everything that can narrow a repair."""
+        table_id = captured.table.id
+        columns = [column for column in self._columns[table_id] if self._selection.has_column(captured.lineage, column.name)]
+        missing_texts: dict[str, dict[int, str | None]] = {column.name: {} for column in columns if not column.is_generated}
+        for leaf, *_ in captured.lineages:
+            for column in self._columns[leaf.id]:
+                if column.name in missing_texts:
+                    missing_texts[column.name][leaf.id] = column.missing_text
+        return shape._replace(
+            storages=self._storages(captured),
+            declarations={column.name: Declaration(column.declaration, column.attnum) for column in columns},
+            column_count=max((column.column_count for column in columns), default=0),
+            missing_texts=missing_texts,
+        )
+
+    def _storages(self, captured: CapturedTable) -> dict[int, Storage]:
         lineages = {captured.table.id: [captured.table]} | {lineage[0].id: lineage for lineage in captured.lineages}
         is_masked = cache(partial(self._selection.mask, captured.lineage))
         found = {}
         for table_id, lineage in lineages.items():
             for _, storage, *_, owner, file_id in self._storage[table_id]:
-                rows = self._rows(captured, lineage)
+                rows, is_default = self._rows(captured, lineage)
                 if rows is not None and is_masked(rows.column):
                     rows = None
                 contents = str(_leaf_facts(captured, table_id, str(file_id)))
-                found[table_id] = Storage([storage, *_leaf_facts(captured, table_id, storage)], owner, contents, rows)
+                found[table_id] = Storage([storage, *_leaf_facts(captured, table_id, storage)], owner, contents, rows, is_default)
         return found
 
-    def _rows(self, captured: CapturedTable, lineage: Sequence[Table]) -> RowRange | None:
-        """The bounds of the table's own partition, which include those of its subpartitions."""
+    def _rows(self, captured: CapturedTable, lineage: Sequence[Table]) -> tuple[RowRange | None, bool]:
+        """The bounds of the table's own partition, which include those of its subpartitions, and whether it is the default one."""
         depth = lineage.index(captured.table)
         if depth == 0:
-            return None
+            return None, False
         for _, column, type_name, bounds in self._bounds[lineage[depth - 1].id]:
-            return row_range(column, type_name, bounds)
-        return None
+            return row_range(column, type_name, bounds), bounds == "DEFAULT"
+        return None, False
 
     @cached_property
     def _bounds(self) -> dict[int, list[Any]]:
