@@ -23,11 +23,14 @@ _TIMEOUT_S: Final = 30.0
 class TableTopic:
     """The methods raise ClientError if the cluster is unavailable."""
 
-    def __init__(self, admin: AdminClient, name: str, *, follows_progress: bool = False) -> None:
-        """With `follows_progress`, the source's warning also covers snapshots, short repairs and staleness."""
+    def __init__(self, admin: AdminClient, name: str, *, follows_progress: bool = False, checks_source: bool = True) -> None:
+        """With `follows_progress`, the source's warning also covers snapshots, short repairs and staleness.
+
+        A caller that follows the source's catalog itself disables `checks_source`.
+        """
         self.retention = Retention()
         self._admin, self._name = admin, name
-        self._may_describe = True
+        self._may_describe, self._checks_source = True, checks_source
         self._source = SourceWatch(admin, name, follows_progress=follows_progress)
         # Set while the topic's source reports that it differs from its table.
         self.source_warning = ""
@@ -35,7 +38,7 @@ class TableTopic:
     async def refresh(self) -> None:
         """Update `retention` and `source_warning`. A reader needs no permission for either, and a denied request is not repeated."""
         await self._refresh_retention()
-        if self.source_warning or not self.retention.deletes_rows:
+        if self._checks_source and (self.source_warning or not self.retention.deletes_rows):
             self.source_warning = await self._source.warning()
 
     def warnings(self, log_start: int = 0) -> list[str]:

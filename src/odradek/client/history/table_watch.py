@@ -47,8 +47,13 @@ class TableWatch:
         self._ends: dict[TopicPartition, tuple[int, int]] = {}
         self._announced: set[str] = set()
 
-    async def add_topics(self, names: Iterable[str]) -> None:
-        added = {name: TableTopic(self._admin, name, follows_progress=self._follows_progress) for name in names if name not in self._topics}
+    async def add_topics(self, names: Iterable[str], cataloged: Collection[str] = ()) -> None:
+        """For the `cataloged` topics, the caller follows the source's catalog itself."""
+        added = {
+            name: TableTopic(self._admin, name, follows_progress=self._follows_progress, checks_source=name not in cataloged)
+            for name in names
+            if name not in self._topics
+        }
         self._topics |= added
         with suppress(TimeoutError):
             async with asyncio.timeout(_LOOKUP_S_MAX):

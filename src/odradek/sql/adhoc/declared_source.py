@@ -164,7 +164,7 @@ class DeclaredSource:
 
     def _table_records(self, ranges: Ranges) -> Iterator[list[ConsumerRecord]]:
         """Also read what was appended during the scan: compaction may have removed a key's record in favor of one past the end offset."""
-        yield from self._topics.table_records(self._source.topic) if self._source.needs_every_key else self._topics.records(ranges, Span())
+        yield from self._topics.table_records(self._source) if self._source.needs_every_key else self._topics.records(ranges, Span())
         for appended in islice(self._topics.appended(self._source.topic), CATCH_UPS_MAX):
             yield from self._topics.records(appended, Span())
 

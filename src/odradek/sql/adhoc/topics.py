@@ -31,6 +31,7 @@ from odradek.sql.adhoc.log_states import LogState, LogStates
 from odradek.sql.adhoc.loop_bridge import LoopBridge
 from odradek.sql.adhoc.raw_records import records_of, values_of
 from odradek.sql.adhoc.run import Run
+from odradek.sql.catalog.model import Source
 from odradek.sql.errors import SqlError
 
 Ranges: TypeAlias = Mapping[TopicPartition, OffsetRange]
@@ -156,9 +157,10 @@ class Topics:
     def was_compacted(self, topic: TableTopic, partition: TopicPartition, offsets: range) -> bool:
         return self._bridge.call(topic.was_compacted(partition, offsets))
 
-    def table_topic(self, name: str) -> TableTopic:
+    def table_topic(self, table: Source) -> TableTopic:
         """Look up a table's topic, and warn if it cannot have the whole table."""
-        topic = TableTopic(self._admin, name)
+        name = table.topic
+        topic = TableTopic(self._admin, name, checks_source=table.upstream is None)
         self._bridge.call(topic.refresh())
         for text in topic.warnings(max(offsets.first for offsets in self.whole_ranges(name).values())):
             if text == Cause.DELETED.message(name):
@@ -166,9 +168,10 @@ class Topics:
             self._run.warn(text)
         return topic
 
-    def table_records(self, name: str) -> Iterator[list[ConsumerRecord]]:
+    def table_records(self, table: Source) -> Iterator[list[ConsumerRecord]]:
         """Yield all records of a table's topic, and warn if they cannot be the whole table."""
-        ranges, topic = self.ranges(name, Bounds()), self.table_topic(name)
+        name = table.topic
+        ranges, topic = self.ranges(name, Bounds()), self.table_topic(table)
         progress = {partition: ReadProgress(one.first, _now_ms()) for partition, one in ranges.items()}
         for records in filter(None, self.records(ranges, Span())):
             progress[TopicPartition(name, records[0].partition)].record_count += len(records)

@@ -127,7 +127,7 @@ class TableCopy:
 
     def _use(self, access: TopicAccess, use: Callable[[TableSnapshot], T], *, reports_unreadable: bool = False) -> T:
         started_ms = self._now_ms()
-        topic = access.topics.table_topic(self.source.topic)
+        topic = access.topics.table_topic(self.source)
         with self._locked(access.run.check):
             if self._is_closed:
                 raise SqlError(f"The table {self.source.name} was dropped, or the server is stopping.")

@@ -19,6 +19,7 @@ from odradek.client.history.source_groups.tables import SourceTable, read_source
 from odradek.client.services.state_topics import REPLICAS_WANTED
 from odradek.serde.registered_schema import Refusal
 from odradek.serde.registry_client import RegistryClient, registry_path
+from odradek.sql.catalog.model import Source
 from odradek.sql.engine.errors import KafkaDenied, Unavailable
 from odradek.sql.engine.settings import COMMAND_REPLICAS, COMMAND_TIMEOUT_MS, REGISTRY_URL, SERVICE_ID, SqlSettings
 from odradek.sql.errors import SqlError, nearest
@@ -94,11 +95,13 @@ class Cluster:
         retention_ms = int(found) if found else None
         return TopicInfo(len(topic.partitions), len(topic.partitions[0].replica_ids), retention_ms)
 
-    async def table_findings(self, partitions: Collection[TopicPartition]) -> list[Finding]:
+    async def table_findings(self, tables: Collection[Source], partitions: Collection[TopicPartition]) -> list[Finding]:
         """Why a query that starts now cannot read whole tables from these partitions."""
         found = []
-        for topic in sorted({one.topic for one in partitions}):
-            warnings = await TableTopic(self.admin, topic).warnings_for_new_reader([one for one in partitions if one.topic == topic])
+        cataloged = {table.topic for table in tables if table.upstream is not None}
+        for topic in sorted({table.topic for table in tables}):
+            table_topic = TableTopic(self.admin, topic, checks_source=topic not in cataloged)
+            warnings = await table_topic.warnings_for_new_reader([partition for partition in partitions if partition.topic == topic])
             found += [Finding(text, INCOMPLETE if text == Cause.DELETED.message(topic) else None) for text in warnings]
         return found
 

@@ -141,7 +141,7 @@ class Follower:
     async def _changes(self, database: sqlite3.Connection) -> AsyncGenerator[list[Row], None]:
         cluster, settings = self._services.cluster, self._settings
         partitions = await cluster.existing_partitions([self._source.topic], self._permissions.sees_topic)
-        self.rows.report(await cluster.table_findings(partitions))
+        self.rows.report(await cluster.table_findings([self._source], partitions))
         async with cluster.new_consumer(settings) as consumer:
             consumer.track_history()
             await consumer.assign(partitions)

@@ -239,8 +239,8 @@ class PushQuery:
             environment = replace(environment, formats=Formats(PrivateRegistry(environment.formats.registry)))
         self.query = await thread.run(building, self.plan, "push", settings.streams, environment)
         partitions = await services.cluster.existing_partitions({one.topic for one in self._sources}, self._permissions.sees_topic)
-        keyed = {one.topic for one in self._sources if one.needs_every_key}
-        self.rows.report(await services.cluster.table_findings([one for one in partitions if one.topic in keyed]))
+        keyed = [source for source in self._sources if source.needs_every_key]
+        self.rows.report(await services.cluster.table_findings(keyed, partitions))
         consumer = await stack.enter_async_context(services.cluster.new_consumer(settings))
         consumer.track_history()
         await consumer.assign(partitions)
