@@ -12,6 +12,8 @@ import pymysql
 PROBES = ("SELECT count(*) FROM {table}", "DELETE FROM {table} WHERE CURRENT_DATE < '2000-01-01'")
 TRAFFIC = ("INSERT INTO traffic VALUES ({number}, 0)", "UPDATE traffic SET n = n + 1", "DELETE FROM traffic WHERE id < {number} - 3")
 PAUSE_S = 0.25
+# Every commit passes through the source and makes all of its views commit, so more would take most of a history's CPU time.
+ROUNDS_PER_COMMIT = 3
 LOCK_WAIT_S = 1
 # For the samples in the test suite, which must not depend on the speed of the machine.
 PATIENT_LOCK_WAIT_S = 30
@@ -59,8 +61,10 @@ class Application:
         for number in count():
             if self._stop.wait(PAUSE_S):
                 return
-            for template in (*self._probes, *TRAFFIC):
-                statement = template.format(table=self._tables[number % len(self._tables)], number=number)
+            commit, rest = divmod(number, ROUNDS_PER_COMMIT)
+            writes = [] if rest else [TRAFFIC[commit % len(TRAFFIC)]]
+            for template in (*self._probes, *writes):
+                statement = template.format(table=self._tables[number % len(self._tables)], number=commit)
                 try:
                     with self._turn:
                         self._connection.cursor().execute(statement)
