@@ -6,6 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from odradek.client import Producer
 from odradek.connect.plugin.connector import SinkConnector
 from odradek.connect.plugin.errors import RetriableError
 from odradek.connect.tasks import sink_task
@@ -30,7 +31,7 @@ class Collecting(SinkConnector):
 
 
 @asynccontextmanager
-async def running(group, sink, signals, flush_ms=600_000):
+async def running(group, sink, signals, flush_ms=600_000, on_notice=None):
     given = group.settings | {"bootstrap.servers": group.node.bootstrap, "enable.auto.commit": False, "allow.auto.create.topics": False}
     plan = SimpleNamespace(
         id=SimpleNamespace(connector=group.name, task=0),
@@ -47,6 +48,7 @@ async def running(group, sink, signals, flush_ms=600_000):
         on_stalled=lambda reason: None,
         on_topic=lambda topic: None,
         on_records=lambda count: None,
+        on_notice=on_notice,
     )
     sink.context = SinkTask(plan, settings, intake, None, host, signals)
     task = asyncio.create_task(sink.context.run(sink))
@@ -212,3 +214,15 @@ def test_batch_is_not_retried_for_a_partition_that_was_lost_and_came_back(node):
         return sink.offsets
 
     assert run(scenario()) == [0, 1, 2, 3]
+
+
+def test_status_reports_a_substituted_value(node):
+    group, notices = Group(node, 1), []
+
+    async def scenario():
+        async with running(group, Collecting(), Signals(), on_notice=notices.append), Producer(node.bootstrap) as producer:
+            await producer.send(group.name, b"", headers=[("__odradek.substitutes", b"price")])
+            await until(lambda: notices)
+
+    run(scenario())
+    assert f"offset 1 of {group.name}-0 has null or zero instead of a value that does not fit its type, in the columns price" in notices[0]

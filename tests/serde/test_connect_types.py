@@ -6,7 +6,10 @@ from decimal import Decimal
 
 import pytest
 
+from odradek.records.record import Header
 from odradek.serde import AvroSerde, SerdeError
+from odradek.serde.reader import RecordReader
+from odradek.serde.registry_client import RegistryClient
 from odradek.serde.resolution import Resolver
 from odradek.values.model import Type
 from tests.serde.scripted_registry import ScriptedRegistry
@@ -95,6 +98,13 @@ def test_tools_convert_a_unit_that_a_migration_has_changed():
 def test_event_with_a_substitute_logs_its_columns(url, caplog):
     serde = AvroSerde(url, record("int") | {"name": "shop.Envelope"})
     serde.deserialize("odd", serde.serialize("odd", {"a": 0}), headers=[("__odradek.substitutes", b"a")])
+    assert [line.columns for line in caplog.records if "null or zero" in line.msg] == ["a"]
+
+
+def test_the_reader_of_converters_and_tools_logs_a_substitute(url, caplog):
+    data = AvroSerde(url, record("int")).serialize("copied", {"a": 0})
+    reader = RecordReader(RegistryClient(url), lambda codec: len, is_key=False)
+    reader.read("copied", data, [Header("__odradek.substitutes", b"a")])
     assert [line.columns for line in caplog.records if "null or zero" in line.msg] == ["a"]
 
 

@@ -28,7 +28,7 @@ from odradek.serde.avro_classes import AvroClass
 from odradek.serde.avro_fit import without_branch_names
 from odradek.serde.bounded_cache import BoundedCache
 from odradek.serde.class_types import instance_of
-from odradek.serde.connect_types import UnreadableColumn, report_placeholders, report_substitutes
+from odradek.serde.connect_types import UnreadableColumn, report_placeholders
 from odradek.serde.errors import SerdeError
 from odradek.serde.parsed_schemas import PARSED_MAX, ParsedSchemas
 from odradek.serde.registered_schema import RegisteredSchema, Schema
@@ -37,6 +37,7 @@ from odradek.serde.resolution import SchemaMismatch
 from odradek.serde.rules import Phase, RuleExecutor
 from odradek.serde.schema_choice import SchemaChoice
 from odradek.serde.subject_names import SubjectNames
+from odradek.serde.substitutes import report_substitutes
 
 try:
     import fastavro
@@ -145,7 +146,8 @@ class AvroSerde(Generic[Value]):
             raise SerdeError(f"{where}, and it is corrupt ({error or 'it ends too soon'})") from error
         if writer.name and writer.name.endswith(".Envelope"):
             report_placeholders(topic, value)
-            report_substitutes(topic, headers or ())
+        if headers:
+            report_substitutes(topic, headers)
         if wanted is not None and wanted.migrations:
             value = self._as_wanted(topic, wanted.schema, self._choice.rules.migrated(value, wanted.migrations))
         value = self._choice.rules.applied(written if wanted is None else wanted.schema, value, Phase.VALUE, is_writing=False)

@@ -6,16 +6,13 @@ To Avro they are plain numbers, strings and records, so its resolution would app
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterable
 from dataclasses import replace
 from datetime import datetime, time
 from functools import lru_cache, partial
 from typing import Any, Final, final
 
-from odradek.changes.channels import SUBSTITUTES_HEADER
 from odradek.changes.column_types import connect_name, exact_decimal, logical_type
 from odradek.changes.placeholders import DEFAULT_PLACEHOLDER
-from odradek.records.record import Header
 from odradek.serde.resolution import branches, closest_branch, marked_unit_change, time_conversion
 from odradek.values.conversion import Convert, chained
 from odradek.values.model import TIME_KINDS, Type
@@ -63,20 +60,6 @@ def report_placeholders(topic: str, event: Any) -> None:
     if isinstance(event, dict) and isinstance(row := event.get("after"), dict):
         for column in DEFAULT_PLACEHOLDER.columns(row):
             _warn_once(topic, column)
-
-
-def report_substitutes(topic: str, headers: Iterable[Header]) -> None:
-    for name, value in headers:
-        if name == SUBSTITUTES_HEADER and value:
-            _warn_of_substitutes(topic, bytes(value).decode(errors="replace"))
-
-
-@lru_cache(maxsize=1_000)
-def _warn_of_substitutes(topic: str, columns: str) -> None:
-    log.warning(
-        "a change event has null or zero instead of a value that does not fit its type; list the column in TEXT COLUMNS",
-        extra={"topic": topic, "columns": columns},
-    )
 
 
 @lru_cache(maxsize=1_000)

@@ -24,6 +24,7 @@ from odradek.serde.registered_schema import Schema
 from odradek.serde.registry_client import RegistryClient
 from odradek.serde.resolution import Resolver
 from odradek.serde.schema_choice import SchemaChoice
+from odradek.serde.substitutes import report_substitutes
 
 T = TypeVar("T")
 SCHEMAS_MAX: Final = 1_000
@@ -81,6 +82,8 @@ class RecordReader(Generic[T]):
         try:
             if not headers and (last := self._last) is not None and last[0] == topic and data.startswith(last[1]):
                 return last[2](data[len(last[1]) :])
+            if headers:
+                report_substitutes(topic, headers)
             frame = self._frame(data, headers, is_key=self._is_key, has_indexes=self._only is SchemaType.PROTOBUF)
             schema, is_direct = self._writer(topic, frame)
             if self._only is None and schema.schema_type is SchemaType.PROTOBUF:

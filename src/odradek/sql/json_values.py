@@ -15,6 +15,7 @@ import msgspec
 from odradek.sql.formats.json_coercion import coercion
 from odradek.sql.formats.scalars import fit_decimal
 from odradek.sql.formats.standard_values import from_text, to_text
+from odradek.sql.functions.standard.infinite_dates import DAYS_BY_TEXT, TEXT_BY_DAYS, with_infinite
 from odradek.sql.functions.standard.intervals import parts, span
 from odradek.sql.functions.standard.timestamps import as_datetime, in_zone, timestamp_text
 from odradek.sql.results import Tombstone
@@ -111,7 +112,7 @@ _TO_JSON: Final[dict[str, Convert]] = {
     "DECFLOAT": lambda value: msgspec.Raw(format(value, "f")),
     **{one.base: _or_number(to_text(one)) for one in (TIME_US, TIMESTAMP_US, TIMESTAMP_TZ)},
     "BYTES": lambda value: base64.b64encode(value).decode(),
-    "DATE": _or_number(lambda days: (_EPOCH.date() + datetime.timedelta(days)).isoformat()),
+    "DATE": with_infinite(TEXT_BY_DAYS, _or_number(lambda days: (_EPOCH.date() + datetime.timedelta(days)).isoformat())),
     "TIME": _or_number(_time_text),
     "TIMESTAMP": _or_number(lambda ms: (_EPOCH + ms * _MS).isoformat(timespec="milliseconds")),
 }
@@ -126,7 +127,7 @@ _FROM_JSON: Final[dict[str, Convert]] = {
     "TIME_US": _text_or_number(_time_micros),
     "DECFLOAT": Decimal,
     "BYTES": lambda text: base64.b64decode(text, validate=True),
-    "DATE": _text_or_number(lambda text: (datetime.date.fromisoformat(text) - _EPOCH.date()).days),
+    "DATE": _text_or_number(with_infinite(DAYS_BY_TEXT, lambda text: (datetime.date.fromisoformat(text) - _EPOCH.date()).days)),
     "TIME": _text_or_number(lambda text: _timestamp_ms(f"1970-01-01T{text}")),
     "TIMESTAMP": _text_or_number(_timestamp_ms),
 }
@@ -138,7 +139,7 @@ _INSERTED: Final[dict[str, Convert]] = _FROM_JSON | {
     "TIME": lambda value: _time_of_day(_FROM_JSON["TIME"](value)),
 }
 _TO_PYTHON: Final[dict[str, Convert]] = {
-    "DATE": _or_number(lambda days: _EPOCH.date() + datetime.timedelta(days)),
+    "DATE": with_infinite(TEXT_BY_DAYS, _or_number(lambda days: _EPOCH.date() + datetime.timedelta(days))),
     "TIME": _or_number(lambda ms: (_EPOCH + ms * _MS).time()),
     "TIMESTAMP": _or_number(lambda ms: _EPOCH + ms * _MS),
     "TIME_US": _time_or_duration,

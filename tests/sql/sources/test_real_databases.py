@@ -251,6 +251,12 @@ def test_follow_reports_its_effects_first_and_applies_its_options(platform, caps
         platform.sql.execute("DROP SOURCE prisma")
 
 
+def encoded_row(connection, query, is_binary):
+    """psycopg cannot load an infinite date."""
+    result = connection.execute(query, binary=is_binary).pgresult
+    return [result.get_value(0, column) for column in range(result.nfields)]
+
+
 def test_an_odd_value_fails_only_the_reads_of_its_column(platform):
     script = """CREATE TABLE t (id int PRIMARY KEY, score numeric(5), tags int[], day date, at timestamp, zoned timestamptz);
         INSERT INTO t VALUES (1, 1, '[0:1]={5,6}', 'infinity', '-infinity', 'infinity')"""
@@ -265,6 +271,15 @@ def test_an_odd_value_fails_only_the_reads_of_its_column(platform):
         database.execute("INSERT INTO t VALUES (2, 'NaN')")
         wait_until(lambda: outcome(sql, "SELECT * FROM odd_ids"), accept=lambda rows: rows == [(3,)])
         assert outcome(sql, "SELECT count(*) FROM odd.t") == [(2,)]
+        assert outcome(sql, "SELECT id AS score FROM (SELECT * FROM odd.t) x ORDER BY score") == [(1,), (2,)]
+        infinite = "SELECT day, ARRAY[day] AS days, at::date AS first, zoned, day::text AS text FROM {} WHERE day = 'infinity' AND day > at"
+        sql.execute(f"CREATE MATERIALIZED VIEW odd_days AS {infinite.format('odd.t')}")
+        sql.execute("REFRESH MATERIALIZED VIEW odd_days")
+        assert outcome(sql, "SELECT day, first FROM odd_days") == [("infinity", "-infinity")]
+        with psycopg.connect(host="127.0.0.1", port=platform.postgres_port, user="tester", dbname="standard", autocommit=True) as port:
+            for is_binary in (False, True):
+                for query in (infinite.format("odd.t"), "SELECT * FROM odd_days"):
+                    assert encoded_row(port, query, is_binary) == encoded_row(database, infinite.format("t"), is_binary)
         for query in ("SELECT id FROM odd.t WHERE score IS NULL", "SELECT * FROM odd.t", "SELECT * FROM odd_scores"):
             assert "NaN" in outcome(sql, query)
 

@@ -60,7 +60,8 @@ class OddValues:
         if not causes:
             return ""
         return (
-            f"{'; '.join(causes)}. The other columns can be read. List it in the source's TEXT COLUMNS, or change those values in the "
+            f"{'; '.join(causes)}. The other columns can be read. The topic's consumers get null or zero instead. "
+            "List it in the source's TEXT COLUMNS, or change those values in the "
             f"database. With more than {ROWS_MAX} such rows, then request a repair with POST /connectors/NAME/tables/repair"
         )
 

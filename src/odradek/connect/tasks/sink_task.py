@@ -39,6 +39,7 @@ from odradek.connect.plugin.errors import ConnectError, DependencyFailed, Retria
 from odradek.connect.tasks.host import Host, Signals, TaskPlan
 from odradek.connect.tasks.record_errors import RecordErrors
 from odradek.connect.tasks.sink_completeness import SinkCompleteness, watching, without_findings
+from odradek.connect.tasks.sink_substitutes import SinkSubstitutes
 from odradek.connect.tasks.stall import Stall
 from odradek.security.acl import AclOperation
 
@@ -115,6 +116,7 @@ class SinkTask:
         self._reported: dict[TopicPartition, int | None] = {}
         self._report_due_s = 0.0
         self._notice: str | None = None
+        self._substitutes = SinkSubstitutes()
         self._completeness: SinkCompleteness | None = None
         self._has_owner = OWNER in plan.config
         self._matched: set[str] = set()
@@ -208,7 +210,8 @@ class SinkTask:
                 flushed_s = loop.time()
 
     def _report_notice(self) -> None:
-        notice = "\n".join(filter(None, (self._sink.notice, self._completeness.notice if self._completeness else None))) or None
+        notices = (self._sink.notice, self._completeness.notice if self._completeness else None, self._substitutes.notice)
+        notice = "\n".join(filter(None, notices)) or None
         if notice != self._notice:
             self._notice = notice
             self._host.on_notice(notice)
@@ -294,6 +297,7 @@ class SinkTask:
         self._released.clear()
         if self._completeness is not None:
             self._completeness.on_records(records)
+        self._substitutes.on_records(records)
         ready, failure = await self._read(records, positions)
         if self._filtered:
             self._host.on_dropped(FILTERED, self._filtered)

@@ -10,9 +10,9 @@ from typing import Any, Final
 from odradek.sql.dialect import Dialect
 from odradek.sql.errors import SqlError
 from odradek.sql.expressions.typed import Constant, Operation, Typed, applied
-from odradek.sql.functions.standard import decimals, documents, intervals, text_forms, timestamps
+from odradek.sql.functions.standard import decimals, documents, infinite_dates, intervals, text_forms, timestamps
 from odradek.sql.functions.standard.intervals import DAY
-from odradek.sql.functions.standard.revisions import FIRST_REVISION, LATEST_REVISION
+from odradek.sql.functions.standard.revisions import FIRST_REVISION, LATEST_REVISION, SECOND_REVISION
 from odradek.sql.functions.standard.text_forms import fit_integer, is_document, type_name
 from odradek.sql.types import sql_types as t
 from odradek.sql.types.sql_types import ArrayType, DecimalType, SqlType
@@ -156,6 +156,13 @@ _INDIRECT: Final[dict[tuple[SqlType, SqlType], SqlType]] = {
 
 def conversion(source: SqlType, target: SqlType, dialect: Dialect, revision: int) -> Callable[[Any], Any] | None:
     """Return the cast of a value other than NULL, or None if there is no such cast."""
+    function = _finite_conversion(source, target, dialect, revision)
+    if function is not None and revision > SECOND_REVISION and (source, target) in infinite_dates.CASTS:
+        return infinite_dates.with_infinite(infinite_dates.CASTS[source, target], function)
+    return function
+
+
+def _finite_conversion(source: SqlType, target: SqlType, dialect: Dialect, revision: int) -> Callable[[Any], Any] | None:
     source = t.NUMERIC if isinstance(source, DecimalType) else source
     if source == target:
         return lambda value: value

@@ -16,7 +16,8 @@ from typing import Any, Final, NamedTuple
 
 from odradek.sql.dialect import Dialect
 from odradek.sql.functions.standard import intervals, text_forms
-from odradek.sql.functions.standard.timestamps import INFINITY
+from odradek.sql.functions.standard.infinite_dates import DAYS_BY_TEXT, TEXT_BY_DAYS, with_infinite
+from odradek.sql.functions.standard.timestamps import INFINITY, date_text
 from odradek.sql.postgres.messages import sized
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import ArrayType, DecimalType, MapType, SqlType, StructType, is_standard_only, unfolded
@@ -76,7 +77,8 @@ def column_name(column: Column, dialect: Dialect) -> str:
 def encoder(sql_type: SqlType, dialect: Dialect, *, is_binary: bool) -> Encoder:
     """Return the encoder for values that are not NULL. It raises OverflowError or struct.error for a time that is out of range."""
     is_json = postgres_type(sql_type) == JSON
-    if (dialect.is_standard or is_standard_only(sql_type)) and (is_json or not is_binary) and sql_type.base not in _SAME_TEXT:
+    has_same_text = sql_type.base in _SAME_TEXT or postgres_type(sql_type).name in ("date", "_date")
+    if (dialect.is_standard or is_standard_only(sql_type)) and (is_json or not is_binary) and not has_same_text:
         as_text = text_forms.formatter(sql_type, dialect.zone)
         return lambda value: as_text(value).encode(errors="replace")
     if is_json:
@@ -149,6 +151,7 @@ def _binary_timestamp(micros: int) -> bytes:
 
 
 _SAME_TEXT: Final = ("BOOLEAN", "INTEGER", "BIGINT", "STRING")
+_BINARY_INFINITE_DATES: Final = {DAYS_BY_TEXT["infinity"]: b"\x7f\xff\xff\xff", DAYS_BY_TEXT["-infinity"]: b"\x80\0\0\0"}
 _INT64: Final = struct.Struct("!q")
 _TEXT: Final[dict[str, Encoder]] = {
     "BOOLEAN": lambda value: b"t" if value else b"f",
@@ -158,7 +161,7 @@ _TEXT: Final[dict[str, Encoder]] = {
     "DECIMAL": lambda value: format(value, "f").encode(),
     "STRING": _utf8,
     "BYTES": lambda value: b"\\x" + value.hex().encode(),
-    "DATE": lambda days: _timestamp_text(days * DAY_MS)[:10],
+    "DATE": lambda days: (TEXT_BY_DAYS.get(days) or date_text(days)).encode(),
     "TIME": lambda milliseconds: _timestamp_text(milliseconds)[11:],
     "TIMESTAMP": _timestamp_text,
 }
@@ -177,7 +180,7 @@ _BINARY: Final[dict[str, Encoder]] = {
     "JSONB": lambda text: b"\1" + _utf8(text),
     "STRING": _utf8,
     "BYTES": bytes,
-    "DATE": lambda days: struct.pack("!i", days - EPOCH_DAYS),
+    "DATE": with_infinite(_BINARY_INFINITE_DATES, lambda days: struct.pack("!i", days - EPOCH_DAYS)),
     "TIME": lambda milliseconds: _INT64.pack(milliseconds * 1000),
     "TIMESTAMP": lambda milliseconds: _INT64.pack((milliseconds - EPOCH_DAYS * DAY_MS) * 1000),
 }

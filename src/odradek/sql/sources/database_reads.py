@@ -8,7 +8,7 @@ A fill, which follows an added, dropped or renamed column, concerns only the rea
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from itertools import zip_longest
 from typing import Final, NamedTuple, TypeAlias, final
@@ -30,10 +30,10 @@ from odradek.sql.planner.database_tables import outdated_columns
 from odradek.sql.planner.view_query import view_plan_of
 from odradek.sql.sources.database_status import snapshot_percent
 from odradek.sql.sources.source_catalogs import SourceCatalog, SourceCatalogs
+from odradek.sql.sources.used_columns import combined, used_columns
 from odradek.sql.sources.view_fences import read_columns
-from odradek.sql.syntax.expressions import ColumnRef
 from odradek.sql.syntax.parameters import nodes_of
-from odradek.sql.syntax.queries import AllColumns, Join, Query, SourceRef
+from odradek.sql.syntax.queries import Query, SourceRef
 from odradek.web.access.caller import Caller
 
 _POLL_S: Final = 0.05
@@ -111,14 +111,17 @@ class DatabaseReads:
     def _read_inputs(self, names: Sequence[str], query: Query | None) -> list[_Input]:
         """Each table behind a read, with the columns that its views and the query itself use."""
         found: dict[str, _Input] = {}
+        of_query = None
         for name in names:
             for table in self.lineage(name).inputs:
                 used = table.used
                 if table.table.name == name:
-                    used = _used_columns(query, self._services.state.catalog.plain_views)
+                    if of_query is None:
+                        of_query = {} if query is None else used_columns(query, self._services.state.catalog.plain_views)
+                    used = of_query.get(name.upper())
                 known = found.get(table.table.name)
                 if known is not None:
-                    used = None if used is None or known.used is None else used | known.used
+                    used = combined(used, known.used)
                 found[table.table.name] = table._replace(used=used)
         return list(found.values())
 
@@ -325,22 +328,3 @@ def _changed_columns(table: _Input, described: CatalogTable) -> set[str]:
         if old_name != new_name:
             changed.update(name.upper() for name in (old_name, old_field, new_name, new_field))
     return changed
-
-
-def _used_columns(query: Query | None, plain_views: Collection[str]) -> frozenset[str] | None:
-    """The upper-case names of the columns in a query, or None if it may use columns that it does not name."""
-    if query is None:
-        return None
-    names: set[str] = set()
-    for node in nodes_of(query):
-        match node:
-            case AllColumns() | ColumnRef(may_be_row=True) | ColumnRef(name="*") | Join(using=()):
-                return None
-            case SourceRef() if matching(node.name, plain_views):
-                return None
-            case ColumnRef():
-                # In `a.b`, the column can be a struct named `a`.
-                names.update(filter(None, (node.name, node.source)))
-            case Join():
-                names.update(node.using or ())
-    return frozenset(name.upper() for name in names)
