@@ -60,6 +60,14 @@ class Authority:
         path.write_text(self.pem())
         return str(path)
 
+    def revocation_list(self, *revoked: x509.Certificate) -> bytes:
+        start, end = self.certificate.not_valid_before_utc, self.certificate.not_valid_after_utc
+        builder = x509.CertificateRevocationListBuilder().issuer_name(self._name).last_update(start).next_update(end)
+        for certificate in revoked:
+            entry = x509.RevokedCertificateBuilder().serial_number(certificate.serial_number).revocation_date(start)
+            builder = builder.add_revoked_certificate(entry.build())
+        return builder.sign(self._key, self._digest).public_bytes(Encoding.PEM)
+
     def issue(
         self, name: str | x509.Name = "odradek", *, host: str = LOOPBACK, days: int = 90, begins: datetime.timedelta = -10 * DAY
     ) -> Certificate:

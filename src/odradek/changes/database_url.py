@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Final, NamedTuple
 from urllib.parse import quote, unquote
 
 from odradek.base.errors import SettingError
-from odradek.changes.url_options import MYSQL_OPTIONS, POSTGRESQL_OPTIONS, option_name, source_options
+from odradek.changes.url_options import MYSQL_OPTIONS, POSTGRESQL_OPTIONS, SECRET_OPTIONS, option_name, source_options
 
 POSTGRESQL: Final = "postgresql"
 MYSQL: Final = "mysql"
@@ -20,12 +20,16 @@ _DEFAULT_PORTS: Final = {POSTGRESQL: 5432, MYSQL: 3306}
 _URL: Final = re.compile(r"(?:jdbc:)?([a-z0-9]+)(?:\+\w+)?://([^/?#]*)(?:/([^?#]*))?(?:\?([^#]*))?", re.IGNORECASE)
 _HOST_AND_PORT: Final = re.compile(r"(?:\[([0-9A-Fa-f:.]+)\]|([^:\[\]]*))(?::([^:]*))?")
 _KEYWORD_PAIR: Final = re.compile(r"(\w+)\s*=\s*(?:'((?:\\.|[^'\\])*)'|((?:\\.|[^\s'\\])(?:\\.|[^\s\\])*))\s*", re.DOTALL)
+# Java's drivers for these read + in an option as a space. MariaDB's does not.
+_FORM_ENCODED_PREFIXES: Final = ("jdbc:postgresql:", "jdbc:mysql:")
+# Release 0.4 kept a + in these, so a URL that has worked there must keep its meaning.
+_OPTIONS_WITH_PLUS: Final = ("user", "password", "host", "dbname", "sslrootcert", "sslcert", "sslkey")
 _FORM_HINT: Final = "Write it as postgresql://user:password@host:5432/database or mysql://user:password@host:3306/database."
 _ESCAPE_HINT: Final = "Percent-encode @, /, ? and # in a user or password, as %40, %2F, %3F and %23."
 
 
 class DatabaseUrl(NamedTuple):
-    """`options` have libpq's names and values. The text of the object omits the password."""
+    """`options` have libpq's names and values. The text of the object omits both passwords."""
 
     kind: str
     host: str
@@ -34,11 +38,15 @@ class DatabaseUrl(NamedTuple):
     user: str
     password: str | None
     options: dict[str, str]
+    # The hosts and ports after the first, of which any can be the primary.
+    other_hosts: tuple[tuple[str, int], ...] = ()
+    # The password of the client's TLS key.
+    key_password: str | None = None
 
     def __repr__(self) -> str:
-        host = f"[{self.host}]" if ":" in self.host else quote(self.host, safe="")
+        address = addresses_text([(self.host, self.port), *self.other_hosts])
         query = "&".join(f"{name}={quote(value)}" for name, value in self.options.items())
-        return f"{self.kind}://{quote(self.user, safe='')}@{host}:{self.port}/{quote(self.database, safe='')}{query and '?'}{query}"
+        return f"{self.kind}://{quote(self.user, safe='')}@{address}/{quote(self.database, safe='')}{query and '?'}{query}"
 
     @property
     def default_schema(self) -> str:
@@ -65,18 +73,15 @@ def url_parts(text: str) -> tuple[str, dict[str, str]]:
 
     credentials, _, address = authority.rpartition("@")
     user, has_password, password = credentials.partition(":")
-    _require_one_host(address)
-    host_and_port = _HOST_AND_PORT.fullmatch(address)
-    if host_and_port is None:
-        raise SettingError("The database URL has an invalid host. Put an IPv6 address in brackets.")
-    written = {"user": user, "host": host_and_port[1] or host_and_port[2], "port": host_and_port[3], "dbname": path}
+    hosts, ports = _split_addresses(address)
+    written = {"user": user, "host": hosts, "port": ports, "dbname": path}
     parts = {name: _decoded(value) for name, value in written.items() if value}
-    given = _options(query)
+    given = _options(query, is_form_encoded=text.strip().lower().startswith(_FORM_ENCODED_PREFIXES))
     if has_password:
         given.append(("password", _decoded(password)))
     for name, value in given:
         if name in parts:
-            shown = "an option" if "password" in parts and name != "password" else f"its {name[:40]}"
+            shown = "an option" if SECRET_OPTIONS & parts.keys() and name not in SECRET_OPTIONS else f"its {name[:40]}"
             raise SettingError(f"The database URL sets {shown} twice.")
         parts[name] = value
     return kind, parts
@@ -85,19 +90,50 @@ def url_parts(text: str) -> tuple[str, dict[str, str]]:
 def url_of(kind: str, parts: Mapping[str, str]) -> DatabaseUrl:
     """Raises SettingError."""
     options = source_options(parts, POSTGRESQL_OPTIONS if kind == POSTGRESQL else MYSQL_OPTIONS)
-    _require_one_host(parts.get("host", ""))
+    parts = {**parts, "host": parts.get("host") or parts.get("hostaddr", "")}
     for name, noun in (("user", "user"), ("host", "host"), ("dbname", "database")):
         if not parts.get(name):
             raise SettingError(f"The database URL has no {noun}. {_FORM_HINT}")
-    port = parts.get("port", str(_DEFAULT_PORTS[kind]))
-    if not re.fullmatch(r"[0-9]{1,5}", port) or not 0 < int(port) < 65_536:
+    (host, port), *others = _addresses(parts["host"], parts.get("port", ""), _DEFAULT_PORTS[kind])
+    if others and kind != POSTGRESQL:
+        raise SettingError("A MySQL source reads one server, but its URL lists several. Use the primary's address.")
+    return DatabaseUrl(
+        kind, host, port, parts["dbname"], parts["user"], parts.get("password"), options, tuple(others), parts.get("sslpassword")
+    )
+
+
+def parse_addresses(text: str, default_port: int) -> list[tuple[str, int]]:
+    """Parse HOST[:PORT],... Raises SettingError."""
+    hosts, ports = _split_addresses(text)
+    return _addresses(_decoded(hosts), ports, default_port)
+
+
+def addresses_text(addresses: Iterable[tuple[str, int]]) -> str:
+    return ",".join(f"[{host}]:{port}" if ":" in host else f"{quote(host, safe='')}:{port}" for host, port in addresses)
+
+
+def _split_addresses(text: str) -> tuple[str, str]:
+    """Return libpq's lists of hosts and of ports."""
+    hosts, ports = [], []
+    for address in text.split(","):
+        found = _HOST_AND_PORT.fullmatch(address)
+        if found is None:
+            raise SettingError("The database URL has an invalid host. Put an IPv6 address in brackets.")
+        hosts.append(found[1] or found[2])
+        ports.append(found[3] or "")
+    return ",".join(hosts), ",".join(ports) if any(ports) else ""
+
+
+def _addresses(host_list: str, port_list: str, default_port: int) -> list[tuple[str, int]]:
+    hosts = host_list.split(",")
+    ports = [port or str(default_port) for port in port_list.split(",")]
+    if not all(re.fullmatch(r"[0-9]{1,5}", port) and 0 < int(port) < 65_536 for port in ports):
         raise SettingError(f"The port in the database URL is not a number from 1 to 65535. {_FORM_HINT}")
-    return DatabaseUrl(kind, parts["host"], int(port), parts["dbname"], parts["user"], parts.get("password"), options)
-
-
-def _require_one_host(address: str) -> None:
-    if "," in address:
-        raise SettingError("A source reads one server, but its URL lists several. Use the primary's address.")
+    if len(ports) == 1:
+        ports *= len(hosts)
+    if len(ports) != len(hosts) or not all(hosts):
+        raise SettingError("The database URL needs a name for each of its hosts, and either one port for all or one for each.")
+    return list(zip(hosts, map(int, ports), strict=True))
 
 
 def _keyword_parts(text: str) -> dict[str, str]:
@@ -120,11 +156,14 @@ def _decoded(text: str) -> str:
     return decoded
 
 
-def _options(query: str) -> list[tuple[str, str]]:
+def _options(query: str, *, is_form_encoded: bool) -> list[tuple[str, str]]:
     options = []
     for pair in filter(None, query.split("&")):
         written, has_value, encoded = pair.partition("=")
         if not has_value:
             raise SettingError("An option in the database URL has no value. Write NAME=VALUE, and %26 for an & in a value.")
-        options.append((option_name(written), _decoded(encoded)))
+        name = option_name(written)
+        if is_form_encoded and name not in _OPTIONS_WITH_PLUS:
+            encoded = encoded.replace("+", " ")
+        options.append((name, _decoded(encoded)))
     return options

@@ -11,8 +11,9 @@ from zlib import crc32
 from odradek.changes.database_url import MYSQL as MYSQL
 from odradek.changes.database_url import POSTGRESQL as POSTGRESQL
 from odradek.changes.database_url import DatabaseUrl as DatabaseUrl
+from odradek.changes.database_url import addresses_text
 from odradek.changes.database_url import parse_url as parse_url
-from odradek.changes.url_options import LIBPQ_OPTIONS, TLS_OPTIONS
+from odradek.changes.url_options import LIBPQ_OPTIONS, SERVER_OPTIONS, TLS_OPTIONS
 
 CONNECTOR_CLASSES: Final = {POSTGRESQL: "postgres-changes", MYSQL: "mysql-changes"}
 # A larger change blocks its table.
@@ -23,7 +24,7 @@ _TRANSACTION_SEGMENT_BYTES: Final = 64 << 20
 _BATCH_BYTES: Final = 256 << 10
 # The setting for each option of a URL.
 _OPTIONS: Final = {
-    POSTGRESQL: {name: f"database.{name}" for name in TLS_OPTIONS},
+    POSTGRESQL: {name: f"database.{name}" for name in (*TLS_OPTIONS, *SERVER_OPTIONS)},
     MYSQL: {"sslmode": "tls.mode", "sslrootcert": "tls.ca.file", "sslcert": "tls.certificate.file", "sslkey": "tls.key.file"},
 }
 _AVRO: Final = "io.confluent.connect.avro.AvroConverter"
@@ -90,12 +91,16 @@ def source_config(
     }
     if url.password is not None:
         config["database.password"] = url.password
+    if url.key_password is not None:
+        config["tls.key.password"] = url.key_password
+    if url.other_hosts:
+        config["database.other.hosts"] = addresses_text(url.other_hosts)
     if tables is not None:
         config["table.include.list"] = ",".join(_exact_pattern(f"{schema}.{name}") for schema, name in tables)
     for name, columns in (("column.exclude.list", scope.excluded_columns), ("column.text.list", scope.text_columns)):
         if columns:
             config[name] = ",".join(map(_column_pattern, columns))
-    config |= {_OPTIONS[url.kind][name]: value for name, value in url.options.items() if name in TLS_OPTIONS}
+    config |= {_OPTIONS[url.kind][name]: value for name, value in url.options.items() if name in _OPTIONS[url.kind]}
     token = crc32(f"{prefix} {unique}".encode())
     schemas = followed_schemas(url, scope) if tables is None else ()
     if url.kind == MYSQL:

@@ -8,7 +8,7 @@ from typing import Final
 
 from odradek.base.errors import SettingError
 
-LOCATION_OPTIONS: Final = ("user", "password", "host", "port", "dbname")
+LOCATION_OPTIONS: Final = ("user", "password", "sslpassword", "host", "port", "dbname")
 TLS_OPTIONS: Final = ("sslmode", "sslrootcert", "sslcert", "sslkey")
 # These go to libpq as they are. None of them names a file or a host, or is a secret.
 LIBPQ_OPTIONS: Final = (
@@ -16,7 +16,10 @@ LIBPQ_OPTIONS: Final = (
     "max_protocol_version", "min_protocol_version", "options", "require_auth", "requirepeer", "ssl_max_protocol_version",
     "ssl_min_protocol_version", "sslcertmode", "sslcompression", "sslnegotiation", "sslsni", "target_session_attrs", "tcp_user_timeout",
 )  # fmt: skip
-POSTGRESQL_OPTIONS: Final = (*TLS_OPTIONS, *LIBPQ_OPTIONS, "schema")
+# These have their own settings, because they name a host or a file.
+SERVER_OPTIONS: Final = ("hostaddr", "sslcrl")
+SECRET_OPTIONS: Final = frozenset({"password", "sslpassword"})
+POSTGRESQL_OPTIONS: Final = (*TLS_OPTIONS, *SERVER_OPTIONS, *LIBPQ_OPTIONS, "schema")
 MYSQL_OPTIONS: Final = (*TLS_OPTIONS, "connect_timeout")
 # They configure the application's own pool and encoding, so they mean nothing for a source.
 APPLICATION_OPTIONS: Final = (
@@ -25,7 +28,7 @@ APPLICATION_OPTIONS: Final = (
 )  # fmt: skip
 # The values that describe what a source always does.
 _IMPLIED: Final = {"charset": ("utf8", "utf8mb4"), "gssencmode": ("disable", "prefer")}
-_ALIASES: Final = {"ssl": "sslmode", "sslca": "sslrootcert", "currentschema": "schema"}
+_ALIASES: Final = {"ssl": "sslmode", "sslca": "sslrootcert", "currentschema": "schema", "targetservertype": "target_session_attrs"}
 _NAMES: Final = {name.replace("_", ""): name for name in (*POSTGRESQL_OPTIONS, *APPLICATION_OPTIONS)} | _ALIASES
 _TLS_MODES: Final = ("disable", "allow", "prefer", "require", "verify-ca", "verify-full")
 _TLS_MODE_ALIASES: Final = {
@@ -56,7 +59,7 @@ def source_options(parts: Mapping[str, str], known: tuple[str, ...]) -> dict[str
     for name, value in options.items():
         if name not in known and value.lower() not in _IMPLIED.get(name, ()):
             # A password with an unescaped & would continue as the name of an option.
-            follows_password = "password" in list(parts)[: list(parts).index(name)]
+            follows_password = not SECRET_OPTIONS.isdisjoint(list(parts)[: list(parts).index(name)])
             shown = "" if follows_password else f" ({name[:40]})"
             listed = ", ".join((*known, *LOCATION_OPTIONS))
             raise SettingError(f"The database URL has an unknown option{shown}. Remove it. The options are {listed}.")

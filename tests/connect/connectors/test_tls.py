@@ -4,14 +4,17 @@ from __future__ import annotations
 
 import asyncio
 import os
+import socket
 import sys
 import time
 from contextlib import closing
 from pathlib import Path
 
 import pytest
+from cryptography.hazmat.primitives import serialization
 
 from odradek.base.errors import Misuse
+from odradek.changes.source_config import parse_url, source_config
 from odradek.connect import ConnectRecord, SinkRun
 from odradek.connect.connectors.http_sink import HttpSink
 from odradek.connect.connectors.jdbc.address import parse_address
@@ -45,7 +48,8 @@ def server(tmp_path_factory):
             is_encrypted(f"{server.jdbc_url}&sslmode=require")
         with database.engine.connect().execution_options(isolation_level="AUTOCOMMIT") as connection:
             data = Path(connection.exec_driver_sql("SHOW data_directory").scalar())
-            pem = authority.issue(host="127.0.0.2").pem()
+            server.authority, server.identity = authority, authority.issue(host="127.0.0.2")
+            pem = server.identity.pem()
             for name in ("server.crt", "server.key"):
                 (data / name).write_text(pem)
                 (data / name).chmod(0o600)
@@ -135,3 +139,31 @@ def test_an_open_sink_trusts_a_renewed_ca(kind, tmp_path):
         runner.run(sink.write([ConnectRecord("t", 7, partition=0, offset=0)]))
         runner.run(sink.close())
     assert [one.body.strip() for one in target.asked] == [b"7"]
+
+
+def test_cdc_takes_several_hosts_their_addresses_a_revocation_list_and_a_key_password(server, tmp_path):
+    crl, key, client = tmp_path / "crl.pem", tmp_path / "key.pem", server.authority.issue()
+    encryption = serialization.BestAvailableEncryption(b"s3cret")
+    key.write_bytes(client.key.private_bytes(serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, encryption))
+    with socket.socket() as failed_server, closing(Database(server.jdbc_url, None, None)) as database:
+        failed_server.bind(("127.0.0.1", 0))
+        url = parse_url(
+            f"host=127.0.0.2,127.0.0.2 hostaddr=127.0.0.1,127.0.0.1 port={failed_server.getsockname()[1]},{server.port} "
+            f"user={server.user} dbname=postgres sslmode=verify-full sslrootcert={server.files['ca']} sslcrl={crl} "
+            f"sslcert={client.write(tmp_path / 'client.pem')} sslkey={key} sslpassword=s3cret"
+        )
+        kept = ("database.", "tls.", "topic.prefix", "slot.name", "publication.name")
+        config = {name: text for name, text in source_config(url, "shop", "x").items() if name.startswith(kept)}
+        config["table.include.list"] = "public.orders"
+        with pytest.raises(ConnectError, match="revocation list"):
+            try_source(PostgresChanges, config, count=1)
+        crl.write_bytes(server.authority.revocation_list(server.identity.certificate))
+        with pytest.raises(ConnectError, match="revoked"):
+            try_source(PostgresChanges, config, count=1)
+        crl.write_bytes(server.authority.revocation_list())
+        snapshot = try_source(PostgresChanges, config, count=1)
+        with database.engine.begin() as connection:
+            connection.exec_driver_sql("INSERT INTO orders VALUES (2)")
+            connection.exec_driver_sql("DELETE FROM orders WHERE id = 2")
+        streamed = try_source(PostgresChanges, config, count=1, offsets=snapshot.next_offsets)
+    assert [record.value["op"] for record in snapshot.records + streamed.records] == ["r", "c"]

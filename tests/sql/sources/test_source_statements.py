@@ -331,3 +331,14 @@ def test_reused_plan_fails_as_soon_as_the_source_reports_a_difference(platform, 
         with pytest.raises(psycopg.Error, match="Correct the NaN"):
             shop.run(lookup)
         shop.run("DROP SOURCE @ CASCADE")
+
+
+def test_passwords_are_kept_only_for_the_same_servers(shop):
+    def passwords(url):
+        shop.run(f"CREATE OR REPLACE SOURCE @ FROM '{url}'")
+        assert "k3y" not in str(shop.run("DESCRIBE SOURCE @ ").entity)
+        return [shop.configs()[0].get(name) for name in ("database.password", "tls.key.password")]
+
+    for other in ("db.example,other.example/shop", "db.example/shop?hostaddr=127.0.0.2"):
+        assert passwords(f"{URL}?sslpassword=k3y") == passwords("postgresql://app@db.example/shop") == ["s3cret", "k3y"]
+        assert passwords(f"postgresql://app@{other}") == [None, None]

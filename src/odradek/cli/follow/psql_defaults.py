@@ -23,6 +23,7 @@ _VARIABLES: Final = {
     "PGSSLNEGOTIATION": "sslnegotiation", "PGSSLCERTMODE": "sslcertmode", "PGSSLMINPROTOCOLVERSION": "ssl_min_protocol_version",
     "PGSSLMAXPROTOCOLVERSION": "ssl_max_protocol_version", "PGCHANNELBINDING": "channel_binding", "PGREQUIREAUTH": "require_auth",
     "PGREQUIREPEER": "requirepeer", "PGTARGETSESSIONATTRS": "target_session_attrs", "PGGSSENCMODE": "gssencmode",
+    "PGSSLCRL": "sslcrl",
 }  # fmt: skip
 _FIELD: Final = r"((?:\\.|[^:\\])*)"
 _PASSWORD_LINE: Final = re.compile(":".join([_FIELD] * 5))
@@ -35,12 +36,13 @@ def completed_url(text: str, environment: Mapping[str, str], home: Path, note: C
         note(f"a source does not use these options of the URL: {', '.join(unused)}")
     if kind != POSTGRESQL:
         return url_of(kind, written), None
-    defaults = {"host": "localhost", "user": environment.get("USER") or environment.get("LOGNAME", "")}
+    defaults = {"user": environment.get("USER") or environment.get("LOGNAME", "")}
     defaults |= {name: environment[variable] for variable, name in _VARIABLES.items() if environment.get(variable)}
     if service := written.pop("service", environment.get("PGSERVICE")):
         defaults |= _service(Path(environment.get("PGSERVICEFILE") or home / ".pg_service.conf"), service)
     password = defaults.pop("password", None)
     parts = defaults | written
+    parts.setdefault("host", parts.get("hostaddr", "localhost"))
     parts.setdefault("dbname", parts["user"])
     password_file = Path(parts.pop("passfile", home / ".pgpass"))
     url = url_of(kind, parts)

@@ -111,7 +111,9 @@ def _password_change(connection: Connection, name: str, url: DatabaseUrl) -> Cre
     assert isinstance(stored, CreateDatabaseSource), "it defines a source"
     if (url.host, url.port, url.database) != (stored.url.host, stored.url.port, stored.url.database):
         raise CommandFailed(f"the source {name} follows {stored.url}", help_line="use that address, or select the source with --name")
-    return with_properties(replace(stored, url=stored.url._replace(user=url.user), or_replace=True), PASSWORD=url.password)
+    return with_properties(
+        replace(stored, url=stored.url._replace(user=url.user), or_replace=True), PASSWORD=url.password, SSL_PASSWORD=url.key_password
+    )
 
 
 def _check(connection: Connection, statement: str, *, is_dry_run: bool) -> list[str]:

@@ -45,6 +45,7 @@ def _is_remote_url(text: str) -> bool:
 _VALUE_CHECKS: Final[Mapping[str, Callable[[str], object]]] = {
     "connection.url": _is_remote_url,
     "database.hostname": re.compile(_HOST).fullmatch,
+    **dict.fromkeys(("database.other.hosts", "database.hostaddr"), re.compile(rf"{_HOST}(,{_HOST})*").fullmatch),
     "database.dbname": re.compile(r"[^=:]+").fullmatch,
     "redis.host": re.compile(_HOST).fullmatch,
     "redis.hosts": re.compile(rf"{_HOST}( *, *{_HOST})*").fullmatch,

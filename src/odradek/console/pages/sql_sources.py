@@ -36,7 +36,7 @@ def follow(page: Page) -> Change:
     topic_prefix = page.form.text("topic_prefix") or None
 
     async def run() -> str:
-        with hiding([url.password] if url.password else []):
+        with hiding([secret for secret in (url.password, url.key_password) if secret]):
             await server.call("POST", "ksql", body={"ksql": create_source(name, url, tables, topic_prefix)})
         return f"Following the database as {name}."
 

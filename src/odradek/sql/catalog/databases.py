@@ -98,8 +98,8 @@ class DatabaseSource:
         """The name of PostgreSQL's replication slot and publication."""
         return self.connector_config(None).get("slot.name")
 
-    def connector_config(self, password: str | None) -> dict[str, str]:
-        url, replicas = self.url._replace(password=password), self.replicas or -1
+    def connector_config(self, password: str | None, key_password: str | None = None) -> dict[str, str]:
+        url, replicas = self.url._replace(password=password, key_password=key_password), self.replicas or -1
         config = source_config(
             url, self.topic_prefix, self.id, self.selection, partitions=self.partitions, replicas=replicas, scope=self.scope
         )

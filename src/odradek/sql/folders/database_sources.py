@@ -11,11 +11,10 @@ from odradek.sql.errors import SqlError
 from odradek.sql.folders.messages import Step
 from odradek.sql.folders.trial import Trial
 from odradek.sql.sources.database_sources import check_topics_unused
-from odradek.sql.sources.source_connector import PASSWORD_SETTING, SourceConnector
-from odradek.sql.syntax.expressions import Literal
+from odradek.sql.sources.source_connector import SourceConnector, changes_password
 from odradek.sql.syntax.formatting import format_statement
+from odradek.sql.syntax.source_statement import with_properties
 from odradek.sql.syntax.statements import CreateDatabaseSource
-from odradek.sql.types.sql_types import STRING
 
 T = TypeVar("T")
 
@@ -43,16 +42,16 @@ def plan_source(statement: CreateDatabaseSource, settings: dict[str, str], trial
 
     step = Step("create" if existing is None else "update", "source", statement.name, settings, [format_statement(statement)])
     step.costs += trial.reader_costs()
-    if statement.password is not None:
-        with_password = {**statement.properties, "PASSWORD": Literal(statement.password, STRING)}
-        step.private_statements = [format_statement(replace(statement, properties=with_password))]
+    if statement.password is not None or statement.key_password is not None:
+        with_passwords = with_properties(statement, PASSWORD=statement.password, SSL_PASSWORD=statement.key_password)
+        step.private_statements = [format_statement(with_passwords)]
     if existing is None:
         _wait(check_topics_unused(trial.services, database), trial)
     if config == current:
         return SourcePlan(step, set())
     collections = _wait(connector.check(config), trial).tables
     names = {database.table_name(*collection.split(".", 1)).upper() for collection in collections if collection not in database.tables}
-    if current is not None and current.get(PASSWORD_SETTING) != config.get(PASSWORD_SETTING):
+    if changes_password(current, config):
         step.costs.append("restarts its connector with another password")
     if names:
         step.costs.append(f"takes a snapshot of {len(names):,} table{'s' * (len(names) != 1)}")

@@ -24,7 +24,7 @@ from odradek.sql.engine.writer import TRIAL_NUMBERS, Change, Interruptible, Writ
 from odradek.sql.errors import SqlError
 from odradek.sql.planner.database_sources import is_check_only
 from odradek.sql.sources.source_catalogs import SourceCatalogs, write_source_change
-from odradek.sql.sources.source_connector import PASSWORD_SETTING, Prerequisites, SourceConnector
+from odradek.sql.sources.source_connector import Prerequisites, SourceConnector, changes_password
 from odradek.sql.syntax.parser import parse_statement
 from odradek.sql.syntax.source_statement import CHECK_PASSED
 from odradek.sql.syntax.statements import CreateDatabaseSource, DropDatabaseSource, TransferOwner
@@ -95,7 +95,7 @@ class DatabaseSources:
         if statement.if_not_exists and not is_new and (current is not None or statement.url != database.url):
             return Written(trial, None)
         config = connector.wanted_config(statement, current)
-        if current is not None and current.get(PASSWORD_SETTING) != config.get(PASSWORD_SETTING) and not statement.or_replace:
+        if changes_password(current, config) and not statement.or_replace:
             raise SqlError(f"The source {name} already exists with another password.", hint="Use CREATE OR REPLACE SOURCE to change it.")
         if is_new:
             await check_topics_unused(services, database)

@@ -17,7 +17,9 @@ from odradek.sql.errors import SqlError
 from odradek.sql.sources.database_status import connector_state
 from odradek.sql.syntax.statements import CreateDatabaseSource
 
-PASSWORD_SETTING: Final = "database.password"
+_PASSWORD_SETTINGS: Final = ("database.password", "tls.key.password")
+# A stored password must never reach another server, or be used for another user.
+_LOGIN_SETTINGS: Final = ("database.hostname", "database.port", "database.other.hosts", "database.hostaddr", "database.user")
 _OWNER_SETTING: Final = "odradek.owner"
 # The worker waits for the database, and for a task to stop.
 _TIMEOUT_S_MIN: Final = 120
@@ -60,11 +62,10 @@ class SourceConnector:
 
     def wanted_config(self, statement: CreateDatabaseSource, current: dict[str, str] | None) -> dict[str, str]:
         """A statement without a password keeps the current one of the same user and server, so that an export applies unchanged."""
-        config = self._database.connector_config(statement.password)
-        if statement.password is None and current is not None:
-            is_same_login = all(current.get(name) == config[name] for name in ("database.hostname", "database.port", "database.user"))
-            return self._database.connector_config(current.get(PASSWORD_SETTING) if is_same_login else None)
-        return config
+        config = self._database.connector_config(statement.password, statement.key_password)
+        if current is None or any(current.get(name) != config.get(name) for name in _LOGIN_SETTINGS):
+            return config
+        return {name: current[name] for name in _PASSWORD_SETTINGS if name in current} | config
 
     async def check(self, config: dict[str, str]) -> Prerequisites:
         """Check the database, and change nothing."""
@@ -117,6 +118,10 @@ class SourceConnector:
             hint = f"Retry when the database is reachable. If it is gone for good, run DROP SOURCE {self._database.name} [CASCADE] FORCE."
             raise Unavailable(error.message, hint=hint) from error
         return None
+
+
+def changes_password(current: dict[str, str] | None, wanted: dict[str, str]) -> bool:
+    return current is not None and any(current.get(name) != wanted.get(name) for name in _PASSWORD_SETTINGS)
 
 
 def _sentences(obstacles: list[dict[str, str]]) -> list[str]:

@@ -43,7 +43,6 @@ def parse_database_source(cursor: Cursor, read_properties: Callable[[], dict[str
         url = parse_url(cursor.string())
     except SettingError as error:
         raise SqlError(str(error)) from None
-    url, password = url._replace(password=None), url.password
 
     tables, schemas = None, tuple[str, ...]()
     if cursor.accept("FOR", "SCHEMAS"):
@@ -57,15 +56,26 @@ def parse_database_source(cursor: Cursor, read_properties: Callable[[], dict[str
     scope = SourceScope(schemas, _columns(cursor, url, "EXCLUDE"), _columns(cursor, url, "TEXT"), publication)
 
     properties = read_properties()
-    if (literal := properties.pop("PASSWORD", None)) is not None:
-        if password is not None:
-            raise SqlError("The password is set twice: in the URL, and as PASSWORD.")
+    password = _take_password(properties, "PASSWORD", url.password)
+    key_password = _take_password(properties, "SSL_PASSWORD", url.key_password)
+    url = url._replace(password=None, key_password=None)
+    return CreateDatabaseSource(
+        name, url, tables, properties, or_replace, if_not_exists, password=password, key_password=key_password, scope=scope
+    )
+
+
+def _take_password(properties: dict[str, Literal], name: str, of_url: str | None) -> str | None:
+    """Only a reference to a secret remains in the properties."""
+    password, literal = of_url, properties.pop(name, None)
+    if literal is not None:
+        if of_url is not None:
+            raise SqlError(f"The password is set twice: in the URL, and as {name}.")
         if not isinstance(literal.value, str):
-            raise SqlError("PASSWORD must be a string in single quotes.")
+            raise SqlError(f"{name} must be a string in single quotes.")
         password = literal.value
     if password is not None and SECRET_REFERENCE.fullmatch(password):
-        properties["PASSWORD"] = Literal(password, STRING)
-    return CreateDatabaseSource(name, url, tables, properties, or_replace, if_not_exists, password=password, scope=scope)
+        properties[name] = Literal(password, STRING)
+    return password
 
 
 def _columns(cursor: Cursor, url: DatabaseUrl, keyword: str) -> tuple[tuple[str, ...], ...]:

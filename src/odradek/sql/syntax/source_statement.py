@@ -49,7 +49,7 @@ def new_source(
     """Each table is `table` or `schema.table`, spelled as in the database's catalog. No tables means all. Raises SettingError."""
     selection = tuple(_table(table, url) for table in tables) or None
     statement = CreateDatabaseSource(name.upper(), url, selection, {}, scope=scope)
-    return with_properties(statement, PASSWORD=url.password, TOPIC_PREFIX=topic_prefix)
+    return with_properties(statement, PASSWORD=url.password, SSL_PASSWORD=url.key_password, TOPIC_PREFIX=topic_prefix)
 
 
 def with_properties(statement: CreateDatabaseSource, **texts: str | None) -> CreateDatabaseSource:

@@ -58,7 +58,7 @@ class CreateSource(Statement):
 class CreateDatabaseSource(Statement):
     """`CREATE SOURCE name FROM 'url'`. `tables` has sorted schemas and names, or is None for all.
 
-    Only `text` and `password` can have the password. A reference to a secret is the property PASSWORD.
+    Only `text`, `password` and `key_password` can have a password. A reference to a secret is the property PASSWORD or SSL_PASSWORD.
     """
 
     name: str
@@ -68,6 +68,7 @@ class CreateDatabaseSource(Statement):
     or_replace: bool = False
     if_not_exists: bool = False
     password: str | None = field(default=None, compare=False, repr=False, kw_only=True)
+    key_password: str | None = field(default=None, compare=False, repr=False, kw_only=True)
     scope: SourceScope = field(default=WHOLE_DATABASE, kw_only=True)
 
 

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
 from odradek.changes.source_config import pattern_name
-from odradek.connect.connectors.cdc.column_rules import TableColumns, column_rule_problems, column_rule_warnings
+from odradek.connect.connectors.cdc.column_rules import TableColumns, column_rule_problems, column_rule_warnings, generated_column_warnings
 from odradek.connect.connectors.cdc.prerequisites import CONNECTION_REMEDY, Obstacle, Prerequisites, grouped, missing_tables, unmatched
 from odradek.connect.connectors.cdc.selection import Selection, Table
 from odradek.connect.connectors.mysql_changes.server import Server, pymysql
@@ -19,6 +19,9 @@ from odradek.connect.plugin.errors import ConnectError
 _ACCESS_DENIED: Final = 1227
 # The errors for a denied database or table, and for a missing table.
 _HIDDEN_TABLE: Final = frozenset({1044, 1142, 1146})
+_GENERATED_COLUMNS: Final = """
+    SELECT COLUMN_NAME FROM information_schema.COLUMNS
+    WHERE TABLE_SCHEMA = %s AND TABLE_NAME = %s AND (EXTRA LIKE '%%VIRTUAL GENERATED%%' OR EXTRA LIKE '%%STORED GENERATED%%')"""
 RETENTION_HOURS_MIN: Final = 24
 # The result also has the privileges of active roles. In MariaDB it has the password's hash, so it is never shown.
 _GRANT: Final = re.compile(r"GRANT (.+?) ON (\S+) TO ")
@@ -61,6 +64,9 @@ def _check(server: Server, settings: MySqlSettings) -> Prerequisites:
         columns = [TableColumns(table, *server.definition(table)) for table in tables]
         problems += column_rule_problems(settings, selection, columns)
         warnings += column_rule_warnings(selection, columns)
+        for table, names, _ in columns:
+            generated = [name for (name,) in server.query(_GENERATED_COLUMNS, (table.schema, table.name))]
+            warnings += generated_column_warnings(selection, table, names, generated)
     warnings += _retention_warnings(server, variables)
     return Prerequisites(problems, warnings, tables)
 

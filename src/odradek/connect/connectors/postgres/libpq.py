@@ -68,5 +68,5 @@ def tls_reason(message: str) -> str | None:
     if found := _HOST_MISMATCH.search(message):
         return f"host name mismatch: {found[0]}"
     if "certificate verify failed" in message:
-        return "the server's certificate has expired or is not signed by a trusted CA"
+        return "the server's certificate has expired, was revoked, or is not signed by a trusted CA"
     return "the server does not support TLS" if "server does not support SSL" in message else None

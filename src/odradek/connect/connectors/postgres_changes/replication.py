@@ -20,6 +20,7 @@ from odradek.connect.connectors.jdbc.database import Database
 from odradek.connect.connectors.postgres_changes.offsets import lsn_text
 from odradek.connect.connectors.postgres_changes.pgoutput import TEXT_SETTINGS
 from odradek.connect.connectors.postgres_changes.poolers import PoolerCheck
+from odradek.connect.connectors.postgres_changes.server_options import server_options
 from odradek.connect.connectors.postgres_changes.settings import ChangesSettings
 from odradek.connect.connectors.postgres_changes.slot_lock import SLOT_RETRY_S, SLOT_WAIT_S, SlotInUse, SlotLock, descriptor_of, own_session
 from odradek.connect.plugin.errors import ConnectError
@@ -44,7 +45,7 @@ def database_of(settings: ChangesSettings) -> Database:
     password = None if settings.database_password is None else str.__str__(settings.database_password)
     database = Database(url, settings.database_user, password, lambda _: settings.tls)
     database.connections.check_session = PoolerCheck()
-    database.connections.driver_options = settings.libpq_options
+    database.connections.driver_options = server_options(settings)
     return database
 
 

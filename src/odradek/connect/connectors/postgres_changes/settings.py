@@ -4,9 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass
+from ipaddress import ip_address
 from typing import Final
 from urllib.parse import parse_qsl
 
+from odradek.base.errors import SettingError
+from odradek.changes.database_url import parse_addresses
 from odradek.changes.url_options import LIBPQ_OPTIONS
 from odradek.connect.connectors.cdc.settings import CdcSettings
 from odradek.connect.connectors.debezium_types import UNAVAILABLE_VALUE
@@ -21,6 +24,10 @@ class ChangesSettings(CdcSettings):
 
     database_hostname: str = setting("The host of the server.")
     database_port: int = setting("The port of the server.", default=5432, minimum=1, maximum=65_535)
+    database_other_hosts: str = setting(
+        "More servers, as `HOST:PORT,...`. The connector uses the first server that is a primary.", default=""
+    )
+    database_hostaddr: str = setting("The IP address of each server, in place of a lookup. TLS still verifies the host's name.", default="")
     database_user: str = setting("A user with the REPLICATION attribute.")
     database_password: Password | None = setting("The user's password.", default=None)
     database_dbname: str = setting("The database to capture.")
@@ -29,6 +36,7 @@ class ChangesSettings(CdcSettings):
     database_sslcert: str | None = setting("The same as tls.certificate.file.", default=None)
     database_sslkey: str | None = setting("The same as tls.key.file. It must be in PEM format, not DER.", default=None)
     database_sslpassword: Password | None = setting("The same as tls.key.password.", default=None)
+    database_sslcrl: str = setting("A PEM file with certificate revocation lists. It needs a CA file.", default="")
     database_libpq_options: str = setting(
         "More of libpq's options, as in a URL: `channel_binding=require&connect_timeout=10`. They cannot name a host or a file.", default=""
     )
@@ -107,7 +115,20 @@ class ChangesSettings(CdcSettings):
         problems = super().problems()
         if any(name not in LIBPQ_OPTIONS for name, _ in self._given_options()):
             problems["database.libpq.options"] = f"database.libpq.options accepts only {', '.join(LIBPQ_OPTIONS)}"
-        return problems
+        if self.database_sslcrl and not (self.tls.verifies_certificate and self.tls.ca_file):
+            problems["database.sslcrl"] = "database.sslcrl has no effect without a CA file and a TLS mode that verifies the certificate"
+        return problems | self._address_problems()
+
+    def _address_problems(self) -> dict[str, str]:
+        try:
+            others = parse_addresses(self.database_other_hosts, self.database_port) if self.database_other_hosts else []
+        except SettingError:
+            return {"database.other.hosts": "database.other.hosts must be a list of HOST:PORT"}
+        if others and self.libpq_options.get("target_session_attrs", "any") not in ("any", "primary", "read-write"):
+            return {"database.other.hosts": "with several hosts, the connector follows the primary: remove target_session_attrs"}
+        if self.database_hostaddr and not _has_ip_addresses(self.database_hostaddr, 1 + len(others)):
+            return {"database.hostaddr": "database.hostaddr must have one numeric IP address for each host, separated by commas"}
+        return {}
 
     @property
     def uses_existing_publication(self) -> bool:
@@ -124,6 +145,13 @@ class ChangesSettings(CdcSettings):
             key_password=self.database_sslpassword,
         )
         return self.tls_over(original)
+
+
+def _has_ip_addresses(text: str, count: int) -> bool:
+    try:
+        return len([ip_address(address) for address in text.split(",")]) == count
+    except ValueError:
+        return False
 
 
 IGNORED: Final[Mapping[str, str]] = {

@@ -25,6 +25,7 @@ from odradek.connect.connectors.postgres.text_format import SESSION_SETTINGS, qu
 from odradek.connect.connectors.postgres_changes.history import ServerHistory, timeline_ends
 from odradek.connect.connectors.postgres_changes.offsets import lsn_text
 from odradek.connect.connectors.postgres_changes.pgoutput import EPOCH_US, TEXT_SETTINGS
+from odradek.connect.connectors.postgres_changes.server_options import server_options
 from odradek.connect.connectors.postgres_changes.settings import ChangesSettings
 from odradek.connect.connectors.postgres_changes.slot_lock import SlotLock
 from odradek.connect.plugin.errors import ConnectError
@@ -150,7 +151,7 @@ def _connect(settings: ChangesSettings) -> psycopg.Connection[Any]:
         options |= {
             "host": settings.database_hostname.strip("[]"), "port": settings.database_port, "dbname": settings.database_dbname,
             "user": settings.database_user, "password": str.__str__(settings.database_password or ""),
-            "replication": "database", **settings.libpq_options,
+            "replication": "database", **server_options(settings),
         }  # fmt: skip
         try:
             return psycopg.connect(autocommit=True, **options)
