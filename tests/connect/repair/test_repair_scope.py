@@ -6,7 +6,7 @@ import pytest
 
 from odradek.connect.connectors.cdc.capture import Shape
 from odradek.connect.connectors.cdc.declarations import Declaration
-from odradek.connect.connectors.cdc.row_ranges import other_rows
+from odradek.connect.connectors.cdc.row_ranges import RowRange, ValueKind, other_rows
 from odradek.connect.connectors.cdc.selection import Table
 from odradek.connect.connectors.mysql_changes.column_clauses import column_clause
 from odradek.connect.connectors.mysql_changes.partition_bounds import rows_below
@@ -152,3 +152,9 @@ def test_the_bound_of_a_mysql_partition(expression, bound):
     assert rows_below(expression, bound, {"at": "timestamp"}).high == 1_767_225_600_000_000
     assert rows_below(expression, "MAXVALUE", {"at": "timestamp"}) is None
     assert rows_below("month(`at`)", bound, {"at": "timestamp"}) is None
+
+
+@pytest.mark.parametrize(("is_deleted", "expected"), [(True, Scope(has_deletes=True)), (False, None)])
+def test_too_many_cascaded_deletes_still_publish_no_rows(is_deleted, expected):
+    rows = RowRange("k", ValueKind.INTEGER, "", frozenset(range(10_000)), is_deleted=is_deleted)
+    assert Scope.parse(Scope(ranges=(rows,)).text) == expected

@@ -13,6 +13,8 @@ import pytest
 
 import odradek.apply
 from odradek.cli.main import main
+from odradek.client import TopicPartition
+from odradek.client.blocking import Admin
 from odradek.sql import SqlError, connect
 from tests.support.database_server import DatabaseServer, missing_reason
 from tests.support.odradek_node import free_port
@@ -199,6 +201,34 @@ def test_mariadb_is_followed_and_dropped(platform):
         eventually(lambda: outcome(sql, "SELECT * FROM likes"), [(15,)])
         sql.execute("DROP SOURCE blog CASCADE")
         assert leftovers(platform, "blog") == []
+
+
+def test_older_rows_have_the_default_of_a_new_column_without_events(platform):
+    database, url = new_database(platform, "gifts", "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1), (2)")
+    sql = platform.sql
+
+    def assert_followed(migration):
+        database.execute(migration)
+        eventually(lambda: outcome(sql, "SELECT * FROM gifts.t"), database.execute("SELECT * FROM t ORDER BY id").fetchall())
+
+    with database, Admin(platform.bootstrap) as admin:
+        sql.execute(f"CREATE SOURCE gifts FROM '{url}'")
+        sql.execute("CREATE MATERIALIZED VIEW gift_ids AS SELECT id FROM gifts.t")
+        assert_followed("SELECT")
+        assert_followed("""ALTER TABLE t ADD n int NOT NULL DEFAULT 7, ADD "Is wrapped" bool DEFAULT false""")
+        assert_followed("ALTER TABLE t ADD price numeric(5, 2) DEFAULT 1.5, ADD tags text[] DEFAULT '{a}', ADD at timestamp DEFAULT now()")
+        assert_followed("ALTER TABLE t ALTER n SET DEFAULT 100; INSERT INTO t (id, price) VALUES (3, NULL)")
+        sql.execute("CREATE MATERIALIZED VIEW gift_total AS SELECT sum(n) AS total FROM gifts.t")
+        assert outcome(sql, "SELECT * FROM gift_total") == [(114,)]
+        with connect(platform.urls["sql"]) as ksql:
+            ksql.execute("SET 'auto.offset.reset' = 'earliest'")
+            assert list(ksql.execute("SELECT id, n FROM gifts.t EMIT CHANGES LIMIT 3")) == [(1, 7), (2, 7), (3, 100)]
+        assert list(admin.log_end_offsets([TopicPartition("gifts.public.t", 0)]).values()) == [3]
+
+        assert_followed("ALTER TABLE t RENAME n TO former")
+        assert_followed("ALTER TABLE t ADD n int")
+        eventually(lambda: outcome(sql, "SELECT * FROM gift_total"), [(None,)])
+        sql.execute("DROP SOURCE gifts CASCADE")
 
 
 def test_recreated_topic_is_an_error_until_it_is_filled_again(platform):

@@ -71,6 +71,9 @@ def _widened_facts(old: Outline, new: Outline) -> set[str] | None:
     facts = set()
     for name in old.declarations.keys() & new.declarations.keys():
         before, after = old.declarations[name], new.declarations[name]
+        if after.number and old.column_facts[name][0] == new.column_facts[name][0]:
+            # At most, its type has a new name.
+            continue
         if not after.keeps_values_of(before):
             return None
         # The schema is part of a key's bytes, and that of an integer is part of a row key.

@@ -35,10 +35,15 @@ class Scope(msgspec.Struct, frozen=True, omit_defaults=True):
 
     @property
     def text(self) -> str:
-        """Empty if it takes a whole repair after all."""
+        """That of a wider scope if it is too long. Empty if it takes a whole repair after all."""
         data = msgspec.json.encode(self, order="sorted")
         is_mixed = self.columns and (self.ranges or self.has_deletes or self.lacks_counts)
-        return "" if len(data) > SCOPE_BYTES_MAX or is_mixed else data.decode()
+        if is_mixed:
+            return ""
+        if len(data) <= SCOPE_BYTES_MAX:
+            return data.decode()
+        has_only_deletes = self.ranges and all(rows.is_deleted for rows in self.ranges)
+        return Scope(has_deletes=True).text if has_only_deletes else ""
 
     @property
     def condition(self) -> str:

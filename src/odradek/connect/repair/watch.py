@@ -139,8 +139,8 @@ class Watch:
             scope = _union(state.scope, scope)
         if state.next_scope is not None:
             scope = _union(state.next_scope, scope)
-        if scope is not None and not scope.text:
-            scope = None
+        if scope is not None:
+            scope = Scope.parse(scope.text)
         added = state.added.without(state.added.constants) if scope is None else state.added.before_repair(is_fill=bool(scope.columns))
         if not state.is_pending:
             log.info("a topic needs a repair", extra={"table": name, "reason": reason})

@@ -81,6 +81,7 @@ class Shape(NamedTuple):
     # Only with `table.catalog`.
     details: Details | None = None
     # Which facts and additions belong to each column, and by ID to each storage. With them, a repair can be narrowed.
+    # The first fact of a column has its type.
     column_facts: Mapping[str, Collection[str]] = {}
     storages: Mapping[int, Storage] = {}
     declarations: Mapping[str, Declaration] = {}

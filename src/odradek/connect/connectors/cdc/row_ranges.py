@@ -40,6 +40,8 @@ class RowRange(msgspec.Struct, frozen=True, omit_defaults=True):
     low: int | None = None
     high: int | None = None
     has_null: bool = False
+    # Whether these rows can only have been deleted.
+    is_deleted: bool = False
     # If it has these instead of values and bounds, it selects all other rows.
     excluded: tuple[RowRange, ...] = ()
     # For `other_rows`: the column, `low` and `high` in SQL.

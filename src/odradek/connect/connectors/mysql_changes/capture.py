@@ -38,7 +38,7 @@ _INTEGER_TYPE: Final = re.compile(r"(?:small|medium|big)?int\b")
 _COLUMNS: Final = """
     SELECT TABLE_SCHEMA, TABLE_NAME, COLUMN_NAME, COLUMN_KEY = 'PRI', COLUMN_TYPE, COLUMN_DEFAULT,
         IS_NULLABLE = 'YES' AND COALESCE(COLUMN_DEFAULT, 'NULL') = 'NULL' AND EXTRA = '',
-        CONCAT_WS(' ', CHARACTER_SET_NAME, MD5(NULLIF(GENERATION_EXPRESSION, ''))), IS_NULLABLE = 'NO'
+        CONCAT_WS(' ', CHARACTER_SET_NAME, CRC32(NULLIF(GENERATION_EXPRESSION, ''))), IS_NULLABLE = 'NO'
     FROM information_schema.COLUMNS WHERE TABLE_SCHEMA IN %s ORDER BY ORDINAL_POSITION"""
 
 
@@ -129,7 +129,7 @@ class MySqlCapture(Capture):
         condition = f"t.{quoted(column)} IN ({', '.join(map(str, sorted(cascade.values)))})"
         if cascade.sets_null:
             condition += f" OR t.{quoted(column)} IS NULL"
-        return RowRange(column, ValueKind.INTEGER, condition, cascade.values, has_null=cascade.sets_null)
+        return RowRange(column, ValueKind.INTEGER, condition, cascade.values, has_null=cascade.sets_null, is_deleted=cascade.only_deletes)
 
     def read_whole(self, table: Table, condition: str) -> WholeTable | None:
         binlog = self.binlog
