@@ -86,6 +86,8 @@ def source_config(
         "topic.creation.transactions.retention.bytes": str(TRANSACTION_BYTES_MAX),
         "topic.creation.transactions.segment.bytes": str(_TRANSACTION_SEGMENT_BYTES),
         "producer.override.compression.type": "lz4",
+        # Each poll is already a batch.
+        "producer.override.linger.ms": "0",
         "producer.override.batch.size": str(_BATCH_BYTES),
         "producer.override.max.request.size": str(RECORD_BYTES_MAX),
     }

@@ -225,11 +225,12 @@ def test_table_that_differs_from_its_database_is_not_read(shop):
     shop.publish(replace(shop.orders, status=TableStatus.BLOCKED, problem="Correct the NaN"))
     with pytest.raises(SqlError, match="Correct the NaN"):
         shop.run("SELECT * FROM @.orders")
-    shop.publish(replace(shop.orders, status=TableStatus.SNAPSHOTTING, rows=30, estimated_rows=120))
+    shop.publish(replace(shop.orders, status=TableStatus.SNAPSHOTTING, rows=30, estimated_rows=120, seconds_left=90))
     shop.run("SET 'ksql.query.allow.incomplete' = 'true'")
     result = shop.run("SELECT * FROM @.orders")
     assert list(result) == []
     assert "(25%)" in result.warnings[0]
+    assert "about 1 min 30 s left" in str(list(shop.run("DESCRIBE SOURCE @")))
     assert shop.state() == "SNAPSHOTTING"
 
 

@@ -6,6 +6,7 @@ import logging
 import re
 from collections.abc import Callable, Collection, Mapping, Sequence
 from hashlib import blake2b
+from types import NoneType
 from typing import Any, Final, NamedTuple
 from zlib import crc32
 
@@ -278,8 +279,12 @@ class ChangeEvents:
 def _converted(field: EventField, column: Sequence[Any]) -> Sequence[Any]:
     if field.if_null is not None:
         return [field.if_null] * len(column)
-    read = field.read
+    read, classes = field.read, set(map(type, column))
+    if classes <= {read, NoneType}:
+        return column
     try:
+        if NoneType not in classes:
+            return list(map(read, column))
         return [None if value is None else read(value) for value in column]
     except (ValueError, OverflowError):
         return [None if value is None else _value_or_error(read, value) for value in column]
