@@ -2,6 +2,7 @@
 
 import asyncio
 import threading
+from contextlib import closing
 
 import pytest
 
@@ -13,6 +14,7 @@ from odradek.client.history.source_watch import SourceWatch
 from odradek.connect.connectors.mysql_changes.source import MySqlChanges
 from odradek.connect.connectors.postgres_changes.source import PostgresChanges
 from odradek.connect.repair import progress
+from odradek.connect.repair.catalog_topic import CatalogTopic
 from tests.connect.catalog.test_table_catalog import registry as registry
 from tests.connect.catalog.test_table_catalog import shop as shop
 from tests.connect.catalog.test_table_catalog import worker as worker
@@ -140,3 +142,26 @@ def test_the_catalog_confirms_a_barrier_after_the_commits_before_it(shop):
             shop.resume()
             wait_until(lambda token=token: token in shop.catalog().progress.confirmed)
             assert len(shop.topic_rows(table)) == count
+
+
+@both
+def test_a_table_that_is_replaced_while_it_is_described_gets_its_columns(shop, monkeypatch):
+    create, describe, replaced = "CREATE TABLE t (id int PRIMARY KEY)", CatalogTopic._describe, []
+
+    def describe_while_missing(catalog, shapes):
+        if replaced:
+            return describe(catalog, shapes)
+        with closing(shop.connect()) as connection:
+            connection.cursor().execute("DROP TABLE t")
+            replaced.append(describe(catalog, shapes))
+            connection.cursor().execute(create)
+            connection.cursor().execute("INSERT INTO t VALUES (1)")
+        return replaced[0]
+
+    shop.start()
+    shop.settled()
+    monkeypatch.setattr(CatalogTopic, "_describe", describe_while_missing)
+    shop.sql(create)
+    wait_until(lambda: "t" in shop.settled())
+    assert [column.name for column in shop.settled()["t"].columns] == ["id"]
+    shop.assert_equal("t")

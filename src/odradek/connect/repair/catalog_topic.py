@@ -160,7 +160,7 @@ class CatalogTopic:
     async def _tables(self) -> list[CatalogTable]:
         """The records that the topic should have. A new table is omitted until it has a topic and a description."""
         watch = self._watch
-        if undescribed := self._undescribed():
+        if undescribed := [*self._undescribed(), *self._without_columns()]:
             # The polls report an outage.
             with suppress(RetriableError):
                 self._descriptions |= await self._capture.in_thread(lambda: self._describe(undescribed))
@@ -222,6 +222,11 @@ class CatalogTopic:
         known = self._descriptions
         return [shape for name, shape in self._watch.shapes.items() if name not in known or known[name].version != _version(shape)]
 
+    def _without_columns(self) -> list[Shape]:
+        """A table may have been missing while it was described, and then have been replaced by one with the same definition."""
+        empty = {name for name, description in self._descriptions.items() if not description.table.columns}
+        return [shape for name, shape in self._watch.shapes.items() if name in empty and not shape.problem]
+
     def _describe(self, shapes: Collection[Shape]) -> dict[str, _Description]:
         """It blocks."""
         descriptions = {}
@@ -252,7 +257,7 @@ def _details(shape: Shape) -> Details:
 
 def _version(shape: Shape) -> object:
     details = _details(shape)
-    return details.version, shape.key, shape.problem, details.children, details.column_problems
+    return shape.table.id, details.version, shape.key, shape.problem, details.children, details.column_problems
 
 
 def _with_columns(table: CatalogTable, details: Details, builder: ChangeEvents) -> CatalogTable:
