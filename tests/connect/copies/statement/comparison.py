@@ -12,13 +12,13 @@ import time
 import traceback
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
-from functools import partial
 
 from tests.connect.application import LOCK_WAIT_S, PATIENT_LOCK_WAIT_S
 from tests.connect.copies.statement.playback import Playback, database_of
 from tests.connect.copies.statement.services import running
 
-PARALLEL = 6
+# A waiting history uses CPU time too, so more of them finish later.
+PARALLEL = 4
 
 
 def play(services, seed, *, errors, is_verbose, lock_wait_s=PATIENT_LOCK_WAIT_S):
@@ -37,17 +37,23 @@ def play(services, seed, *, errors, is_verbose, lock_wait_s=PATIENT_LOCK_WAIT_S)
     return faults, counts
 
 
-def compare(seeds, *, parallel=PARALLEL, is_verbose=False, log=None, lock_wait_s=PATIENT_LOCK_WAIT_S):
+def compare(seeds, *, parallel=PARALLEL, is_verbose=False, log=None, lock_wait_s=PATIENT_LOCK_WAIT_S, minutes=float("inf")):
     """Print the report, and return the faults."""
-    errors = Counter()
+    errors, started_s = Counter(), time.monotonic()
     with running(set(map(database_of, seeds)), log) as services, ThreadPoolExecutor(parallel) as pool:
-        results = list(pool.map(partial(play, services, errors=errors, is_verbose=is_verbose, lock_wait_s=lock_wait_s), seeds))
+
+        def play_in_time(seed):
+            if time.monotonic() - started_s > 60 * minutes:
+                return None
+            return play(services, seed, errors=errors, is_verbose=is_verbose, lock_wait_s=lock_wait_s)
+
+        results = list(filter(None, pool.map(play_in_time, seeds)))
     faults = [fault for found, _ in results for fault in found]
     totals = sum((counts for _, counts in results), Counter(symptom for symptom, _ in faults))
     for (state, message), count in errors.most_common():
         print(f"{count} x {state}: {message}")
     print(", ".join(f"{name}: {count}" for name, count in sorted(totals.items())))
-    print(f"{sum(not found for found, _ in results)} of {len(results)} histories have no fault")
+    print(f"{sum(not found for found, _ in results)} of {len(results)} histories have no fault, after {time.monotonic() - started_s:.0f} s")
     print(f"CPU time: {sum(os.times()[:2]):.0f} s here, and {sum(os.times()[2:4]):.0f} s in the servers")
     return faults
 
@@ -61,9 +67,19 @@ def main():
     parser.add_argument("--verbose", action="store_true", help="also print the statements of histories without a fault")
     parser.add_argument("--log", help="append the servers' output to this file")
     parser.add_argument("--lock-wait", type=int, default=LOCK_WAIT_S, help="the seconds that the application may wait for a lock")
+    parser.add_argument("--minutes", type=float, default="inf", help="start no history after this time")
     options = parser.parse_args()
     seeds = options.seed or range(options.first, options.first + options.count)
-    return bool(compare(seeds, parallel=options.parallel, is_verbose=options.verbose, log=options.log, lock_wait_s=options.lock_wait))
+    return bool(
+        compare(
+            seeds,
+            parallel=options.parallel,
+            is_verbose=options.verbose,
+            log=options.log,
+            lock_wait_s=options.lock_wait,
+            minutes=options.minutes,
+        )
+    )
 
 
 if __name__ == "__main__":
