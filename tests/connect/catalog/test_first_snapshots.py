@@ -24,6 +24,9 @@ from tests.support.polling import wait_until
 
 pytestmark = [pytest.mark.timeout(240)]
 
+# PostgreSQL stores it out of line, so that updates omit it.
+LARGE_TEXT = f"'{Random(0).randbytes(1_500).hex()}'"
+
 
 def create_large(shop, count, note="'x'"):
     rows = ", ".join(f"({number}, 0, {note})" for number in range(count))
@@ -86,8 +89,7 @@ def test_a_long_snapshot_holds_back_neither_other_tables_nor_the_database_and_re
 def test_a_table_is_ready_only_after_the_changes_that_its_chunks_have_overtaken(shop, monkeypatch):
     print("seed", seed := random_seed())
     rng = Random(seed)
-    # PostgreSQL stores these values out of line, so that updates omit them.
-    create_large(shop, 60, note=f"'{rng.randbytes(1_500).hex()}'")
+    create_large(shop, 60, note=LARGE_TEXT)
     free_ids = rng.sample([*range(-500, 0), *range(100, 600)], 1_000)
     with closing(shop.connect()) as writer:
 
@@ -110,12 +112,24 @@ def test_a_table_is_ready_only_after_the_changes_that_its_chunks_have_overtaken(
 
 
 @only_postgres
-@pytest.mark.parametrize("statement", ["ALTER TABLE large RENAME note TO remark", "ALTER TABLE large ALTER id TYPE text"])
-def test_a_migration_during_the_snapshot_also_reaches_the_rows_that_were_read(shop, gate, statement):
-    create_large(shop, 30)
+@pytest.mark.parametrize(
+    "statement",
+    [
+        "ALTER TABLE large RENAME note TO remark",
+        "ALTER TABLE large ALTER id TYPE text",
+        "ALTER TABLE large ADD later int NOT NULL DEFAULT 7",
+        "TRUNCATE large; INSERT INTO large VALUES (3, 1, 'new')",
+        # The WAL omits the large values of these rows, most of which have not been read.
+        "UPDATE large SET n = 1 WHERE id IN (5, 25); UPDATE large SET id = -id WHERE id = 26; UPDATE large SET id = 99 WHERE id = 6",
+    ],
+    ids=["rename", "retype", "default", "truncate", "large values"],
+)
+def test_a_migration_during_the_snapshot_reaches_all_rows(shop, gate, statement):
+    create_large(shop, 30, note=LARGE_TEXT)
     shop.start(max_batch_size="10")
     wait_until(lambda: entry(shop, "large").setback)
     shop.sql(statement)
+    shop.barrier()
     gate.set()
     shop.assert_equal("large")
 
@@ -145,6 +159,17 @@ def test_a_locked_table_does_not_stop_the_stream(shop, gate):
         wait_until(lambda: "lock timeout" in entry(shop, "large").setback)
         shop.barrier()
     shop.assert_equal("large")
+
+
+@only_postgres
+def test_an_older_source_that_gets_the_setting_takes_no_new_snapshot(shop):
+    create_large(shop, 3)
+    shop.start(snapshot_while_streaming="false", producer_override_compression_type="none")
+    shop.settled()
+    shop.stop()
+    assert shop.worker(f"PUT /connectors/{shop.name}/config", shop.config())[0] == 200
+    shop.resume()
+    assert len(shop.records(shop.assert_equal("large")["large"].topic)) == 3
 
 
 def test_the_time_left_follows_the_recent_rate_and_includes_the_earlier_tables():

@@ -159,8 +159,10 @@ class FirstSnapshots:
         """Returns the number of rows."""
         table = self._tables[name]
         position = msgspec.json.decode(self._watch.states[name].first_snapshot, type=_Position)
+        started_s = time.monotonic()
         try:
             chunk = await self._read_chunk(name, position)
+            read_s = time.monotonic() - started_s
             if chunk is not None:
                 await self._send_chunk(name, chunk, position)
         except TableBusy as error:
@@ -174,7 +176,7 @@ class FirstSnapshots:
         table.setback, table.is_read = "", chunk is None or chunk.is_last
         if chunk is None:
             return 0
-        table.limit = min(chunk.next_limit(table.limit), self._capture.settings.max_batch_size * CHUNK_BATCHES_MAX)
+        table.limit = min(chunk.next_limit(table.limit, read_s), self._capture.settings.max_batch_size * CHUNK_BATCHES_MAX)
         return chunk.row_count
 
     async def _read_chunk(self, name: str, position: _Position) -> ColumnChunk | None:

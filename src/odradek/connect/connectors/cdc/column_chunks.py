@@ -34,9 +34,11 @@ class ColumnChunk(NamedTuple):
     def row(self, index: int) -> Values:
         return [column[index] for column in self.columns]
 
-    def next_limit(self, limit: int) -> int:
+    def next_limit(self, limit: int, read_s: float) -> int:
         """How many rows to request after this chunk, for which `limit` were requested. Ending a query early wastes the database's work."""
         if self.row_count < limit:
             return max(self.row_count // 2, 1)
+        # A slow read may be due to round trips, which larger chunks save.
+        grown = limit * _GROWTH if read_s * _GROWTH < CHUNK_S_MAX else limit + limit // _GROWTH + 1
         fitting = self.row_count * (CHUNK_BYTES_MAX * 3 // 4) // max(self.size_bytes, 1)
-        return max(min(limit * _GROWTH, fitting), 1)
+        return max(min(grown, fitting), 1)

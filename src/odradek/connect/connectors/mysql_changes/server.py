@@ -7,6 +7,7 @@ import re
 import time
 from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack, closing, contextmanager, suppress
+from datetime import datetime
 from decimal import Decimal
 from itertools import chain, starmap
 from operator import length_hint
@@ -270,7 +271,16 @@ class Server:
         rows: list[Any] = []
         size_bytes, end_s = 0, time.monotonic() + CHUNK_S_MAX
         definition, is_complete = None, True
-        with closing(self._selected(table, keys, is_chunk=True, checks_locks=checks_locks, is_impatient=True)) as batches:
+        with closing(
+            self._selected(
+                table,
+                keys,
+                is_chunk=True,
+                checks_locks=checks_locks,
+                conv=_conversions(),
+                init_command=f"{_SESSION}, lock_wait_timeout = 1",
+            )
+        ) as batches:
             for current, batch in batches:
                 definition = current
                 rows += batch
@@ -290,12 +300,10 @@ class Server:
         return [self._value(value, kind) for value in values] if kind.name in _ADJUSTED_TYPES else values
 
     def _selected(
-        self, table: Table, keys: KeyRange, *, is_chunk: bool, checks_locks: bool, is_impatient: bool = False
+        self, table: Table, keys: KeyRange, *, is_chunk: bool, checks_locks: bool, **options: Any
     ) -> Generator[tuple[Definition, Sequence[Any]], None, None]:
-        """Batches of the driver's rows, which end with the text of the key."""
-        with closing(self.connect()) as connection, ExitStack() as stack:
-            if is_impatient:
-                _query(connection, "SET SESSION lock_wait_timeout = 1")
+        """Batches of the driver's rows, which end with the text of the key. `options` are those of the connection."""
+        with closing(self.connect(**options)) as connection, ExitStack() as stack:
             name = f"{quoted(table.schema)}.{quoted(table.name)}"
             # The server's default level could return uncommitted rows, or lock every row.
             _query(connection, "SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ")
@@ -469,6 +477,19 @@ def _past(definition: Definition, key: Sequence[str], after: Sequence[str]) -> t
         values.append(Decimal(text) if kind in _NUMBERS else bytes.fromhex(text) if kind == "bytes" else text)
     terms = [" AND ".join([*(f"{quoted(one)} = %s" for one in key[:index]), f"{quoted(key[index])} > %s"]) for index in range(len(key))]
     return " OR ".join(f"({term})" for term in terms), [value for index in range(len(key)) for value in values[: index + 1]]
+
+
+def _conversions() -> dict[Any, Any]:
+    """The driver's own parser of timestamps takes as long as the rest of a narrow row."""
+    types = pymysql.constants.FIELD_TYPE
+    return {**pymysql.converters.conversions, types.DATETIME: _datetime_or_text, types.TIMESTAMP: _datetime_or_text}
+
+
+def _datetime_or_text(text: str) -> datetime | str:
+    try:
+        return datetime.fromisoformat(text)
+    except ValueError:
+        return text
 
 
 def _strict_value(value: Any, kind: ColumnType) -> Any:
