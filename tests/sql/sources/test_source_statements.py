@@ -230,7 +230,7 @@ def test_table_that_differs_from_its_database_is_not_read(shop):
     result = shop.run("SELECT * FROM @.orders")
     assert list(result) == []
     assert "(25%)" in result.warnings[0]
-    assert "about 1 min 30 s left" in str(list(shop.run("DESCRIBE SOURCE @")))
+    assert "about 1 min 30 s left" in str(list(shop.run("DESCRIBE SOURCE @ ")))
     assert shop.state() == "SNAPSHOTTING"
 
 
