@@ -10,6 +10,7 @@ import sqlite3
 import time
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
+from functools import cached_property
 from itertools import chain, islice
 from operator import itemgetter
 from pathlib import Path
@@ -28,9 +29,14 @@ _PRAGMAS: Final = (
     # A power loss can undo the latest commits but cannot tear one, and the changelog has what was undone.
     "synchronous=NORMAL",
     f"cache_size=-{_PAGE_CACHE_KIB}",
-    "wal_autocheckpoint=4096",
-    f"journal_size_limit={32 << 20}",
 )
+# The write-ahead log is checkpointed at this share of the database's pages, within these limits. Its size is reviewed every few commits.
+_LOG_SHARE: Final = 0.125
+_LOG_PAGES_MIN: Final = 1_024
+_LOG_PAGES_MAX: Final = 4_096
+_COMMITS_PER_REVIEW: Final = 32
+# No constraint can abort an INSERT, so SQLite needs no statement journal, which would copy each page that the statement changes.
+_COLUMNS: Final = "key BLOB NOT NULL ON CONFLICT FAIL PRIMARY KEY ON CONFLICT REPLACE, value BLOB NOT NULL ON CONFLICT FAIL"
 # A restoration is committed when it has sorted as much as the database holds, within these limits.
 _LOAD_BYTES_MIN: Final = 256 << 20
 _LOAD_BYTES_MAX: Final = 2 << 30
@@ -56,6 +62,7 @@ class SqliteDatabase:
         # How much a load may sort before it is committed; zero if there is no load.
         self.load_bytes = 0
         self.directory = directory
+        self._commit_count = 0
         try:
             self._connection = sqlite3.connect(self._path, isolation_level=None, timeout=0)
             # A cursor that outlives `close` would keep the file locked, so all statements share this one.
@@ -68,13 +75,18 @@ class SqliteDatabase:
             *(f"PRAGMA {pragma}" for pragma in _PRAGMAS),
             "BEGIN",
             "CREATE TABLE IF NOT EXISTS checkpoint (id INTEGER PRIMARY KEY, data BLOB NOT NULL)",
-            *(f"CREATE TABLE IF NOT EXISTS {_table(name)} (key BLOB PRIMARY KEY, value BLOB NOT NULL) WITHOUT ROWID" for name in stores),
+            *(f"CREATE TABLE IF NOT EXISTS {_table(name)} ({_COLUMNS}) WITHOUT ROWID" for name in stores),
             "COMMIT",
             "BEGIN",
         )
 
     def backend(self, store: str) -> SqliteBackend:
         return self._backends.setdefault(store, SqliteBackend(self, self._cursor, _table(store)))
+
+    def _limit_log(self) -> None:
+        pages = min(max(int(_LOG_SHARE * self.query("PRAGMA page_count")[0][0]), _LOG_PAGES_MIN), _LOG_PAGES_MAX)
+        size_bytes = pages * self.query("PRAGMA page_size")[0][0]
+        self._run(f"PRAGMA wal_autocheckpoint={pages}", f"PRAGMA journal_size_limit={2 * size_bytes}")
 
     def start_loading(self) -> None:
         if not self.load_bytes:
@@ -99,6 +111,9 @@ class SqliteDatabase:
             backend.apply_staged()
         self._end_loading()
         self.query("INSERT OR REPLACE INTO checkpoint VALUES (0, ?)", checkpoint)
+        if self._commit_count % _COMMITS_PER_REVIEW == 0:
+            self._limit_log()
+        self._commit_count += 1
         self._run("COMMIT", "BEGIN")
         if self.snapshots is not None:
             self.snapshots.expire()
@@ -147,10 +162,15 @@ class SqliteBackend(Backend):
         self._cursor = cursor
         self._table = table
         self._select = f"SELECT value FROM {table} WHERE key = ?"
-        self._insert = f"INSERT OR REPLACE INTO {table} VALUES (?, ?)"
         # The writes of a load, until something depends on them.
         self.staged: ExternalSort | None = None
         self._delete = f"DELETE FROM {table} WHERE key = ?"
+
+    @cached_property
+    def _insert(self) -> str:
+        """A table from before release 0.5 has no conflict clauses."""
+        has_clauses = self._database.query("SELECT 1 FROM sqlite_master WHERE name = ? AND instr(sql, ?)", self._table, _COLUMNS)
+        return f"{'INSERT' if has_clauses else 'INSERT OR REPLACE'} INTO {self._table} VALUES (?, ?)"
 
     def get(self, key: bytes) -> bytes | None:
         if self.staged is not None:
@@ -211,7 +231,7 @@ class SqliteBackend(Backend):
     def _write_sorted(self, entries: Iterable[Write]) -> None:
         remaining = iter(entries)
         while chunk := dict(islice(remaining, _ROWS_PER_CHUNK)):
-            deleted = [key for key, value in chunk.items() if value is None]
+            deleted = [] if all(chunk.values()) else [key for key, value in chunk.items() if value is None]
             for key in deleted:
                 del chunk[key]
             for parameters in _parameter_lists(deleted):
