@@ -39,6 +39,8 @@ _INTERNAL_SUFFIXES: Final = ("-changelog", "-repartition", "-subscription-regist
 # The other servers must leave a terminated query's group before its topics go. A dead member expires after `session.timeout.ms`.
 _CLEANUP_S: Final = 120.0
 _POLL_S: Final = 0.05
+# A long wait, such as that for a backfill, polls after this share of its time so far.
+_POLL_SHARE: Final = 0.05
 _URGENT_POLLS_S: Final = (0.005,) * 6 + (0.01,) * 6 + (0.02,) * 6
 _COLLECTION_DELAY_S: Final = 5.0
 _INDEX_CHECK_S: Final = 1.0
@@ -289,12 +291,15 @@ class PersistentQueries:
     async def _catch_up(self, runner: QueryRunner, *, is_urgent: bool = False) -> None:
         cluster, deployment = self._services.cluster, runner.deployment
         quick_delays_s = list(_URGENT_POLLS_S) if is_urgent else []
+        clock = asyncio.get_running_loop().time
+        started_s = clock()
 
         async def pause() -> bool:
             # A view commits often anyway, and more commits would slow its backfill.
             if runner.running is not None and (runner.view is None or quick_delays_s):
                 await runner.running.instance.call(Worker.request_commit)
-            await asyncio.sleep(quick_delays_s.pop(0) if quick_delays_s else _POLL_S)
+            delay_s = min(max(_POLL_SHARE * (clock() - started_s), _POLL_S), _VIEW_POLL_S)
+            await asyncio.sleep(quick_delays_s.pop(0) if quick_delays_s else delay_s)
             return runner.is_active
 
         if runner.awaits_key:

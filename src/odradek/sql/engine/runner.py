@@ -44,6 +44,7 @@ from odradek.sql.planner.topology import RunnableQuery, build
 from odradek.sql.planner.view_query import ViewQueryPlan, view_plan_of
 from odradek.sql.sources.source_catalogs import SourceCatalogs
 from odradek.sql.sources.view_fences import ViewFences
+from odradek.sql.sources.view_starts import ViewStarts
 from odradek.sql.views.key_change import KeyChanged, last_use_of_key_ms
 from odradek.sql.views.problems import total_counts
 from odradek.sql.views.topology import RunnableView
@@ -359,6 +360,15 @@ class QueryRunner:
             await _prepare_staging_topic(services.cluster, deployment)
         # More threads would give one user a larger share of the interpreter.
         settings = {**query.app.settings, "num.stream.threads": 1} if self.has_thread else query.app.settings
+        starts = None
+        if isinstance(query, RunnableView):
+            has_local_tasks = str(settings.get("num.stream.threads", 1)) == "1"
+            starts = ViewStarts(services, self._catalogs, deployment.application_id, query.view, has_local_tasks=has_local_tasks)
+            if not await self._unless_stopped(starts.choose_offsets()):
+                return
+            environment = replace(environment, start_offsets=query.view.start.offsets)
+            if has_local_tasks and not self.has_thread:
+                query.view.decoding.records, query.view.decoding.owner = services.decoded_records, deployment.record.owner
         instance = Instance(topology, StreamsSettings(deployment.application_id, settings), environment)
         codec = None if query.table is None else StoreCodec(topology, query.table.store)
         if isinstance(query, RunnableView) and isinstance(plan := deployment.query.plan, ViewQueryPlan):
@@ -371,7 +381,7 @@ class QueryRunner:
         await instance.start()
         self.running = Running(query, instance, Router(instance), codec)
         waits = [asyncio.ensure_future(one) for one in (instance.wait(), self._stopping.wait(), self._watch(instance))]
-        waits += [asyncio.ensure_future(fences.run())] if fences else []
+        waits += [asyncio.ensure_future(service.run()) for service in (fences, starts) if service is not None]
         try:
             await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)
         finally:

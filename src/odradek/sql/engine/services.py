@@ -39,6 +39,7 @@ from odradek.sql.formats.codecs import Formats
 from odradek.sql.formats.registry import HttpRegistry
 from odradek.sql.functions.registry import Functions
 from odradek.sql.planner.environment import VIEW_PLAN, Environment
+from odradek.sql.views.shared_decoding import DecodedRecords
 from odradek.streams.runtime.cohort import Cohorts
 from odradek.web.access.access import Access
 from odradek.web.access.caller import Caller
@@ -95,6 +96,7 @@ class Services:
         self._registry_of = lru_cache(_OWNERS_CACHED)(
             lambda owner: HttpRegistry(url or "", self.settings.registry | {"odradek.owner": owner})
         )
+        self.decoded_records = DecodedRecords()
         self.state = State()
         self.copies.clear()
         self.failure: str | None = None

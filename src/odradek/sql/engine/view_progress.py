@@ -18,8 +18,11 @@ from odradek.sql.views.exchange import TOPIC
 from odradek.sql.views.problems import (
     FAILED,
     LATE,
+    ROWS_LOADED,
+    ROWS_TO_LOAD,
     UNREADABLE,
     UNWRITABLE,
+    arrivals_end,
     committed_clock_ms,
     faults_of,
     has_stored_work,
@@ -108,6 +111,7 @@ class ViewProgress:
 
     async def _committed(self, ends: Mapping[TopicPartition, int], pause: Callable[[], Awaitable[bool]]) -> bool:
         waiting = dict(ends)
+        arrivals: dict[TopicPartition, int] = {}
         for attempt in count():
             committed = (await self._cluster.admin.committed_offsets([self._group])).single()
             # Start offsets matter only for a partition whose unread records were all deleted.
@@ -116,7 +120,8 @@ class ViewProgress:
             for partition, end in list(waiting.items()):
                 found = committed.get(partition)
                 has_read = max(found.offset if found else 0, starts.get(partition, 0)) >= end
-                if has_read and not (found and has_stored_work(found.metadata or "", end)):
+                metadata = (found and found.metadata) or ""
+                if has_read and not has_stored_work(metadata, arrivals.setdefault(partition, arrivals_end(metadata, end))):
                     del waiting[partition]
             # The first commit of this partition has the rows that need no input, such as a count of 0.
             if not waiting and TopicPartition(self._changes, 0) in committed:
@@ -126,10 +131,14 @@ class ViewProgress:
         return False
 
     async def measure(self) -> tuple[int, int]:
-        """Return the lag in offsets, and the progress of the backfill in percent."""
+        """Return the lag in offsets and rows to load, and the progress of the backfill in percent."""
         ends = await self._ends(*self._plan.topics, self._changes)
-        starts, committed = await self._cluster.start_offsets(ends), await self._cluster.committed_offsets(self._group)
-        lag, share = 0, 1.0
+        starts = await self._cluster.start_offsets(ends)
+        offsets = (await self._cluster.admin.committed_offsets([self._group])).single()
+        committed = {partition: offset.offset for partition, offset in offsets.items()}
+        counts = total_counts(offset.metadata or "" for offset in offsets.values())
+        lag = counts[ROWS_TO_LOAD]
+        share = 1 - lag / max(lag + counts[ROWS_LOADED], 1)
         for is_internal in (False, True):
             partitions = [one for one in ends if (one.topic == self._changes) == is_internal]
             left = sum(max(0, ends[one] - max(committed.get(one, 0), starts[one])) for one in partitions)

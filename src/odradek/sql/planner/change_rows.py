@@ -111,11 +111,15 @@ class ChangeRows:
         names = [one.name for one in source_columns(source)]
         self._time = source.timestamp and (names.index(source.timestamp.column), timestamp_converter(source))
 
-    def read(self, record: RawRecord) -> ChangeRow:
+    def decode(self, record: RawRecord) -> tuple[Part, Part]:
+        """Return the key and the value as they were written. Raises FormatError."""
+        key = NO_PART if record.key is None else self._decode_key(record.key, record.headers)
+        return key, NO_PART if record.value is None else self._decode_value(record.value, record.headers)
+
+    def read(self, record: RawRecord, decoded: tuple[Part, Part] | None = None) -> ChangeRow:
         """Raises FormatError for a record that is not a change event, and IncompleteChange for one that no later event can correct."""
         headers = record.headers
-        key_type, written = NO_PART if record.key is None else self._decode_key(record.key, headers)
-        value = NO_PART if record.value is None else self._decode_value(record.value, headers)
+        (key_type, written), value = decoded or self.decode(record)
         self.event = value[1]
         change = self.events.read(written, value, record.timestamp_ms, record.partition, record.offset, headers)
         if change.operation not in ROW_OPERATIONS and change.operation != DELETE:

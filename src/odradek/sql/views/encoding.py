@@ -41,6 +41,13 @@ def pack(value: object) -> bytes:
         return _encode(_extended(value))
 
 
+def pack_all(values: Sequence[object]) -> list[bytes]:
+    try:
+        return list(map(_encode, values))
+    except (UnicodeEncodeError, OverflowError):
+        return list(map(pack, values))
+
+
 def _extended(value: object) -> object:
     if isinstance(value, int) and not -_SIGN <= value < 2 * _SIGN:
         return msgspec.msgpack.Ext(_LARGE_INTEGER, b"%d" % value)

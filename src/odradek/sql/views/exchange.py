@@ -15,6 +15,7 @@ from zlib import crc32
 from odradek.records.record import Header
 from odradek.sql.planner.environment import Environment
 from odradek.sql.planner.processing_log import ProcessingFailure
+from odradek.sql.views.bulk_start import BulkStart
 from odradek.sql.views.encoding import Change, consolidator, key_getter, pack
 from odradek.sql.views.large_entries import pieces_of
 from odradek.sql.views.operators.accumulators import Accumulators
@@ -22,6 +23,7 @@ from odradek.sql.views.operators.base import chunks
 from odradek.sql.views.plan import AggregateStep, Flow, Step, ViewPlan
 from odradek.sql.views.problems import Problems
 from odradek.sql.views.record_limits import RecordLimits
+from odradek.sql.views.shared_decoding import Decoding
 from odradek.sql.views.stages import compile_flow
 from odradek.sql.views.state import Section
 from odradek.sql.views.transactions.fence import FenceService
@@ -43,6 +45,8 @@ class View:
     counts: Counter[str] = field(default_factory=Counter)
     limits: RecordLimits = field(default_factory=RecordLimits)
     fences: FenceService = field(default_factory=FenceService)
+    start: BulkStart = field(default_factory=BulkStart)
+    decoding: Decoding = field(default_factory=Decoding)
     # By topic, a time at which its table had the declared key. Earlier changes of the key were reverted.
     key_uses_ms: dict[str, int] = field(default_factory=dict)
 

@@ -32,8 +32,12 @@ _CLOCK_AHEAD: Final = "view:clock-ahead"
 _CLOCK_AHEAD_MS_MAX: Final = 30_000
 # 1 if a compute task has stored work, and otherwise 0.
 PENDING: Final = "view:pending"
-# In a view with whole transactions: the repartition offset of the oldest queued record, and the start of a name that ends with a warning.
+# While a compute task loads the copies of tables, the rows that it has scanned and those that are left.
+ROWS_LOADED: Final = "view:loaded"
+ROWS_TO_LOAD: Final = "view:to-load"
+# In a view with whole transactions: the oldest and the newest queued arrival, and the start of a name that ends with a warning.
 _QUEUED_FROM: Final = "view:queued"
+_QUEUED_UNTIL: Final = "view:queued-until"
 _WAITING: Final = "view:waiting "
 # Starts the name of a difference from a source table. The step, the table, the cause and the column follow, each after a NUL.
 _DIFFERENCE: Final = "view:differs"
@@ -114,18 +118,33 @@ def _differences(counts: Counter[str]) -> list[str]:
     return found
 
 
+def arrivals_end(metadata: str, offset: int) -> int:
+    """Return the number after those of the records that a task has received. Without a queue, or before release 0.5, that is an offset."""
+    return decode_offset_metadata(metadata)[1].get(_QUEUED_UNTIL, offset - 1) + 1
+
+
 def has_stored_work(metadata: str, end: int) -> bool:
-    """Return whether some records before `end` have not had their full effect yet, although their offsets are committed."""
+    """Return whether some arrivals before `end` have not had their full effect yet, although their offsets are committed."""
     values = decode_offset_metadata(metadata)[1]
     return bool(values.get(PENDING)) or values.get(_QUEUED_FROM, end) < end
 
 
-def note_waiting(context: TaskContext, queued_from: int | None, warning: str) -> None:
+def note_waiting(context: TaskContext, queued_from: int | None, received: int, warning: str) -> None:
     values = context.offset_metadata
-    wanted = ({} if queued_from is None else {_QUEUED_FROM: queued_from}) | ({_WAITING + warning: 1} if warning else {})
+    wanted = {} if queued_from is None else {_QUEUED_FROM: queued_from, _QUEUED_UNTIL: received}
+    if warning:
+        wanted[_WAITING + warning] = 1
     for name in [name for name in values if name.startswith((_QUEUED_FROM, _WAITING)) and name not in wanted]:
         del values[name]
     values.update(wanted)
+
+
+def note_load(context: TaskContext, loaded: int, left: int) -> None:
+    values = context.offset_metadata
+    if left:
+        values[ROWS_LOADED], values[ROWS_TO_LOAD] = loaded, left
+    elif ROWS_TO_LOAD in values:
+        del values[ROWS_LOADED], values[ROWS_TO_LOAD]
 
 
 def note_clocks(clocks_ms: Sequence[int], context: TaskContext) -> None:

@@ -59,6 +59,9 @@ class Reader:
             self._row_count = self._size_bytes = 0
             self._send()
 
+    def close(self) -> None:
+        """Release what the reader shares with other views."""
+
     def _read(self, records: Iterable[RawRecord]) -> None:
         read_row, changes = self._read_row, self._changes
         for record in records:
@@ -129,12 +132,17 @@ class ChangeTableReader(Reader):
         self._pick = picker(list(map([one.name for one in source_columns(source)].index, names)))
         self._key_of = key_getter(self._table.inputs[0].keys)
         self._versions: dict[bytes, tuple[int, int, bytes, int, str]] = {}
+        formats = source.key_format.name, source.value_format.name
+        self._decoder = view.decoding.open(source.topic, node.context.partition, formats, self._rows.decode)
+
+    def close(self) -> None:
+        self._decoder.close()
 
     def _read(self, records: Iterable[RawRecord]) -> None:
         read, pick, key_of, versions = self._rows.read, self._pick, self._key_of, self._versions
         for record in records:
             try:
-                key, row, (timestamp_ms, position, partition, _), tag = read(record)
+                key, row, (timestamp_ms, position, partition, _), tag = read(record, self._decoder.decode(record))
             except FormatError as error:
                 self._skip(record, error)
                 continue

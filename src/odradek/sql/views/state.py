@@ -14,6 +14,9 @@ from odradek.streams.stores.backend import Backend
 from odradek.streams.stores.store import StateStore, StoreContext, StoreSpec
 
 _ONE: Final = pack(1)
+# Many keys are first looked up as one range, which is nearly empty while rows arrive in key order.
+_RANGE_KEYS_MIN: Final = 128
+_KEYS_PER_RANGE_ENTRY: Final = 16
 
 
 class TaskSection(IntEnum):
@@ -30,6 +33,7 @@ class TaskSection(IntEnum):
     FINISHED_ORDER = 15
     GATE = 16
     HELD_ROWS = 17
+    LOADS = 18
 
 
 @final
@@ -54,7 +58,13 @@ class Section:
         return self.writes[key] if key in self.writes else self._backend.get(key)
 
     def get_many(self, keys: Iterable[bytes]) -> dict[bytes, bytes]:
-        return self.synced().get_many(list(keys))
+        wanted, backend = list(keys), self.synced()
+        if len(wanted) >= _RANGE_KEYS_MIN:
+            limit = len(wanted) // _KEYS_PER_RANGE_ENTRY
+            in_range = dict(backend.scan(min(wanted), max(wanted) + b"\0", limit))
+            if len(in_range) < limit:
+                return {key: in_range[key] for key in filter(in_range.__contains__, wanted)}
+        return backend.get_many(wanted)
 
     def add_weights(self, deltas: Mapping[bytes, int]) -> dict[bytes, int]:
         """In a section whose values are weights, add to them. Return the new weights."""

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, final
 from uuid import UUID
 
-from odradek.client import Admin, Connector, Consumer, PartitionAssignor, Producer, TokenSource
+from odradek.client import Admin, Connector, Consumer, PartitionAssignor, Producer, TokenSource, TopicPartition
 from odradek.streams.settings import CLIENT_ID, StreamsSettings
 
 if TYPE_CHECKING:
@@ -39,6 +39,8 @@ class Environment:
     isolates_workers: bool = False
     # Every task commits these values with its offsets. The owner of the instance may add some at any time.
     offset_values: dict[str, int] = field(default_factory=dict, compare=False)
+    # Where to start in partitions without a committed offset. The application accounts for the earlier records.
+    start_offsets: Mapping[TopicPartition, int] = field(default_factory=dict, compare=False)
 
     def now_ms(self) -> int:
         """The wall-clock time."""

@@ -24,6 +24,8 @@ FIRST_COUNT: Final = "parts"
 SKIPPED: Final = "skipped"
 # 1 once the task has started from an offset without metadata. A tool sets such an offset, whereas a restore keeps the metadata.
 RESET: Final = "offset:reset"
+# The offset from `Environment.start_offsets` at which a task has started. An operator that acts on it removes it.
+GIVEN_START: Final = "offset:given"
 # The default of the broker's `offset.metadata.max.bytes`, before Base64.
 _BYTES_MAX: Final = 4_096 // 4 * 3
 

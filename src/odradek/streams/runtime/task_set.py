@@ -30,7 +30,7 @@ from odradek.streams.runtime.growth_guard import GrowthGuard
 from odradek.streams.runtime.input_queues import by_partition
 from odradek.streams.runtime.internal_topics import report_incompatibility
 from odradek.streams.runtime.membership import Membership, TaskAssignment
-from odradek.streams.runtime.offset_metadata import FIRST_COUNT, SKIPPED, decode_offset_metadata
+from odradek.streams.runtime.offset_metadata import FIRST_COUNT, GIVEN_START, SKIPPED, decode_offset_metadata
 from odradek.streams.runtime.partitioner_check import PartitionerCheck
 from odradek.streams.runtime.running_task import RunningTask
 from odradek.streams.runtime.state_directory import StateDirectory
@@ -215,6 +215,8 @@ class TaskSet:
         for topic in sorted({one.topic for one in partitions} - self._first_counts.keys()):
             if self._reset_policy(task_id, topic) == "latest":
                 self._first_counts[topic] = await self._first_count(topic)
+        given = self._clients.environment.start_offsets
+        self._start_offsets |= {partition: given[partition] for partition in partitions if partition in given}
         by_time: dict[int, list[TopicPartition]] = {}
         for partition in sorted(partitions - committed.keys() - self._start_offsets.keys()):
             by_time.setdefault(self._reset_timestamp(task_id, partition), []).append(partition)
@@ -279,6 +281,9 @@ class TaskSet:
         committed = task.committed.get(partition)
         position = self._start_offsets[partition] if committed is None else committed.offset
         self._completeness.on_started(partition, position, task.core.context.offset_metadata)
+        if committed is None and partition in self._clients.environment.start_offsets:
+            task.core.context.offset_metadata[GIVEN_START] = position
+            return
         starts_late = committed is None and position > 0 and self._reset_policy(task.id, partition.topic) == "earliest"
         if starts_late or (committed is not None and partition in task.state.trimmed_sources):
             self._completeness.note(partition, Cause.DELETED)

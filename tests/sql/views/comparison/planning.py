@@ -54,7 +54,10 @@ class Planned:
         return Source(source.name, "STREAM", Schema((*values, headers)), source.name, FormatSpec("NONE"), FormatSpec("JSON"))
 
     def application(self, name, settings=None):
-        return self.plans[name].build(name, DEFAULTS.streams | (settings or {}), self._environment, log=lambda _: None).app
+        return self.build(name, settings).app
+
+    def build(self, name, settings=None):
+        return self.plans[name].build(name, DEFAULTS.streams | (settings or {}), self._environment, log=lambda _: None)
 
     def rows(self, name, records, offset_metadata):
         """The rows that remain when the view's topic is compacted."""

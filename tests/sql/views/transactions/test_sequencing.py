@@ -2,13 +2,14 @@
 
 import os
 import random
+from itertools import accumulate
 
 import pytest
 
 from odradek.changes.reader import FILL_MARK, REPAIR_HEADER
 from odradek.changes.transactions import UNSETTLED_HEADER, unsettled_text
 from odradek.client import Header, TopicPartition
-from odradek.sql.views import scheduling
+from odradek.sql.views import copied_rows, scheduling
 from odradek.sql.views.transactions import gate, queues, sequencer
 from tests.sampling import random_seed
 from tests.sql.views.transactions import workload
@@ -29,6 +30,11 @@ def play(seed, faults):
     last_boundary = max((index for index in range(position) if records[index][0] == LOG), default=0)
     view = Simulation(query, rng, history_ms=rng.randint(0, last_boundary * 2_000))
     view.write(records[:position])
+    if "copies" in faults:
+        # The source reports a time only when Kafka has all of the transactions that began before it.
+        delivered = max(end for end in accumulate(map(len, [snapshot, *batches])) if end <= position)
+        history_ms = rng.choice([delivered, rng.randint(0, delivered)]) * 2_000
+        view.start_from_copies(history_ms, history_ms - rng.choice([0, 50_000]))
     stored = position
     while position < len(records):
         sent = records[position : position + rng.randint(1, 20)]
@@ -55,13 +61,35 @@ def play(seed, faults):
 
 @pytest.mark.parametrize("has_small_batches", [False, True])
 @pytest.mark.parametrize("faults", ["none", "kills", "compaction", "retention", "markers compaction retention"])
-def test_view_publishes_only_results_of_commits_in_order(faults, has_small_batches, monkeypatch):
+@pytest.mark.parametrize("start", ["topics", "copies"])
+def test_view_publishes_only_results_of_commits_in_order(start, faults, has_small_batches, monkeypatch):
     if has_small_batches:
+        monkeypatch.setattr(copied_rows, "SLICE_ROWS", 2)
         monkeypatch.setattr(scheduling, "ROWS_PER_RUN", 3)
         monkeypatch.setattr(sequencer, "BATCH_EVENTS", 4)
         monkeypatch.setattr(gate, "STEP_BYTES", 1)
     for seed in range(random_seed(), random_seed() + HISTORIES):
-        play(seed, faults)
+        play(seed, f"{start} {faults}")
+
+
+@pytest.mark.parametrize("later_count", [0, 2])
+def test_repeated_transactions_from_before_the_start_are_not_shown(later_count):
+    results, (snapshot, *batches) = capture(TOTAL, [RAISE] * (6 + later_count))
+    view = Simulation(TOTAL, random.Random(0))
+    view.write(snapshot + [record for batch in batches[:5] for record in batch])
+    view.start_from_copies(view.now_ms, view.now_ms - 15_000)
+    view.settle()
+    view.write(record for batch in batches[5:-1] for record in batch)
+    assert view.settle() == CAUGHT_UP
+    view.is_unsettled = True
+    for batch in batches[:-1]:
+        view.write(batch)
+        view.settle()
+    view.is_unsettled = False
+    assert view.settle() == CAUGHT_UP
+    view.write(batches[-1])
+    assert view.settle() == CAUGHT_UP
+    workload.check_order(view.results, results, TOTAL)
 
 
 def started(count=2):

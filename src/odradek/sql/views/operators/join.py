@@ -84,6 +84,10 @@ class Join(Operator):
         side, cursor, groups = job
         own, other = self._sides[side], self._sides[1 - side]
         prefix = other.entries.prefix
+        if len(groups) >= _CHANGES_PER_JOB // 2 and not other.entries.synced().scan(prefix, prefix + END, 1):
+            # The first table of a backfill has nothing to match.
+            self._store(side, groups)
+            return 0
         if own.order is None:
             ranges = [(prefix + key, prefix + key + END) for key in groups]
         else:

@@ -9,6 +9,7 @@ from typing import Final, NamedTuple, final
 import msgspec
 
 from odradek.client import TopicPartition
+from odradek.sql.views.bulk_start import Skipped
 from odradek.sql.views.encoding import typed_decoder
 from odradek.sql.views.state import Section
 from odradek.sql.views.transactions import items
@@ -43,7 +44,7 @@ class ArrivalState(msgspec.Struct, array_like=True):
     """The times are record timestamps."""
 
     tables: dict[int, TableState] = {}
-    # The offset of the last repartition record.
+    # The number of the last arrival.
     received: int = -1
     cursor: Cursor = msgspec.field(default_factory=Cursor)
     # These describe the transaction topic: its next offset, its last record, and a gap that no END has followed yet.
@@ -83,8 +84,12 @@ class Arrivals:
             self.lanes[step][partition] = Lane(Queue(self._chunks, (step, partition), state.cursor, _decode_events), state)
         return self.lanes[step][partition]
 
+    def number_of(self, offset: int) -> int:
+        """Number the arrival of a repartition record. One that has bypassed the topic has no offset."""
+        return max(offset, self.state.received + 1)
+
     def oldest(self) -> int | None:
-        """The repartition offset of the oldest queued item."""
+        """The arrival of the oldest queued item."""
         arrivals = [queue.arrival for lanes in self.lanes.values() for queue, _ in lanes.values() if queue.first]
         return min(arrivals + [self.commits.arrival] * bool(self.commits.first), default=None)
 
@@ -110,6 +115,11 @@ class Arrivals:
                 if partition.topic == topic and end > (state := self._lane(step, partition.partition).state).next_offset:
                     state.next_offset = end
                     self.note_gap(step, written_ms)
+
+    def add_skipped(self, arrival: int, step: int, skipped: Skipped) -> None:
+        self.state.received = arrival
+        self._lane(step, skipped.partition).state.next_offset = skipped.offset
+        self.note_gap(step, skipped.history_ms)
 
     def add_events(self, arrival: int, step: int, batch: Events) -> None:
         self.state.received = arrival
@@ -153,6 +163,8 @@ class Arrivals:
             harmless = 0 if state.is_in_transaction and one.counts is None else 1
             if state.next_offset is None or one.offset - state.next_offset > harmless:
                 state.gap_ms = one.written_ms
+            if one.transaction == items.UNRECOGNIZABLE:
+                state.gap_ms = one.written_ms + 1
             if one.counts is not None and (one.counts or one.is_unsettled or state.gap_ms is not None):
                 commits.append(Commit(one.transaction, state.boundary_ms, one.source_ms, one.counts, one.is_unsettled, state.gap_ms))
                 state.gap_ms = None

@@ -12,7 +12,7 @@ from odradek.client import TopicPartition
 class Fence:
     """The server sets `ends` to the end offsets that the task has reached. Until then, it can set `obstacle` to what it waits for."""
 
-    # What the sequencer had received before the request: the last repartition offset, and the timestamps of its `Arrivals`.
+    # What the sequencer had received before the request: the last arrival, and the timestamps of its `Arrivals`.
     requested_at: int
     boundary_ms: int
     copied_ms: int

@@ -42,7 +42,7 @@ class Gate:
         assert view.fences.request is not None, "the server answers fences"
         self._node, self._context, self._publish = node, node.context, publish
         self._topics = {step.number + 1: step.source.topic for step in view.plan.steps if isinstance(step, ReadStep)}
-        self._sequencer = Sequencer(state, self._topics, log.history_ms, view.fences.request)
+        self.sequencer = Sequencer(state, self._topics, log.history_ms, view.fences.request)
         self._decode_key = row_decoder(column.type for column in view.plan.schema.keys)
         self._decode_values = row_decoder(column.type for column in view.plan.schema.values)
         # The unpublished changes by packed key: those of this Kafka transaction, and the earlier ones.
@@ -60,20 +60,21 @@ class Gate:
         self._poll: Schedule | None = None
         self.is_due = True
 
-    def receive(self, arrival: int, step: int, data: bytes) -> int:
+    def receive(self, offset: int, step: int, data: bytes) -> int:
         """Queue the value of a repartition record, and return the number of its items."""
         self.is_due = True
+        arrival = self.sequencer.arrivals.number_of(offset)
         if step not in self._topics:
-            self._sequencer.arrivals.add_boundaries(arrival, boundaries := _decode_boundaries(data))
+            self.sequencer.arrivals.add_boundaries(arrival, boundaries := _decode_boundaries(data))
             return len(boundaries)
         (batch,) = _decode_events(data)
-        self._sequencer.arrivals.add_events(arrival, step, batch)
+        self.sequencer.arrivals.add_events(arrival, step, batch)
         return len(batch.events)
 
     def take(self) -> list[tuple[int, bytes, Any]]:
         """Return the next items of the table steps. Call this only while all steps are idle."""
-        batch = self._sequencer.take()
-        self.is_due = self._sequencer.has_more
+        batch = self.sequencer.take()
+        self.is_due = self.sequencer.has_more
         self._is_at_point = batch.ends_at_point or (self._is_at_point and not batch.items)
         return batch.items
 
@@ -101,11 +102,11 @@ class Gate:
             self.is_releasing = self._has_stored = False
             if next(steps := self._release(), False):
                 self._node.long_flush = steps
-        self._sequencer.save()
+        self.sequencer.save()
         if (flags := pack((self._is_at_point, self._has_result))) != self._saved_flags:
             self._flags.writes[self._flags.prefix] = self._saved_flags = flags
         self._watch()
-        return self._sequencer.is_behind
+        return self.sequencer.is_behind
 
     def _release(self) -> Iterator[bool]:
         stored, size_bytes = self._stored, 0
@@ -120,7 +121,7 @@ class Gate:
 
     def _watch(self) -> None:
         """Keep the task running while something waits, and report what that is."""
-        sequencer, now_ms = self._sequencer, self._context.now_ms()
+        sequencer, now_ms = self.sequencer, self._context.now_ms()
         oldest, arrived = sequencer.arrivals.oldest(), sequencer.arrivals.state
         is_waiting = oldest is not None or not sequencer.is_exact
         if self._waiting_since_ms is None or (oldest != self._oldest and sequencer.is_exact):
@@ -139,7 +140,7 @@ class Gate:
             warning = f"{NO_COMMIT_YET} It waits for {sequencer.obstacle()}."
         elif is_waiting and waited_ms >= _WARNING_AFTER_MS and not warning:
             warning = f"The view shows an earlier commit of the database. It waits for {sequencer.obstacle()}."
-        note_waiting(self._context, oldest, warning)
+        note_waiting(self._context, oldest, arrived.received, warning)
 
     def _on_poll(self, now_ms: int) -> None:
         self.is_due = True

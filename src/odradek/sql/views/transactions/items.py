@@ -7,6 +7,9 @@ from typing import Any, Final, NamedTuple
 # The input that these items are addressed to. Boundaries name the result step, and events their table step.
 SEQUENCED: Final = -1
 
+# The id in the END record of a transaction that may repeat one from before the view's start.
+UNRECOGNIZABLE: Final = ""
+
 # The kinds of event.
 CHANGE: Final = 0
 TOMBSTONE: Final = 1

@@ -31,7 +31,7 @@ class Queue(Generic[T]):
     def __init__(self, chunks: Section, name: object, cursor: Cursor, decode: Callable[[bytes], tuple[int, str, list[T]]]) -> None:
         self._chunks, self._prefix, self._cursor, self._decode = chunks, chunks.prefix + pack(name), cursor, decode
         self.first: T | None = None
-        # The offset of the repartition record that had the first item, and the text that came with it.
+        # The number of the arrival that had the first item, and the text that came with it.
         self.arrival, self.note = 0, ""
         self._items: list[T] = []
         self._load()

@@ -20,8 +20,11 @@ from odradek.sql.views.transactions.items import SEQUENCED, Boundary, Event, Eve
 from odradek.streams.errors import FatalError
 from odradek.streams.processors.node import NodeContext
 from odradek.streams.records import RawRecord
+from odradek.streams.runtime.offset_metadata import GIVEN_START
 
 _EVENTS_PER_ITEM: Final = 512
+# The database's time up to which the view has not seen the ids of transactions, and so cannot recognize a repeated one.
+_SKIPPED_UNTIL: Final = "view:skipped-until"
 # A header converter may write JSON.
 _FILL_VALUES: Final = (FILL_MARK.encode(), f'"{FILL_MARK}"'.encode())
 # A row that is marked as the first can also be the last of its table.
@@ -43,7 +46,7 @@ class EventReader(ChangeTableReader):
     def _read(self, records: Iterable[RawRecord]) -> None:
         for record in records:
             try:
-                key, row, (timestamp_ms, position, partition, offset), tag = self._rows.read(record)
+                key, row, (timestamp_ms, position, partition, offset), tag = self._rows.read(record, self._decoder.decode(record))
                 origin = self._origin(record, self._rows.event)
             except FormatError as error:
                 self._skip(record, error)
@@ -95,8 +98,13 @@ class BoundaryReader:
 
     def __init__(self, view: View, node: NodeContext, log: TransactionLog) -> None:
         self._log, self._result = log, view.plan.steps[-1]
+        self._history_ms = max(log.history_ms, view.start.history_ms)
+        self._offset_metadata = node.context.offset_metadata
         self._exchange = Exchange(view, node, is_reader=True)
-        self._decode = view.env.formats.part_reader(log.format, log.topic, False)
+        decode = view.env.formats.part_reader(log.format, log.topic, False)
+        self._decoder = view.decoding.open(
+            log.topic, node.context.partition, log.format.name, lambda record: decode(record.value or b"", record.headers)
+        )
         reads = (step for step in view.plan.steps if isinstance(step, ReadStep))
         # A table step follows the step that reads its topic.
         self._collections = {step.number + 1: log.collections[step.source.topic] for step in reads}
@@ -108,8 +116,11 @@ class BoundaryReader:
     def flush(self) -> None:
         """Nothing is buffered."""
 
+    def close(self) -> None:
+        self._decoder.close()
+
     def _boundary(self, record: RawRecord) -> Boundary | None:
-        is_history = record.timestamp_ms <= self._log.history_ms
+        is_history = record.timestamp_ms <= self._history_ms
         if record.partition == 0:
             try:
                 return self._parsed(record, is_history=is_history)
@@ -126,11 +137,15 @@ class BoundaryReader:
         return None
 
     def _parsed(self, record: RawRecord, *, is_history: bool) -> Boundary:
-        _, value = self._decode(record.value or b"", record.headers)
-        counts = None
+        _, value = self._decoder.decode(record)
+        counts, source_ms = None, int(value.get("ts_ms") or 0)
         if value["status"] != "BEGIN":
+            if self._offset_metadata.pop(GIVEN_START, None) is not None:
+                self._offset_metadata[_SKIPPED_UNTIL] = source_ms if is_history else source_ms - 1
+            elif 0 < source_ms <= self._offset_metadata.get(_SKIPPED_UNTIL, 0):
+                return Boundary(record.offset, record.timestamp_ms, items.UNRECOGNIZABLE, source_ms, {}, True)
             listed = {one["data_collection"]: int(one["event_count"]) for one in value["data_collections"] or ()}
             counts = {step: 0 if is_history else listed[name] for step, name in self._collections.items() if name in listed}
         marks = (header.value.decode() for header in record.headers if header.key == UNSETTLED_HEADER and header.value)
         is_held = any(is_unsettled(text.strip('"'), self._log.collections) for text in marks)
-        return Boundary(record.offset, record.timestamp_ms, transaction_id(value["id"]), int(value.get("ts_ms") or 0), counts, is_held)
+        return Boundary(record.offset, record.timestamp_ms, transaction_id(value["id"]), source_ms, counts, is_held)

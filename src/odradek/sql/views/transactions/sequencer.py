@@ -21,14 +21,16 @@ from odradek.sql.views.operators.change_table import VERSIONS_KEY
 from odradek.sql.views.state import TaskSection, ViewState
 from odradek.sql.views.transactions.arrivals import Arrivals, ArrivalState, Lane
 from odradek.sql.views.transactions.fence import Fence
-from odradek.sql.views.transactions.items import FILLED, Commit, Event
+from odradek.sql.views.transactions.items import FILLED, UNRECOGNIZABLE, Commit, Event
 from odradek.sql.views.transactions.queues import FinishedTransactions
 
 BATCH_EVENTS: Final = 8_192
 # Wide rows count as several events, so that a batch's memory stays bounded.
 _BYTES_PER_EVENT: Final = 256
+# Less than the number of any arrival, and than the -1 that stands for none.
+_NO_FENCE: Final = -2
 # With LogAppendTime, the timestamps of two topics come from different clocks.
-_CLOCK_SKEW_MS: Final = 1_000
+CLOCK_SKEW_MS: Final = 1_000
 
 
 class Batch(NamedTuple):
@@ -67,13 +69,14 @@ class Sequencer:
         self.arrivals = Arrivals(self._state.arrivals, state.section(0, TaskSection.QUEUED), topics)
         self._finished = FinishedTransactions(state.section(0, TaskSection.FINISHED), state.section(0, TaskSection.FINISHED_ORDER))
         self._rewound = sum(lane.state.is_rewound for lanes in self.arrivals.lanes.values() for lane in lanes.values())
-        # Repartition offsets. The last fence proves that whatever existed when `_fenced` arrived has arrived by `_fence_end`.
-        self._fenced = self._fence_end = -2
+        # Numbers of arrivals. The last fence proves that whatever existed when `_fenced` arrived has arrived by `_fence_end`.
+        self._fenced = self._fence_end = _NO_FENCE
         # The newest doubtful item, and how far the queues must be emptied, which a fence after that item determines.
         self._doubted_at = self.arrivals.state.received
         self._target: int | None = None
         self._fence: Fence | None = None
         self._budget = 0
+        self._is_loading = False
         # Transactions whose events have to wait. This saves lookups.
         self._later: set[str] = set()
         self._versions: set[tuple[int, str]] = set()
@@ -92,6 +95,12 @@ class Sequencer:
     def is_behind(self) -> bool:
         """Whether the last point lacks more than the transactions whose END records are still queued or to come."""
         return not self.is_exact or self._state.point_number != self._state.number
+
+    def set_loading(self, *, is_loading: bool) -> None:
+        """There is no point during a load. Its rows can be newer than the queued events, so only a later fence proves one."""
+        self._is_loading = is_loading
+        self._fence, self._fenced = None, _NO_FENCE
+        self._doubt(self.arrivals.state.received)
 
     def take(self) -> Batch:
         """Return the next items, up to the last point among them if there is one."""
@@ -119,7 +128,7 @@ class Sequencer:
         state, arrival = self._state, self.arrivals.commits.arrival
         if commit.is_unsettled or commit.gap_ms is not None:
             self._doubt(arrival)
-        if self._finished.number_of(commit.transaction, commit.source_ms) is not None:
+        if commit.transaction != UNRECOGNIZABLE and self._finished.number_of(commit.transaction, commit.source_ms) is not None:
             return True
         state.horizon_ms = max(state.horizon_ms, commit.gap_ms or 0)
         self._later.discard(commit.transaction)
@@ -139,7 +148,7 @@ class Sequencer:
     def _may_have_lost(self, step: int, commit: Commit) -> bool:
         """Without a gap, the connector has yet to write the missing events, as after a kill."""
         gap_ms = self.arrivals.state.tables[step].gap_ms
-        return gap_ms is not None and commit.begin_ms <= gap_ms + _CLOCK_SKEW_MS
+        return gap_ms is not None and commit.begin_ms <= gap_ms + CLOCK_SKEW_MS
 
     def _drain(self, step: int, commit: Commit | None) -> None:
         """Take a table's events until each partition has one of a later transaction."""
@@ -189,6 +198,8 @@ class Sequencer:
 
     def _is_at_point(self) -> bool:
         state = self._state
+        if self._is_loading:
+            return False
         if state.has_doubt and self._target is not None and not (self.arrivals.has_open_snapshot() or self.arrivals.has_open_delete()):
             state.has_doubt = (oldest := self.arrivals.oldest()) is not None and oldest <= self._target
         if is_at_point := self.is_exact and not state.counts:
@@ -213,6 +224,8 @@ class Sequencer:
 
     def obstacle(self) -> str:
         """What the next point waits for."""
+        if self._is_loading:
+            return "its tables to be loaded"
         if self._fence is not None and self._fence.obstacle:
             return self._fence.obstacle
         if self._state.has_doubt and self.arrivals.has_open_snapshot():
