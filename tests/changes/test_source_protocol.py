@@ -5,7 +5,7 @@ import pytest
 from odradek.changes.catalog import Catalog, CatalogProgress, CatalogSource, SourcePhase, TableStatus, catalog_record
 from odradek.changes.readability import Action, Condition, Reader, SourceReport, TableReport, action_of, decide, source_report
 from odradek.changes.source_state import MARKS_MAX, Mark, SourceState, TableFacts
-from odradek.client.consumer.core.offsets import OffsetAndMetadata
+from odradek.client.admin.core.offset_calls import Committed
 from odradek.client.history.source_groups.heartbeats import Heartbeat, report_of_earlier_release
 from odradek.client.history.source_groups.status import status_report
 
@@ -103,4 +103,4 @@ def test_only_a_later_heartbeat_of_release_0_4_overrides_the_catalog():
     ],
 )
 def test_the_text_of_a_status_counts_only_if_release_0_4_has_written_it(offset, reason, condition):
-    assert status_report("app.t", OffsetAndMetadata(offset, reason)).condition is condition
+    assert status_report("app.t", Committed(offset, None, reason)).condition is condition

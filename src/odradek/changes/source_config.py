@@ -8,6 +8,7 @@ from typing import Final, NamedTuple
 from urllib.parse import urlencode
 from zlib import crc32
 
+from odradek.changes.channels import default_transaction_topic
 from odradek.changes.database_url import MYSQL as MYSQL
 from odradek.changes.database_url import POSTGRESQL as POSTGRESQL
 from odradek.changes.database_url import DatabaseUrl as DatabaseUrl
@@ -82,7 +83,7 @@ def source_config(
         "topic.creation.default.replication.factor": str(replicas),
         "topic.creation.default.max.message.bytes": str(RECORD_BYTES_MAX),
         "topic.creation.groups": "transactions",
-        "topic.creation.transactions.include": _escaped(f"{prefix}.transaction"),
+        "topic.creation.transactions.include": _escaped(default_transaction_topic(prefix)),
         "topic.creation.transactions.retention.bytes": str(TRANSACTION_BYTES_MAX),
         "topic.creation.transactions.segment.bytes": str(_TRANSACTION_SEGMENT_BYTES),
         "producer.override.compression.type": "lz4",

@@ -14,12 +14,13 @@ import msgspec
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from odradek.changes.channels import REPAIR_HEADER
 from odradek.changes.differences import Cause, tag_of
 from odradek.changes.envelopes import MESSAGE, NO_PART, TRUNCATE, JsonParts, Part
 from odradek.changes.keys import written_identity
 from odradek.changes.order import PARTITION, TIMESTAMP, supersedes
 from odradek.changes.placeholders import DEFAULT_PLACEHOLDER, Placeholder
-from odradek.changes.reader import REPAIR_HEADER, Change, ChangeReader
+from odradek.changes.reader import Change, ChangeReader
 from odradek.iceberg.event_columns import stored_row
 from odradek.iceberg.registered_keys import DecodedKey
 from odradek.iceberg.registered_values import CHUNK_RECORDS, ORIGINALS

@@ -8,10 +8,10 @@ from decimal import Decimal
 import numpy as np
 import pytest
 
+from odradek.changes.channels import REPAIR_HEADER
 from odradek.changes.missing_values import MissingValue
 from odradek.changes.order import supersedes
 from odradek.changes.placeholders import UNAVAILABLE_VALUE
-from odradek.changes.reader import REPAIR_HEADER
 from odradek.changes.versions import Versions
 from odradek.client import ConsumerRecord
 from odradek.records.record import Header

@@ -20,7 +20,7 @@ from contextlib import asynccontextmanager, closing
 from typing import Any, Final, NamedTuple
 
 from odradek.base.identifiers import TopicPartition
-from odradek.changes.reader import REPAIR_HEADER
+from odradek.changes.channels import REPAIR_HEADER
 from odradek.client.consumer.consumer import Consumer
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
 from odradek.client.producer.core.partitioner import partition_of_key

@@ -17,7 +17,7 @@ from functools import partial
 from typing import Any, Final, final
 
 from odradek.changes.catalog import ROW_KEY
-from odradek.changes.reader import REPAIR_HEADER
+from odradek.changes.channels import REPAIR_HEADER
 from odradek.connect.connectors.cdc.capture import WholeTable
 from odradek.connect.connectors.cdc.envelope import ChangeEvents, UnconvertibleValue, Values
 from odradek.connect.connectors.cdc.incremental import UnreadableTable

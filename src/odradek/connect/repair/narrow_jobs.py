@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final, final
 
-from odradek.changes.reader import FILL_MARK
+from odradek.changes.channels import FILL_MARK
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
 from odradek.connect.connectors.cdc.incremental import Window
 from odradek.connect.connectors.cdc.signals import Progress

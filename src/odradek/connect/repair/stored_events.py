@@ -8,9 +8,9 @@ from contextlib import suppress
 from hashlib import blake2b
 from typing import Any, Final, final
 
+from odradek.changes.channels import NEW_KEY_HEADER, REPAIR_HEADER
 from odradek.changes.differences import is_same_key
-from odradek.changes.key_changes import NEW_KEY_HEADER, new_key_value
-from odradek.changes.reader import REPAIR_HEADER
+from odradek.changes.key_changes import new_key_value
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
 from odradek.connect.connectors.cdc.capture import Shape
 from odradek.connect.connectors.cdc.envelope import table_topic

@@ -12,7 +12,8 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import final
 
-from odradek.changes.transactions import ALL_TOPICS, UNSETTLED_HEADER, unsettled_text
+from odradek.changes.channels import UNSETTLED_HEADER
+from odradek.changes.transactions import ALL_TOPICS, unsettled_text
 from odradek.client.admin.admin import Admin
 from odradek.client.errors import ClientError
 from odradek.client.history.source_groups.status import read_reasons, write_reason

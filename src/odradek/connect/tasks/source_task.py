@@ -263,7 +263,7 @@ class SourceTask:
     async def send(self, records: Sequence[ConnectRecord]) -> None:
         if not records:
             return
-        if self._outlet.batches is not None and self._source.captures_tables and self._writing.can_write_together:
+        if self._outlet.batches is not None and getattr(self._source, "captures_tables", False) and self._writing.can_write_together:
             await self._send_by_topic(self._outlet.batches, records)
         else:
             await self._send_in_order(records)

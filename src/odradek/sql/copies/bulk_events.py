@@ -15,10 +15,11 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from odradek.changes.channels import REPAIR_HEADER
 from odradek.changes.differences import is_same_key
 from odradek.changes.envelopes import DELETE, ROW_OPERATIONS, SCHEMAS_CACHED, field_type
 from odradek.changes.order import POSITION_MAX, Stamp, log_position
-from odradek.changes.reader import REPAIR_HEADER, ROUTED_KEY, ChangeReader, table_version
+from odradek.changes.reader import ROUTED_KEY, ChangeReader, table_version
 from odradek.changes.versions import TableVersion
 from odradek.client import ConsumerRecord
 from odradek.records.record import Header

@@ -6,8 +6,8 @@ from itertools import accumulate
 
 import pytest
 
-from odradek.changes.reader import FILL_MARK, REPAIR_HEADER
-from odradek.changes.transactions import UNSETTLED_HEADER, unsettled_text
+from odradek.changes.channels import FILL_MARK, REPAIR_HEADER, UNSETTLED_HEADER
+from odradek.changes.transactions import unsettled_text
 from odradek.client import Header, TopicPartition
 from odradek.sql.views import copied_rows, scheduling
 from odradek.sql.views.transactions import gate, queues, sequencer

@@ -14,7 +14,7 @@ from odradek.base.identifiers import TopicPartition
 from odradek.changes.readability import Condition, TableReport, difference_warning
 from odradek.changes.transactions import is_unsettled
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.admin.core.offset_calls import CommitOffsets
+from odradek.client.admin.core.offset_calls import CommitOffsets, Committed
 from odradek.client.connection.requester import Deadline
 from odradek.client.consumer.core.offsets import OffsetAndMetadata
 from odradek.client.errors import BrokerError
@@ -46,7 +46,7 @@ def missing_table_reason(connector: str) -> str:
     return f"{_FAILURE_PREFIX}{connector} no longer captures that table, which was dropped, renamed or excluded"
 
 
-def status_report(topic: str, status: OffsetAndMetadata | None) -> TableReport:
+def status_report(topic: str, status: Committed | None) -> TableReport:
     if status is None or not status.metadata:
         return TableReport(topic)
     condition = _CONDITIONS.get(status.offset) or _condition_of_earlier_release(status.metadata)
@@ -62,7 +62,7 @@ async def has_offsets_topic(admin: AdminClient) -> bool:
     return (await admin.describe_topics([_OFFSETS_TOPIC])).topics[_OFFSETS_TOPIC].error_code != ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
 
 
-async def _read_statuses(admin: AdminClient, topics: Collection[str]) -> dict[str, OffsetAndMetadata | None]:
+async def _read_statuses(admin: AdminClient, topics: Collection[str]) -> dict[str, Committed | None]:
     if not topics or not await has_offsets_topic(admin):
         return {}
     groups = (await admin.committed_offsets([topic + GROUP_SUFFIX for topic in topics])).all()

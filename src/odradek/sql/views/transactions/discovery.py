@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from odradek.changes.reader import REPAIR_HEADER
+from odradek.changes.channels import REPAIR_HEADER, default_transaction_topic
 from odradek.changes.transactions import collection_of
 from odradek.client import ConsumerRecord, partition_of_key
 from odradek.sql.catalog.model import Source
@@ -46,7 +46,7 @@ def find_transaction_log(plan: ViewPlan, topic: str | None, facts: Facts) -> Tra
     origins = {one.topic: _origin(one, facts.formats, newest) for one in sources}
     if len(prefixes := sorted({one.prefix for one in origins.values()})) > 1:
         raise SqlError(f"{_OPTION} needs the tables of one connector, but these come from {' and '.join(prefixes)}.")
-    topic = topic or f"{prefixes[0]}.transaction"
+    topic = topic or default_transaction_topic(prefixes[0])
     if (info := facts.topic(topic)) is None:
         hint = f"{_ENABLE} If the topic has another name, set TRANSACTION_TOPIC."
         raise SqlError(f"{_OPTION} needs transaction metadata, but the topic {topic} does not exist.", hint=hint)

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final, final
 
-from odradek.changes.reader import FILL_MARK, REPAIR_HEADER
-from odradek.changes.transactions import UNSETTLED_HEADER, collection_of, is_unsettled, transaction_id
+from odradek.changes.channels import FILL_MARK, REPAIR_HEADER, UNSETTLED_HEADER
+from odradek.changes.transactions import collection_of, is_unsettled, transaction_id
 from odradek.sql.catalog.model import Source
 from odradek.sql.errors import FormatError
 from odradek.sql.views.encoding import pack
