@@ -306,6 +306,10 @@ def test_an_odd_value_fails_only_the_reads_of_its_column(platform):
         sql.execute(f"CREATE MATERIALIZED VIEW odd_days AS {infinite.format('odd.t')}")
         sql.execute("REFRESH MATERIALIZED VIEW odd_days")
         assert outcome(sql, "SELECT day, first FROM odd_days") == [("infinity", "-infinity")]
+        for query in ("SELECT * FROM odd_days", "SELECT count(*) FROM odd.t"):
+            with sql.execute(query) as result:
+                result.fetchall()
+                assert "may differ" not in str(result.warnings)
         with psycopg.connect(host="127.0.0.1", port=platform.postgres_port, user="tester", dbname="standard", autocommit=True) as port:
             for is_binary in (False, True):
                 for query in (infinite.format("odd.t"), "SELECT * FROM odd_days"):

@@ -8,7 +8,7 @@ from typing import Any
 
 from odradek.sql.catalog.catalog import PersistentQuery
 from odradek.sql.catalog.model import Source
-from odradek.sql.catalog.plan import QueryPlan
+from odradek.sql.catalog.plan import QueryPlan, Read
 from odradek.sql.planner.environment import Environment, TopicHistory
 from odradek.sql.planner.processing_log import ProcessingFailure
 from odradek.sql.syntax.statements import CreateView
@@ -52,7 +52,10 @@ class ViewQueryPlan(QueryPlan):
         log: Callable[[ProcessingFailure], None],
         staging_topic: str | None = None,
     ) -> RunnableView:
-        return build_view(self.view, self.sink, self.partitions, application_id, settings, env, log=log, staging_topic=staging_topic)
+        runnable = build_view(self.view, self.sink, self.partitions, application_id, settings, env, log=log, staging_topic=staging_topic)
+        tables = [step.source for step in self.root.walk() if isinstance(step, Read)]
+        runnable.app.topology().cataloged_topics.update(table.topic for table in tables if table.upstream is not None)
+        return runnable
 
 
 def view_plan_of(query: PersistentQuery) -> ViewQueryPlan:

@@ -195,7 +195,7 @@ class Worker:
         """The stack closes the tasks, aborts the transaction, and only then leaves the group."""
         watch = TableWatch(admin, self._clients.environment.now_ms, _warn_of_table)
         if tables := self.topology.table_topics():
-            await watch.add_topics(tables)
+            await watch.add_topics(tables, self.topology.cataloged_topics)
             self._spawn(stack, watch.run())
         if self.topology.global_stores:
             reader = await self._start_reader(stack, admin, "global")

@@ -49,6 +49,8 @@ class Topology:
         self.global_stores: set[str] = set()
         # The repartition topics that records may bypass within a worker; see `runtime.handover`.
         self.bypassed_topics: set[str] = set()
+        # The table topics whose source's catalog the SQL engine follows, so that the workers need not check their source.
+        self.cataloged_topics: set[str] = set()
         # Repartition topics without the application ID, with their partition count if that is fixed.
         self.internal_topics: dict[str, int | None] = {}
         # Stores that are restored from a source topic and have no changelog of their own.
