@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import re
 from collections.abc import Iterator, Mapping
 from typing import Final
 
@@ -19,11 +20,12 @@ from odradek.sql.errors import SqlError
 from odradek.sql.formats.adaptation import declarable
 from odradek.sql.formats.schema_types import standard_type_of
 from odradek.sql.planner.database_tables import unused_former_tables
-from odradek.sql.types.sql_types import STRING, SqlType, StructType
+from odradek.sql.types.sql_types import STRING, DecimalType, SqlType, StructType
 
 # A command must fit in a record of 1 MiB.
 _COMMAND_BYTES_MAX: Final = 512 << 10
 _VERSION_LENGTH: Final = 16
+_DECIMAL: Final = re.compile(r"(?:numeric|decimal)\((?P<precision>[1-9][0-9]*), ?(?P<scale>[0-9]+)\)[ a-z]*", re.IGNORECASE)
 
 
 def table_version(table: CatalogTable) -> str:
@@ -94,7 +96,15 @@ def _columns(table: CatalogTable, types: Mapping[str, SqlType]) -> Iterator[Colu
         problem = column.problem
         if not problem and column.field not in types:
             problem = f"SQL has no type for {column.declaration}."
-        sql_type = types.get(column.field, STRING)
+        sql_type = _with_declared_precision(types.get(column.field, STRING), column.declaration)
         yield ColumnDefinition(column.name, column.field or column.name, str(sql_type), column.field in table.key, problem)
     if table.key == (ROW_KEY,):
         yield ColumnDefinition(ROW_KEY, ROW_KEY, str(STRING), True)
+
+
+def _with_declared_precision(sql_type: SqlType, declaration: str) -> SqlType:
+    """In an Avro schema, every decimal has at least 64 digits, which is more than DuckDB can compute with."""
+    declared = _DECIMAL.fullmatch(declaration)
+    if isinstance(sql_type, DecimalType) and declared and sql_type.scale == int(declared["scale"]) <= int(declared["precision"]):
+        return DecimalType(int(declared["precision"]), sql_type.scale)
+    return sql_type
