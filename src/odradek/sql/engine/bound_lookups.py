@@ -32,9 +32,9 @@ from odradek.sql.errors import SqlError
 from odradek.sql.results import Rows
 from odradek.sql.sources.database_reads import DatabaseReads
 from odradek.sql.syntax.expressions import Cast, ColumnRef, Comparison, Expression, Parameter
-from odradek.sql.syntax.queries import Query, Select
+from odradek.sql.syntax.queries import Query, Select, SourceRef
 from odradek.sql.types.schema import Column
-from odradek.sql.types.sql_types import Row, SqlType
+from odradek.sql.types.sql_types import BIGINT, DATE, INTEGER, STRING, Row, SqlType
 from odradek.sql.views.encoding import END
 from odradek.sql.views.indexes import value_encoder
 from odradek.streams.errors import StoreError
@@ -72,6 +72,8 @@ class _Clearance(NamedTuple):
     # None for a captured table, which is read from its copy.
     table: LocalTable | None
     health: object
+    # A copy may be in the middle of a repair until it has reached these offsets.
+    ready_offsets: Sequence[int] = ()
 
 
 @final
@@ -98,7 +100,7 @@ class BoundLookups:
     def bind(self, query: Query, settings: SqlSettings, pulls: TablePulls) -> BoundLookup | None:
         """The query must have succeeded with values for its parameters. Return None if it is not a lookup. Raises SqlError."""
         state = self.state
-        if not isinstance(query, Select) or query.emit or settings[OWN_WRITES] or settings[CATCH_UP_MS] > 0:
+        if not isinstance(query, Select) or not _may_bind(query, settings):
             return None
         conditions = conjuncts(query.where)
         unfiltered = replace(query, where=None)
@@ -114,22 +116,48 @@ class BoundLookups:
         usable = [index_id for index_id, columns in paths.items() if {column.name for column in columns} == slots.keys()]
         if not usable or len(slots) < len(conditions):
             return None
-        projection = pulls.projection(unfiltered, source)
+        return self._bound(unfiltered, source, settings, pulls, tuple(slots[column.name] for column in paths[usable[0]]), usable[0])
+
+    def _bound(
+        self, query: Select, source: Source, settings: SqlSettings, pulls: TablePulls, slots: tuple[Slot, ...], index_id: str | None
+    ) -> BoundLookup | None:
+        projection = pulls.projection(query, source)
         stored = [column.name for column in (*source.schema.keys, *source.schema.values)]
         positions = [stored.index(item.name) for item in projection.expressions if isinstance(item, ColumnRef) and item.name in stored]
         if len(positions) < len(projection.expressions):
             return None
         return BoundLookup(
-            state=state,
+            state=self.state,
             settings=settings,
             source=source,
-            slots=tuple(slots[column.name] for column in paths[usable[0]]),
-            index_id=usable[0],
+            slots=slots,
+            index_id=index_id,
             columns=projection.columns,
             project=picker(positions),
             names=[stored[position] for position in positions],
             limit=query.limit,
         )
+
+    def run_in_copy(self, query: Query, settings: SqlSettings, pulls: TablePulls, permissions: Permissions) -> Rows | None:
+        """Bind and run a lookup of one key in a captured table, which is otherwise an ad hoc query. Return None to decline."""
+        if not isinstance(query, Select) or not isinstance(query.source, SourceRef):
+            return None
+        catalog = self.state.catalog
+        source = catalog.sources.get(query.source.full_name)
+        if source is None or source.upstream is None or not _may_bind(query, settings) or not is_simple(query):
+            return None
+        if not allows(permissions.caller, AclOperation.READ, source.topic):
+            return None
+        try:
+            is_lookup = pull_source(query, catalog, pulls.functions, allows_schema=True) is source
+            key = pulls.only_key(query, source) if is_lookup else None
+            lookup = None if key is None else self._bound(replace(query, where=None), source, settings, pulls, (), None)
+        except SqlError:
+            return None
+        if key is None or lookup is None or not all(map(_is_plain_key, source.schema.keys, key)):
+            return None
+        rows = self.run(lookup, key, permissions)
+        return None if rows is None else Rows.of(lookup.columns, rows)
 
     def run(self, lookup: BoundLookup, values: Sequence[Any], permissions: Permissions) -> list[Row] | None:
         """`values` has a value of each slot's column, none of which is NULL. Return None to decline."""
@@ -142,7 +170,10 @@ class BoundLookups:
             return None
         try:
             check_login(caller)
-            rows = self._read_copy(lookup, values) if clearance.table is None else _read(lookup, values, clearance.table)
+            if clearance.table is None:
+                rows = self._read_copy(lookup, values, clearance.ready_offsets)
+            else:
+                rows = _read(lookup, values, clearance.table)
             if rows is None:
                 return None
             self._admit(permissions)
@@ -152,9 +183,12 @@ class BoundLookups:
         self.run_count += 1
         return rows[: lookup.limit]
 
-    def _read_copy(self, lookup: BoundLookup, values: Sequence[Any]) -> list[Row] | None:
+    def _read_copy(self, lookup: BoundLookup, values: Sequence[Any], ready_offsets: Sequence[int]) -> list[Row] | None:
+        lookup.source.check_captured(lookup.names)
         snapshot = self._services.table_copies.for_lookup(lookup.source)
-        return None if snapshot is None else snapshot.get(tuple(values), lookup.names)
+        if snapshot is None or any(snapshot.offsets.get(partition, 0) < offset for partition, offset in enumerate(ready_offsets)):
+            return None
+        return snapshot.get(tuple(values), lookup.names)
 
     def forget_outdated(self) -> None:
         if self._state is not self._services.state or len(self._clearances) > _CLEARANCES_MAX:
@@ -194,7 +228,8 @@ class BoundLookups:
             watch = self._databases.watch(names, permissions.caller, None)
             is_healthy = watch is not None and not rows.warnings and not await watch.findings(is_push=False)
             if is_healthy and health is not None and health == self._health(source.name):
-                renewed = _Clearance(None, health)
+                ready_offsets = self._databases.readiness(self._databases.lineage(source.name).inputs).get(source.name)
+                renewed = None if ready_offsets is None else _Clearance(None, health, ready_offsets)
         except BaseException:
             await rows.close()
             raise
@@ -207,6 +242,17 @@ class BoundLookups:
         if of_queries is None or not self._services.state.catalog.databases:
             return of_queries
         return of_queries, self._databases.evidence(name)
+
+
+def _may_bind(query: Select, settings: SqlSettings) -> bool:
+    return not (query.emit or settings[OWN_WRITES] or settings[CATCH_UP_MS] > 0 or (query.limit or 0) < 0)
+
+
+def _is_plain_key(column: Column, value: object) -> bool:
+    """Whether a stored key equals the value exactly if their bytes are equal."""
+    if column.type == STRING:
+        return type(value) is str
+    return column.type in (INTEGER, BIGINT, DATE) and type(value) is int and abs(value) < 1 << 63
 
 
 def _slot_of(condition: Expression, source: Source) -> Slot | None:

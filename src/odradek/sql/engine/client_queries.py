@@ -114,6 +114,12 @@ class ClientQueries:
     def bind_lookup(self, query: Query, settings: SqlSettings) -> BoundLookup | None:
         return self.lookups.bind(query, settings, self._pulls(settings))
 
+    def lookup_in_copy(self, query: Query, settings: SqlSettings, permissions: Permissions) -> Rows | None:
+        rows = self.lookups.run_in_copy(query, settings, self._pulls(settings), permissions)
+        if rows is not None:
+            rows.query_id = f"query_{random.getrandbits(_ID_BITS)}"
+        return rows
+
     def _new_pulls(self, arithmetic: str, dialect: Dialect, keeps_collations: bool) -> TablePulls:
         settings = {ARITHMETIC.name: arithmetic, COLLATIONS.name: keeps_collations, **dialect.settings}
         return TablePulls(self._tables, self._services.functions.with_settings(settings))

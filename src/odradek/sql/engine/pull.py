@@ -157,6 +157,12 @@ class TablePulls:
     def projection(self, query: Select, source: Source) -> Projection:
         return self._projection(adapt_select(query, source, self.functions), source)
 
+    def only_key(self, query: Select, source: Source) -> Row | None:
+        """Return the key that a WHERE clause selects, if it selects one and has no other condition."""
+        query = adapt_select(query, source, self.functions)
+        found = None if query.where is None else self._projection(query, source).binder.keys(query.where)
+        return found.keys[0] if found is not None and found.is_exact and len(found.keys) == 1 else None
+
     def _plan(
         self, query: Select, source: Source, warnings: list[str]
     ) -> tuple[Projection, Callable[[Row], bool] | None, Keys | IndexRead | None]:

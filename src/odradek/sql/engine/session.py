@@ -258,6 +258,15 @@ class EngineSession:
         return answer_of(_tag(statement, text), entity)
 
     async def _select(self, statement: s.QueryStatement, settings: SqlSettings) -> Rows:
+        rows = self._parts.clients.lookup_in_copy(statement.query, settings, self.permissions)
+        if rows is None:
+            rows = await self._select_when_ready(statement, settings)
+        rows.dialect = settings.dialect
+        if settings[TIME_ZONE] != settings.dialect.zone_name:
+            rows.warnings.append(f"{TIME_ZONE.name} has no effect, because ksqlDB's dialect uses UTC. Set {DIALECT.name} to standard.")
+        return rows
+
+    async def _select_when_ready(self, statement: s.QueryStatement, settings: SqlSettings) -> Rows:
         allows_incomplete: bool = settings[ALLOW_INCOMPLETE]
         if settings[OWN_WRITES]:
             async with self.interruptible():
@@ -271,13 +280,9 @@ class EngineSession:
                 await self._refresh(s.RefreshView(name))
             if backfilling:
                 await self._parts.clients.databases.prepare(statement.query, self.permissions, settings)
-        rows = await self._parts.clients.select(
+        return await self._parts.clients.select(
             self._query(statement), statement.text, settings, self.permissions, self.on_progress, self.now_us()
         )
-        rows.dialect = settings.dialect
-        if settings[TIME_ZONE] != settings.dialect.zone_name:
-            rows.warnings.append(f"{TIME_ZONE.name} has no effect, because ksqlDB's dialect uses UTC. Set {DIALECT.name} to standard.")
-        return rows
 
     def _query(self, statement: s.QueryStatement) -> Query:
         return (
