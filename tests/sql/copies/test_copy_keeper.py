@@ -16,6 +16,7 @@ from odradek.client import Admin
 from odradek.client.blocking import Producer
 from odradek.sql.copies import block_files, table_copy
 from odradek.sql.engine import copy_keeper, services
+from odradek.sql.engine.cluster import Cluster
 from odradek.sql.engine.settings import OWN_WRITES
 from odradek.sql.formats.registry import MemoryRegistry
 from tests.access.cluster import acl, secured_cluster
@@ -30,6 +31,10 @@ pytestmark = pytest.mark.timeout(600)
 COLUMNS = {"email": "string", "id": "int", "amount": {"type": "bytes", "logicalType": "decimal", "precision": 64, "scale": 2}}
 ROW_COUNT = 300
 NUMBERS = count()
+
+
+async def nothing(*_):
+    return {}
 
 
 class Platform:
@@ -61,6 +66,7 @@ def platform(tmp_path_factory):
         patch.setattr(scripted_connect, "blocking", SimpleNamespace(Producer=lambda _: Producer(settings=client)))
         patch.setattr(scripted_connect, "Admin", lambda _: Admin(settings=client))
         patch.setattr(services, "HttpRegistry", lambda *_: registry)
+        patch.setattr(Cluster, "ask_registry", nothing)
         patch.setattr(table_copy, "CHECKPOINT_INTERVAL_MS", 0)
         for name, value in {"POLL_S": 0.1, "LAG_MS_MAX": 0, "LOOKUP_AGE_MS_MAX": 30_000}.items():
             patch.setattr(copy_keeper, name, value)
@@ -172,7 +178,7 @@ def test_lookups_equal_ad_hoc_queries_and_follow_the_table(platform, shop):
             return str(found)
 
     shop.write([9], amount=Decimal("1e20"))
-    assert "does not fit" in wait_until(error)
+    assert "Values of the column AMOUNT do not" in wait_until(error)
     shop.write([9])
     shop.looked_up(error)
     platform.worker.publish(shop.name, replace(shop.table, status=TableStatus.BLOCKED, problem="it is blocked"))
@@ -180,9 +186,6 @@ def test_lookups_equal_ad_hoc_queries_and_follow_the_table(platform, shop):
 
 
 def test_lookup_catches_up_for_own_writes_and_after_a_repair(platform, shop, monkeypatch):
-    async def nothing(*_):
-        return {}
-
     monkeypatch.setattr(platform.engine.services.table_copies, "_ends", nothing)
     monkeypatch.setattr(platform.engine.client_queries.fresh, "prepare", nothing)
     with platform.service.postgres("admin") as writer:

@@ -6,6 +6,7 @@ import time
 from collections.abc import Iterator
 from typing import Any, Final, NamedTuple, final
 
+from odradek.changes.channels import default_transaction_topic
 from odradek.changes.transactions import transaction_id
 from odradek.client import ConsumerRecord
 from odradek.sql.adhoc.conditions import Bounds, Span
@@ -35,7 +36,7 @@ class TransactionEnds:
         assert table.upstream is not None
         assert table.staleness_limit_ms is not None
         self._table, self._collection, self._limit_ms = table, table.upstream.collection, table.staleness_limit_ms
-        self._transaction_topic = f"{table.topic.partition('.')[0]}.transaction"
+        self._transaction_topic = default_transaction_topic(table.topic.partition(".")[0])
         self._topics, self._run = topics, run
         self.has_timed_out = False
         self._decode_event = formats.part_reader(table.value_format, table.topic, False)

@@ -21,7 +21,7 @@ from odradek.sql.duck.storage import storage_of
 from odradek.sql.functions.java_numbers import EXACT
 from odradek.sql.planner.change_rows import missing_values
 from odradek.sql.planner.source_rows import source_columns
-from odradek.sql.types.sql_types import BYTES, NUMERIC, STRING, Row
+from odradek.sql.types.sql_types import BYTES, JSONB, NUMERIC, STRING, Row
 from odradek.sql.views.encoding import END, are_plain, normalized, pack
 from odradek.sql.views.indexes import IndexLayout, key_index_columns
 
@@ -85,7 +85,9 @@ class TableLayout:
         numbers = count(next_number)
         for column in self.columns:
             known = (earlier or {}).get(column.name)
-            definition = str(column.type), repr(self.missing_values.get(column.name))
+            # The source type decides whether a document is normalized.
+            type_text = f"{column.type} {column.source_type}" if column.type == JSONB else str(column.type)
+            definition = type_text, repr(self.missing_values.get(column.name))
             self.stored[column.name] = known if known and known[1:] == definition else StoredColumn(next(numbers), *definition)
             self.stored_names[column.name] = str(self.stored[column.name].number)
         self.next_number = next(numbers)

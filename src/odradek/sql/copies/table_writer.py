@@ -224,7 +224,8 @@ def _latest_of_each_key(changes: pa.RecordBatch) -> Numbers:
     order = key_order(changes)
     keys = changes.column(KEY).take(arrow_of(order))
     is_last = np.append(flags_of(pc.not_equal(keys[:-1], keys[1:])), True)
-    return order[is_last]
+    latest: Numbers = order[is_last]
+    return latest
 
 
 def _supersedes(changes: pa.RecordBatch, change_rows: Numbers, known: pa.RecordBatch, known_rows: Numbers) -> Numbers:

@@ -245,7 +245,8 @@ class BoundLookups:
 
 
 def _may_bind(query: Select, settings: SqlSettings) -> bool:
-    return not (query.emit or settings[OWN_WRITES] or settings[CATCH_UP_MS] > 0 or (query.limit or 0) < 0)
+    needs_latest = settings[OWN_WRITES] or settings[CATCH_UP_MS] > 0
+    return query.emit is None and not needs_latest and (query.limit or 0) >= 0
 
 
 def _is_plain_key(column: Column, value: object) -> bool:

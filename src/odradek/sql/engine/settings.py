@@ -87,8 +87,12 @@ ADHOC_CACHE_BYTES = long(
     "ksql.query.adhoc.cache.max.bytes", 256 << 20, "The memory for decoded columns per server; 0 disables it.", minimum=0
 )
 PUSH_STATE_BYTES = long("ksql.query.push.max.state.bytes", 1 << 30, "The disk space for the state of a push query.", minimum=1)
-COPIES_BYTES = long("ksql.query.copies.max.bytes", 256 << 20, "The memory for column copies of views and captured tables.", minimum=0)
-COPIES_SPILL_BYTES = long("ksql.query.copies.max.spill.bytes", 8 << 30, "The temporary disk space for those copies.", minimum=0)
+COPIES_BYTES = long(
+    "ksql.query.copies.max.bytes", 256 << 20, "The memory for copies of views, and again for those of captured tables.", minimum=0
+)
+COPIES_SPILL_BYTES = long(
+    "ksql.query.copies.max.spill.bytes", 8 << 30, "Their disk space. The default does not apply to captured tables.", minimum=0
+)
 LOG_TOPIC = optional_string("ksql.logging.processing.topic.name", "The processing log; by default SERVICE_ID + ksql_processing_log.")
 LOG_CREATES_TOPIC = boolean("ksql.logging.processing.topic.auto.create", True, "Whether a server creates that topic.")
 LOG_PARTITIONS = integer("ksql.logging.processing.topic.partitions", 1, "Its partition count.", minimum=1)
