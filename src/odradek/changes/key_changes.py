@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Any, Final
 
-from odradek.changes.channels import NEW_KEY_HEADER as NEW_KEY_HEADER
+from odradek.changes.channels import NEW_KEY_HEADER
 
 _SEPARATOR: Final = ", "
 

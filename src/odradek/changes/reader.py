@@ -12,8 +12,7 @@ from dataclasses import dataclass
 from functools import lru_cache
 from typing import Any, Final, final
 
-from odradek.changes.channels import FILL_MARK as FILL_MARK
-from odradek.changes.channels import REPAIR_HEADER as REPAIR_HEADER
+from odradek.changes.channels import REPAIR_HEADER
 from odradek.changes.column_types import connect_name, type_label
 from odradek.changes.envelopes import DELETE, ROW_OPERATIONS, SCHEMAS_CACHED, Part, field_type, operation_of
 from odradek.changes.order import Stamp, log_position

@@ -10,8 +10,6 @@ from collections.abc import Collection, Mapping
 from typing import Any, Final
 from zlib import crc32
 
-from odradek.changes.channels import UNSETTLED_HEADER as UNSETTLED_HEADER
-
 ALL_TOPICS: Final = "*"
 # This many fit in a status.
 _LISTED_TOPICS_MAX: Final = 50
