@@ -12,6 +12,7 @@ from odradek.sql.views.encoding import pack, unpack
 from odradek.sql.views.operators.change_table import ChangeTable
 from odradek.sql.views.plan import TableStep
 from odradek.sql.views.problems import PENDING, ROWS_LOADED, ROWS_TO_LOAD, warnings_of
+from odradek.streams.errors import FatalError
 from odradek.streams.processors.node import TaskEnvironment
 from odradek.streams.processors.task import Task
 from odradek.streams.runtime.offset_metadata import GIVEN_START
@@ -157,6 +158,12 @@ def test_keys_and_values_that_do_not_fit_give_the_same_warnings():
         ("items", 0, 1, b'{"id":99}', b'{"op":"c","after":{"id":99,"a":"x","b":"x"},"source":{}}'),
     ]
     assert compare(case_of("SELECT id, a FROM items"), records)[1]
+
+
+def test_a_view_fails_if_a_copy_is_no_longer_usable(monkeypatch):
+    monkeypatch.setattr(Backfill, "_answer", lambda _, request: setattr(request, "failure", "its topic was truncated"))
+    with pytest.raises(FatalError, match="cannot load the rows of ITEMS from the table's copy: its topic was truncated"):
+        compare(case_of("SELECT id, a FROM items"))
 
 
 def test_a_loaded_row_that_replaces_a_later_change_is_found(monkeypatch):
