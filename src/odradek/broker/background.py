@@ -19,6 +19,7 @@ from typing import Final, Protocol, final
 from odradek.base.cancellation import end_if_cancelled
 from odradek.base.errors import NodeMustEnd
 from odradek.base.quick_dataclass import dataclass
+from odradek.storage.errors import is_shortage
 
 log = logging.getLogger("odradek.broker.background")
 
@@ -218,6 +219,10 @@ async def _again_and_again(work: Callable[[], Coroutine[object, None, None]], na
 def report_failed_callback(_: asyncio.AbstractEventLoop, context: dict[str, object]) -> None:
     """The event loop's exception handler: log the failure and keep running."""
     error = context.get("exception")
+    if "socket" in context and isinstance(error, OSError) and is_shortage(error):
+        # The metrics port retries every second. The Kafka listeners report the same shortage at a bounded rate.
+        log.debug("accepting a connection failed", extra={"reason": error.strerror})
+        return
     log.error(
         "callback failed",
         extra={"what": context.get("message", ""), "callback": str(context.get("handle", context.get("future", "")))},

@@ -1,6 +1,9 @@
 """`cluster status`, `doctor` and the metrics name what keeps a broker from doing its work."""
 
 import asyncio
+import errno
+import logging
+import socket
 from contextlib import closing
 from types import SimpleNamespace
 
@@ -9,7 +12,9 @@ import pytest
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import ZERO_UUID
+from odradek.broker.background import report_failed_callback
 from odradek.broker.metrics.address import MetricsAddress
+from odradek.broker.metrics.endpoint import MetricsEndpoint
 from odradek.client.admin.broker_problems import broker_problems
 from odradek.client.admin.core.cluster_calls import QuorumDescription, QuorumReplica
 from odradek.client.connection.core.keyed_call import Outcomes
@@ -75,3 +80,26 @@ def test_problem_of_a_broker_that_cannot_report_is_inferred_from_the_quorum(sile
     found = asyncio.run(broker_problems(SimpleNamespace(each_prompt=each_prompt), listing, QuorumDescription(1, 1, 500, voters, {}, {})))
 
     assert [problem.what for problem in found] == expected
+
+
+def test_scrape_without_a_free_descriptor_is_retried_once_and_logs_no_error(monkeypatch, caplog):
+    accept = socket.socket.accept
+    failures = []
+
+    def fail_in_this_turn(listener):
+        failures.append(listener)
+        asyncio.get_running_loop().call_soon(monkeypatch.setattr, socket.socket, "accept", accept)
+        raise OSError(errno.EMFILE, "Too many open files")
+
+    async def scrape():
+        loop = asyncio.get_running_loop()
+        loop.set_exception_handler(report_failed_callback)
+        with closing(MetricsEndpoint(MetricsAddress("127.0.0.1", 0), {"/metrics": lambda: None})) as endpoint:
+            await endpoint.open(loop)
+            monkeypatch.setattr(socket.socket, "accept", fail_in_this_turn)
+            async with httpx.AsyncClient(timeout=60, trust_env=False) as client:
+                return await client.get(endpoint.url)
+
+    assert asyncio.run(scrape()).text == "ok\n"
+    assert len(failures) == 1
+    assert [record.message for record in caplog.records if record.levelno >= logging.WARNING] == []

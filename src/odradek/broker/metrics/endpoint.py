@@ -78,7 +78,9 @@ class MetricsEndpoint:
             self._exchanges[exchange] = writer
             exchange.add_done_callback(lambda ended: self._exchanges.pop(ended, None))
 
-        self._server = await asyncio.start_server(begin, sock=self._socket, limit=HEAD_BYTES_MAX)
+        # Without a free file descriptor, asyncio schedules `backlog` retries for each failure, so the retries would multiply.
+        self._server = await asyncio.start_server(begin, sock=self._socket, limit=HEAD_BYTES_MAX, backlog=1)
+        self._socket.listen()
 
     def close(self) -> None:
         """Stop serving."""
