@@ -46,6 +46,7 @@ from odradek.protocol.messages.sasl_handshake import SaslHandshakeRequest
 from tests.client.scripted_broker import HangUp, ScriptedBroker
 from tests.support.certificates import Authority
 from tests.support.odradek_node import free_port
+from tests.support.shell_line import run_line
 
 TIMEOUT_S = 20.0
 # For what never responds.
@@ -155,6 +156,33 @@ def test_healthy_cluster_has_nothing_to_complain_of() -> None:
 
     assert ailments(found) == []
     assert "the clocks agree" in found[-1].what
+
+
+def test_lost_quorum_is_named_by_doctor_and_status(monkeypatch):
+    monkeypatch.setattr("odradek.client.admin.broker_problems.QUORUM_ATTEMPTS_MAX", 1)
+    cluster = Cluster()
+    cluster.hangs_up_on = (DescribeQuorumRequest,)
+
+    async def run_status():
+        async with ScriptedBroker(cluster.respond) as broker:
+            cluster.port = broker.port
+            return await asyncio.to_thread(run_line, f"odradek cluster status -b {broker.address}")
+
+    (ailment,) = ailments(of_cluster(cluster))
+    status = asyncio.run(run_status())
+
+    assert ailment.startswith("the controller quorum does not respond")
+    assert "problem: the controller quorum does not respond" in status.out
+    assert status.code == 1
+
+
+def test_fenced_broker_counts_for_the_replication_factor():
+    cluster = Cluster(is_fenced=True)
+    cluster.copies_of_offsets = 2
+
+    (ailment,) = ailments(of_cluster(cluster))
+
+    assert ailment.startswith("brokers 2 are registered and do not respond")
 
 
 def test_under_replication_is_a_warning() -> None:

@@ -17,6 +17,8 @@ from odradek.cli.cluster.redundancy import redundancy_warnings
 from odradek.cli.common.chosen_cluster import add_client_config_argument
 from odradek.cli.common.cluster_command import Report, add_cluster_arguments, add_watch_argument, glance
 from odradek.cli.output.table import JSON, flowing_lines, table_lines, terminal_width
+from odradek.cli.problems import CommandFailed
+from odradek.client.admin.broker_problems import SILENT_QUORUM
 from odradek.client.admin.cluster_view import ClusterView
 from odradek.client.admin.consistent_view import agreeing_view
 from odradek.client.admin.core.cluster_calls import BrokerListing, ClusterListing, QuorumDescription
@@ -34,7 +36,7 @@ _PARTITION_COLUMNS: Final = ("topic", "partition", "leader", "replicas", "in_syn
 
 @dataclass(frozen=True, slots=True)
 class ClusterStatus:
-    """`quorum` is None for a cluster without KRaft. `incomplete` has the offline and under-replicated partitions."""
+    """`quorum` is None for a cluster without KRaft or a controller. `incomplete` has the offline and under-replicated partitions."""
 
     listing: ClusterListing
     quorum: QuorumDescription | None
@@ -57,20 +59,26 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run(options: argparse.Namespace) -> int:
     async def report(cluster: ClusterView) -> Report:
         status = await _status(cluster)
-        return Report([json.dumps(status_data(status), ensure_ascii=False)] if options.output == JSON else status_lines(status))
+        lines = [json.dumps(status_data(status), ensure_ascii=False)] if options.output == JSON else status_lines(status)
+        if SILENT_QUORUM in status.problems:
+            return Report(lines, [CommandFailed("no controller responds, so this is the last state that a broker knows")])
+        return Report(lines)
 
     return glance(options, report)
 
 
 async def _status(cluster: ClusterView) -> ClusterStatus:
     listing, found = await agreeing_view(cluster, None)
+    problems = []
     try:
-        quorum = await cluster.describe_quorum()
+        quorum = await cluster.responding_quorum()
+        if quorum is None:
+            problems.append(SILENT_QUORUM)
     except UnsupportedByBroker:
         quorum = None
     partitions_count = sum(len(topic.partitions) for topic in found.topics.values())
     warnings = await redundancy_warnings(cluster, listing, quorum, found)
-    problems = await cluster.broker_problems(listing, quorum)
+    problems += await cluster.broker_problems(listing, quorum)
     return ClusterStatus(listing, quorum, partitions_count, incomplete_partitions(found), warnings, problems)
 
 

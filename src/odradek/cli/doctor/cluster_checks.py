@@ -10,7 +10,7 @@ from odradek.base.error_codes import ErrorCode
 from odradek.cli.doctor.finding import Finding
 from odradek.cli.doctor.port_inspection import CLIENT_ID
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.admin.broker_problems import broker_problems
+from odradek.client.admin.broker_problems import SILENT_QUORUM, broker_problems, responding_quorum
 from odradek.client.admin.core.cluster_calls import ClusterListing, QuorumDescription
 from odradek.client.admin.core.config_calls import Resource
 from odradek.client.admin.requests import PROMPT_S_MAX, Questions
@@ -37,6 +37,14 @@ async def check_cluster(admin: AdminClient, listing: ClusterListing) -> AsyncIte
     fenced = [str(node_id) for node_id, broker in listing.brokers.items() if broker.is_fenced]
     if fenced:
         yield Finding(f"brokers {', '.join(fenced)} are registered and do not respond", "start them, or `odradek broker remove` them")
+    try:
+        quorum = await responding_quorum(Questions(admin.requester, PROMPT_S_MAX))
+        if quorum is None:
+            # The brokers' metadata is frozen, so the other checks would mislead.
+            yield Finding(SILENT_QUORUM.what, SILENT_QUORUM.remedy)
+            return
+    except ClientError:
+        quorum = None
     cluster = await admin.describe_topics(None)
     leaderless = [
         f"{name}-{index}" for name, topic in cluster.topics.items() for index, one in topic.partitions.items() if one.leader_id == NO_LEADER
@@ -48,7 +56,7 @@ async def check_cluster(admin: AdminClient, listing: ClusterListing) -> AsyncIte
         )
     else:
         yield Finding(f"all partitions of {len(cluster.topics)} topics have leaders")
-    async for finding in _check_brokers(admin, listing, cluster):
+    async for finding in _check_brokers(admin, listing, cluster, quorum):
         yield finding
     missing = [factor async for factor in _check_factors(admin, listing, cluster.topics)]
     for finding in missing:
@@ -72,8 +80,10 @@ async def _describe_quorum(admin: AdminClient) -> QuorumDescription | None:
         return None
 
 
-async def _check_brokers(admin: AdminClient, listing: ClusterListing, cluster: Cluster) -> AsyncIterator[Finding]:
-    for problem in await broker_problems(Questions(admin.requester, PROMPT_S_MAX), listing, await _describe_quorum(admin)):
+async def _check_brokers(
+    admin: AdminClient, listing: ClusterListing, cluster: Cluster, quorum: QuorumDescription | None
+) -> AsyncIterator[Finding]:
+    for problem in await broker_problems(Questions(admin.requester, PROMPT_S_MAX), listing, quorum):
         yield Finding(problem.what, problem.remedy, is_warning=problem.is_early_warning)
     count = sum(bool(partition.out_of_sync_ids) for topic in cluster.topics.values() for partition in topic.partitions.values())
     if count:
@@ -83,7 +93,8 @@ async def _check_brokers(admin: AdminClient, listing: ClusterListing, cluster: C
 
 
 async def _check_factors(admin: AdminClient, listing: ClusterListing, topics: Collection[str]) -> AsyncIterator[Finding]:
-    """Report topics that cannot be created because their replication factor exceeds the number of brokers."""
+    """Report topics that cannot be created because their replication factor exceeds the number of brokers. Fenced ones count too."""
+    count = len(listing.brokers)
     serving = [node_id for node_id, broker in listing.brokers.items() if not broker.is_fenced]
     asked = Resource(ResourceType.BROKER, str(serving[0]))
     try:
@@ -93,10 +104,10 @@ async def _check_factors(admin: AdminClient, listing: ClusterListing, topics: Co
         return
     for name, topic in _FACTORS.items():
         found = settings.get(name)
-        if found is not None and found.value is not None and int(found.value) > len(serving) and topic not in topics:
+        if found is not None and found.value is not None and int(found.value) > count and topic not in topics:
             yield Finding(
-                f"{topic} cannot be created: its replication factor is {found.value}, but the cluster has {_brokers(len(serving))}",
-                f"set {name} to {len(serving)} on every broker, or start more",
+                f"{topic} cannot be created: its replication factor is {found.value}, but the cluster has {_brokers(count)}",
+                f"set {name} to {count} on every broker, or start more",
             )
 
 

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import socket
+import time
 from typing import Final, final
 
 from odradek.base.quick_dataclass import dataclass
 from odradek.cli.doctor.authentication_checks import OPEN, ClientLogin, login_ailment, mismatch
 from odradek.cli.doctor.finding import Finding
 from odradek.cli.doctor.port_inspection import Spoken, Stranger, apis_for_client, inspect_port
+from odradek.client.admin.requests import PROMPT_S_MAX
 from odradek.client.connection.core.address import Address
 from odradek.client.connection.core.negotiation import BrokerVersions
 from odradek.protocol.messages.fetch import FetchRequest
@@ -47,10 +49,14 @@ async def check_port(address: Address, timeout_s: float, login: ClientLogin = OP
         return reached
     # A broker logs each probe that does not match its security protocol, so the port is probed only if the client's settings fail.
     if login.protocol != OPEN.protocol:
+        started_s = time.monotonic()
         apis = await apis_for_client(address, login.connector, timeout_s)
         if apis:
             accepted = Finding(f"{address} accepts this client", reached.hint(address), is_hint=True)
             return _check_versions(address, Spoken(login.is_tls, apis)) or accepted
+        if time.monotonic() - started_s >= timeout_s:
+            # The port has had its time, and would take as long again for each probe.
+            timeout_s = min(timeout_s, PROMPT_S_MAX)
     spoken = await inspect_port(address, timeout_s)
     if spoken is Stranger.HTTP:
         return Finding(

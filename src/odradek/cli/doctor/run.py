@@ -79,20 +79,25 @@ def _line(finding: Finding) -> str:
 
 async def findings(addresses: Sequence[Address], timeout_s: float, login: ClientLogin = OPEN) -> AsyncIterator[Finding]:
     """Run the checks in the order of a client's steps, and stop where a client would fail."""
-    ports = [await check_port(address, timeout_s, login) for address in addresses]
-    for finding in (*ports, *expiry_findings("this client", login.certificates)):
+    # A silent port takes several timeouts, so the ports are checked concurrently, and only once.
+    checks = {address: asyncio.create_task(check_port(address, timeout_s, login)) for address in dict.fromkeys(addresses)}
+    for check in checks.values():
+        yield await check
+    for finding in expiry_findings("this client", login.certificates):
         yield finding
-    if not any(finding.is_well for finding in ports):
+    reachable = [address for address, check in checks.items() if check.result().is_well]
+    if not reachable:
         return
-    reachable = [address for address, finding in zip(addresses, ports, strict=True) if finding.is_well]
     try:
         identity = ClientIdentity(CLIENT_ID, VERSION)
         async with connected(reachable, identity, timeout_s=timeout_s, connector=login.connector) as admin:
             # The bootstrap broker answers this request. All later requests go to the advertised addresses, which are still unchecked.
             brokers = (await admin.requester.cluster([], Deadline.after(timeout_s))).brokers
             is_way_clear = True
-            ways = [_check_advertised(broker.address, node_id, reachable, timeout_s, login) for node_id, broker in sorted(brokers.items())]
-            for finding in await asyncio.gather(*ways):
+            for address in {broker.address for broker in brokers.values()} - checks.keys():
+                checks[address] = asyncio.create_task(check_port(address, timeout_s, login))
+            for node_id, broker in sorted(brokers.items()):
+                finding = _advertised_finding(await checks[broker.address], broker.address, node_id, reachable, login)
                 is_way_clear = is_way_clear and finding.is_well
                 yield finding
             if is_way_clear:
@@ -111,9 +116,8 @@ async def findings(addresses: Sequence[Address], timeout_s: float, login: Client
         yield Finding(f"cannot fetch the cluster metadata: {error}", "check the brokers' logs")
 
 
-async def _check_advertised(advertised: Address, node_id: int, asked: Sequence[Address], timeout_s: float, login: ClientLogin) -> Finding:
-    """Check a broker's advertised address, which clients use after bootstrapping."""
-    finding = await check_port(advertised, timeout_s, login)
+def _advertised_finding(finding: Finding, advertised: Address, node_id: int, asked: Sequence[Address], login: ClientLogin) -> Finding:
+    """Explain the check of a broker's advertised address, which clients use after bootstrapping."""
     if finding.is_well:
         return Finding(f"broker {node_id} advertises {advertised}, which can be reached", finding.help_line, is_hint=True)
     where = asked[0].host

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from odradek.client.admin.core.cluster_calls import ClusterListing, QuorumDescription
+from odradek.client.admin.core.cluster_calls import WHOLE_CLUSTER, ClusterListing, DescribeQuorum, QuorumDescription
 from odradek.client.admin.core.config_calls import DescribeSettings, Resource
 from odradek.client.admin.requesting import Asking
 from odradek.client.errors import BrokerError, UnsupportedByBroker
@@ -18,6 +18,21 @@ FETCHING_MS_MAX: Final = 3_000
 BEHIND_MS_MIN: Final = 10_000
 # An idle controller writes this many records in that time.
 BEHIND_RECORDS_MIN: Final = 20
+# Each attempt can reach another broker, and together they outlast an election.
+QUORUM_ATTEMPTS_MAX: Final = 5
+SILENT_QUORUM: Final = Problem(
+    "the controller quorum does not respond, so leaders and metadata cannot change",
+    "start a majority of the controllers, or check their logs; if their disks are lost, see `odradek cluster rebuild`",
+)
+
+
+async def responding_quorum(questions: Asking) -> QuorumDescription | None:
+    """None if no controller responds. Raises BrokerError and UnsupportedByBroker."""
+    for _ in range(QUORUM_ATTEMPTS_MAX):
+        outcomes = await questions.each_prompt(DescribeQuorum(), [WHOLE_CLUSTER])
+        if outcomes.done or isinstance(outcomes.refused[WHOLE_CLUSTER], BrokerError | UnsupportedByBroker):
+            return outcomes.single()
+    return None
 
 
 async def broker_problems(questions: Asking, listing: ClusterListing, quorum: QuorumDescription | None) -> list[Problem]:

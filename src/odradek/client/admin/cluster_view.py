@@ -76,6 +76,12 @@ class ClusterView:
 
         return await self._questions.one(DescribeQuorum(), WHOLE_CLUSTER)
 
+    async def responding_quorum(self) -> QuorumDescription | None:
+        """Like `describe_quorum`, but None if no controller responds promptly."""
+        from odradek.client.admin.broker_problems import responding_quorum
+
+        return await responding_quorum(self._questions)
+
     async def broker_problems(self, listing: ClusterListing, quorum: QuorumDescription | None) -> list[Problem]:
         """What keeps running brokers from doing their work."""
         from odradek.client.admin.broker_problems import broker_problems
