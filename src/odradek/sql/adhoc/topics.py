@@ -188,11 +188,11 @@ class Topics:
                 self._run.check()
                 yield values
 
-    def fetches(self, ranges: Ranges) -> Iterator[ReadBatches]:
+    def fetches(self, ranges: Ranges, fetch_bytes: int | None = None) -> Iterator[ReadBatches]:
         """The caller has added the ranges to `Run.offsets_total`."""
         keep_freed_memory()
         run, plan = self._run, ReadingPlan(ranges)
-        reader = PartitionReader(self._admin.requester, TIMEOUT_S, fetch_bytes_max=FETCH_BYTES)
+        reader = PartitionReader(self._admin.requester, TIMEOUT_S, fetch_bytes_max=fetch_bytes or FETCH_BYTES)
         try:
             for read in self._bridge.iterate(lambda: reader.read(plan)):
                 run.check()

@@ -33,6 +33,8 @@ from odradek.sql.formats.codecs import Formats
 CATCH_UPS_MAX: Final = 3
 # Records are decoded together up to about this size.
 _DECODED_BYTES: Final = 6 << 20
+# A fetch is decompressed as a whole, and change events can expand 15 times.
+_FETCH_BYTES: Final = 512 << 10
 
 
 @dataclass(frozen=True, slots=True)
@@ -182,7 +184,7 @@ def _large_batches(ranges: Ranges, access: TopicAccess) -> Iterator[pa.RecordBat
     access.run.offsets_total += offset_count(ranges)
     held: list[pa.RecordBatch] = []
     held_bytes = 0
-    for read in access.topics.fetches(ranges):
+    for read in access.topics.fetches(ranges, _FETCH_BYTES):
         for batch in raw_batches(read):
             held.append(batch)
             held_bytes += batch.nbytes
