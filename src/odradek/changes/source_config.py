@@ -22,7 +22,6 @@ RECORD_BYTES_MAX: Final = 16 << 20
 # A view that falls further behind skips to a later commit. Retention deletes whole segments.
 TRANSACTION_BYTES_MAX: Final = 1 << 30
 _TRANSACTION_SEGMENT_BYTES: Final = 64 << 20
-_BATCH_BYTES: Final = 256 << 10
 # The setting for each option of a URL.
 _OPTIONS: Final = {
     POSTGRESQL: {name: f"database.{name}" for name in (*TLS_OPTIONS, *SERVER_OPTIONS)},
@@ -86,10 +85,6 @@ def source_config(
         "topic.creation.transactions.include": _escaped(default_transaction_topic(prefix)),
         "topic.creation.transactions.retention.bytes": str(TRANSACTION_BYTES_MAX),
         "topic.creation.transactions.segment.bytes": str(_TRANSACTION_SEGMENT_BYTES),
-        "producer.override.compression.type": "lz4",
-        # Each poll is already a batch.
-        "producer.override.linger.ms": "0",
-        "producer.override.batch.size": str(_BATCH_BYTES),
         "producer.override.max.request.size": str(RECORD_BYTES_MAX),
     }
     if url.password is not None:

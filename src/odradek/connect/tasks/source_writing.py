@@ -42,6 +42,15 @@ FLUSH_WAIT_S: Final = 2.0
 Places = Sequence[tuple[Fields, Fields]]
 # A key, a value, a partition, a timestamp and headers.
 Row = tuple[bytes | None, bytes | None, int | None, int | None, Sequence[tuple[str, bytes | None]]]
+# Each poll of such a source is already a batch, and gzip is the only codec that every client has.
+_FOR_CHUNKED_CAPTURE: Final = {"compression.type": "gzip", "compression.gzip.level": "1", "linger.ms": "0", "batch.size": str(256 << 10)}
+
+
+def producer_defaults(connector: Mapping[str, str]) -> dict[str, str]:
+    """Unlike a connector's overrides, these need no entry in the worker's allowlist."""
+    if connector.get("snapshot.while.streaming", "").strip().lower() == "true":
+        return {**NEEDED, **_FOR_CHUNKED_CAPTURE}
+    return {**NEEDED}
 
 
 @final
@@ -181,7 +190,7 @@ class RepeatingWriting:
         self._errors = errors
         self.can_write_together = not errors.is_tolerant
         self._host = host
-        self.producer = Producer(settings=plan.client.producer(NEEDED))
+        self.producer = Producer(settings=plan.client.producer(producer_defaults(plan.client.connector)))
         self._acknowledged = Acknowledged()
         self._failed: list[Delivery] = []
         self._blocks: deque[BlockDelivery] = deque()
