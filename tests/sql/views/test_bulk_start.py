@@ -2,7 +2,9 @@
 
 import os
 import random
+import re
 from collections import Counter, defaultdict
+from decimal import Decimal
 
 import pytest
 
@@ -10,7 +12,7 @@ from odradek.client import partition_of_key
 from odradek.sql.views import copied_rows
 from odradek.sql.views.encoding import pack, unpack
 from odradek.sql.views.operators.change_table import ChangeTable
-from odradek.sql.views.plan import TableStep
+from odradek.sql.views.plan import AggregateStep, TableStep
 from odradek.sql.views.problems import PENDING, ROWS_LOADED, ROWS_TO_LOAD, warnings_of
 from odradek.streams.errors import FatalError
 from odradek.streams.processors.node import TaskEnvironment
@@ -30,6 +32,13 @@ CASES = int(os.environ.get("CASES", "2"))
 
 def append(logs, topic, partition, time_ms, key, value, headers=()):
     logs[topic, partition].append(TopicRecord(topic, partition, len(logs[topic, partition]), time_ms, key, value, headers))
+
+
+def exact_value(slot):
+    """An exact sum is stored as text, and keeps the trailing zeros of values that were removed again."""
+    if isinstance(slot, str) and re.fullmatch(r"-?[\d.]+(E[-+]\d+)?", slot):
+        return Decimal(slot)
+    return pack(slot)
 
 
 class Backfill:
@@ -91,9 +100,12 @@ class Backfill:
     def outcome(self):
         """The rows, the warnings and the steps' entries. A copy has no replaced or deleted rows, so a table's entry counts by its row."""
         tables = {pack(step.number) for step in self._plan.view.steps if isinstance(step, TableStep)}
+        groups = {pack(step.number) + pack(0) for step in self._plan.view.steps if isinstance(step, AggregateStep)}
         entries = {}
         for (partition, key), value in self._compacted(self._changelog).items():
-            if key[:1] not in (*tables, pack(0)):
+            if key[:2] in groups:
+                entries[partition, key] = list(map(exact_value, unpack(value)))
+            elif key[:1] not in (*tables, pack(0)):
                 entries[partition, key] = value
             elif key[:1] in tables and key[1]:
                 entries[partition, key] = unpack(value)[1]
@@ -121,7 +133,8 @@ def compare(case, more_records=()):
     for name in planned.plans:
         starts = {address: rng.choice([end, rng.randint(min(len(more_records), end), end)]) for address, end in ends.items()}
         bulk, by_row = Backfill(planned, name, logs, starts, rng), Backfill(planned, name, logs, {}, rng)
-        assert bulk.outcome() == by_row.outcome(), f"seed {case.seed}, {case.only([name]).views[-1].statement}"
+        for found, expected in zip(bulk.outcome(), by_row.outcome(), strict=True):
+            assert found == expected, f"seed {case.seed}, {case.only([name]).views[-1].statement}"
         kills, logs = kills + bulk.kills_during_loads, by_row.logs
     return kills, bulk.outcome()[1]
 
