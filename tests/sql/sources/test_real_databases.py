@@ -231,6 +231,21 @@ def test_older_rows_have_the_default_of_a_new_column_without_events(platform):
         sql.execute("DROP SOURCE gifts CASCADE")
 
 
+def test_view_continues_after_a_decimal_gets_a_higher_precision(platform):
+    database, url = new_database(
+        platform, "prices", "CREATE TABLE t (id int PRIMARY KEY, price numeric(3, 1)); INSERT INTO t VALUES (1, 1.5)"
+    )
+    sql = platform.sql
+    with database:
+        sql.execute(f"CREATE SOURCE prices FROM '{url}'")
+        eventually(lambda: outcome(sql, "SELECT count(*) FROM prices.t"), [(1,)])
+        sql.execute("CREATE MATERIALIZED VIEW all_prices AS SELECT id, price FROM prices.t")
+        database.execute("ALTER TABLE t ALTER price TYPE numeric(9, 1); INSERT INTO t VALUES (2, 1234567.5)")
+
+        eventually(lambda: outcome(sql, "SELECT * FROM all_prices"), database.execute("SELECT * FROM t ORDER BY id").fetchall())
+        sql.execute("DROP SOURCE prices CASCADE")
+
+
 def test_recreated_topic_is_an_error_until_it_is_filled_again(platform):
     database, url = new_database(platform, "again", "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1), (2)")
     database.close()

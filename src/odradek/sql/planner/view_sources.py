@@ -13,7 +13,7 @@ from odradek.sql.planner.declarations import check_column_names
 from odradek.sql.planner.environment import Facts
 from odradek.sql.planner.source_rows import query_columns
 from odradek.sql.syntax.queries import Query, SourceRef
-from odradek.sql.views.sources import ViewSource, declared
+from odradek.sql.views.sources import ViewSource, declared, with_wide_decimals
 
 
 class ViewSources:
@@ -38,6 +38,7 @@ class ViewSources:
             check_column_names(source.schema.columns, PSEUDO_NAMES)
             return replace(declared(source, hidden=PSEUDO_NAMES | {"ROWHEADERS"}), is_declared=False)
         self.declared[source.name] = source
+        source = with_wide_decimals(source)
         row_id = [one for one in source.schema.keys if one not in source.visible_columns]
         return declared(source, (*query_columns(source), *row_id), PSEUDO_NAMES | {one.name for one in row_id})
 

@@ -20,6 +20,7 @@ from odradek.sql.sources.source_catalogs import SourceCatalogs
 from odradek.sql.views.bulk_start import CopyRequest
 from odradek.sql.views.exchange import View
 from odradek.sql.views.plan import ReadStep, TransactionLog
+from odradek.sql.views.sources import with_wide_decimals
 from odradek.sql.views.transactions.sequencer import CLOCK_SKEW_MS
 
 if TYPE_CHECKING:
@@ -70,7 +71,7 @@ class ViewStarts:
         if [column.name for column in table.schema.keys] != [column.name for column in planned.schema.keys]:
             return None
         missing = dict(table.upstream.missing_columns)
-        types = {column.name: column.type for column in source_columns(table) if column.name not in missing}
+        types = {column.name: column.type for column in source_columns(with_wide_decimals(table)) if column.name not in missing}
         return table if all(types.get(column.name) == column.type for column in step.columns) else None
 
     async def _copy_offsets(self, table: Source) -> dict[TopicPartition, int]:

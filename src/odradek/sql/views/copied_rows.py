@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Mapping
 from typing import Any, Final
 
 import pyarrow as pa
@@ -10,6 +10,8 @@ import pyarrow.compute as pc
 
 from odradek.sql.copies.table_snapshot import ChangeBatch, TableSnapshot
 from odradek.sql.duck.storage import storage_of
+from odradek.sql.planner.source_rows import source_columns
+from odradek.sql.types.sql_types import SqlType
 from odradek.sql.views.bulk_start import CopyRequest, TableContents, TableSlice
 from odradek.sql.views.encoding import key_getter, pack, pack_all
 from odradek.sql.views.plan import ReadStep
@@ -25,7 +27,8 @@ def table_contents(snapshot: TableSnapshot, request: CopyRequest) -> TableConten
     """A key belongs to the partition of its latest record."""
     step = request.step
     batches = snapshot.changes([column.name for column in step.columns], request.cursor)
-    slices = (_converted(part, step, request.offsets) for batch in batches for part in _parts(_combined(batch)))
+    stored_types = {column.name: column.type for column in source_columns(snapshot.source)}
+    slices = (_converted(part, step, stored_types, request.offsets) for batch in batches for part in _parts(_combined(batch)))
     return TableContents(snapshot.row_count, snapshot.versions, slices)
 
 
@@ -44,10 +47,10 @@ def _parts(table: pa.Table) -> Iterator[pa.Table]:
         yield part
 
 
-def _converted(part: pa.Table, step: ReadStep, wanted: Collection[int]) -> TableSlice:
+def _converted(part: pa.Table, step: ReadStep, stored_types: Mapping[str, SqlType], wanted: Collection[int]) -> TableSlice:
     selected = part.filter(pc.is_in(part.column(0), pa.array(list(wanted), pa.int64())))
     partitions, stored_keys, timestamps_ms, positions, tags, has_row, *arrays = selected.columns
-    columns = [storage_of(column.type).values(array) for column, array in zip(step.columns, arrays, strict=True)]
+    columns = [storage_of(stored_types[column.name]).values(array) for column, array in zip(step.columns, arrays, strict=True)]
     rows: list[Any] = list(zip(*columns, strict=True))
     key_of = key_getter(step.columns[: len(step.source.key or ())])
     keys, packed_rows = pack_all(list(map(key_of, rows))), pack_all(rows)

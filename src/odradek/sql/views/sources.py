@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
+from typing import Final
 
 from odradek.client import Header
 from odradek.sql.adhoc.run import picker
@@ -12,8 +13,11 @@ from odradek.sql.catalog.model import PSEUDO_NAMES, WINDOW_COLUMNS, Source
 from odradek.sql.formats.codecs import Formats
 from odradek.sql.planner.source_rows import key_reader, record_reader, source_columns, topic_reader
 from odradek.sql.types.schema import Column
-from odradek.sql.types.sql_types import Row
+from odradek.sql.types.sql_types import DecimalType, Row
 from odradek.streams.records import RawRecord
+
+# The smallest precision of a decimal in the schema of a change event.
+_EVENT_PRECISION: Final = 64
 
 
 @dataclass(frozen=True, eq=False)
@@ -68,6 +72,19 @@ def declared(source: Source, columns: Sequence[Column] | None = None, hidden: fr
     # The source is stored with the plan, which does not need its SQL text.
     definition = replace(source, statement="", view=source.view and replace(source.view, definition=""))
     return ViewSource(definition, columns or source_columns(source), hidden)
+
+
+def with_wide_decimals(table: Source) -> Source:
+    """A followed table as a view reads it, so that the view continues after the database has raised a column's precision."""
+    if table.upstream is None:
+        return table
+    return replace(table, schema=replace(table.schema, columns=tuple(map(_widened, table.schema.columns))))
+
+
+def _widened(column: Column) -> Column:
+    if isinstance(column.type, DecimalType) and column.type.precision < _EVENT_PRECISION:
+        return replace(column, type=DecimalType(_EVENT_PRECISION, column.type.scale))
+    return column
 
 
 def _plain_reader(source: Source, formats: Formats, names: Sequence[str]) -> Callable[[RawRecord], Row | None]:
