@@ -41,6 +41,7 @@ class Shop:
 
     def fill(self, branches: int, payments: int) -> None:
         self.pgbench("--initialize", "--init-steps=dtGp", f"--scale={branches}")
+        self.connection.execute("ALTER TABLE pgbench_history REPLICA IDENTITY FULL")
         self.connection.execute(PAYMENT_ROWS, {"accounts": branches * ACCOUNTS_PER_BRANCH, "payments": payments})
         self.connection.execute("VACUUM ANALYZE")
 
@@ -50,7 +51,8 @@ class Shop:
     @contextmanager
     def writing(self, rate: int) -> Iterator[None]:
         """Run pgbench's default transaction `rate` times a second."""
-        with subprocess.Popen(["pgbench", "--no-vacuum", "--protocol=prepared", f"--rate={rate}", "--time=86400", self.url]) as load:
+        command = ["pgbench", "--no-vacuum", "--protocol=prepared", f"--rate={rate}", "--time=86400", self.url]
+        with subprocess.Popen(command, stdout=subprocess.DEVNULL) as load:
             try:
                 yield
                 assert load.poll() is None, "a transaction of pgbench failed"
