@@ -176,7 +176,9 @@ def test_the_time_left_follows_the_recent_rate_and_includes_the_earlier_tables()
     pace, queue = SnapshotPace(), [("unknown", 5, None), ("exceeded", 9, 8), ("first", 100, 1_100), ("second", 0, 5_000)]
     pace.start(0.0)
     assert pace.seconds_left(queue) == {}
-    pace.add(1_000, 1.0)
+    pace.add(10, 0.5)
+    assert pace.seconds_left(queue) == {}
+    pace.add(990, 1.0)
     assert pace.seconds_left(queue) == {"first": 1, "second": 6}
     for second in range(2, 60):
         pace.add(100, second)

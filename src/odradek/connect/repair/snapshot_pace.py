@@ -8,6 +8,8 @@ from collections.abc import Iterable
 from typing import Final, final
 
 WINDOW_S: Final = 30.0
+# The time for fewer rows is mostly the overhead of small tables.
+ROWS_MIN: Final = 1_000
 
 
 @final
@@ -29,7 +31,7 @@ class SnapshotPace:
     def seconds_left(self, queue: Iterable[tuple[str, int, int | None]]) -> dict[str, int]:
         """`queue` has each table's name, rows so far and estimate, in reading order. A table without a usable estimate is omitted."""
         (first_s, first_rows), (last_s, last_rows) = self._samples[0], self._samples[-1]
-        if last_rows == first_rows:
+        if last_rows - first_rows < ROWS_MIN:
             return {}
         row_s = (last_s - first_s) / (last_rows - first_rows)
         seconds, rows_left = {}, 0
