@@ -66,7 +66,7 @@ from odradek.config.broker import table as setting
 from odradek.config.broker.dynamic import REPLICA_ALTER_LOG_DIRS_IO_MAX_BYTES_PER_SECOND
 from odradek.config.broker.listeners import has_secured_listeners, inter_broker_listener_name
 from odradek.config.broker.own_listener import own_address
-from odradek.config.broker.own_settings import OPENED_BATCH_MAX_BYTES, VALIDATE_RECORDS, WORKER_TASK_MIN_US
+from odradek.config.broker.own_settings import LOG_SCRUB_BYTES_PER_SECOND, OPENED_BATCH_MAX_BYTES, VALIDATE_RECORDS, WORKER_TASK_MIN_US
 from odradek.config.broker.precedence import log_directories, metadata_log_directory
 from odradek.config.broker.remote_settings import REMOTE_LOG_STORAGE_SYSTEM_ENABLE
 from odradek.config.broker.roles import is_broker
@@ -340,6 +340,7 @@ class NodeRun:
             # Log recovery can take minutes. This node may be elected meanwhile, so its controller must already be running.
             self._control.begin(foundation, tasks)
         logs.producer_id_expiration_ms = self._configuration[setting.PRODUCER_ID_EXPIRATION_MS]
+        logs.is_repairable = self._settings[LOG_SCRUB_BYTES_PER_SECOND] > 0
         image = self._publisher.image
         logs.topic_id_of = lambda name: topic.id if (topic := image.topics.by_name.get(name)) is not None else None
         logs.is_wanted = lambda partition: image.topics.partition(partition.topic, partition.partition) is not None

@@ -18,6 +18,7 @@ from odradek.broker.logs.disk_watch import DiskWatch
 from odradek.broker.logs.group_commit import GroupCommit
 from odradek.broker.logs.healing.healer import Healer
 from odradek.broker.logs.healing.parts import HealingParts
+from odradek.broker.logs.healing.truncated_files import watch_truncated_files
 from odradek.broker.logs.housekeeping import LogHousekeeping
 from odradek.broker.logs.problems import problems_of
 from odradek.broker.logs.scrub_state import ScrubState
@@ -157,6 +158,7 @@ class Upkeep:
             self._tasks.keep(foundation.assignments.run, name="directory assignments"),
             self._tasks.keep(self.proposals.run, name="in-sync replicas"),
             self._tasks.keep(self.withdrawals.run, name="withdrawals"),
+            self._tasks.keep(partial(watch_truncated_files, node.logs, node.pool), name="log repair"),
         ]
         if node.settings[METADATA_STALE_TIMEOUT_MS] > 0:
             self._running.append(self._tasks.keep(self.staleness.run, name="stale metadata"))

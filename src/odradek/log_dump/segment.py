@@ -14,6 +14,8 @@ from odradek.log_dump.record_decoding import Fields, LogKind, record_fields, tim
 from odradek.records.batch import check_crc, decode_records, iterate_batches
 from odradek.records.compression import Codec
 from odradek.records.header import BatchHeader
+from odradek.storage.files.names import offset_of
+from odradek.storage.segment.intact_batches import intact_batches
 
 # The bytes up to and including the magic byte, which determines the format of the rest.
 _FRONT_SIZE: Final = 17
@@ -28,6 +30,18 @@ def segment_batches(path: Path, kind: LogKind, *, has_records: bool) -> Iterator
     """
     for position, batch in raw_batches(path):
         yield _batch_and_records(batch, position, kind, has_records=has_records)
+
+
+def salvaged_batches(path: Path, kind: LogKind, *, has_records: bool) -> Iterator[tuple[Fields, list[Fields]]]:
+    """Like `segment_batches`, for a `.truncated` file. Its invalid ranges are skipped."""
+    with path.open("rb") as file:
+
+        def read(size: int, position: int) -> bytes:
+            file.seek(position)
+            return file.read(size)
+
+        for position, header in intact_batches(read, 0, path.stat().st_size, offset_of(path.name) or 0):
+            yield _batch_and_records(read(header.size, position), position, kind, has_records=has_records)
 
 
 def raw_batches(path: Path) -> Iterator[tuple[int, bytes]]:

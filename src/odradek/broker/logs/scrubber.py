@@ -44,6 +44,10 @@ class Scrubber:
         segments = {(held.topic_partition, damage.segment.base_offset) for held in damaged for damage in held.known_damage()}
         return sorted(partition for partition, _ in segments)
 
+    def truncated_files_count(self) -> int:
+        """The number of files with records that recovery has removed from a log, and that no replica has restored."""
+        return sum(len(files) for files in self._logs.truncated_files.values())
+
     def low_timestamp_partitions(self) -> list[TopicPartition]:
         """The partition of each segment in which a timestamp lookup can miss records."""
         self._forget_removed()

@@ -1,7 +1,7 @@
 """`odradek log dump`: prints the files of a partition or log directory, written by either Kafka or Odradek.
 
 For a directory, the command prints its segments as one log. The file name determines the format: a segment (`.log`), an index, a producer
-snapshot, a metadata snapshot (`.checkpoint`) or a text file.
+snapshot, a metadata snapshot (`.checkpoint`) or a text file. Of a `.truncated` file, it prints the intact batches.
 
 Every checksum and count is verified. At the first error, the dump prints the valid entries before it and a one-line message, and exits with
 1. A file that a node is still writing may end in a partial batch, which is reported the same way.
@@ -24,12 +24,13 @@ from odradek.cli.output.report import add_output_argument
 from odradek.cli.output.table import block_lines, cell, fitting_columns, not_shown, terminal_width
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.log_dump.record_decoding import Fields, LogKind
-from odradek.log_dump.segment import segment_batches
+from odradek.log_dump.segment import salvaged_batches, segment_batches
 from odradek.log_dump.small_files import READER_BY_NAME, READER_BY_SUFFIX
+from odradek.storage.files.truncated_file import TRUNCATED_SUFFIX
 
 # Column widths come from this many leading entries, so that a file of any size can be streamed.
 _ALIGNED_ENTRIES: Final = 200
-_SEGMENT_SUFFIXES: Final = (".log", ".checkpoint")
+_SEGMENT_SUFFIXES: Final = (".log", ".checkpoint", TRUNCATED_SUFFIX)
 # Suffixes of a segment or index that is waiting to be deleted or swapped in.
 _PASSING_SUFFIXES: Final = (".deleted", ".cleaned", ".swap", ".part")
 
@@ -124,7 +125,8 @@ def _entries(path: Path, *, has_records: bool) -> Iterator[DumpedEntry]:
         is_snapshot = name.endswith(".checkpoint")
         kind = LogKind.METADATA if is_snapshot else LogKind.of_topic(path.resolve().parent.name.rpartition("-")[0])
         with_records = has_records or kind is LogKind.METADATA
-        return (DumpedEntry(*batch) for batch in segment_batches(path, kind, has_records=with_records))
+        batches_of = salvaged_batches if name.endswith(TRUNCATED_SUFFIX) else segment_batches
+        return (DumpedEntry(*batch) for batch in batches_of(path, kind, has_records=with_records))
     known = ", ".join([*_SEGMENT_SUFFIXES, *READER_BY_SUFFIX, *READER_BY_NAME])
     raise CommandFailed(f"{path} is not a recognized log file name", help_line=f"recognized names: {known}")
 

@@ -13,6 +13,7 @@ from typing import Final, final
 from odradek.storage.directories.log_removal import is_file_of_log
 from odradek.storage.files.filesystem import TEMPORARY_SUFFIX, FileSystem
 from odradek.storage.files.names import DELETED_SUFFIX, LEADER_EPOCH_CHECKPOINT, LOG_SUFFIX
+from odradek.storage.files.truncated_file import TRUNCATED_SUFFIX
 
 CHUNK_BYTES: Final = 1 << 20
 
@@ -55,6 +56,8 @@ class LogCopy:
             with suppress(FileNotFoundError):
                 if name.endswith(LOG_SUFFIX):
                     self._copy_batches(name, size_by_segment.get(name, 0))
+                elif name.endswith(TRUNCATED_SUFFIX):
+                    self._copy_batches(name, filesystem.size(f"{self._source}/{name}"))
                 else:
                     self._copy_whole(name)
         filesystem.fsync_directory(self.target)

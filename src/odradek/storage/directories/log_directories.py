@@ -39,6 +39,7 @@ from odradek.storage.files.names import (
     log_directory_name,
 )
 from odradek.storage.files.open_files import OPEN_FILES_MAX, OpenFiles
+from odradek.storage.files.truncated_file import TruncatedFile
 from odradek.storage.log.creation import make_log
 from odradek.storage.log.location import DiskListener, LogLocation
 from odradek.storage.log.log import Log
@@ -68,14 +69,17 @@ class LogDirectories:
         "cluster_id",
         "deletions",
         "directories",
+        "is_repairable",
         "is_wanted",
         "on_damage",
         "on_directory_failure",
         "on_flushed",
         "on_shortage",
         "on_suspect",
+        "on_truncated_files",
         "producer_id_expiration_ms",
         "topic_id_of",
+        "truncated_files",
         "was_topic_deleted",
     )
 
@@ -117,6 +121,11 @@ class LogDirectories:
         # Called when a log may be corrupt, and when it is (`DiskListener`).
         self.on_suspect: Callable[[TopicPartition, int | None], None] = _ignore
         self.on_damage: Callable[[TopicPartition], None] = _ignore
+        # Whether the broker repairs corrupt batches. Set this before logs are opened.
+        self.is_repairable = False
+        # The files with intact batches that recovery has removed from each log, and a callback for new entries.
+        self.truncated_files: dict[TopicPartition, set[TruncatedFile]] = {}
+        self.on_truncated_files: Callable[[], None] = _ignore
         # Called for every write that ran out of disk space (`DiskListener.on_shortage`).
         self.on_shortage: Callable[[Callable[[], None]], bool] = _never_refuse
 
@@ -241,6 +250,12 @@ class LogDirectories:
         directory.logs_count += 1
         if not directory.is_online:
             held.go_offline()
+        salvaged, held.location.salvaged = held.location.salvaged, None
+        if salvaged is not None and salvaged.files:
+            self.truncated_files[held.topic_partition] = salvaged.files
+            self.on_truncated_files()
+        if held.damage:
+            self.on_damage(held.topic_partition)
 
     def open_again(self, partition: TopicPartition) -> Log | None:
         """Retry opening a log that could not be opened at startup. Return None if there is no such log.
@@ -482,7 +497,15 @@ class LogDirectories:
         path = f"{directory.path}/{name}"
         listener = self._listeners[directory]
         return LogLocation(
-            self._open_files, path, partition, self._clock, self._rng, self.deletions, self.producer_id_expiration_ms, listener
+            self._open_files,
+            path,
+            partition,
+            self._clock,
+            self._rng,
+            self.deletions,
+            self.producer_id_expiration_ms,
+            listener,
+            self.is_repairable,
         )
 
     def _listener_of(self, directory: LogDirectory) -> DiskListener:

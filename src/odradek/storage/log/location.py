@@ -15,7 +15,9 @@ from odradek.storage.files.disk_health import DiskHealth
 from odradek.storage.files.disk_space import DiskSpace
 from odradek.storage.files.filesystem import FileSystem
 from odradek.storage.files.open_files import OpenFiles
+from odradek.storage.files.truncated_file import TruncatedFile
 from odradek.storage.producers.states import PRODUCER_ID_EXPIRATION_MS_DEFAULT
+from odradek.storage.segment.damage import Damage
 from odradek.storage.segment.segment import Segment
 
 
@@ -66,6 +68,14 @@ class DiskListener:
 
 
 @dataclass(slots=True)
+class Salvaged:
+    """The corrupt batches that recovery has kept in a log, and the log's `.truncated` files (`recovery.salvage`)."""
+
+    damage: list[Damage] = field(default_factory=list)
+    files: set[TruncatedFile] = field(default_factory=set)
+
+
+@dataclass(slots=True)
 class LogLocation:
     """The environment of one log. `directory` changes when the log is renamed, and `disk` also when it moves to another log directory."""
 
@@ -77,6 +87,10 @@ class LogLocation:
     deletions: DelayedDeletions
     producer_id_expiration_ms: int = PRODUCER_ID_EXPIRATION_MS_DEFAULT
     disk: DiskListener = field(default_factory=DiskListener)
+    # Whether the broker repairs corrupt batches, so that recovery may keep them.
+    is_repairable: bool = False
+    # Recovery salvages only if this is set, and fills it. The log's owner then takes it.
+    salvaged: Salvaged | None = None
 
     @property
     def filesystem(self) -> FileSystem:

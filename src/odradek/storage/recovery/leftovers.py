@@ -15,6 +15,7 @@ from odradek.storage.files.names import (
     offset_name,
     offset_of,
 )
+from odradek.storage.files.truncated_file import TRUNCATED_SUFFIX
 from odradek.storage.log.location import LogLocation
 from odradek.storage.segment.segment import Segment
 
@@ -89,7 +90,7 @@ def _complete_swaps(location: LogLocation, kept: dict[str, None], swapped: list[
         first, end = min(first, base_offset), max(end, _end_offset(location, base_offset, name))
     for name in list(kept):
         offset = offset_of(name)
-        if offset is None or not first <= offset < end:
+        if offset is None or not first <= offset < end or name.endswith(TRUNCATED_SUFFIX):
             continue
         if name.endswith(PRODUCER_SNAPSHOT_SUFFIX) and offset_name(offset) + LOG_SUFFIX + SWAP_SUFFIX in batches:
             # This snapshot covers the records before the segment, which are unchanged.

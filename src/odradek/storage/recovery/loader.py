@@ -1,8 +1,8 @@
 """Loads the files of a directory into the parts of a `log.Log` (`LogLoader.java`).
 
 After a clean shutdown, it reads only names, sizes and the end of the last segment. After an unclean one, it scans every segment past the
-recovery point, and truncates the log at the first invalid batch. Leftovers of an interrupted cleaning or deletion are completed or removed
-first, so that no offset is in two segments.
+recovery point, and truncates the log at the first invalid batch that `salvage` does not keep. Leftovers of an interrupted cleaning or
+deletion are completed or removed first, so that no offset is in two segments.
 """
 
 from __future__ import annotations
@@ -36,6 +36,7 @@ from odradek.storage.recovery.leftovers import INDEX_SUFFIXES, settle_leftovers
 from odradek.storage.recovery.rebuild import ScanListener, bring_producers, nobody_listens, rebuild_producers, recover_segment
 from odradek.storage.recovery.repairs import Repairs
 from odradek.storage.recovery.restart_offset import read_restart_offset
+from odradek.storage.recovery.salvage import Salvage
 from odradek.storage.recovery.topic_identity import agreed_topic_id
 from odradek.storage.segment.segment import Segment
 from odradek.storage.segment.segments import Segments
@@ -94,7 +95,8 @@ def load_log(
         filesystem.make_directories(location.directory)
         if topic_id is not None:
             write_partition_metadata(filesystem, location.directory, topic_id)
-    loading = _Loading(location, configuration, names, repairs, on_scanned)
+    salvage = None if location.salvaged is None else Salvage(location, location.salvaged, names)
+    loading = _Loading(location, configuration, names, repairs, on_scanned, salvage)
     if was_clean:
         loading.repair_broken_segments()
     else:
@@ -119,6 +121,7 @@ class _Loading:
         "_producers",
         "_repairs",
         "_replayed_to",
+        "_salvage",
         "_segments",
     )
 
@@ -129,11 +132,13 @@ class _Loading:
         names: list[str],
         repairs: Repairs,
         on_scanned: ScanListener,
+        salvage: Salvage | None,
     ) -> None:
         self._location = location
         self._configuration = configuration
         self._repairs = repairs
         self._on_scanned = on_scanned
+        self._salvage = salvage
         self._segments = Segments()
         # Segments that lack or may lack an index, and segments whose files are all empty.
         self._incomplete = set(repairs.due)
@@ -207,6 +212,9 @@ class _Loading:
             self._cut_at_following(segment)
             scanned_to = segment.last_boundary()[0]
             if truncated or self._has_hole_behind(segment, log_start_offset):
+                if self._salvage is not None:
+                    for later in unflushed[index + 1 :]:
+                        self._salvage.save_segment(later)
                 self._remove(unflushed[index + 1 :])
                 return
 
@@ -328,7 +336,7 @@ class _Loading:
             self._producers.renew_snapshot()
         else:
             self._bring_producers_to(segment.base_offset)
-        truncated = recover_segment(segment, self._configuration, self._producers, self._epochs, self._on_scanned)
+        truncated = recover_segment(segment, self._configuration, self._producers, self._epochs, self._on_scanned, self._salvage)
         if truncated:
             log.warning(
                 "truncated a segment at an incomplete or corrupt batch",

@@ -1,8 +1,8 @@
 """Rebuilds indexes, producer state and leader epochs from the batches.
 
-`recover_segment` reads a whole segment, verifies every checksum, and truncates the file at the first corrupt or incomplete batch.
-`rebuild_producers` reads only headers, from the newest producer snapshot to the log end (`LogSegment.recover`,
-`UnifiedLog.rebuildProducerState`).
+`recover_segment` reads a whole segment, verifies every checksum, and truncates the file at the first corrupt or incomplete batch that
+`salvage` does not keep. `rebuild_producers` reads only headers, from the newest producer snapshot to the log end
+(`LogSegment.recover`, `UnifiedLog.rebuildProducerState`).
 """
 
 from __future__ import annotations
@@ -20,6 +20,7 @@ from odradek.storage.errors import LegacyBatches, room_can_wait
 from odradek.storage.files.filesystem import File
 from odradek.storage.log.leader_epochs import LeaderEpochs
 from odradek.storage.producers.states import CompletedTransaction, ProducerStates
+from odradek.storage.recovery.salvage import Salvage
 from odradek.storage.segment.scan import SegmentScan, size_announced
 from odradek.storage.segment.segment import Segment
 from odradek.storage.segment.segments import Segments
@@ -47,6 +48,7 @@ def recover_segment(
     producers: ProducerStates,
     leader_epochs: LeaderEpochs,
     on_scanned: ScanListener = nobody_listens,
+    salvage: Salvage | None = None,
 ) -> int:
     """Scan a segment, rebuild its indexes, replay its producers and epochs, and truncate invalid data. Returns the truncated bytes.
 
@@ -62,8 +64,16 @@ def recover_segment(
     owner = _SegmentProducers(segment, producers)
     scan = SegmentScan(owner, segment.base_offset, end, producers.entries, leader_epochs.latest_epoch)
     _scan_file(segment.log.file(), scan, on_scanned)
+    while salvage is not None and scan.is_over:
+        substitute = salvage.keep_corrupt_batch(segment, int(end.size), int(scan.next_offset))
+        if substitute is None or not scan.take(substitute):
+            break
+        scan.is_over = False
+        _scan_file(segment.log.file(), scan, on_scanned, int(end.size))
     if is_legacy_batch_at(segment.log.file(), int(end.size)):
         raise LegacyBatches(f"{segment.log.path} has batches older than magic 2 at {int(end.size)}: have Apache Kafka rewrite them first")
+    if salvage is not None and end.size < segment.log.file().size():
+        salvage.save_tail(segment, int(end.size), int(scan.next_offset))
     for epoch, start_offset in scan.epoch_starts:
         leader_epochs.assign(epoch, start_offset)
     # A full disk must not prevent reading. The index is then written by the first flush, and the recovery point stays until then.
@@ -85,9 +95,9 @@ def is_legacy_batch_at(file: File, position: int) -> bool:
     return crc32(file.pread(size - 4, position + _LEGACY_CHECKSUM_END)) == int(checksum)
 
 
-def _scan_file(file: File, scan: SegmentScan, on_scanned: ScanListener) -> None:
+def _scan_file(file: File, scan: SegmentScan, on_scanned: ScanListener, position: int = 0) -> None:
     """Feed the file to the scan in blocks, each of which starts with a batch."""
-    position, size = 0, file.size()
+    size = file.size()
     wanted = RECOVERY_BLOCK_BYTES
     while position < size and not scan.is_over:
         block = file.pread(min(wanted, size - position), position)

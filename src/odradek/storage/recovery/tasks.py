@@ -26,7 +26,7 @@ from odradek.storage.errors import LegacyBatches, is_shortage
 from odradek.storage.files.delayed_deletions import DelayedDeletions
 from odradek.storage.files.names import LOG_SUFFIX, offset_of
 from odradek.storage.files.open_files import OpenFiles
-from odradek.storage.log.location import LogLocation
+from odradek.storage.log.location import LogLocation, Salvaged
 from odradek.storage.log.log import Log
 from odradek.storage.recovery.closed_logs import reopened
 
@@ -128,6 +128,7 @@ class LogToOpen:
         location.open_files = OpenFiles(location.filesystem)
         location.rng = random.Random(self.rng_seed) if self.configuration.segment_jitter_ms > 0 else location.rng
         location.deletions = DelayedDeletions(location.filesystem)
+        salvaged = location.salvaged = Salvaged()
         opened = Log.load(
             location,
             self.configuration,
@@ -137,6 +138,8 @@ class LogToOpen:
             names=names,
             on_scanned=lambda scanned_bytes: self._note_scanned(scanned_bytes, control),
         )
+        # A later step of the recovery may have truncated a corrupt batch.
+        opened.damage = tuple(damage for damage in salvaged.damage if damage.end_position <= damage.segment.size)
         opened.release_files()
         self._take(opened)
 

@@ -27,6 +27,8 @@ log = logging.getLogger("odradek.broker.healing")
 # Throttled and full followers also repeat their fetches, so inspections are limited by this pause.
 INSPECTION_PAUSE_S: Final = 0.25
 REPAIR_POLL_S: Final = 1.0
+# After a crash, the ISR and the high watermark are stale at first, and would suggest that the whole replica must be replaced.
+RECOVERY_PAUSE_MS: Final = 5_000
 RETRY_PAUSES_MS: Final = Backoff(2_000, 600_000)
 
 
@@ -47,10 +49,13 @@ class Healer:
         self._has_damage = asyncio.Event()
 
     async def restore(self) -> None:
-        """Find the corrupt ranges that an earlier run knew. This must finish before the broker serves."""
+        """Find the corrupt ranges that recovery has kept or an earlier run knew. This must finish before the broker serves."""
         self._parts.logs.on_suspect = self._on_suspect
         self._parts.logs.on_damage = self._on_damage
         self._state.load()
+        for held in self._parts.logs:
+            if held.damage:
+                self._attempts[held.topic_partition] = (self._parts.clock.monotonic_ms() + RECOVERY_PAUSE_MS, 0)
         for topic, index, offset in self._state.corrupt:
             await self._inspect(TopicPartition(topic, index), offset)
 
