@@ -117,7 +117,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has {{ $value }} corrupt segments."
-          description: The automatic repair has not finished. Check the disk, and search the log for `could not be repaired`.
+          description: A repair has not finished, or crash recovery has moved records to `.truncated` files. Check the disk, and run `odradek doctor`.
       - alert: OdradekLeaderUnreachable
         expr: odradek_unreachable_leaders > 0
         for: 1m

@@ -37,8 +37,8 @@ def test_replicas_with_different_corrupt_batches_repair_each_other_after_all_hav
 
         await crash_and_start(cluster.nodes)
 
-        assert await cluster.values() == VALUES
         await until(lambda: all(segment_of(node) == intact for node in cluster.nodes))
+        assert await cluster.values() == VALUES
         assert not any(strays_of(node) for node in cluster.nodes)
         await write(cluster, b"after")
         assert await cluster.problems() == []

@@ -29,7 +29,7 @@ def problems_of(
         remedy = "check the disk; if the count stays, search the broker's log for `corrupt replica could not be repaired`"
         yield Problem(f"corrupt segments on {broker}: {len(corrupt)}", remedy)
     if files_count := scrubber.truncated_files_count():
-        remedy = "if the count stays, read the `*.truncated` files in its log directories with `odradek log dump`, then remove them"
+        remedy = "if the count stays, read the `*.truncated` files in its log directories with `odradek log dump FILE`, then remove them"
         yield Problem(f"files with records that crash recovery removed from the logs of {broker}: {files_count}", remedy)
     if leaders := fetchers.unreachable_leaders():
         names = ", ".join(f"broker {leader}" for leader in leaders)
