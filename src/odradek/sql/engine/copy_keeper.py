@@ -70,7 +70,7 @@ class CopyKeeper:
         )
         self._services = services
         self._is_server = False
-        self._threads = ThreadPoolExecutor(2, "odradek sql copies")
+        self._threads = ThreadPoolExecutor(2, "sql copies")
         self._runs: set[Run] = set()
         self._swept_state: object = None
         self._has_lookups = asyncio.Event()
@@ -104,7 +104,7 @@ class CopyKeeper:
 
         This blocks, and calls `check` regularly, which raises to cancel. The caller has authorized the read.
         """
-        with ThreadPoolExecutor(1, "odradek sql copy") as thread, self._access(source) as access:
+        with ThreadPoolExecutor(1, "sql copy") as thread, self._access(source) as access:
             future = thread.submit(self.copies.of(source).snapshot, access)
             while not wait([future], _CHECK_INTERVAL_S).done:
                 check()
