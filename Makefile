@@ -43,55 +43,15 @@ help:
 	@echo '                      SAMPLE=fixed compiles and runs all checks and the tests of CI, and SAMPLE=all every test'
 	@echo '                      FOLDER=storage or FOLDER=coordinator/group does that for one folder of tests'
 	@echo 'make test-fresh       as CI, but with a fresh seed and another sample of the long searches (FOLDER=)'
-	@echo 'make test-kills       run each kill test ROUNDS=30 times with fresh seeds (ONLY=exactly_once selects by name)'
+	@echo 'make search           list the long searches; NAME= runs one, with SEED=, COUNT= and MINUTES='
 	@echo 'make check            formatting, lint, types, import layers and generated files'
 	@echo 'make docs             build the manual as a searchable site in build/site'
 	@echo 'make format           format the sources'
 	@echo 'make compile          compile the hot paths in place; make pure removes the compiled modules'
-	@echo 'make wheel            build a wheel in dist/ that installs without a compiler'
 	@echo 'make release          build the sdist and the wheel in dist/, and run a node, SQL and Streams from the wheel'
-	@echo 'make lock             update constraints.txt after a change to the dependencies; UPGRADE=1 takes the newest versions'
-	@echo 'make dependency-range test with the lowest and with the newest allowed version of each library; SAMPLE=fixed runs the tests of CI'
-	@echo 'make audit            check the libraries in $(VENV) for known vulnerabilities'
-	@echo 'make simulate         simulate SEEDS=200 of each scenario for SECONDS=20 (FIRST= sets the first seed); keeps failing seeds'
-	@echo 'make seeds            simulate all scenarios for MINUTES=60, and add the counts to COUNTS=$(VENV)/seeds.txt'
-	@echo 'make plain-loop       compare generated Streams applications with plain loops (twenty minutes)'
-	@echo 'make sql-transactions compare views with whole transactions with the commits of PostgreSQL (10 minutes)'
-	@echo 'make sql-views        compare about 2,000 generated materialized views and TPC-H with DuckDB (25 minutes)'
-	@echo 'make released-views   continue 200 generated views from the state that the release in CHECKOUT=path writes (a minute)'
-	@echo 'make sql-tables       compare the tables of 1,000 generated persistent queries with DuckDB (ten minutes)'
-	@echo 'make sql-standard     compare 20,000 generated expressions and 1,200 queries in the standard dialect with PostgreSQL'
-	@echo 'make sql-regress      compare the queries of the PostgreSQL regression files in DIRECTORY= with PostgreSQL (five minutes)'
-	@echo 'make sql-cache        compare cached with uncached queries of topics in COUNT=30 histories (15 minutes)'
-	@echo 'make sql-reads        the same for views and captured tables, in COUNT=20 histories each'
-	@echo 'make sql-release      compare 800 generated ad hoc queries with the release in RELEASE_PYTHON=path/to/python'
-	@echo 'make planted-bugs     check that the simulator finds the planted bugs, except the one in NOT_FOUND (ten minutes)'
-	@echo 'make type-matrix      compare every reader and writer of records with confluent-kafka'
-	@echo 'make faults           fail each storage operation in turn, and crash between any two (a few minutes)'
-	@echo 'make torture          kill a node under load ROUNDS=100 times and check its records (SEED= repeats a run)'
-	@echo 'make torture-cluster  kill, stop and freeze three nodes under load, ROUNDS=20 times or for SECONDS='
-	@echo '                      SPLIT_NETWORK=1 adds network partitions, DELAY=50 adds 50 ms of latency'
-	@echo 'make torture-tls      kill three TLS nodes in turn under librdkafka at full speed, ROUNDS=20 times'
-	@echo 'make hosts            three secured nodes on separate network hosts under 20 faults (20 minutes; FAULTS=, SEED=, AGAINST=kafka)'
-	@echo 'make fuzz-c           compare the C modules with their Python equivalents under sanitizers (CASES=500000)'
-	@echo 'make soak             the whole pipeline under kills, restores, failovers and renewals for MINUTES=60 (SEED=)'
-	@echo 'make churn            group members join, leave, die and stall for SECONDS=120 (PROTOCOL=, SEED=, AGAINST=kafka)'
-	@echo 'make handlers         stop and kill workers of Consumer.process in COUNT=200 histories (SEED=, AGAINST=kafka)'
-	@echo 'make exactly-once     copy 100,000 records in transactions while the clients and the node are killed, ROUNDS=5 times'
-	@echo 'make generations      test the client and the command line with Apache Kafka 2.1, 2.8, 3.9 and 4.3 (ten minutes)'
-	@echo 'make migration        migrate real ZooKeeper clusters of Apache Kafka 2.8 and 3.9 (RELEASE=3.9; ten minutes)'
-	@echo 'make elasticity       grow and shrink a simulated cluster, with a crash at every step (five minutes)'
-	@echo 'make large-cluster    simulate 100 brokers through a registration storm, a lost rack and a rolling restart (two minutes)'
-	@echo 'make integrations     run the Spark, Flink, ClickHouse, data frame and Pub/Sub recipes (RECIPE=spark selects one)'
-	@echo 'make differential     compare the CDC sources with Debezium, and the sinks with their source'
-	@echo 'make column-types     compare queries over every column type with PostgreSQL and MariaDB (SEED= replays one)'
-	@echo 'make copies           compare database tables with their copies after COUNT=300 histories of migrations (SEED= replays one)'
-	@echo 'make source-copies    only its last part: the same for CREATE SOURCE, with COUNT=200 histories (SEED=)'
-	@echo 'make apply-pairs      apply, kill and export COUNT=200 generated pairs of folders (SEED=, BROKER=apache-kafka)'
-	@echo 'make chart            install the Helm chart into a real API server, and run the tutorial on its pods as local processes'
-	@echo 'make generated-requests  compare the responses to generated requests with Apache Kafka, on one and three brokers (SEEDS=0:4)'
 	@echo 'make benchmark        rewrite the broker and client figures (40 minutes); ROWS=produce-16k,start only prints those rows'
 	@echo 'make clean            remove build output; keeps data and $(VENV)'
+	@echo 'CONTRIBUTING.md has the targets for dependencies and releases.'
 
 # The start never waits for the compiler. Without the shared library, outdated compiled modules are ignored until they are rebuilt.
 run: $(VENV)/.installed
@@ -130,6 +90,11 @@ endif
 
 test-fresh:
 	@$(MAKE) --no-print-directory test SAMPLE=fresh
+
+.PHONY: search
+search: | $(BIN)/python
+	@MAKE='$(MAKE_COMMAND)' $(BIN)/python -m tests.searches $(if $(filter command,$(origin NAME)),$(NAME)) \
+	  $(addprefix --seed=,$(SEED)) $(addprefix --count=,$(COUNT)) $(addprefix --minutes=,$(MINUTES))
 
 test-kills: $(VENV)/.development $(VENV)/.compiled
 	$(BIN)/python -m tests.repeat kills $(or $(ROUNDS),30) -k '$(ONLY)'
@@ -274,12 +239,12 @@ apply-pairs: $(VENV)/.development $(VENV)/.compiled
 
 .PHONY: copies
 copies: $(VENV)/.development $(VENV)/.compiled
-	$(BIN)/python -m tests.connect.copies.comparison $(if $(SEED),--seed $(SEED)) $(if $(COUNT),--count $(COUNT))
-	$(if $(SEED),,$(BIN)/python -m tests.connect.copies.statement.comparison $(if $(COUNT),--count $(COUNT)))
+	$(BIN)/python -m tests.connect.copies.comparison $(if $(FIRST),--first $(FIRST)) $(if $(SEED),--seed $(SEED)) $(if $(COUNT),--count $(COUNT))
+	$(if $(SEED),,$(BIN)/python -m tests.connect.copies.statement.comparison $(if $(FIRST),--first $(FIRST)) $(if $(COUNT),--count $(COUNT)))
 
 .PHONY: source-copies
 source-copies: $(VENV)/.development $(VENV)/.compiled
-	$(BIN)/python -m tests.connect.copies.statement.comparison $(if $(SEED),--seed $(SEED)) $(if $(COUNT),--count $(COUNT))
+	$(BIN)/python -m tests.connect.copies.statement.comparison $(if $(FIRST),--first $(FIRST)) $(if $(SEED),--seed $(SEED)) $(if $(COUNT),--count $(COUNT))
 
 .PHONY: column-types
 column-types: $(VENV)/.development $(VENV)/.compiled
