@@ -71,6 +71,9 @@ def _awaiting_survivors(before: PartitionRegistration, survivors: Collection[int
     by_preference = dict.fromkeys((before.leader, *before.isr, *before.eligible_leader_replicas, *before.replicas))
     candidates = [node_id for node_id in by_preference if node_id in survivors and node_id in before.replicas]
     if not candidates:
+        if has_elr and before.has_leader:
+            # As after fencing. A sole replica that returns from an unclean shutdown is elected only as the last known leader.
+            return replace(partition, last_known_elr=(before.leader,))
         return partition
     best = (candidates[0],)
     partition = replace(

@@ -6,10 +6,12 @@ from dataclasses import replace
 import pytest
 
 from odradek.base.restored_history import is_restored_between
+from odradek.broker.formatting import InitialQuorum, format_directories
 from odradek.broker.quorum.stopped_node import install_image, read_stored_metadata
 from odradek.cli.cluster.rebuild import loss_lines
 from odradek.controller.rebuild import rebuilt_image
 from odradek.metadata.feature_levels import ELIGIBLE_LEADER_REPLICAS_VERSION
+from odradek.protocol.messages.create_topics import CreatableReplicaAssignment, CreatableTopic, CreateTopicsRequest, CreateTopicsResponse
 from odradek.raft.voters import Voter, VoterEndpoint, VoterKey, VoterSet
 from odradek.storage.directories.meta_properties import read_meta_properties
 from tests.broker.quorum.test_restores import JULY_2026_MS, start
@@ -36,6 +38,16 @@ class FiveNodes(Cluster):
         for node in map(self.node, node_ids):
             install_image(node.disk.mount(), LOG_DIRECTORY, image, voters)
             node.configure({"controller.quorum.voters": "", "controller.quorum.bootstrap.servers": f"{first.name}:9093"})
+
+    def replace_disk(self, node_id):
+        """Prepare a lost node to join the cluster that was rebuilt from node 1."""
+        node = self.node(node_id)
+        node.configure({"controller.quorum.voters": "", "controller.quorum.bootstrap.servers": "node-1:9093"})
+        mount = node.disk.mount()
+        mount.remove_tree(LOG_DIRECTORY)
+        request = replace(self._format_request(node_id), quorum=InitialQuorum.NONE)
+        rng = self.world.rng_for(f"{node.name}/new disk")
+        format_directories(node.settings, request, filesystem=mount, clock=self.world.around.clock, rng=rng)
 
 
 class WithoutElr(FiveNodes):
@@ -83,6 +95,28 @@ def test_longest_surviving_log_wins_and_a_rebuild_can_be_repeated(kind):
         await second.start()
         await cluster.produce("orders", b"last")
         assert await cluster.values("orders") == [b"first", b"second", b"new", b"last"]
+
+    run(scenario, kind)
+
+
+@pytest.mark.parametrize("kind", [FiveNodes, WithoutElr])
+def test_lost_partitions_restart_empty_on_the_replacements(kind):
+    replicas = {"single": [4], "pair": [4, 5]}
+
+    async def scenario(cluster):
+        await cluster.node(1).start()
+        topics = [CreatableTopic(name, -1, -1, [CreatableReplicaAssignment(0, ids)]) for name, ids in replicas.items()]
+        await cluster.world.client("creator", cluster.node(1)).request(CreateTopicsRequest(topics), CreateTopicsResponse, 7)
+        for name in replicas:
+            await cluster.produce(name, b"lost")
+        await crash(*map(cluster.node, (1, 3, 4, 5)))
+        cluster.rebuild(1)
+        cluster.replace_disk(4)
+        cluster.replace_disk(5)
+        await start(*map(cluster.node, (1, 4, 5)))
+        for name in replicas:
+            await cluster.produce(name, b"new")
+            assert await cluster.values(name) == [b"new"]
 
     run(scenario, kind)
 
