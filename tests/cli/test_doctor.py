@@ -98,6 +98,7 @@ class Cluster:
         self.replicas = [1]
         self.configs: dict[str, str] = {}
         self.fenced_port = 0
+        self.other_brokers: list[MetadataResponseBroker] = []
 
     def respond(self, request: Message, version: int) -> Message | None:
         host, port = self.advertised or Address("127.0.0.1", self.port)
@@ -126,7 +127,9 @@ class Cluster:
                     MetadataResponsePartition(partition_index=0, leader_id=self.leader_id, replica_nodes=self.replicas, isr_nodes=[1])
                 ]
                 topics = [MetadataResponseTopic(name="orders", partitions=partitions)]
-                return MetadataResponse(brokers=[MetadataResponseBroker(1, host, port)], controller_id=1, topics=topics)
+                return MetadataResponse(
+                    brokers=[MetadataResponseBroker(1, host, port), *self.other_brokers], controller_id=1, topics=topics
+                )
             case FindCoordinatorRequest() if not self.has_coordinator:
                 found = [Coordinator(key, -1, "", -1, ErrorCode.COORDINATOR_NOT_AVAILABLE) for key in request.coordinator_keys]
                 return FindCoordinatorResponse(coordinators=found)
@@ -174,6 +177,20 @@ def test_lost_quorum_is_named_by_doctor_and_status(monkeypatch):
     assert ailment.startswith("the controller quorum does not respond")
     assert "problem: the controller quorum does not respond" in status.out
     assert status.code == 1
+
+
+@pytest.mark.parametrize("has_quorum", [True, False])
+def test_dead_broker_is_not_advised_to_advertise_the_survivor(monkeypatch, has_quorum):
+    cluster = Cluster()
+    cluster.other_brokers = [MetadataResponseBroker(2, "127.0.0.1", free_port())]
+    if not has_quorum:
+        monkeypatch.setattr("odradek.client.admin.broker_problems.QUORUM_ATTEMPTS_MAX", 1)
+        cluster.hangs_up_on = (DescribeQuorumRequest,)
+
+    dead, *others = ailments(of_cluster(cluster))
+
+    assert "nothing is listening -> start the broker" in dead
+    assert [ailment.split(",")[0] for ailment in others] == ([] if has_quorum else ["the controller quorum does not respond"])
 
 
 def test_fenced_broker_counts_for_the_replication_factor():

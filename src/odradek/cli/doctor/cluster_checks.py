@@ -69,6 +69,22 @@ async def check_cluster(admin: AdminClient, listing: ClusterListing) -> AsyncIte
         yield finding
 
 
+async def check_degraded_cluster(admin: AdminClient) -> AsyncIterator[Finding]:
+    """Run the checks that can explain why some of the listed brokers do not respond."""
+    questions = Questions(admin.requester, PROMPT_S_MAX)
+    try:
+        quorum = await responding_quorum(questions)
+        if quorum is None:
+            problems = [SILENT_QUORUM]
+        else:
+            problems = await broker_problems(questions, await admin.describe_cluster(), quorum)
+    except ClientError:
+        # The client may not be authorized to describe the cluster.
+        return
+    for problem in problems:
+        yield Finding(problem.what, problem.remedy, is_warning=problem.is_early_warning)
+
+
 def _brokers(count: int) -> str:
     return f"{count} broker{'s' * (count != 1)}"
 

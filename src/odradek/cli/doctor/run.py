@@ -16,7 +16,7 @@ from odradek.base.errors import Misuse
 from odradek.cli.common.chosen_cluster import connector_of
 from odradek.cli.common.cluster_command import add_cluster_arguments
 from odradek.cli.doctor.authentication_checks import OPEN, ClientLogin
-from odradek.cli.doctor.cluster_checks import check_cluster
+from odradek.cli.doctor.cluster_checks import check_cluster, check_degraded_cluster
 from odradek.cli.doctor.credential_checks import check_credentials, client_certificates, expiry_findings
 from odradek.cli.doctor.finding import Finding
 from odradek.cli.doctor.network_checks import SILENT_PORT_HELP, check_port
@@ -96,8 +96,12 @@ async def findings(addresses: Sequence[Address], timeout_s: float, login: Client
             is_way_clear = True
             for address in {broker.address for broker in brokers.values()} - checks.keys():
                 checks[address] = asyncio.create_task(check_port(address, timeout_s, login))
+            await asyncio.gather(*checks.values())
+            is_any_reached = any(checks[broker.address].result().is_well for broker in brokers.values())
             for node_id, broker in sorted(brokers.items()):
-                finding = _advertised_finding(await checks[broker.address], broker.address, node_id, reachable, login)
+                is_plausible = is_any_reached or broker.address in addresses
+                checked = checks[broker.address].result()
+                finding = _advertised_finding(checked, broker.address, node_id, reachable, login, is_plausible=is_plausible)
                 is_way_clear = is_way_clear and finding.is_well
                 yield finding
             if is_way_clear:
@@ -112,19 +116,29 @@ async def findings(addresses: Sequence[Address], timeout_s: float, login: Client
                 advertised = {node_id: broker.address for node_id, broker in brokers.items()}
                 async for finding in check_credentials(admin, advertised, timeout_s, login):
                     yield finding
+            elif is_any_reached:
+                async for finding in check_degraded_cluster(admin):
+                    yield finding
     except ClientError as error:
         yield Finding(f"cannot fetch the cluster metadata: {error}", "check the brokers' logs")
 
 
-def _advertised_finding(finding: Finding, advertised: Address, node_id: int, asked: Sequence[Address], login: ClientLogin) -> Finding:
-    """Explain the check of a broker's advertised address, which clients use after bootstrapping."""
+def _advertised_finding(
+    finding: Finding, advertised: Address, node_id: int, asked: Sequence[Address], login: ClientLogin, *, is_plausible: bool
+) -> Finding:
+    """Explain the check of a broker's advertised address, which clients use after bootstrapping.
+
+    The address `is_plausible` if it is a bootstrap address, or if another broker's works. The broker is then more likely to be down.
+    """
     if finding.is_well:
         return Finding(f"broker {node_id} advertises {advertised}, which can be reached", finding.help_line, is_hint=True)
     where = asked[0].host
     is_own = is_loopback(advertised.host) and not is_loopback(where)
     why = "which points to this machine, not to the broker's" if is_own else f"which cannot be reached: {finding.what}"
-    if finding.help_line == SILENT_PORT_HELP and not is_own:
-        return Finding(f"broker {node_id} advertises {advertised}, {why}", f"{SILENT_PORT_HELP}. Otherwise, check its advertised.listeners")
+    if (is_plausible or finding.help_line == SILENT_PORT_HELP) and not is_own:
+        return Finding(
+            f"broker {node_id} advertises {advertised}, {why}", f"{finding.help_line}. Otherwise, check its advertised.listeners"
+        )
     return Finding(
         f"broker {node_id} advertises {advertised}, {why}",
         f"set advertised.listeners of that broker to an address that its clients can reach, such as {login.protocol}://{where}:{advertised.port}",
