@@ -125,6 +125,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot replicate from {{ $value }} brokers."
           description: "`odradek cluster status` names them. Check the network between the brokers, in both directions."
+      - alert: OdradekBrokerUnreachable
+        expr: odradek_broker_unreachable > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Other brokers cannot connect to {{ $labels.instance }}."
+          description: It hands its partitions over. Check for a firewall that blocks its ports, and its advertised.listeners.
       # The services have already waited 30 seconds when they report these conditions.
       - alert: OdradekServiceLostBrokers
         expr: odradek_service_brokers_reachable == 0

@@ -92,6 +92,8 @@ class Node:
     foreign_requests: ForeignRequests = field(init=False, default_factory=ForeignRequests)
     # The other brokers.
     brokers: BrokerPeers = field(init=False)
+    # When this node last failed to reach each broker that it has probed (`reachability`).
+    failed_probes_ms: dict[int, int] = field(init=False, default_factory=dict)
     moves: ReplicaMoves = field(init=False)
     # None without `remote.log.storage.system.enable`.
     tiered: TieredStorage | None = field(init=False, default=None)

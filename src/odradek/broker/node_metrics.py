@@ -190,7 +190,12 @@ def _fault_families(node: Node, upkeep: Upkeep) -> Iterable[Family]:
 
     yield from disk_families(node.logs.directories, upkeep.disks.slow_paths)
     unreachable_count = len(upkeep.fetchers.unreachable_leaders())
-    yield from withdrawal_families(upkeep.withdrawals.withdrawn_count, unreachable_count, is_stale=upkeep.staleness.is_stale)
+    yield from withdrawal_families(
+        upkeep.withdrawals.withdrawn_count,
+        unreachable_count,
+        is_stale=upkeep.staleness.is_stale,
+        is_unreachable=upkeep.reachability.is_unreachable,
+    )
 
 
 def _share_families(node: Node) -> Iterable[Family]:

@@ -32,6 +32,7 @@ from odradek.broker.replicas.follower_fetchers import FetcherParts, FollowerFetc
 from odradek.broker.replicas.in_sync_proposals import InSyncProposals
 from odradek.broker.replicas.large_writes import LargeWrites
 from odradek.broker.replicas.leader_session import FetchLimits
+from odradek.broker.replicas.reachability import Reachability
 from odradek.broker.replicas.replication_throttle import ReplicationThrottle
 from odradek.broker.replicas.withdrawals import Withdrawals
 from odradek.config.broker import table as setting
@@ -40,6 +41,7 @@ from odradek.config.broker.own_settings import (
     LOG_DIR_STALL_TIMEOUT_MS,
     LOG_SCRUB_BYTES_PER_SECOND,
     METADATA_STALE_TIMEOUT_MS,
+    UNREACHABLE_TIMEOUT_MS,
 )
 from odradek.config.broker.precedence import cordoned_log_directories, metadata_log_directory
 from odradek.config.settings import Settings
@@ -94,6 +96,7 @@ class Upkeep:
         stall_timeout_s = node.settings[LOG_DIR_STALL_TIMEOUT_MS] / 1000
         self.disks = DiskWatch(logs, node.partitions, metadata_directory=metadata_log_directory(node.settings), timeout_s=stall_timeout_s)
         logs.on_directory_failure = self._watch.on_failure
+        self.reachability = Reachability(node, brokers, node.settings[UNREACHABLE_TIMEOUT_MS])
         self.withdrawals = Withdrawals(
             node_id=node.node_id,
             logs=logs,
@@ -101,6 +104,7 @@ class Upkeep:
             metadata=node.metadata,
             assignments=foundation.assignments,
             brokers=brokers,
+            reachability=self.reachability,
             configuration_of=node.configuration.log_configuration,
             reserve_bytes=node.settings[LOG_DIR_RESERVE_BYTES],
         )
@@ -125,7 +129,9 @@ class Upkeep:
             pool=node.pool,
         )
         self._healer = Healer(healing_parts, scrub_state, self.cleaner.retry)
-        node.problems = partial(problems_of, node.settings, logs.directories, self._scrubber, self.disks, self.fetchers)
+        node.problems = partial(
+            problems_of, node.settings, logs.directories, self._scrubber, self.disks, self.fetchers, reachability=self.reachability
+        )
 
     async def restore_findings(self) -> None:
         """Block the ranges that an earlier run found corrupt, before anything reads them."""
@@ -160,6 +166,8 @@ class Upkeep:
             self._tasks.keep(self.withdrawals.run, name="withdrawals"),
             self._tasks.keep(partial(watch_truncated_files, node.logs, node.pool), name="log repair"),
         ]
+        if node.settings[UNREACHABLE_TIMEOUT_MS] > 0:
+            self._running.append(self._tasks.keep(self.reachability.run, name="reachability"))
         if node.settings[METADATA_STALE_TIMEOUT_MS] > 0:
             self._running.append(self._tasks.keep(self.staleness.run, name="stale metadata"))
             self._running.append(self._tasks.keep(self.staleness.query_while_idle, name="stale metadata"))

@@ -7,7 +7,12 @@ from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
 from functools import partial
 
 from odradek.base.error_codes import ErrorCode
-from odradek.config.broker.own_settings import LOG_DIR_RESERVE_BYTES, LOG_SCRUB_BYTES_PER_SECOND, METADATA_STALE_TIMEOUT_MS
+from odradek.config.broker.own_settings import (
+    LOG_DIR_RESERVE_BYTES,
+    LOG_SCRUB_BYTES_PER_SECOND,
+    METADATA_STALE_TIMEOUT_MS,
+    UNREACHABLE_TIMEOUT_MS,
+)
 from odradek.config.resource_type import ResourceType
 from odradek.metadata.partition_registration import PartitionRegistration
 from odradek.protocol.messages import (
@@ -48,6 +53,7 @@ SETTINGS = {
     LOG_DIR_RESERVE_BYTES.name: str(LOG_DIR_RESERVE_BYTES.default),
     LOG_SCRUB_BYTES_PER_SECOND.name: str(LOG_SCRUB_BYTES_PER_SECOND.default),
     METADATA_STALE_TIMEOUT_MS.name: str(METADATA_STALE_TIMEOUT_MS.default),
+    UNREACHABLE_TIMEOUT_MS.name: str(UNREACHABLE_TIMEOUT_MS.default),
     "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     "allow.everyone.if.no.acl.found": "true",
     "super.users": "User:ANONYMOUS",

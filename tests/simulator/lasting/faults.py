@@ -127,6 +127,13 @@ def one_way_links(cluster: SmallCluster, node: SimulatedNode, rng: random.Random
     yield from _cut_one_way(cluster, node, rng, others_count=2)
 
 
+@contextmanager
+def blocked_ports(cluster: SmallCluster, node: SimulatedNode, rng: random.Random) -> Iterator[None]:
+    """A firewall drops all inbound connections. The node's heartbeats and fetches still work."""
+    with cluster.world.around.network.host(node.name).firewall():
+        yield
+
+
 def _cut_one_way(cluster: SmallCluster, node: SimulatedNode, rng: random.Random, *, others_count: int) -> Iterator[None]:
     others = rng.sample([other.name for other in map(cluster.node, NODE_IDS) if other is not node], others_count)
     is_outgoing = rng.random() < 0.5
@@ -147,4 +154,5 @@ FAULTS = (
     # A follower that is cut off from its leader alone leaves the ISR after `replica.lag.time.max.ms`.
     LastingFault(one_way_link, 40),
     LastingFault(one_way_links, 40, "is fenced", is_isolating=True),
+    LastingFault(blocked_ports, 40, "does not respond"),
 )

@@ -10,6 +10,8 @@ import asyncio
 import errno
 import os
 import random
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 
 from odradek.net.network import Socket
 from odradek.net.readiness import EpollReadiness, Readiness
@@ -71,6 +73,7 @@ class SimulatedHost:
         # Whether the process may have one more; without, nobody is accepted.
         self.has_descriptors = True
         self.address_changes_count = 0
+        self._drops: Callable[[str, int], bool] = lambda source, port: False
 
     def reserve(self, host: str, port: int) -> SimulatedReservation:
         """As `ServerNetwork.reserve`. A machine runs one node, so no other process can take the port."""
@@ -108,7 +111,12 @@ class SimulatedHost:
         target = self._network.host(host)
         resolved = target.address_changes_count
         await asyncio.sleep(delay_ms(wire.rng) / 1000)
-        while wire.links.is_cut((self.name, host)) or wire.links.is_cut((host, self.name)) or target.address_changes_count != resolved:
+        while (
+            wire.links.is_cut((self.name, host))
+            or wire.links.is_cut((host, self.name))
+            or target.address_changes_count != resolved
+            or target._drops(self.name, port)
+        ):
             await asyncio.sleep(RETRANSMISSION_MS / 1000)
         listening = self._network.listeners.get((host, port))
         if listening is None or len(listening.waiting) >= listening.backlog:
@@ -134,6 +142,20 @@ class SimulatedHost:
         self.address_changes_count += 1
         for end in self._connected:
             end.silence()
+
+    @contextmanager
+    def firewall(self, drops: Callable[[str, int], bool] = lambda source, port: True) -> Iterator[None]:
+        """Drop the packets to this machine's listening ports, also on open connections. Its outbound connections keep working."""
+        before, self._drops = self._drops, drops
+        accepted = [end for end in self._connected if end.getsockname() in self._network.listeners]
+        silenced = [end for end in accepted if drops(end.peer_address[0], end.getsockname()[1])]
+        for end in silenced:
+            end.silence()
+        yield
+        self._drops = before
+        for end in silenced:
+            end.is_silenced = end.peer.is_silenced = False
+            end.reset()
 
     def crash(self) -> None:
         """Every socket of this machine is gone at once."""

@@ -70,6 +70,7 @@ SETTINGS: Mapping[str, str] = {
     # So would these timers. Without a reserve, writes also reach the disk's real end. The `lasting-faults` scenario has the defaults.
     "odradek.log.dir.reserve.bytes": "0",
     "odradek.metadata.stale.timeout.ms": "0",
+    "odradek.unreachable.timeout.ms": "0",
 }
 
 

@@ -32,6 +32,7 @@ BY_SAMPLES = {
     "LogDirectoryFull": {disks.USABLE.name: (500, 9), disks.SIZE.name: (1000, 1000), disks.RESERVE.name: (10, 10), disks.FULL.name: (0, 1)},
     "FileDescriptorsExhausted": {disks.NO_DESCRIPTORS.name: (0, 1)},
     "LeaderUnreachable": {disks.UNREACHABLE.name: (0, 1)},
+    "BrokerUnreachable": {disks.BLOCKED.name: (0, 1)},
     "CorruptSegments": {"odradek_log_corrupt_segments": (0, 1)},
     "ServiceLostBrokers": {BROKERS.name: (1, 0), READY.name: (1, 0)},
     "ServiceStalled": {STALLED.name + '{part="task"}': ("_", 1), READY.name: (1, 0)},

@@ -10,6 +10,7 @@ from unittest.mock import patch
 from odradek.broker.logs.healing.healer import Healer
 from odradek.broker.quorum.stale_metadata import StaleMetadataWatch
 from odradek.broker.quorum.wait_log import Waits
+from odradek.broker.replicas.reachability import Reachability
 from odradek.broker.replicas.withdrawals import Withdrawals
 from odradek.broker.server import Server
 from tests.simulator.lasting import faults
@@ -21,6 +22,13 @@ from tests.system.simulation.planted_moments import Plant, Scenario
 def full_replicas_keep_their_leadership() -> Iterator[None]:
     """Breaks "available"."""
     with patch.object(Withdrawals, "check", lambda self: None):
+        yield
+
+
+@contextmanager
+def unreachable_brokers_keep_their_leadership() -> Iterator[None]:
+    """Breaks "available"."""
+    with patch.object(Reachability, "_note_failed", lambda self, witnesses: None):
         yield
 
 
@@ -48,7 +56,7 @@ def every_retry_is_logged() -> Iterator[None]:
 @contextmanager
 def brokers_report_no_problems() -> Iterator[None]:
     """Breaks "truthful health"."""
-    with patch("odradek.broker.upkeep.problems_of", lambda *parts: ()):
+    with patch("odradek.broker.upkeep.problems_of", lambda *parts, **named: ()):
         yield
 
 
@@ -66,6 +74,7 @@ def _under(inject) -> Scenario:
 
 PLANTED_LASTING_BUGS: Mapping[Plant, Scenario] = {
     full_replicas_keep_their_leadership: _under(faults.full_disk),
+    unreachable_brokers_keep_their_leadership: _under(faults.blocked_ports),
     stale_brokers_are_fenced_but_keep_serving: _under(faults.disk_kept_full),
     brokers_without_metadata_query_no_peer: _under(faults.one_way_link),
     every_retry_is_logged: _under(faults.disk_kept_full),

@@ -4,7 +4,7 @@ import gc
 
 import pytest
 
-from tests.simulator.lasting.faults import FAULTS
+from tests.simulator.lasting.faults import FAULTS, slow_disk
 from tests.simulator.lasting.simulation import simulate_lasting_fault
 
 
@@ -18,6 +18,7 @@ def test_writes_continue_and_a_revocation_holds(seed):
 
 
 def test_disk_that_takes_seconds_for_each_write_hands_its_replicas_over():
-    outcome = simulate_lasting_fault(2002)
+    (fault,) = (fault for fault in FAULTS if fault.inject is slow_disk)
+    outcome = simulate_lasting_fault(2002, fault)
 
     assert outcome.failure is None, outcome.scenario()

@@ -13,6 +13,7 @@ from odradek.base.error_codes import ErrorCode
 from odradek.broker.access.operations import cluster_operations
 from odradek.broker.cluster_view.visible_replicas import VisibleReplicas
 from odradek.broker.quorum.controller_listeners import is_for_controller
+from odradek.broker.replicas.reachability import choose_reachable
 from odradek.broker.requests.authorized_operations import NOT_ASKED
 from odradek.protocol.messages.describe_cluster import DescribeClusterBroker, DescribeClusterRequest, DescribeClusterResponse
 
@@ -54,7 +55,7 @@ def _brokers(node: Node, request: DescribeClusterRequest, context: RequestContex
     ]
     in_service = [broker.broker_id for broker in listed if not broker.is_fenced]
     # As in Metadata, a random broker is reported as the controller, because any broker forwards controller requests.
-    return listed, node.rng.choice(in_service) if in_service else NO_CONTROLLER
+    return listed, choose_reachable(node, in_service) if in_service else NO_CONTROLLER
 
 
 def _controllers(node: Node, context: RequestContext) -> list[DescribeClusterBroker]:

@@ -19,6 +19,7 @@ from odradek.base.steps import Steps, map_in_steps
 from odradek.broker.configs import description
 from odradek.broker.configs.log_levels import levels
 from odradek.broker.node import Node
+from odradek.broker.replicas.reachability import brokers_to_probe, probe_brokers
 from odradek.broker.requests.context import RequestContext
 from odradek.broker.requests.large_responses import EncodedArray
 from odradek.config.resource_type import RESOURCE_TYPES, ResourceType
@@ -50,6 +51,9 @@ def handle(
         if resource.resource_type not in RESOURCE_TYPES:
             message = f"Unexpected resource type UNKNOWN for resource {resource.resource_name}"
             raise RequestRefused(ErrorCode.INVALID_REQUEST, message)
+    probed_ids = brokers_to_probe(node, request)
+    if probed_ids:
+        return probe_brokers(node, probed_ids)
     return node.slices.run(_describe(node, request, context))
 
 

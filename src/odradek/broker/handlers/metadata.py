@@ -31,6 +31,7 @@ from odradek.base.steps import Steps, map_in_steps
 from odradek.broker.access.operations import cluster_operations, operations_on
 from odradek.broker.cluster_view.encoded_topics import View
 from odradek.broker.cluster_view.visible_replicas import VisibleReplicas
+from odradek.broker.replicas.reachability import choose_reachable
 from odradek.broker.requests.authorized_operations import NOT_ASKED
 from odradek.broker.requests.large_responses import EncodedArray
 from odradek.config.broker.node_settings import AUTO_CREATE_TOPICS_ENABLE
@@ -164,7 +165,7 @@ def _respond(
         brokers=brokers,
         cluster_id=node.cluster_id,
         # Clients send controller requests to this broker. Any broker forwards them, so Kafka returns a random one.
-        controller_id=node.rng.choice(brokers).node_id if brokers else NO_CONTROLLER,
+        controller_id=choose_reachable(node, [broker.node_id for broker in brokers]) if brokers else NO_CONTROLLER,
         topics=topics,
         cluster_authorized_operations=(
             cluster_operations(node.access, context) if request.include_cluster_authorized_operations else NOT_ASKED

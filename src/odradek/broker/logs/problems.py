@@ -9,6 +9,7 @@ from odradek.base.units import bytes_text
 from odradek.broker.logs.disk_watch import DiskWatch
 from odradek.broker.logs.scrubber import Scrubber
 from odradek.broker.replicas.follower_fetchers import FollowerFetchers
+from odradek.broker.replicas.reachability import Reachability
 from odradek.config.broker.precedence import log_directories
 from odradek.config.broker.table import NODE_ID
 from odradek.config.settings import Settings
@@ -20,7 +21,13 @@ _REPAIR_DISK: Final = "repair or replace the disk, and restart the broker"
 
 
 def problems_of(
-    settings: Settings, directories: DirectorySet, scrubber: Scrubber, disks: DiskWatch, fetchers: FollowerFetchers
+    settings: Settings,
+    directories: DirectorySet,
+    scrubber: Scrubber,
+    disks: DiskWatch,
+    fetchers: FollowerFetchers,
+    *,
+    reachability: Reachability,
 ) -> Iterator[Problem]:
     broker = f"broker {settings[NODE_ID]}"
     if directories.lacks_descriptors:
@@ -31,6 +38,10 @@ def problems_of(
     if files_count := scrubber.truncated_files_count():
         remedy = "if the count stays, read the `*.truncated` files in its log directories with `odradek log dump FILE`, then remove them"
         yield Problem(f"files with records that crash recovery removed from the logs of {broker}: {files_count}", remedy)
+    if reachability.is_unreachable:
+        yield Problem(
+            f"other brokers cannot connect to {broker}", "check for a firewall that blocks its ports, and its advertised.listeners"
+        )
     if leaders := fetchers.unreachable_leaders():
         names = ", ".join(f"broker {leader}" for leader in leaders)
         yield Problem(f"{broker} cannot reach {names} to replicate", "check the network between them, in both directions")

@@ -17,8 +17,9 @@ USABLE: Final = Metric("odradek_log_directory_usable_bytes", ("directory",), "It
 RESERVE: Final = Metric("odradek_log_directory_reserve_bytes", ("directory",), "The free space that producers cannot use.")
 FULL: Final = Metric("odradek_log_directory_full", ("directory",), "1 while the directory rejects records for lack of space, otherwise 0.")
 NO_DESCRIPTORS: Final = Metric("odradek_file_descriptors_exhausted", (), "1 while the node keeps running out of file descriptors.")
-WITHDRAWN: Final = Metric("odradek_withdrawn_replicas", (), "Local replicas that have left their ISRs because they cannot write.")
+WITHDRAWN: Final = Metric("odradek_withdrawn_replicas", (), "Local replicas that have left their ISRs because of a lasting fault.")
 UNREACHABLE: Final = Metric("odradek_unreachable_leaders", (), "Brokers from which this broker should replicate and gets no response.")
+BLOCKED: Final = Metric("odradek_broker_unreachable", (), "1 while other brokers cannot connect to this broker, otherwise 0.")
 STALE: Final = Metric("odradek_metadata_stale", (), "1 while the broker does not serve because it cannot apply committed metadata.")
 
 
@@ -32,9 +33,10 @@ def space_families(directories: DirectorySet) -> Iterator[Family]:
     yield NO_DESCRIPTORS, [((), int(directories.lacks_descriptors))]
 
 
-def withdrawal_families(withdrawn_count: int, unreachable_count: int, *, is_stale: bool) -> Iterator[Family]:
+def withdrawal_families(withdrawn_count: int, unreachable_count: int, *, is_stale: bool, is_unreachable: bool) -> Iterator[Family]:
     yield WITHDRAWN, [((), withdrawn_count)]
     yield UNREACHABLE, [((), unreachable_count)]
+    yield BLOCKED, [((), int(is_unreachable))]
     yield STALE, [((), int(is_stale))]
 
 

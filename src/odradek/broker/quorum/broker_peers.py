@@ -66,6 +66,15 @@ class BrokerPeers:
         self._waits.end(broker_id)
         return response
 
+    async def probe(self, broker_id: int, request: Message, response_type: type[ResponseType], timeout_s: float) -> ResponseType:
+        """Like `request`, but a failure is not logged, because no work waits for the response."""
+        return await self._client.request(self.address_of(broker_id), type(request), lambda _: request, response_type, timeout_s)
+
+    def hosts(self) -> dict[int, str]:
+        """The host of each registered broker that has the inter-broker listener."""
+        brokers = self._metadata.image.cluster.brokers.values()
+        return {broker.node_id: broker.listeners[self._listener_name].host for broker in brokers if self._listener_name in broker.listeners}
+
     def on_metadata_update(self, delta: MetadataDelta, image: MetadataImage) -> None:
         """Abandon the connections to each broker that was fenced, was unregistered or has registered again."""
         known = self._known_brokers

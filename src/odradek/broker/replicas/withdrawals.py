@@ -1,4 +1,4 @@
-"""Withdraws the replicas that cannot write from their leaderships and ISRs, and brings them back afterwards.
+"""Withdraws the replicas that cannot write or cannot be reached from their leaderships and ISRs, and brings them back afterwards.
 
 A broker withdraws a replica by assigning it to the directory id LOST (KIP-858). The controller treats that replica as offline, and elects
 another leader. Unlike the report of a failed directory, the assignment can be undone without a restart. The log stays where it is.
@@ -21,6 +21,7 @@ from odradek.broker.quorum.metadata_publisher import MetadataPublisher
 from odradek.broker.quorum.wait_log import Waits
 from odradek.broker.replicas.directory_assignments import DirectoryAssignments
 from odradek.broker.replicas.partition import Partition
+from odradek.broker.replicas.reachability import Reachability
 from odradek.broker.replicas.registry import PartitionRegistry
 from odradek.config.topic.log_configuration import LogConfiguration
 from odradek.metadata.feature_levels import DIRECTORY_IDS_SINCE
@@ -29,7 +30,7 @@ from odradek.metadata.partition_registration import PartitionRegistration
 from odradek.metadata.topics import TopicImage
 from odradek.protocol.messages.describe_log_dirs import DescribeLogDirsRequest, DescribeLogDirsResponse
 from odradek.replication.high_watermark import effective_min_in_sync
-from odradek.replication.withdrawal import can_others_continue, can_others_take_over
+from odradek.replication.withdrawal import can_others_continue, can_others_take_over, should_unreachable_withdraw
 from odradek.storage.directories.log_directories import LogDirectories
 from odradek.storage.files.disk_space import reserve_for, resume_bytes_for
 
@@ -55,6 +56,7 @@ class Withdrawals:
         metadata: MetadataPublisher,
         assignments: DirectoryAssignments,
         brokers: BrokerPeers,
+        reachability: Reachability,
         configuration_of: Callable[[str, MetadataImage], LogConfiguration],
         reserve_bytes: int,
     ) -> None:
@@ -64,9 +66,11 @@ class Withdrawals:
         self._metadata = metadata
         self._assignments = assignments
         self._brokers = brokers
+        self._reachability = reachability
         self._configuration_of = configuration_of
         self._reserve_bytes = reserve_bytes
         self._full_brokers: set[int] = set()
+        self._silent_brokers: set[int] = set()
         self._is_due = asyncio.Event()
         self._lines = Waits(quiet_s=0)
         self.withdrawn_count = 0
@@ -74,7 +78,7 @@ class Withdrawals:
     def check(self) -> None:
         """Start a round if a replica may have to leave or return. Called every second."""
         has_peers = len(self._metadata.image.cluster.brokers) > 1
-        if self.withdrawn_count or self._partitions.has_new_withdrawal or (has_peers and self._logs.directories.unwritable_ids()):
+        if self.withdrawn_count or self._partitions.has_new_withdrawal or (has_peers and self._has_fault()):
             self._is_due.set()
 
     async def run(self) -> None:
@@ -82,11 +86,14 @@ class Withdrawals:
         while True:
             await self._is_due.wait()
             self._is_due.clear()
-            if self._logs.directories.unwritable_ids():
+            if self._has_fault():
                 brokers = self._metadata.image.cluster.brokers.values()
                 peer_ids = [broker.node_id for broker in brokers if broker.is_active and broker.node_id != self._node_id]
                 await asyncio.gather(*map(self._measure, peer_ids))
             await self._reassign()
+
+    def _has_fault(self) -> bool:
+        return self._reachability.is_unreachable or bool(self._logs.directories.unwritable_ids())
 
     async def _measure(self, broker_id: int) -> None:
         """Find out whether all of a peer's directories are full. A peer that does not respond keeps its last state."""
@@ -96,7 +103,9 @@ class Withdrawals:
                 broker_id, DescribeLogDirsRequest, lambda _: request, DescribeLogDirsResponse, PEER_TIMEOUT_S
             )
         except (OSError, ProtocolViolation):
+            self._silent_brokers.add(broker_id)
             return
+        self._silent_brokers.discard(broker_id)
         disks = [disk for disk in response.results if disk.error_code == ErrorCode.NONE and disk.total_bytes > 0]
         if disks and all(disk.usable_bytes <= resume_bytes_for(reserve_for(self._reserve_bytes, disk.total_bytes)) for disk in disks):
             self._full_brokers.add(broker_id)
@@ -122,7 +131,7 @@ class Withdrawals:
                 await asyncio.sleep(0)
         self.withdrawn_count = withdrawn_count
         now_s = asyncio.get_running_loop().time()
-        if leaving_count and self._lines.due("leaving", now_s) is not None:
+        if leaving_count and not self._reachability.is_unreachable and self._lines.due("leaving", now_s) is not None:
             log.warning(
                 "replicas that are corrupt or cannot write are leaving their leaderships and ISRs", extra={"replicas": leaving_count}
             )
@@ -144,6 +153,8 @@ class Withdrawals:
             if self._can_be_replaced(partition, registration):
                 return LOST_DIRECTORY
             partition.is_being_replaced = False
+        if partition is not None and self._is_withdrawn_as_unreachable(partition, registration):
+            return LOST_DIRECTORY
         assigned = registration.directory_of(self._node_id)
         if assigned != LOST_DIRECTORY and assigned not in unwritable:
             return None
@@ -163,6 +174,18 @@ class Withdrawals:
         if registration.has_leader and can_others_continue(self._node_id, registration.isr, self._full_brokers, min_in_sync):
             return LOST_DIRECTORY
         return actual
+
+    def _is_withdrawn_as_unreachable(self, partition: Partition, registration: PartitionRegistration) -> bool:
+        if registration.directory_of(self._node_id) == LOST_DIRECTORY:
+            has_reason = self._reachability.is_in_doubt
+            incapable = self._full_brokers
+        else:
+            has_reason = self._reachability.is_unreachable
+            incapable = self._full_brokers | self._silent_brokers
+        if not has_reason or not registration.has_leader or self._metadata.image.features.metadata_version_or_minimum < DIRECTORY_IDS_SINCE:
+            return False
+        min_in_sync = effective_min_in_sync(partition.log.configuration.min_insync_replicas, len(registration.replicas))
+        return should_unreachable_withdraw(self._node_id, registration.leader, registration.isr, incapable, min_in_sync)
 
     def _can_be_replaced(self, partition: Partition, registration: PartitionRegistration) -> bool:
         image = self._metadata.image

@@ -52,7 +52,7 @@ async def broker_problems(questions: Asking, listing: ClusterListing, quorum: Qu
             remedy = "check whether the disk of its metadata log is full or slow"
             problems.append(Problem(f"broker {node_id} is running, but its metadata is stale", remedy))
         elif error is not None and not isinstance(error, BrokerError | UnsupportedByBroker):
-            remedy = "check its file descriptors, max.connections and the network"
+            remedy = "check for a firewall that blocks its ports, and check its file descriptors and max.connections"
             problems.append(Problem(f"broker {node_id} is not fenced, but does not respond to a new connection", remedy))
     return problems
 

@@ -307,6 +307,14 @@ METADATA_STALE_TIMEOUT_MS = integer(
     minimum=0,
 )
 
+UNREACHABLE_TIMEOUT_MS = integer(
+    "odradek.unreachable.timeout.ms",
+    15_000,
+    "How long other brokers must fail to connect to a broker before it hands its partitions over. "
+    "Keep it at least 10 seconds below replica.lag.time.max.ms. 0 disables the check.",
+    minimum=0,
+)
+
 LOG_SCRUB_BYTES_PER_SECOND = long(
     "odradek.log.scrub.bytes.per.second",
     4 << 20,
