@@ -96,7 +96,14 @@ class Upkeep:
         stall_timeout_s = node.settings[LOG_DIR_STALL_TIMEOUT_MS] / 1000
         self.disks = DiskWatch(logs, node.partitions, metadata_directory=metadata_log_directory(node.settings), timeout_s=stall_timeout_s)
         logs.on_directory_failure = self._watch.on_failure
-        self.reachability = Reachability(node, brokers, node.settings[UNREACHABLE_TIMEOUT_MS])
+        self.reachability = Reachability(
+            node_id=node.node_id,
+            metadata=node.metadata,
+            partitions=node.partitions,
+            clock=node.clock,
+            brokers=brokers,
+            timeout_ms=node.settings[UNREACHABLE_TIMEOUT_MS],
+        )
         self.withdrawals = Withdrawals(
             node_id=node.node_id,
             logs=logs,

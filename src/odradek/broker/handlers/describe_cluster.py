@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING
 from odradek.base.error_codes import ErrorCode
 from odradek.broker.access.operations import cluster_operations
 from odradek.broker.cluster_view.visible_replicas import VisibleReplicas
+from odradek.broker.handlers.broker_probes import choose_reachable
 from odradek.broker.quorum.controller_listeners import is_for_controller
-from odradek.broker.replicas.reachability import choose_reachable
 from odradek.broker.requests.authorized_operations import NOT_ASKED
 from odradek.protocol.messages.describe_cluster import DescribeClusterBroker, DescribeClusterRequest, DescribeClusterResponse
 

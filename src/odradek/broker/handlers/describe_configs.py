@@ -18,8 +18,8 @@ from odradek.base.errors import RequestRefused
 from odradek.base.steps import Steps, map_in_steps
 from odradek.broker.configs import description
 from odradek.broker.configs.log_levels import levels
+from odradek.broker.handlers.broker_probes import brokers_to_probe, probe_brokers
 from odradek.broker.node import Node
-from odradek.broker.replicas.reachability import brokers_to_probe, probe_brokers
 from odradek.broker.requests.context import RequestContext
 from odradek.broker.requests.large_responses import EncodedArray
 from odradek.config.resource_type import RESOURCE_TYPES, ResourceType

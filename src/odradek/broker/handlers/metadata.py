@@ -31,7 +31,7 @@ from odradek.base.steps import Steps, map_in_steps
 from odradek.broker.access.operations import cluster_operations, operations_on
 from odradek.broker.cluster_view.encoded_topics import View
 from odradek.broker.cluster_view.visible_replicas import VisibleReplicas
-from odradek.broker.replicas.reachability import choose_reachable
+from odradek.broker.handlers.broker_probes import choose_reachable
 from odradek.broker.requests.authorized_operations import NOT_ASKED
 from odradek.broker.requests.large_responses import EncodedArray
 from odradek.config.broker.node_settings import AUTO_CREATE_TOPICS_ENABLE
