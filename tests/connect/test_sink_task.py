@@ -131,7 +131,7 @@ def test_write_that_was_abandoned_in_a_rebalance_is_not_committed(node):
         host = SimpleNamespace(on_stalled=lambda reason: None, on_topic=lambda topic: None, on_records=lambda count: None)
         task = SinkTask(plan, None, intake, None, host, Signals())
         task._consumer, task._sink = consumer, Retrying()
-        await task._write([SimpleNamespace(topic=group.name, partition=index, offset=0) for index in range(2)])
+        await task._write([SimpleNamespace(topic=group.name, partition=index, offset=0, headers=()) for index in range(2)])
         assert task._written == {other: 1}
 
     run(scenario())
