@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import socket
+from types import SimpleNamespace
 
 import pytest
 from starlette.requests import Request
@@ -36,6 +37,7 @@ def test_forwarded_request_is_refused_when_the_leader_does_not_answer() -> None:
     with socket.socket() as silent:
         # Bound, and does not listen.
         silent.bind(("127.0.0.1", 0))
+        leader = SimpleNamespace(url=f"http://127.0.0.1:{silent.getsockname()[1]}", topic="_schemas", tls=None, replaced=asyncio.Event())
         with pytest.raises(Refusal) as refused:
-            asyncio.run(forwarded(Request(scope), f"http://127.0.0.1:{silent.getsockname()[1]}", "_schemas"))
+            asyncio.run(forwarded(Request(scope), leader))
     assert refused.value.code == Code.FORWARDING_FAILED
