@@ -1,7 +1,9 @@
-"""Finds the files that hold a value, also inside compressed Parquet and Avro files."""
+"""Finds the files that hold a value, also inside Parquet and Avro files and the gzip batches of segments."""
 
 import io
 import os
+import re
+import zlib
 from contextlib import suppress
 from pathlib import Path
 
@@ -15,7 +17,15 @@ def contents_of(path):
         data += repr(pq.read_table(io.BytesIO(data)).to_pylist()).encode()
     elif path.suffix == ".avro" and data:
         data += repr(list(fastavro.reader(io.BytesIO(data)))).encode()
+    elif ".log" in path.suffixes:
+        data += b"".join(gzip_streams(data))
     return data
+
+
+def gzip_streams(data):
+    for header in re.finditer(b"\x1f\x8b\x08", data):
+        with suppress(zlib.error):
+            yield zlib.decompressobj(wbits=16 + zlib.MAX_WBITS).decompress(data[header.start() :])
 
 
 def files_with(value, folder):
