@@ -27,6 +27,13 @@ class Problem:
     is_early_warning: bool = False
 
 
+# No node can report this one, so the commands infer it.
+SILENT_QUORUM: Final = Problem(
+    "the controller quorum does not respond, so leaders and metadata cannot change",
+    "start a majority of the controllers, or check their logs; if their disks are lost, see `odradek cluster rebuild`",
+)
+
+
 def encode_problems(problems: Iterable[Problem]) -> str:
     entries = [
         {"what": problem.what[:TEXT_CHARACTERS_MAX], "remedy": problem.remedy, "is_early_warning": problem.is_early_warning}

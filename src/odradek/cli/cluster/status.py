@@ -18,13 +18,12 @@ from odradek.cli.common.chosen_cluster import add_client_config_argument
 from odradek.cli.common.cluster_command import Report, add_cluster_arguments, add_watch_argument, glance
 from odradek.cli.output.table import JSON, flowing_lines, table_lines, terminal_width
 from odradek.cli.problems import CommandFailed
-from odradek.client.admin.broker_problems import SILENT_QUORUM
 from odradek.client.admin.cluster_view import ClusterView
 from odradek.client.admin.consistent_view import agreeing_view
 from odradek.client.admin.core.cluster_calls import BrokerListing, ClusterListing, QuorumDescription
 from odradek.client.connection.core.cluster import NO_LEADER, Cluster, PartitionDescription
 from odradek.client.errors import UnsupportedByBroker
-from odradek.protocol.node_problems import Problem
+from odradek.protocol.node_problems import SILENT_QUORUM, Problem
 
 # Keeps the status on one screen. `-o json` lists every partition.
 PARTITIONS_SHOWN_MAX: Final = 10

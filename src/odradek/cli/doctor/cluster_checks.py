@@ -10,13 +10,14 @@ from odradek.base.error_codes import ErrorCode
 from odradek.cli.doctor.finding import Finding
 from odradek.cli.doctor.port_inspection import CLIENT_ID
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.admin.broker_problems import SILENT_QUORUM, broker_problems, responding_quorum
+from odradek.client.admin.broker_problems import broker_problems, responding_quorum
 from odradek.client.admin.core.cluster_calls import ClusterListing, QuorumDescription
 from odradek.client.admin.core.config_calls import Resource
 from odradek.client.admin.requests import PROMPT_S_MAX, Questions
 from odradek.client.connection.core.cluster import NO_LEADER, Cluster
 from odradek.client.errors import ClientError, Refused
 from odradek.config.resource_type import ResourceType
+from odradek.protocol.node_problems import SILENT_QUORUM
 from odradek.security.escalation import RISK, escalated_principals, remedy
 from odradek.security.sentences import who
 

@@ -20,10 +20,6 @@ BEHIND_MS_MIN: Final = 10_000
 BEHIND_RECORDS_MIN: Final = 20
 # Each attempt can reach another broker, and together they outlast an election.
 QUORUM_ATTEMPTS_MAX: Final = 5
-SILENT_QUORUM: Final = Problem(
-    "the controller quorum does not respond, so leaders and metadata cannot change",
-    "start a majority of the controllers, or check their logs; if their disks are lost, see `odradek cluster rebuild`",
-)
 
 
 async def responding_quorum(questions: Asking) -> QuorumDescription | None:
