@@ -36,7 +36,8 @@ MYSQL_ROWS: Final = """
 
 
 def print_row(name: str, own: float, peer: float) -> None:
-    print(f"| {name} | {own:.3g} | {peer:.3g} | {own / peer:.3g} |", flush=True)
+    rounded = [float(f"{figure:.3g}") for figure in (own, peer, own / peer)]
+    print(f"| {name} |", *(f"{figure:,g} |" for figure in rounded), flush=True)
 
 
 @contextmanager

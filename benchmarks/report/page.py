@@ -25,6 +25,11 @@ SQL_HEADLINES: Final = (
     ("SQL: `GROUP BY`, CPU µs", "GROUP BY"),
     ("SQL: read all rows, CPU µs", "all rows"),
 )
+# The same for the phases of `benchmarks.follow`.
+FOLLOW_HEADLINES: Final = (
+    ("Follow a database: copy and query 200,000 rows, CPU s", "Snapshot and two reports"),
+    ("Follow a database: 10,000 transactions, CPU s", "A backlog of 10,000 transactions"),
+)
 
 
 def with_sections(page: str, sections: Mapping[str, str]) -> str:
@@ -63,6 +68,9 @@ def with_headlines(readme: str, page: str) -> str:
             lines.append(_headline(title, ours, "Kafka", theirs, ratio, better_is))
     for title, read in SQL_HEADLINES:
         _, ours, theirs, _, ratio = _cells(page, f"{read} | prepared ")
+        lines.append(_headline(title, ours, "PostgreSQL", theirs, ratio, "lower"))
+    for title, phase in FOLLOW_HEADLINES:
+        ours, theirs, ratio = _cells(page, phase)
         lines.append(_headline(title, ours, "PostgreSQL", theirs, ratio, "lower"))
     return with_sections(readme, {"headlines": "\n".join(lines)})
 
