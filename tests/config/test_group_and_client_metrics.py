@@ -27,20 +27,28 @@ def test_group_takes_from_the_broker_what_it_does_not_set_itself() -> None:
         ({"foo": None}, "Null value not supported for group configs: foo"),
         (
             {"consumer.session.timeout.ms": "5"},
-            "consumer.session.timeout.ms must be greater than or equal to group.consumer.min.session.timeout.ms",
+            "consumer.session.timeout.ms must be in the range 45000 to 60000 inclusive.",
         ),
         (
             {"consumer.session.timeout.ms": "500000"},
-            "consumer.session.timeout.ms must be less than or equal to group.consumer.max.session.timeout.ms",
+            "consumer.session.timeout.ms must be in the range 45000 to 60000 inclusive.",
         ),
         (
             {"consumer.assignment.interval.ms": "20000"},
-            "consumer.assignment.interval.ms must be less than or equal to group.consumer.max.assignment.interval.ms",
+            "consumer.assignment.interval.ms must be in the range 0 to 15000 inclusive.",
         ),
         (
             {"streams.num.standby.replicas": "3"},
-            "streams.num.standby.replicas must be less than or equal to group.streams.max.standby.replicas",
+            "streams.num.standby.replicas must be less than or equal to 2",
         ),
+        ({"streams.num.warmup.replicas": "21"}, "streams.num.warmup.replicas must be less than or equal to 20"),
+        ({"streams.task.offset.interval.ms": "1"}, "streams.task.offset.interval.ms must be greater than or equal to 15000"),
+        ({"streams.rack.aware.assignment.tags": "zone, zone"}, "streams.rack.aware.assignment.tags must not contain duplicate tag keys."),
+        (
+            {"streams.assignor.name": "range"},
+            "streams.assignor.name 'range' is not a registered task assignor. Registered assignors are: [sticky].",
+        ),
+        ({"errors.deadletterqueue.topic.name": "__jobs"}, "errors.deadletterqueue.topic.name: DLQ topic name must not start with '__'"),
         (
             {"share.auto.offset.reset": "by_duration:-PT1H"},
             "Invalid value by_duration:-PT1H for configuration share.auto.offset.reset: Invalid value `by_duration:-PT1H` for "

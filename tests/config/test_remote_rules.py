@@ -1,4 +1,4 @@
-"""What a topic with remote storage may have beside it (KIP-405, KIP-950). The sentences are those of Apache Kafka 4.3."""
+"""What a topic with remote storage may have beside it (KIP-405, KIP-950). The sentences are those of Apache Kafka 4.4."""
 
 from __future__ import annotations
 
@@ -37,6 +37,14 @@ def test_topic_may_keep_less_on_the_local_disk_than_at_all() -> None:
         (
             {"retention_ms": "5", "local_retention_ms": "-1"},
             "Invalid value -1 for configuration local.retention.ms: Value must not be -1 as retention.ms value is set as 5.",
+        ),
+        (
+            {"retention_ms": "5", "remote_copy_lag_ms": "6"},
+            "Invalid value 6 for configuration remote.copy.lag.ms: Value must not exceed local.retention.ms (effective value: 5)",
+        ),
+        (
+            {"local_retention_bytes": "5", "remote_copy_lag_bytes": "6"},
+            "Invalid value 6 for configuration remote.copy.lag.bytes: Value must not exceed local.retention.bytes (effective value: 5)",
         ),
         (
             {"remote_log_copy_disable": "true", "retention_ms": "5", "local_retention_ms": "4"},

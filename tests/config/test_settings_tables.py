@@ -1,4 +1,4 @@
-"""The settings tables against the facts of Apache Kafka 4.3.1, row by row, in both directions."""
+"""The settings tables against the facts of Apache Kafka 4.4.0, row by row, in both directions."""
 
 from __future__ import annotations
 
@@ -21,8 +21,8 @@ TABLES: Mapping[str, Mapping[str, Setting[object]]] = {
     "group": GROUP_SETTINGS,
     "client-metrics": CLIENT_METRICS_SETTINGS,
 }
-# Features that Kafka 4.3 lacks. They are internal, so that DescribeConfigs matches Kafka's.
-BEYOND_KAFKA = ("confluent.", "errors.deadletterqueue.", "share.redelivery.backoff.")
+# Features that Kafka lacks. They are internal, so that DescribeConfigs matches Kafka's.
+BEYOND_KAFKA = ("confluent.", "share.redelivery.backoff.")
 
 
 def facts() -> list[list[str]]:

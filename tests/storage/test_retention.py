@@ -63,6 +63,18 @@ def test_record_from_the_future_keeps_its_segment_and_those_behind() -> None:
     assert bases(segments_beyond_time(shelf.log, START_MS + 500)) == []
 
 
+def test_future_timestamp_does_not_keep_copied_segments_on_the_local_disk() -> None:
+    shelf = Shelf(LogConfiguration(remote_storage_enable=True, local_retention_ms=1000))
+    for timestamp in (START_MS + 3_000_000, START_MS, START_MS + 3_000_000):
+        shelf.append("a", timestamp=timestamp)
+        shelf.log.roll()
+    shelf.log.high_watermark = 3
+    shelf.log.highest_remote_offset = 1
+
+    assert bases(segments_beyond_time(shelf.log, START_MS + 1000)) == []
+    assert bases(segments_beyond_time(shelf.log, START_MS + 1001)) == [0, 1]
+
+
 def test_no_time_limit_keeps_everything() -> None:
     assert segments_beyond_time(shelf_with(retention_ms=-1).log, 1 << 60) == []
 

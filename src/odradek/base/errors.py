@@ -90,6 +90,10 @@ class TooMuchToOpen(CorruptRecords):
     """The decompressed data exceeds the reader's size limit."""
 
 
+class OversizedRecord(OdradekError):
+    """A record in a compressed batch exceeds the topic's `max.decompressed.message.bytes`. The batch is intact."""
+
+
 class RequestRefused(OdradekError):
     """Fails a request with a Kafka error code. `broker.dispatch` converts it to the API's response."""
 

@@ -130,3 +130,9 @@ def _printed(value: object) -> str:
     if isinstance(value, float):
         return format_double(value)
     return "null" if value is None else str(value)
+
+
+def has_duplicates(text: str) -> bool:
+    """Whether the text of a list repeats an element. `Setting.parse` drops such repetitions."""
+    elements = [element.strip() for element in text.split(",")]
+    return len(set(elements)) != len(elements)

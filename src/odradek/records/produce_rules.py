@@ -9,6 +9,7 @@ from typing import Final, final
 
 from mypy_extensions import i64
 
+from odradek.config.bounds import RECORD_SIZE_MAX
 from odradek.config.topic.log_configuration import LogConfiguration, SubjectRule, TimestampType
 from odradek.records.compression import Codec, codec_named
 from odradek.records.header import INT64_MAX
@@ -28,6 +29,7 @@ class ProduceRules:
         "is_log_append_time",
         "key_subjects",
         "message_bytes_max",
+        "record_bytes_max",
         "target_codec",
         "target_level",
         "timestamp_after_max_ms",
@@ -38,7 +40,9 @@ class ProduceRules:
     def __init__(self, configuration: LogConfiguration) -> None:
         is_log_append_time = configuration.message_timestamp_type is TimestampType.LOG_APPEND_TIME
         has_earliest = configuration.message_timestamp_before_max_ms < INT64_MAX and not is_log_append_time
+        has_record_limit = configuration.max_decompressed_message_bytes < RECORD_SIZE_MAX
         self.message_bytes_max: i64 = configuration.max_message_bytes
+        self.record_bytes_max: i64 = configuration.max_decompressed_message_bytes
         self.is_compacted: bool = configuration.is_compacted
         self.is_log_append_time: bool = is_log_append_time
         self.timestamp_before_max_ms: i64 = configuration.message_timestamp_before_max_ms
@@ -49,8 +53,8 @@ class ProduceRules:
         self.key_subjects: SubjectRule | None = configuration.key_subjects
         self.value_subjects: SubjectRule | None = configuration.value_subjects
         self.has_schema_validation: bool = self.key_subjects is not None or self.value_subjects is not None
-        # Whether the batch header is not enough for validation, because it has neither the keys nor the minimum timestamp.
-        self.is_every_record_checked: bool = configuration.is_compacted or has_earliest or self.has_schema_validation
+        # Whether the batch header is not enough for validation, because it has no keys, record sizes or minimum timestamp.
+        self.is_every_record_checked: bool = configuration.is_compacted or has_earliest or has_record_limit or self.has_schema_validation
         if configuration.compression_type != PRODUCER_CODEC:
             self._aim_at(codec_named(configuration.compression_type), configuration)
 

@@ -13,7 +13,7 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Final
 
 from odradek.base.error_codes import ErrorCode
-from odradek.base.errors import CorruptRecords, TooMuchToOpen
+from odradek.base.errors import CorruptRecords, OversizedRecord, TooMuchToOpen
 from odradek.base.identifiers import NO_TIMESTAMP
 from odradek.base.quick_dataclass import dataclass
 from odradek.base.quick_tuple import NamedTuple
@@ -24,6 +24,7 @@ from odradek.records.header import TRANSACTIONAL_FLAG, BatchHeader, parse_header
 from odradek.records.key_values import NotPlain
 from odradek.records.produce_rules import KEEPS_CODEC, ProduceRules
 from odradek.records.record import Record, read_records
+from odradek.records.record_size import check_record_sizes
 from odradek.records.record_survey import RecordSurvey
 from odradek.wire.varint import read_varint
 
@@ -82,6 +83,10 @@ def validate_batch(
     codec = _codec_of(header, rules)
     try:
         body = batch_body(data, position, header, size_max=opened_bytes_max)
+        if header.codec() != Codec.NONE:
+            check_record_sizes(body, rules.record_bytes_max, pause)
+    except OversizedRecord as error:
+        return ValidationResult(ErrorCode.INVALID_RECORD, message=str(error))
     except TooMuchToOpen as error:
         return _too_large(str(error), opened_bytes_max)
     except CorruptRecords as error:

@@ -59,6 +59,26 @@ def test_token_with_an_audience_is_rejected_if_none_is_expected(keys):
     assert not accepts(signed(aud="payroll"))
 
 
+def test_any_audience_is_accepted_if_that_is_allowed_and_none_is_expected(keys):
+    given = {"sasl.oauthbearer.jwks.endpoint.url": keys, f"{OWN}sasl.oauthbearer.allow.unverified.audience": "true"}
+
+    assert listener(given)(signed(aud="payroll"))
+    assert not listener(given | {"sasl.oauthbearer.expected.audience": "kafka"})(signed(aud="payroll"))
+
+
+@pytest.mark.parametrize("claim", ["audience", "issuer"])
+def test_claim_without_an_expected_value_warns_unless_it_is_allowed_or_forbidden(keys, claim, caplog):
+    given = {"sasl.oauthbearer.jwks.endpoint.url": keys}
+    opt_out, expected = f"{OWN}sasl.oauthbearer.allow.unverified.{claim}", f"sasl.oauthbearer.expected.{claim}"
+
+    listener(given | {opt_out: "true"})
+    listener(given)
+    with pytest.raises(SettingError, match=f"but no {expected}"):
+        listener(given | {opt_out: "false"})
+
+    assert [getattr(record, "missing", None) for record in caplog.records].count(expected) == 1
+
+
 def test_private_header_fields_and_certificate_chains_are_accepted(keys):
     accepts = listener({"sasl.oauthbearer.jwks.endpoint.url": keys})
 

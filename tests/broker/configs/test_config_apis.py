@@ -1,4 +1,4 @@
-"""DescribeConfigs against the responses of a 4.3.1 node, changes through both alter APIs, and what a running node makes of them."""
+"""DescribeConfigs against the responses of a 4.4.0 node, changes through both alter APIs, and what a running node makes of them."""
 
 from __future__ import annotations
 

@@ -103,7 +103,7 @@ class RandomTiering:
             offset = segment.end_offset + 1
 
     def check_nothing_else(self) -> None:
-        assert candidates(self.log) == [], "closed segments were not copied"
+        assert candidates(self.log, now_ms=0) == [], "closed segments were not copied"
         segments = self.small.remote.segments()
         assert {segment.state for segment in segments} <= {SegmentState.COPY_FINISHED}
         logs = [name for name in self.small.bucket.content if name.endswith(".log")]

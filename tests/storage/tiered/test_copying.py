@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import random
 
+import pytest
+
 from odradek.base.identifiers import Uuid
 from odradek.config.topic.log_configuration import LogConfiguration
 from odradek.records.batch import decode_records, iterate_batches
@@ -27,8 +29,8 @@ def shelf_of(*batches: bytes) -> Shelf:
     return shelf
 
 
-def offsets(shelf: Shelf) -> list[tuple[int, int]]:
-    return [(found.segment.base_offset, found.end_offset) for found in candidates(shelf.log)]
+def offsets(shelf: Shelf, now_ms: int = START_MS) -> list[tuple[int, int]]:
+    return [(found.segment.base_offset, found.end_offset) for found in candidates(shelf.log, now_ms)]
 
 
 def test_closed_segments_behind_what_is_copied_can_be_copied() -> None:
@@ -40,6 +42,26 @@ def test_closed_segments_behind_what_is_copied_can_be_copied() -> None:
     shelf.log.highest_remote_offset = 1
 
     assert offsets(shelf) == [(2, 3), (3, 4)]
+
+
+@pytest.mark.parametrize(
+    ("settings", "age_ms", "copied_count"),
+    [
+        ({"remote_copy_lag_ms": 5_000}, 4_999, 0),
+        ({"remote_copy_lag_ms": 5_000}, 6_000, 2),
+        ({"remote_copy_lag_ms": 5_000}, -1, 3),
+        ({"remote_copy_lag_ms": -1, "local_retention_ms": 5_000}, 5_000, 1),
+        ({"remote_copy_lag_ms": -1, "retention_ms": -1}, 1 << 40, 0),
+        ({"remote_copy_lag_ms": 5_000, "remote_copy_lag_bytes": 0}, 2_000, 3),
+        ({"remote_copy_lag_ms": 5_000, "remote_copy_lag_bytes": len(batch("a"))}, 2_000, 2),
+        ({"remote_copy_lag_ms": 5_000, "local_retention_bytes": len(batch("a")) + 1}, 2_000, 1),
+    ],
+)
+def test_segment_is_copied_when_it_reaches_either_lag(settings, age_ms, copied_count) -> None:
+    shelf = shelf_of(*(batch("a", timestamp=START_MS + 1_000 * index) for index in range(3)))
+    shelf.log.configuration = LogConfiguration(remote_storage_enable=True, **settings)
+
+    assert len(offsets(shelf, START_MS + age_ms)) == copied_count
 
 
 def test_segment_that_was_copied_in_part_is_copied_whole() -> None:
@@ -67,7 +89,7 @@ def test_nothing_is_copied_from_the_first_open_transaction_on() -> None:
 def test_copy_has_batches_indexes_producers_and_epochs() -> None:
     abort = encode_end_marker(ControlType.ABORT, producer_id=7, producer_epoch=0, coordinator_epoch=0, timestamp=START_MS)
     shelf = shelf_of(batch("a", "b"), idempotent(0, 2, is_transactional=True) + abort, batch("c"))
-    candidate = candidates(shelf.log)[1]
+    candidate = candidates(shelf.log, START_MS)[1]
 
     segment = describe(shelf.log, candidate, broker_id=LEADER, now_ms=5, rng=random.Random(1))
     files = open_sources(shelf.log, candidate).read()
@@ -84,7 +106,7 @@ def test_copy_has_batches_indexes_producers_and_epochs() -> None:
 
 def test_segment_without_aborted_transactions_has_no_transaction_index() -> None:
     shelf = shelf_of(batch("a"))
-    candidate = candidates(shelf.log)[0]
+    candidate = candidates(shelf.log, START_MS)[0]
 
     assert describe(shelf.log, candidate, broker_id=LEADER, now_ms=5, rng=random.Random(1)).is_transaction_index_empty
     assert IndexType.TRANSACTION not in open_sources(shelf.log, candidate).read().indexes
@@ -94,7 +116,7 @@ def test_ids_of_copies_differ() -> None:
     shelf = shelf_of(batch("a"))
     rng = random.Random(1)
 
-    ids = {describe(shelf.log, candidates(shelf.log)[0], broker_id=LEADER, now_ms=5, rng=rng).segment_id for _ in range(3)}
+    ids = {describe(shelf.log, candidates(shelf.log, START_MS)[0], broker_id=LEADER, now_ms=5, rng=rng).segment_id for _ in range(3)}
 
     assert len(ids) == 3
     assert all(isinstance(segment_id, bytes) for segment_id in ids)

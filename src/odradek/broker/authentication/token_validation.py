@@ -17,6 +17,8 @@ from odradek.broker.authentication.sasl_gate import CallLater
 from odradek.config.broker.security_support import BROKER_JWT_VALIDATOR, SIGNED_TOKEN_HANDLERS, UNSIGNED_TOKEN_HANDLER
 from odradek.config.broker.table import (
     SASL_JAAS_CONFIG,
+    SASL_OAUTHBEARER_ALLOW_UNVERIFIED_AUDIENCE,
+    SASL_OAUTHBEARER_ALLOW_UNVERIFIED_ISSUER,
     SASL_OAUTHBEARER_CLOCK_SKEW_SECONDS,
     SASL_OAUTHBEARER_EXPECTED_AUDIENCE,
     SASL_OAUTHBEARER_EXPECTED_ISSUER,
@@ -26,6 +28,7 @@ from odradek.config.broker.table import (
     SASL_OAUTHBEARER_SUB_CLAIM_NAME,
     SASL_SERVER_CALLBACK_HANDLER_CLASS,
 )
+from odradek.config.setting import Setting
 from odradek.config.settings import LISTENER_PREFIX, Settings
 from odradek.security.jaas import parse_login_module
 from odradek.security.sasl.bearer import BearerExchange, Claims, TokenRules, unsigned_claims
@@ -55,12 +58,14 @@ class TokenValidators:
         """Raises SettingError if the settings contradict each other or the keys cannot be fetched."""
         url = settings.of_listener(listener_name, SASL_OAUTHBEARER_JWKS_ENDPOINT_URL, OAUTHBEARER)
         handler = settings.of_listener(listener_name, SASL_SERVER_CALLBACK_HANDLER_CLASS, OAUTHBEARER)
+        allows_any_audience = settings.of_listener(listener_name, SASL_OAUTHBEARER_ALLOW_UNVERIFIED_AUDIENCE, OAUTHBEARER)
+        allows_any_issuer = settings.of_listener(listener_name, SASL_OAUTHBEARER_ALLOW_UNVERIFIED_ISSUER, OAUTHBEARER)
         rules = TokenRules(
             user_claim=settings.of_listener(listener_name, SASL_OAUTHBEARER_SUB_CLAIM_NAME, OAUTHBEARER),
             issuer=settings.of_listener(listener_name, SASL_OAUTHBEARER_EXPECTED_ISSUER, OAUTHBEARER),
             audiences=frozenset(settings.of_listener(listener_name, SASL_OAUTHBEARER_EXPECTED_AUDIENCE, OAUTHBEARER)),
             clock_skew_ms=settings.of_listener(listener_name, SASL_OAUTHBEARER_CLOCK_SKEW_SECONDS, OAUTHBEARER) * 1000,
-            checks_audience=url is not None,
+            checks_audience=url is not None and not allows_any_audience,
         )
         if url is None:
             _check_unsigned_is_intended(settings, listener_name, handler, rules)
@@ -73,8 +78,28 @@ class TokenValidators:
                 f"Listener {listener_name} has both {SASL_OAUTHBEARER_JWKS_ENDPOINT_URL.name} and {handler}, which checks no signatures; "
                 "remove one of them"
             )
+        if not rules.audiences and not allows_any_audience:
+            self._report_unverified(settings, listener_name, SASL_OAUTHBEARER_EXPECTED_AUDIENCE, SASL_OAUTHBEARER_ALLOW_UNVERIFIED_AUDIENCE)
+        if rules.issuer is None and not allows_any_issuer:
+            self._report_unverified(settings, listener_name, SASL_OAUTHBEARER_EXPECTED_ISSUER, SASL_OAUTHBEARER_ALLOW_UNVERIFIED_ISSUER)
         verify = self._verifier(url, settings.of_listener(listener_name, SASL_OAUTHBEARER_JWKS_ENDPOINT_REFRESH_MS, OAUTHBEARER))
         return lambda: BearerExchange(verify, rules)
+
+    def _report_unverified(self, settings: Settings, listener_name: str, expected: Setting[object], opt_out: Setting[bool]) -> None:
+        """Warn about a claim that has no expected value, or raise SettingError if `opt_out` is explicitly false.
+
+        Apache Kafka does not start in either case, but released nodes run with such settings.
+        """
+        listener_prefix = f"{LISTENER_PREFIX}{listener_name.lower()}."
+        prefixes = ("", listener_prefix, f"{listener_prefix}oauthbearer.")
+        if any(prefix + opt_out.name in settings.given for prefix in prefixes):
+            raise SettingError(
+                f"Listener {listener_name} has {opt_out.name}=false, but no {expected.name}; set that, or change false to true"
+            )
+        warning = f"{listener_name} {expected.name}"
+        if warning not in self._warned:
+            self._warned.add(warning)
+            log.warning("OAUTHBEARER has no expected value for a claim", extra={"listener": listener_name, "missing": expected.name})
 
     def _verifier(self, url: str, refresh_ms: int) -> Callable[[str], Claims]:
         # Imported here because it loads urllib, which nodes without signed tokens do not need.

@@ -103,7 +103,13 @@ def describe_group(
         return [DescribeConfigsSynonym(name=name, value=setting.default_text, source=ConfigSource.DEFAULT)]
 
     values = group_values(overrides, configuration.current)
-    return _entries(GROUP_SETTINGS, values, overrides, ConfigSource.GROUP, inherited, wanted)
+    # An internal config is also listed if the broker sets its default.
+    set_on_broker = [name for name, setting in GROUP_SETTINGS.items() if _is_set_on_broker(setting, configuration.current)]
+    return _entries(GROUP_SETTINGS, values, overrides, ConfigSource.GROUP, inherited, wanted, set_on_broker)
+
+
+def _is_set_on_broker(setting: Setting[object], broker: Settings) -> bool:
+    return any(broker.is_given(synonym.setting) for synonym in setting.synonyms)
 
 
 def describe_client_metrics(overrides: Mapping[str, str], wanted: Wanted) -> list[DescribeConfigsResourceResult]:
@@ -127,11 +133,12 @@ def _entries(
     own_source: ConfigSource,
     inherited: Callable[[str], list[DescribeConfigsSynonym]],
     wanted: Wanted,
+    also_listed: Sequence[str] = (),
 ) -> list[DescribeConfigsResourceResult]:
     """Return the entries of a resource whose overrides take precedence over the broker's configs."""
     visible = [name for name, setting in table.items() if not setting.is_internal]
     entries = []
-    for name in wanted.names([*visible, *overrides]):
+    for name in wanted.names([*visible, *overrides, *also_listed]):
         setting = table.get(name)
         value = None if setting is None or setting.is_sensitive else setting.format(values[setting])
         synonyms = inherited(name)

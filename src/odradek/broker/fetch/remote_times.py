@@ -81,6 +81,7 @@ class RemoteTimes:
             StorageFailure: the local disk could not be read.
         """
         log = partition.log
+        record_bytes_max = log.configuration.max_decompressed_message_bytes
         offset = log.log_start_offset
         while offset < log.local_log_start_offset:
             searched_to = log.local_log_start_offset
@@ -90,7 +91,7 @@ class RemoteTimes:
             offset = max(offset, find_log_start(remote_log, log.leader_epochs, log.log_start_offset, searched_to).recorded)
             unbroken, end_offset = unbroken_parts(remote_log, log.leader_epochs, offset, searched_to)
             for part in unbroken:
-                if (found := await self._first_in(part, timestamp, offset)) is not None:
+                if (found := await self._first_in(part, timestamp, offset, record_bytes_max)) is not None:
                     return found
             if end_offset < searched_to:
                 # The record could be in the missing segment. A later offset would make the consumer skip it.
@@ -99,10 +100,10 @@ class RemoteTimes:
         found = await local_times.first_at_or_after(log, timestamp, disk_pool)
         return found if offset >= log.local_log_start_offset else await self.first_at_or_after(partition, timestamp, disk_pool)
 
-    async def _first_in(self, part: RemotePart, timestamp: int, first_offset: int) -> TimestampAt | None:
+    async def _first_in(self, part: RemotePart, timestamp: int, first_offset: int, record_bytes_max: int) -> TimestampAt | None:
         remote, found = part.segment, None
         if remote.max_timestamp_ms >= timestamp:
-            found = await self._read(partial(self._reader.first_at_or_after, [part], timestamp, first_offset))
+            found = await self._read(partial(self._reader.first_at_or_after, [part], timestamp, first_offset, record_bytes_max))
         latest_ms = max(remote.max_timestamp_ms, remote.event_timestamp_ms + FUTURE_MS_MAX)
         if self._trusts_timestamps or remote.is_checked or latest_ms < timestamp:
             return found

@@ -33,7 +33,7 @@ from types import MappingProxyType
 from typing import TYPE_CHECKING, Final
 
 from odradek.base.error_codes import ErrorCode
-from odradek.base.errors import OdradekError, StorageFailure
+from odradek.base.errors import OdradekError, OversizedRecord, StorageFailure
 from odradek.base.identifiers import (
     CONSUMER_REPLICA_ID,
     DEBUGGING_REPLICA_ID,
@@ -154,6 +154,9 @@ def _find(node: Node, topic: str, question: ListOffsetsPartition, request: ListO
         return _if_visible(partition, held.offset_for_timestamp(question.timestamp), request)
     except StorageFailure:
         return ErrorCode.KAFKA_STORAGE_ERROR
+    except OversizedRecord as error:
+        _report_failure(partition, error)
+        return ErrorCode.INVALID_RECORD
 
 
 def _latest(partition: Partition, request: ListOffsetsRequest) -> TimestampAt | ErrorCode:
@@ -229,9 +232,13 @@ async def _search(node: Node, request: ListOffsetsRequest, search: _Search, vers
     except StorageFailure:
         found = ErrorCode.KAFKA_STORAGE_ERROR
     except OdradekError as error:
-        log.warning("timestamp lookup failed", extra={"partition": str(partition.topic_partition), "reason": str(error)})
-        found = ErrorCode.UNKNOWN_SERVER_ERROR
+        _report_failure(partition, error)
+        found = ErrorCode.INVALID_RECORD if isinstance(error, OversizedRecord) else ErrorCode.UNKNOWN_SERVER_ERROR
     _fill(search.outcome, found, version)
+
+
+def _report_failure(partition: Partition, error: OdradekError) -> None:
+    log.warning("timestamp lookup failed", extra={"partition": str(partition.topic_partition), "reason": str(error)})
 
 
 def _response(index: int, found: TimestampAt | ErrorCode, version: int) -> ListOffsetsPartitionResponse:

@@ -19,7 +19,7 @@ from concurrent.futures import Executor, ThreadPoolExecutor
 from typing import TYPE_CHECKING, Final, final
 
 from odradek.base.clock import Clock
-from odradek.base.errors import OdradekError, StorageFailure
+from odradek.base.errors import OdradekError, OversizedRecord, StorageFailure
 from odradek.base.identifiers import TopicPartition
 from odradek.broker.background import Tasks
 from odradek.broker.configs.dynamic import DynamicConfiguration
@@ -83,6 +83,8 @@ class LogCleaner:
         # Keyed by partition, not by log: the cleaner of a deleted log may still write to the directory name that a new log now has.
         self._leases: dict[TopicPartition, Lease] = {}
         self._uncleanable: dict[TopicPartition, Log] = {}
+        # For the uncleanable logs that have an oversized record: the `max.decompressed.message.bytes` that it exceeded.
+        self._exceeded_limits: dict[TopicPartition, int] = {}
         # When to retry logs whose cleaning ran out of disk space or was abandoned.
         self._postponed_ms: dict[TopicPartition, int] = {}
         self._expiries: dict[Log, TombstoneExpiry] = {}
@@ -126,14 +128,17 @@ class LogCleaner:
     def uncleanable(self) -> Iterator[Log]:
         """The logs that are marked uncleanable."""
         for partition, held in list(self._uncleanable.items()):
-            if self._logs.get(partition) is held:
+            limit = self._exceeded_limits.get(partition)
+            is_limit_raised = limit is not None and held.configuration.max_decompressed_message_bytes > limit
+            if self._logs.get(partition) is held and not is_limit_raised:
                 yield held
             else:
-                del self._uncleanable[partition]
+                self.retry(held)
 
     def retry(self, held: Log) -> None:
         """Clean a log again that has been repaired."""
         self._uncleanable.pop(held.topic_partition, None)
+        self._exceeded_limits.pop(held.topic_partition, None)
 
     async def _end_idle_processes(self) -> None:
         if self._runner is not None and self._runner.processes.has_idle():
@@ -180,6 +185,7 @@ class LogCleaner:
         self._tasks.create_task(self._clean(held, lease, pace), name="compaction of a log")
 
     async def _clean(self, held: Log, lease: Lease, pace: CleanerPace) -> None:
+        record_bytes_max = held.configuration.max_decompressed_message_bytes
         try:
             if not await wait_for_grant(lease):
                 raise CleaningStopped
@@ -199,6 +205,11 @@ class LogCleaner:
                 await self._write_checkpoint(Checkpoint.FIRST_DIRTY_OFFSETS)
         except CleaningStopped:
             log.debug("compaction was stopped", extra={"partition": str(held.topic_partition)})
+        except OversizedRecord as error:
+            self._uncleanable[held.topic_partition] = held
+            self._exceeded_limits[held.topic_partition] = record_bytes_max
+            extra = {"partition": str(held.topic_partition), "reason": str(error)}
+            log.error("log is not compacted until max.decompressed.message.bytes is raised", extra=extra)
         except Exception as error:  # an error in one log must not stop the cleaning of the others
             self._failed(held, error)
         finally:

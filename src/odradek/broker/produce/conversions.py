@@ -18,7 +18,7 @@ from collections.abc import Callable
 from typing import Final, final
 
 from odradek.base.error_codes import ErrorCode
-from odradek.base.errors import CorruptRecords
+from odradek.base.errors import CorruptRecords, OversizedRecord
 from odradek.broker.produce.held_request import HeldRequest
 from odradek.broker.produce.inline_validation import InlineValidation, accept_surveyed, needs_conversion
 from odradek.broker.produce.request import ProducedPart, ProduceFrame
@@ -29,6 +29,7 @@ from odradek.records.compression import LEVEL_DEFAULT, Codec, decompressor
 from odradek.records.header import HEADER_SIZE, BatchHeader
 from odradek.records.key_values import NotPlain
 from odradek.records.produce_rules import KEEPS_CODEC, ProduceRules
+from odradek.records.record_size import check_record_sizes
 from odradek.records.record_survey import RecordSurvey
 from odradek.records.validation import OPENED_BYTES_MAX, ValidationResult, do_not_pause, validate_batch
 
@@ -159,9 +160,10 @@ class Work:
             if header.codec() != 0:
                 body = decompressor(header.codec())(body[start:end], self._opened_bytes_max)
                 start, end = 0, len(body)
+                check_record_sizes(body, self._rules.record_bytes_max, pause)
             survey.start(start, end, header.record_count, header.base_timestamp)
             survey.scan_all(body, pause)
-        except (CorruptRecords, NotPlain):
+        except (CorruptRecords, NotPlain, OversizedRecord):
             return False
         return accept_surveyed(survey, part, header, self._data, self._rules, self._now_ms)
 

@@ -12,13 +12,14 @@ from typing import Final, final
 
 from mypy_extensions import i64
 
-from odradek.base.errors import CorruptRecords
+from odradek.base.errors import CorruptRecords, OversizedRecord
 from odradek.broker.produce.request import ProducedPart, ProduceFrame
 from odradek.net.workers import WorkerPool
 from odradek.records.compression import decompressor
 from odradek.records.header import HEADER_SIZE, BatchHeader, needs_looking_into
 from odradek.records.key_values import NotPlain
 from odradek.records.produce_rules import KEEPS_CODEC, ProduceRules
+from odradek.records.record_size import check_record_sizes
 from odradek.records.record_survey import UNLOCKED_RECORDS_MIN, RecordSurvey
 from odradek.records.validation import with_max_timestamp
 
@@ -70,10 +71,11 @@ class InlineValidation:
                 start, end = 0, len(body)
                 # Empty frames take time too, although they produce no bytes.
                 self._bytes_left += DECOMPRESSED_BYTES_MAX - max(end, header.size)
+                check_record_sizes(body, rules.record_bytes_max)
             survey.start(start, end, header.record_count, header.base_timestamp)
             survey.collect_ids(part.key_ids, part.value_ids)
             survey.go_on(body, RECORDS_MAX)
-        except (CorruptRecords, NotPlain):
+        except (CorruptRecords, NotPlain, OversizedRecord):
             return False
         return accept_surveyed(survey, part, header, data, rules, now_ms)
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from odradek.base.error_codes import ErrorCode
-from odradek.base.errors import OdradekError, RequestRefused, StorageFailure
+from odradek.base.errors import OdradekError, OversizedRecord, RequestRefused, StorageFailure
 from odradek.broker.fetch import local_times
 from odradek.broker.replicas.partition import Partition
 from odradek.broker.share.parts import ShareParts
@@ -29,6 +29,8 @@ async def initial_start_offset(parts: ShareParts, partition: Partition, strategy
                 found = await local_times.first_at_or_after(log, timestamp, parts.node.pool)
         except StorageFailure as error:
             raise RequestRefused(ErrorCode.KAFKA_STORAGE_ERROR) from error
+        except OversizedRecord as error:
+            raise RequestRefused(ErrorCode.INVALID_RECORD, str(error)) from error
         except OdradekError as error:
             raise RequestRefused(ErrorCode.OFFSET_NOT_AVAILABLE) from error
         if found is not None and found.offset < end_offset:

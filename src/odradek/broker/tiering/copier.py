@@ -57,7 +57,8 @@ class SegmentCopier:
             MetadataUnavailable: the copy could not be recorded.
         """
         held = leadership.partition.log
-        while leadership.holds and held.configuration.is_copied_to_remote and (found := candidates(held)):
+        clock = self._parts.clock
+        while leadership.holds and held.configuration.is_copied_to_remote and (found := candidates(held, clock.now_ms())):
             with held.owner.request(Work.TIERING) as lease:
                 if not lease.is_granted:
                     # A cleaning from before the topic was tiered is still replacing segments. The next interval retries.

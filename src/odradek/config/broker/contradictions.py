@@ -13,6 +13,7 @@ from odradek.config.broker import log_settings as log
 from odradek.config.broker import network_settings as network
 from odradek.config.broker import node_settings as node
 from odradek.config.broker import replication_settings as replication
+from odradek.config.broker import streams_group_settings as streams
 from odradek.config.broker.group_settings import GROUP_COORDINATOR_REBALANCE_PROTOCOLS
 from odradek.config.broker.listeners import (
     advertised_listeners,
@@ -26,6 +27,7 @@ from odradek.config.broker.roles import check_listeners, check_quorum, is_broker
 from odradek.config.broker.security_settings import AUTHORIZER_CLASS_NAME, STANDARD_AUTHORIZER
 from odradek.config.setting import Setting
 from odradek.config.settings import Settings
+from odradek.config.value_text import has_duplicates
 
 NON_ROUTABLE_HOST = "0.0.0.0"
 _CLEANER_BUFFER_SIZE_MIN = 1 << 20
@@ -190,6 +192,20 @@ def _check_group_protocols(settings: Settings) -> None:
         raise SettingError(f"Invalid value {protocols} for configuration group.coordinator.rebalance.protocols: classic is required")
 
 
+def _check_task_offset_interval(settings: Settings) -> None:
+    _not_above(settings, streams.GROUP_STREAMS_MIN_TASK_OFFSET_INTERVAL_MS, streams.GROUP_STREAMS_TASK_OFFSET_INTERVAL_MS)
+
+
+def _check_warmup_replicas(settings: Settings) -> None:
+    _not_above(settings, streams.GROUP_STREAMS_NUM_WARMUP_REPLICAS, streams.GROUP_STREAMS_MAX_WARMUP_REPLICAS)
+
+
+def _check_assignment_tags(settings: Settings) -> None:
+    name = streams.GROUP_STREAMS_RACK_AWARE_ASSIGNMENT_TAGS.name
+    if has_duplicates(settings.given.get(name, "")):
+        raise SettingError(f"Invalid value {settings.given[name]} for configuration {name}: it must not contain duplicate tag keys")
+
+
 # Each check finds one problem, so that all problems are reported together.
 def _check_remote_store(settings: Settings) -> None:
     """Validate the remote store on brokers. A controller-only node just needs to know that tiered storage is enabled."""
@@ -234,6 +250,9 @@ _CHECKS: tuple[Callable[[Settings], None], ...] = (
     _check_connections,
     _check_idle,
     _check_group_protocols,
+    _check_task_offset_interval,
+    _check_warmup_replicas,
+    _check_assignment_tags,
     _check_remote_store,
     _check_authorizer,
     _check_super_users,

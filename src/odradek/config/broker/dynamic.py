@@ -28,6 +28,7 @@ from odradek.config.broker.table import BROKER_SETTINGS
 from odradek.config.declaration import long
 from odradek.config.setting import DynamicScope, Effect, Setting
 from odradek.config.settings import Settings
+from odradek.config.topic.remote_rules import check_copy_lag
 
 # Replication quotas are dynamic only and cannot be set in server.properties.
 LEADER_REPLICATION_THROTTLED_RATE = long(
@@ -226,6 +227,8 @@ def check_broker_change(
         _check_pool_size(setting, current[setting], merged[setting])
     _check_local_share(log.LOG_LOCAL_RETENTION_BYTES, merged, merged[log.LOG_RETENTION_BYTES], log.LOG_RETENTION_BYTES.name)
     _check_local_share(log.LOG_LOCAL_RETENTION_MS, merged, retention_ms(merged), log.LOG_RETENTION_MS.name)
+    check_copy_lag(merged, log.LOG_REMOTE_COPY_LAG_MS, log.LOG_LOCAL_RETENTION_MS, retention_ms(merged))
+    check_copy_lag(merged, log.LOG_REMOTE_COPY_LAG_BYTES, log.LOG_LOCAL_RETENTION_BYTES, merged[log.LOG_RETENTION_BYTES])
     return merged
 
 

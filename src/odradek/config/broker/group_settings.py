@@ -6,7 +6,7 @@ Sessions, heartbeats, assignment, and the internal topics that keep the coordina
 from __future__ import annotations
 
 from odradek.config.bounds import INT_MAX
-from odradek.config.declaration import CLUSTER_WIDE, HIGH, INERT, integer, listing, long, short, string
+from odradek.config.declaration import CLUSTER_WIDE, HIGH, INERT, boolean, integer, listing, long, short, string
 from odradek.config.validators import Elements, OneOfAnyCase
 
 GROUP_COORDINATOR_REBALANCE_PROTOCOLS = listing(
@@ -129,6 +129,15 @@ GROUP_CONSUMER_MAX_ASSIGNMENT_INTERVAL_MS = integer(
     15_000,
     "The maximum assignment interval that a consumer group can configure.",
     minimum=0,
+)
+
+GROUP_CONSUMER_ASSIGNOR_OFFLOAD_ENABLE = boolean(
+    "group.consumer.assignor.offload.enable",
+    True,
+    "Whether a Java broker computes the assignments of consumer groups on a background thread.",
+    scope=CLUSTER_WIDE,
+    effect=INERT,
+    internal=True,
 )
 
 GROUP_CONSUMER_MIGRATION_POLICY = string(

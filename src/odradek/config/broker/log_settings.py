@@ -5,7 +5,7 @@ Directories, segments, retention, timestamps, compaction, and the defaults that 
 
 from __future__ import annotations
 
-from odradek.config.bounds import DOUBLE_MAX, LONG_MAX
+from odradek.config.bounds import DOUBLE_MAX, LONG_MAX, RECORD_SIZE_MAX
 from odradek.config.declaration import (
     CLUSTER_WIDE,
     HIGH,
@@ -229,6 +229,15 @@ MESSAGE_MAX_BYTES = integer(
     "message.max.bytes", 1_048_588, "The maximum size of a record batch, after compression.", importance=HIGH, scope=CLUSTER_WIDE, minimum=0
 )
 
+MAX_DECOMPRESSED_MESSAGE_BYTES = integer(
+    "max.decompressed.message.bytes",
+    RECORD_SIZE_MAX,
+    "The maximum decompressed size of one record in a compressed batch. Produce, compaction and timestamp lookups fail on a larger one.",
+    scope=CLUSTER_WIDE,
+    minimum=1,
+    maximum=RECORD_SIZE_MAX,
+)
+
 COMPRESSION_TYPE = string(
     "compression.type",
     "producer",
@@ -349,6 +358,22 @@ LOG_LOCAL_RETENTION_BYTES = long(
     "The local retention size of segments that were copied to remote storage; -2 uses log.retention.bytes.",
     scope=CLUSTER_WIDE,
     minimum=-2,
+)
+
+LOG_REMOTE_COPY_LAG_MS = long(
+    "log.remote.copy.lag.ms",
+    0,
+    "The age at which a closed segment is copied to remote storage, unless log.remote.copy.lag.bytes comes first; -1 uses local retention.",
+    scope=CLUSTER_WIDE,
+    minimum=-1,
+)
+
+LOG_REMOTE_COPY_LAG_BYTES = long(
+    "log.remote.copy.lag.bytes",
+    -1,
+    "The amount of newer data at which a closed segment is copied, unless log.remote.copy.lag.ms comes first; -1 uses local retention.",
+    scope=CLUSTER_WIDE,
+    minimum=-1,
 )
 
 PRODUCER_ID_EXPIRATION_MS = integer(

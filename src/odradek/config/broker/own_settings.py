@@ -1,4 +1,4 @@
-"""Node settings that Apache Kafka 4.3 does not have. They can be set only in the properties file, and Kafka's tools do not know them.
+"""Node settings that Apache Kafka does not have. They can be set only in the properties file, and Kafka's tools do not know them.
 
 They are not in `BROKER_SETTINGS`, which DescribeConfigs returns and which matches Kafka's table exactly.
 """

@@ -229,6 +229,18 @@ SASL_OAUTHBEARER_EXPECTED_ISSUER = optional_string(
     "sasl.oauthbearer.expected.issuer", "The issuer a token has to come from.", importance=HIGH
 )
 
+SASL_OAUTHBEARER_ALLOW_UNVERIFIED_AUDIENCE = boolean(
+    "sasl.oauthbearer.allow.unverified.audience",
+    False,
+    "Whether a signed token may have any audience if no audience is expected. An explicit false makes the expected audience mandatory.",
+)
+
+SASL_OAUTHBEARER_ALLOW_UNVERIFIED_ISSUER = boolean(
+    "sasl.oauthbearer.allow.unverified.issuer",
+    False,
+    "Whether a listener may lack an expected issuer without a warning. An explicit false makes the expected issuer mandatory.",
+)
+
 SASL_OAUTHBEARER_JWKS_ENDPOINT_URL = optional_string(
     "sasl.oauthbearer.jwks.endpoint.url", "The URL of the JWKS, which has the keys that verify tokens."
 )

@@ -77,6 +77,16 @@ GROUP_SHARE_MAX_ASSIGNMENT_INTERVAL_MS = integer(
 )
 
 
+GROUP_SHARE_ASSIGNOR_OFFLOAD_ENABLE = boolean(
+    "group.share.assignor.offload.enable",
+    True,
+    "Whether a Java broker computes the assignments of share groups on a background thread.",
+    scope=CLUSTER_WIDE,
+    effect=INERT,
+    internal=True,
+)
+
+
 GROUP_SHARE_DELIVERY_COUNT_LIMIT = integer(
     "group.share.delivery.count.limit",
     5,
@@ -182,12 +192,20 @@ GROUP_SHARE_PERSISTER_CLASS_NAME = string(
 )
 
 
+GROUP_SHARE_DLQ_MANAGER_CLASS_NAME = string(
+    "group.share.dlq.manager.class.name",
+    "org.apache.kafka.server.share.dlq.DefaultShareGroupDLQManager",
+    "The Java class that writes the dead letter records of share groups.",
+    effect=INERT,
+    internal=True,
+)
+
+
 ERRORS_DEADLETTERQUEUE_AUTO_CREATE_TOPICS_ENABLE = boolean(
     "errors.deadletterqueue.auto.create.topics.enable",
     False,
     "Whether the broker creates a share group's dead letter topic if it does not exist.",
     scope=CLUSTER_WIDE,
-    internal=True,
 )
 
 
@@ -196,7 +214,6 @@ ERRORS_DEADLETTERQUEUE_TOPIC_NAME_PREFIX = string(
     "dlq.",
     "The prefix that the dead letter topics of share groups must have; empty allows any name.",
     scope=CLUSTER_WIDE,
-    internal=True,
 )
 
 

@@ -3,7 +3,11 @@
 from __future__ import annotations
 
 from odradek.config.bounds import INT_MAX
-from odradek.config.declaration import CLUSTER_WIDE, integer
+from odradek.config.declaration import CLUSTER_WIDE, INERT, LOW, boolean, class_name, integer, listing, long
+from odradek.config.validators import Elements
+
+# The only task assignor, as in Apache Kafka.
+STICKY_ASSIGNOR = "sticky"
 
 GROUP_STREAMS_SESSION_TIMEOUT_MS = integer(
     "group.streams.session.timeout.ms",
@@ -96,4 +100,90 @@ GROUP_STREAMS_INITIAL_REBALANCE_DELAY_MS = integer(
     3000,
     "How long the coordinator waits for more members before the first rebalance of a new streams group.",
     minimum=0,
+)
+
+
+GROUP_STREAMS_ASSIGNOR_OFFLOAD_ENABLE = boolean(
+    "group.streams.assignor.offload.enable",
+    True,
+    "Whether a Java broker computes the assignments of streams groups on a background thread.",
+    scope=CLUSTER_WIDE,
+    effect=INERT,
+    internal=True,
+)
+
+
+GROUP_STREAMS_ASSIGNORS = listing(
+    "group.streams.assignors",
+    (STICKY_ASSIGNOR,),
+    "The task assignors of streams groups.",
+    effect=INERT,
+    validator=Elements(is_empty_allowed=False),
+)
+
+
+GROUP_STREAMS_RACK_AWARE_ASSIGNMENT_TAGS = listing(
+    "group.streams.rack.aware.assignment.tags",
+    (),
+    "The client tags that members of a streams group should set. A member is told which it lacks; the sticky assignor ignores them.",
+    importance=LOW,
+    effect=INERT,
+)
+
+
+GROUP_STREAMS_TASK_OFFSET_INTERVAL_MS = integer(
+    "group.streams.task.offset.interval.ms",
+    60_000,
+    "How often members of a streams group report the changelog offsets of their tasks.",
+    effect=INERT,
+    minimum=1,
+    internal=True,
+)
+
+
+GROUP_STREAMS_MIN_TASK_OFFSET_INTERVAL_MS = integer(
+    "group.streams.min.task.offset.interval.ms",
+    15_000,
+    "The minimum task offset interval that a streams group can configure.",
+    effect=INERT,
+    minimum=1,
+    internal=True,
+)
+
+
+GROUP_STREAMS_ACCEPTABLE_RECOVERY_LAG = long(
+    "group.streams.acceptable.recovery.lag",
+    10_000,
+    "The changelog lag up to which a member of a streams group considers a task caught up.",
+    effect=INERT,
+    minimum=0,
+    internal=True,
+)
+
+
+GROUP_STREAMS_NUM_WARMUP_REPLICAS = integer(
+    "group.streams.num.warmup.replicas",
+    2,
+    "The maximum number of warm-up tasks in a streams group.",
+    effect=INERT,
+    minimum=0,
+    internal=True,
+)
+
+
+GROUP_STREAMS_MAX_WARMUP_REPLICAS = integer(
+    "group.streams.max.warmup.replicas",
+    20,
+    "The maximum number of warm-up tasks that a streams group can configure.",
+    effect=INERT,
+    minimum=0,
+    internal=True,
+)
+
+
+GROUP_STREAMS_TOPOLOGY_DESCRIPTION_PLUGIN_CLASS = class_name(
+    "group.streams.topology.description.plugin.class",
+    None,
+    "The Java class that stores the topology descriptions of streams groups.",
+    effect=INERT,
 )

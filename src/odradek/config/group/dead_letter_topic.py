@@ -3,22 +3,20 @@
 from __future__ import annotations
 
 import re
-from typing import final
 
+from odradek.base.errors import SettingError
 from odradek.config.value_text import invalid_value
 
 
-@final
-class DeadLetterTopicName:
-    """Accepts an empty text, or a legal topic name that is not reserved for internal topics."""
+def check_dead_letter_topic_name(setting_name: str, topic: str) -> None:
+    """Accept an empty text, or a legal topic name that is not reserved for internal topics.
 
-    __slots__ = ()
+    Apache Kafka accepts an illegal name too, and then cannot write any dead letter record.
 
-    def complaint(self, name: str, value: object) -> str | None:
-        assert isinstance(value, str), f"{name} is a text, not {value!r}"
-        if re.fullmatch(r"[A-Za-z0-9._-]{0,249}", value) and not value.startswith("__") and value not in (".", ".."):
-            return None
-        return invalid_value(name, value, "The value must be a legal topic name that does not start with '__'.")
-
-    def __str__(self) -> str:
-        return "a topic name that does not start with __"
+    Raises:
+        SettingError: the message goes to the client with INVALID_CONFIG.
+    """
+    if topic.startswith("__"):
+        raise SettingError(f"{setting_name}: DLQ topic name must not start with '__'")
+    if not re.fullmatch(r"[A-Za-z0-9._-]{0,249}", topic) or topic in (".", ".."):
+        raise SettingError(invalid_value(setting_name, topic, "The value must be a legal topic name."))

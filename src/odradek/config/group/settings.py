@@ -5,15 +5,22 @@ from __future__ import annotations
 from odradek.config.broker import group_settings as broker
 from odradek.config.broker import share_group_settings as broker_share
 from odradek.config.broker import streams_group_settings as broker_streams
-from odradek.config.declaration import boolean, inherited, integer, string
-from odradek.config.group.dead_letter_topic import DeadLetterTopicName
+from odradek.config.declaration import INERT, LOW, boolean, inherited, integer, optional_string, string
 from odradek.config.group.offset_reset import OffsetResetStrategy
+from odradek.config.setting import Synonym
 from odradek.config.validators import OneOf
 
 CONSUMER_ASSIGNMENT_INTERVAL_MS = inherited(
     "consumer.assignment.interval.ms",
     broker.GROUP_CONSUMER_ASSIGNMENT_INTERVAL_MS,
     "The minimum time between two assignments of this consumer group.",
+)
+
+CONSUMER_ASSIGNOR_OFFLOAD_ENABLE = inherited(
+    "consumer.assignor.offload.enable",
+    broker.GROUP_CONSUMER_ASSIGNOR_OFFLOAD_ENABLE,
+    "Whether a Java broker computes the assignment of this consumer group on a background thread.",
+    internal=True,
 )
 
 CONSUMER_HEARTBEAT_INTERVAL_MS = inherited(
@@ -28,26 +35,29 @@ CONSUMER_SESSION_TIMEOUT_MS = inherited(
     "A member of this consumer group that sends no heartbeat for this long is removed.",
 )
 
-# The dead letter queue (KIP-1191) and the redelivery backoff are not in Apache Kafka 4.3, so DescribeConfigs lists them only if set.
 ERRORS_DEADLETTERQUEUE_COPY_RECORD_ENABLE = boolean(
     "errors.deadletterqueue.copy.record.enable",
     False,
     "Whether this share group's dead letter records contain the original key and value in addition to the headers that locate them.",
-    internal=True,
 )
 
 ERRORS_DEADLETTERQUEUE_TOPIC_NAME = string(
     "errors.deadletterqueue.topic.name",
     "",
     "The topic for records that this share group rejects or that reach its delivery limit; empty for none.",
-    validator=DeadLetterTopicName(),
-    internal=True,
 )
 
 SHARE_ASSIGNMENT_INTERVAL_MS = inherited(
     "share.assignment.interval.ms",
     broker_share.GROUP_SHARE_ASSIGNMENT_INTERVAL_MS,
     "The minimum time between two assignments of this share group.",
+)
+
+SHARE_ASSIGNOR_OFFLOAD_ENABLE = inherited(
+    "share.assignor.offload.enable",
+    broker_share.GROUP_SHARE_ASSIGNOR_OFFLOAD_ENABLE,
+    "Whether a Java broker computes the assignment of this share group on a background thread.",
+    internal=True,
 )
 
 SHARE_AUTO_OFFSET_RESET = string(
@@ -91,6 +101,7 @@ SHARE_RECORD_LOCK_DURATION_MS = inherited(
     minimum=1000,
 )
 
+# The redelivery backoff is not in Apache Kafka, so DescribeConfigs lists it only if set.
 SHARE_REDELIVERY_BACKOFF_MAX_MS = integer(
     "share.redelivery.backoff.max.ms",
     60_000,
@@ -119,10 +130,31 @@ SHARE_SESSION_TIMEOUT_MS = inherited(
     "A member of this share group that sends no heartbeat for this long is removed.",
 )
 
+STREAMS_ACCEPTABLE_RECOVERY_LAG = inherited(
+    "streams.acceptable.recovery.lag",
+    broker_streams.GROUP_STREAMS_ACCEPTABLE_RECOVERY_LAG,
+    "The changelog lag up to which a member of this streams group considers a task caught up.",
+    internal=True,
+)
+
 STREAMS_ASSIGNMENT_INTERVAL_MS = inherited(
     "streams.assignment.interval.ms",
     broker_streams.GROUP_STREAMS_ASSIGNMENT_INTERVAL_MS,
     "The minimum time between two assignments of this streams group.",
+)
+
+STREAMS_ASSIGNOR_NAME = optional_string(
+    "streams.assignor.name",
+    "The task assignor of this streams group. The only one is sticky.",
+    effect=INERT,
+    synonyms=(Synonym(broker_streams.GROUP_STREAMS_ASSIGNORS),),
+)
+
+STREAMS_ASSIGNOR_OFFLOAD_ENABLE = inherited(
+    "streams.assignor.offload.enable",
+    broker_streams.GROUP_STREAMS_ASSIGNOR_OFFLOAD_ENABLE,
+    "Whether a Java broker computes the assignment of this streams group on a background thread.",
+    internal=True,
 )
 
 STREAMS_HEARTBEAT_INTERVAL_MS = inherited(
@@ -143,8 +175,29 @@ STREAMS_NUM_STANDBY_REPLICAS = inherited(
     "The number of standby replicas per task in this streams group.",
 )
 
+STREAMS_NUM_WARMUP_REPLICAS = inherited(
+    "streams.num.warmup.replicas",
+    broker_streams.GROUP_STREAMS_NUM_WARMUP_REPLICAS,
+    "The maximum number of warm-up tasks in this streams group.",
+    internal=True,
+)
+
+STREAMS_RACK_AWARE_ASSIGNMENT_TAGS = inherited(
+    "streams.rack.aware.assignment.tags",
+    broker_streams.GROUP_STREAMS_RACK_AWARE_ASSIGNMENT_TAGS,
+    "The client tags that members of this streams group should set. A member is told which it lacks; the sticky assignor ignores them.",
+    importance=LOW,
+)
+
 STREAMS_SESSION_TIMEOUT_MS = inherited(
     "streams.session.timeout.ms",
     broker_streams.GROUP_STREAMS_SESSION_TIMEOUT_MS,
     "A member of this streams group that sends no heartbeat for this long is removed.",
+)
+
+STREAMS_TASK_OFFSET_INTERVAL_MS = inherited(
+    "streams.task.offset.interval.ms",
+    broker_streams.GROUP_STREAMS_TASK_OFFSET_INTERVAL_MS,
+    "How often the members of this streams group report the changelog offsets of their tasks.",
+    internal=True,
 )

@@ -18,9 +18,11 @@ from odradek.config.broker import group_settings as broker_group
 from odradek.config.broker import share_group_settings as broker_share
 from odradek.config.broker import streams_group_settings as broker_streams
 from odradek.config.group import settings as group_settings
+from odradek.config.group.dead_letter_topic import check_dead_letter_topic_name
 from odradek.config.group.settings import *
 from odradek.config.setting import Setting
 from odradek.config.settings import Settings
+from odradek.config.value_text import has_duplicates
 
 GROUP_SETTINGS: Mapping[str, Setting[object]] = {
     row.name: row for row in sorted(vars(group_settings).values(), key=lambda row: getattr(row, "name", "")) if isinstance(row, Setting)
@@ -28,12 +30,11 @@ GROUP_SETTINGS: Mapping[str, Setting[object]] = {
 
 
 class _Bounds(NamedTuple):
-    """The broker settings that bound a group setting. With `only_if_set`, a value inherited from the broker is not checked."""
+    """The broker settings that bound a group setting."""
 
     setting: Setting[int]
     minimum: Setting[int] | None
-    maximum: Setting[int]
-    only_if_set: bool = False
+    maximum: Setting[int] | None
 
 
 _BOUNDS = (
@@ -51,7 +52,6 @@ _BOUNDS = (
         CONSUMER_ASSIGNMENT_INTERVAL_MS,
         broker_group.GROUP_CONSUMER_MIN_ASSIGNMENT_INTERVAL_MS,
         broker_group.GROUP_CONSUMER_MAX_ASSIGNMENT_INTERVAL_MS,
-        only_if_set=True,
     ),
     _Bounds(
         SHARE_HEARTBEAT_INTERVAL_MS,
@@ -78,7 +78,6 @@ _BOUNDS = (
         SHARE_ASSIGNMENT_INTERVAL_MS,
         broker_share.GROUP_SHARE_MIN_ASSIGNMENT_INTERVAL_MS,
         broker_share.GROUP_SHARE_MAX_ASSIGNMENT_INTERVAL_MS,
-        only_if_set=True,
     ),
     _Bounds(
         STREAMS_HEARTBEAT_INTERVAL_MS,
@@ -95,8 +94,9 @@ _BOUNDS = (
         STREAMS_ASSIGNMENT_INTERVAL_MS,
         broker_streams.GROUP_STREAMS_MIN_ASSIGNMENT_INTERVAL_MS,
         broker_streams.GROUP_STREAMS_MAX_ASSIGNMENT_INTERVAL_MS,
-        only_if_set=True,
     ),
+    _Bounds(STREAMS_TASK_OFFSET_INTERVAL_MS, broker_streams.GROUP_STREAMS_MIN_TASK_OFFSET_INTERVAL_MS, None),
+    _Bounds(STREAMS_NUM_WARMUP_REPLICAS, None, broker_streams.GROUP_STREAMS_MAX_WARMUP_REPLICAS),
 )
 
 _LONGER_THAN = (
@@ -117,6 +117,8 @@ def group_values(overrides: Mapping[str, str], broker: Settings) -> Settings:
         SettingError: an override is not allowed.
     """
     values = {name: broker.first_of(row.synonyms) for name, row in GROUP_SETTINGS.items() if row.synonyms}
+    # The broker's setting is a list, and a group has one name.
+    values[STREAMS_ASSIGNOR_NAME.name] = broker_streams.STICKY_ASSIGNOR
     known = {name: text for name, text in overrides.items() if name in GROUP_SETTINGS}
     values |= {name: GROUP_SETTINGS[name].parse(text) for name, text in known.items()}
     return Settings(values, known)
@@ -142,10 +144,17 @@ def _clamped(overrides: Mapping[str, str], broker: Settings) -> dict[str, str]:
         with suppress(SettingError):
             GROUP_SETTINGS[name].parse(overrides[name])
             usable[name] = overrides[name]
-    for setting, minimum, maximum, _ in _BOUNDS:
-        if setting.name in usable:
-            value = min(setting.parse(usable[setting.name]), broker[maximum])
-            usable[setting.name] = str(value if minimum is None else max(value, broker[minimum]))
+    # A Java broker may have stored the name of a custom assignor. The default replaces it.
+    usable.pop(STREAMS_ASSIGNOR_NAME.name, None)
+    for setting, minimum, maximum in _BOUNDS:
+        if setting.name not in usable:
+            continue
+        value = setting.parse(usable[setting.name])
+        if maximum is not None:
+            value = min(value, broker[maximum])
+        if minimum is not None:
+            value = max(value, broker[minimum])
+        usable[setting.name] = str(value)
     return usable
 
 
@@ -161,19 +170,31 @@ def validate_group_overrides(overrides: Mapping[str, str | None], broker: Settin
     for name in overrides:
         if name not in GROUP_SETTINGS:
             raise SettingError(f"Unknown group config name: {name}")
-    values = group_values({name: text for name, text in overrides.items() if text is not None}, broker)
+    given = {name: text for name, text in overrides.items() if text is not None}
+    if has_duplicates(given.get(STREAMS_RACK_AWARE_ASSIGNMENT_TAGS.name, "")):
+        raise SettingError(f"{STREAMS_RACK_AWARE_ASSIGNMENT_TAGS.name} must not contain duplicate tag keys.")
+    values = group_values(given, broker)
     for bounds in _BOUNDS:
-        _check_bounds(bounds, values, broker)
+        if values.is_given(bounds.setting):
+            _check_bounds(bounds, values[bounds.setting], broker)
+    assignor = values[STREAMS_ASSIGNOR_NAME]
+    if assignor != broker_streams.STICKY_ASSIGNOR:
+        raise SettingError(
+            f"{STREAMS_ASSIGNOR_NAME.name} '{assignor}' is not a registered task assignor. "
+            f"Registered assignors are: [{broker_streams.STICKY_ASSIGNOR}]."
+        )
     for longer, shorter in _LONGER_THAN:
-        if values[longer] <= values[shorter]:
+        is_changed = values.is_given(longer) or values.is_given(shorter)
+        if is_changed and values[longer] <= values[shorter]:
             raise SettingError(f"{longer.name} must be greater than {shorter.name}")
+    check_dead_letter_topic_name(ERRORS_DEADLETTERQUEUE_TOPIC_NAME.name, values[ERRORS_DEADLETTERQUEUE_TOPIC_NAME])
 
 
-def _check_bounds(bounds: _Bounds, values: Settings, broker: Settings) -> None:
-    if bounds.only_if_set and not values.is_given(bounds.setting):
-        return
-    value = values[bounds.setting]
-    if bounds.minimum is not None and value < broker[bounds.minimum]:
-        raise SettingError(f"{bounds.setting.name} must be greater than or equal to {bounds.minimum.name}")
-    if value > broker[bounds.maximum]:
-        raise SettingError(f"{bounds.setting.name} must be less than or equal to {bounds.maximum.name}")
+def _check_bounds(bounds: _Bounds, value: int, broker: Settings) -> None:
+    name, minimum, maximum = bounds.setting.name, bounds.minimum, bounds.maximum
+    if minimum is not None and maximum is not None and not broker[minimum] <= value <= broker[maximum]:
+        raise SettingError(f"{name} must be in the range {broker[minimum]} to {broker[maximum]} inclusive.")
+    if minimum is not None and value < broker[minimum]:
+        raise SettingError(f"{name} must be greater than or equal to {broker[minimum]}")
+    if maximum is not None and value > broker[maximum]:
+        raise SettingError(f"{name} must be less than or equal to {broker[maximum]}")

@@ -8,12 +8,15 @@ from __future__ import annotations
 
 from odradek.base.quick_dataclass import dataclass
 from odradek.base.quick_tuple import NamedTuple
+from odradek.config.bounds import RECORD_SIZE_MAX
 from odradek.config.topic.timestamp_type import TimestampType as TimestampType
 
 MESSAGE_SIZE_MAX_DEFAULT = 1_048_588
 NO_LIMIT = -1
 # The value of local.retention.ms and local.retention.bytes that means the same as the total retention.
 AS_WHOLE_LOG = -2
+# The value of remote.copy.lag.ms and remote.copy.lag.bytes that means the same as the local retention.
+AS_LOCAL_RETENTION = -1
 LONG_MAX = 2**63 - 1
 
 
@@ -38,6 +41,7 @@ class LogConfiguration:
     retention_bytes: int = NO_LIMIT
     file_delete_delay_ms: int = 60_000
     max_message_bytes: int = MESSAGE_SIZE_MAX_DEFAULT
+    max_decompressed_message_bytes: int = RECORD_SIZE_MAX
     message_timestamp_type: TimestampType = TimestampType.CREATE_TIME
     message_timestamp_before_max_ms: int = LONG_MAX
     message_timestamp_after_max_ms: int = 3_600_000
@@ -62,6 +66,8 @@ class LogConfiguration:
     remote_log_copy_disable: bool = False
     local_retention_ms: int = AS_WHOLE_LOG
     local_retention_bytes: int = AS_WHOLE_LOG
+    remote_copy_lag_ms: int = 0
+    remote_copy_lag_bytes: int = AS_LOCAL_RETENTION
     # None if the schema ids of keys or values are not validated.
     key_subjects: SubjectRule | None = None
     value_subjects: SubjectRule | None = None
@@ -70,3 +76,17 @@ class LogConfiguration:
     def is_copied_to_remote(self) -> bool:
         """Whether segments are copied to the remote store. They then stay on the local disk at least until they are copied."""
         return self.remote_storage_enable and not self.remote_log_copy_disable
+
+    @property
+    def effective_local_retention_ms(self) -> int:
+        """How long a segment stays on the local disk. Negative for no limit."""
+        if self.is_copied_to_remote and self.local_retention_ms != AS_WHOLE_LOG:
+            return self.local_retention_ms
+        return self.retention_ms
+
+    @property
+    def effective_local_retention_bytes(self) -> int:
+        """How many bytes stay on the local disk. Negative for no limit."""
+        if self.is_copied_to_remote and self.local_retention_bytes != AS_WHOLE_LOG:
+            return self.local_retention_bytes
+        return self.retention_bytes

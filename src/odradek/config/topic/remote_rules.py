@@ -15,6 +15,8 @@ from odradek.config.topic.settings import (
     CLEANUP_POLICY,
     LOCAL_RETENTION_BYTES,
     LOCAL_RETENTION_MS,
+    REMOTE_COPY_LAG_BYTES,
+    REMOTE_COPY_LAG_MS,
     REMOTE_LOG_COPY_DISABLE,
     REMOTE_LOG_DELETE_ON_DISABLE,
     REMOTE_STORAGE_ENABLE,
@@ -60,6 +62,8 @@ def refuse_remote_storage(values: Settings, *, was_remote: bool, is_system_enabl
         raise SettingError("Remote log storage only supports topics with cleanup.policy=delete or cleanup.policy being an empty list.")
     for local, whole in _LIMITS:
         _refuse_longer(values, local, whole)
+    check_copy_lag(values, REMOTE_COPY_LAG_BYTES, LOCAL_RETENTION_BYTES, values[RETENTION_BYTES])
+    check_copy_lag(values, REMOTE_COPY_LAG_MS, LOCAL_RETENTION_MS, values[RETENTION_MS])
     if values[REMOTE_LOG_COPY_DISABLE]:
         for local, whole in _LIMITS:
             if values[local] not in (AS_WHOLE_LOG, values[whole]):
@@ -67,6 +71,22 @@ def refuse_remote_storage(values: Settings, *, was_remote: bool, is_system_enabl
                     f"When `{REMOTE_LOG_COPY_DISABLE.name}` is set to true, the `{local.name}` and `{whole.name}` must be set to the "
                     "identical value because there will be no more logs copied to the remote storage."
                 )
+
+
+def check_copy_lag(values: Settings, lag: Setting[int], local_retention: Setting[int], total_retention: int) -> None:
+    """Check that a topic's or a broker's copy lag does not exceed its local retention (KIP-1241).
+
+    Raises:
+        SettingError: the message goes to the client.
+    """
+    limit = values[local_retention]
+    if limit == AS_WHOLE_LOG:
+        limit = total_retention
+    if 0 <= limit < values[lag]:
+        raise SettingError(
+            f"Invalid value {values[lag]} for configuration {lag.name}: "
+            f"Value must not exceed {local_retention.name} (effective value: {limit})"
+        )
 
 
 def _refuse_longer(values: Settings, local: Setting[int], whole: Setting[int]) -> None:

@@ -70,7 +70,7 @@ SCHEMA_VALIDATION_CONTEXT = string(
 DELETE_RETENTION_MS = inherited("delete.retention.ms", log.LOG_CLEANER_DELETE_RETENTION_MS)
 
 ERRORS_DEADLETTERQUEUE_GROUP_ENABLE = boolean(
-    "errors.deadletterqueue.group.enable", False, "Whether share groups may use this topic as their dead letter queue.", internal=True
+    "errors.deadletterqueue.group.enable", False, "Whether share groups may use this topic as their dead letter queue."
 )
 
 FILE_DELETE_DELAY_MS = inherited("file.delete.delay.ms", log.LOG_SEGMENT_DELETE_DELAY_MS)
@@ -113,6 +113,8 @@ LOCAL_RETENTION_MS = inherited(
 
 MAX_COMPACTION_LAG_MS = inherited("max.compaction.lag.ms", log.LOG_CLEANER_MAX_COMPACTION_LAG_MS)
 
+MAX_DECOMPRESSED_MESSAGE_BYTES = inherited("max.decompressed.message.bytes", log.MAX_DECOMPRESSED_MESSAGE_BYTES)
+
 MAX_MESSAGE_BYTES = inherited("max.message.bytes", log.MESSAGE_MAX_BYTES)
 
 MESSAGE_TIMESTAMP_AFTER_MAX_MS = inherited("message.timestamp.after.max.ms", log.LOG_MESSAGE_TIMESTAMP_AFTER_MAX_MS)
@@ -127,7 +129,7 @@ MIN_COMPACTION_LAG_MS = inherited("min.compaction.lag.ms", log.LOG_CLEANER_MIN_C
 
 MIN_INSYNC_REPLICAS = inherited("min.insync.replicas", log.MIN_INSYNC_REPLICAS)
 
-# Not in Kafka 4.3, so it is only described where it is set.
+# Not in Kafka, so it is only described where it is set.
 ODRADEK_ICEBERG_ENABLE = boolean(
     "odradek.iceberg.enable",
     False,
@@ -151,6 +153,18 @@ ODRADEK_ICEBERG_PLACEHOLDER = string(
 )
 
 PREALLOCATE = inherited("preallocate", log.LOG_PREALLOCATE)
+
+REMOTE_COPY_LAG_BYTES = inherited(
+    "remote.copy.lag.bytes",
+    log.LOG_REMOTE_COPY_LAG_BYTES,
+    "The amount of newer data at which a closed segment is copied, unless remote.copy.lag.ms comes first; -1 uses local retention.",
+)
+
+REMOTE_COPY_LAG_MS = inherited(
+    "remote.copy.lag.ms",
+    log.LOG_REMOTE_COPY_LAG_MS,
+    "The age at which a closed segment is copied to remote storage, unless remote.copy.lag.bytes comes first; -1 uses local retention.",
+)
 
 REMOTE_LOG_COPY_DISABLE = boolean(
     "remote.log.copy.disable", False, "Whether copying to remote storage is stopped; existing remote segments stay readable."

@@ -62,6 +62,7 @@ def topic_log_configuration(overrides: Mapping[str, str], broker: Settings) -> L
         retention_bytes=values[RETENTION_BYTES],
         file_delete_delay_ms=values[FILE_DELETE_DELAY_MS],
         max_message_bytes=values[MAX_MESSAGE_BYTES],
+        max_decompressed_message_bytes=values[MAX_DECOMPRESSED_MESSAGE_BYTES],
         message_timestamp_type=_timestamp_type(values[MESSAGE_TIMESTAMP_TYPE]),
         message_timestamp_before_max_ms=values[MESSAGE_TIMESTAMP_BEFORE_MAX_MS],
         message_timestamp_after_max_ms=values[MESSAGE_TIMESTAMP_AFTER_MAX_MS],
@@ -84,6 +85,8 @@ def topic_log_configuration(overrides: Mapping[str, str], broker: Settings) -> L
         remote_log_copy_disable=values[REMOTE_LOG_COPY_DISABLE],
         local_retention_ms=values[LOCAL_RETENTION_MS],
         local_retention_bytes=values[LOCAL_RETENTION_BYTES],
+        remote_copy_lag_ms=values[REMOTE_COPY_LAG_MS],
+        remote_copy_lag_bytes=values[REMOTE_COPY_LAG_BYTES],
         key_subjects=_subject_rule(values, is_key=True) if values[KEY_SCHEMA_VALIDATION] else None,
         value_subjects=_subject_rule(values, is_key=False) if values[VALUE_SCHEMA_VALIDATION] else None,
     )

@@ -31,6 +31,7 @@ from odradek.records.header import (
     batch_size_at,
     parse_header,
 )
+from odradek.records.record_size import check_record_sizes
 from odradek.storage.cleaner.key_scan import marker_key
 from odradek.storage.cleaner.latest_offsets import LatestOffsets
 from odradek.storage.cleaner.rebuilt_batch import KeptRecords, emptied_batch, rebuilt_batch
@@ -59,7 +60,7 @@ class LastBatch:
 class CleaningRules:
     """The inputs shared by all batches of one compaction. `end_offset` is the upper bound of the cleanable range."""
 
-    __slots__ = ("delete_retention_ms", "end_offset", "last_batches", "latest", "now_ms", "transactions")
+    __slots__ = ("delete_retention_ms", "end_offset", "last_batches", "latest", "now_ms", "record_bytes_max", "transactions")
 
     def __init__(
         self,
@@ -69,6 +70,7 @@ class CleaningRules:
         end_offset: i64,
         now_ms: i64,
         delete_retention_ms: i64,
+        record_bytes_max: i64,
     ) -> None:
         self.latest = latest
         self.transactions = transactions
@@ -76,6 +78,7 @@ class CleaningRules:
         self.end_offset = end_offset
         self.now_ms = now_ms
         self.delete_retention_ms = delete_retention_ms
+        self.record_bytes_max = record_bytes_max
 
 
 @final
@@ -138,6 +141,7 @@ class BatchFilter:
 
         Raises:
             CorruptRecords: a batch is damaged.
+            OversizedRecord: a record exceeds `max.decompressed.message.bytes`.
         """
         left = records_max
         while left > 0:
@@ -186,6 +190,7 @@ class BatchFilter:
             self._kept = KeptRecords(block)
         else:
             body = batch_body(block, start, header)
+            check_record_sizes(body, rules.record_bytes_max)
             self._walk = RecordWalk(body, 0, len(body), header.record_count)
             self._kept = KeptRecords(body)
         return True

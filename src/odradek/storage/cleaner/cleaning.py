@@ -64,6 +64,7 @@ class Cleaning:
             plan.end_offset,
             plan.now_ms,
             plan.configuration.delete_retention_ms,
+            plan.configuration.max_decompressed_message_bytes,
         )
         self.end_offset = plan.first_dirty_offset
         self.statistics = CleaningStatistics()
@@ -82,7 +83,7 @@ class Cleaning:
         while latest.prepare(SLOTS_PER_STEP):
             self._pace(0)
         aborted = [transaction for transaction in plan.aborted if transaction.last_offset >= dirty[0][0]]
-        scan = KeyScan(latest, CleanedTransactions(aborted), plan.first_dirty_offset)
+        scan = KeyScan(latest, CleanedTransactions(aborted), plan.first_dirty_offset, self._rules.record_bytes_max)
         for base_offset, next_offset in dirty:
             for _ in self._blocks(base_offset, scan):
                 if scan.is_full:

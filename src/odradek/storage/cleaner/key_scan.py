@@ -13,6 +13,7 @@ from odradek.base.errors import CorruptRecords
 from odradek.records.batch import batch_body, check_crc
 from odradek.records.control import control_type_of
 from odradek.records.header import CONTROL_FLAG, CURRENT_MAGIC, HEADER_SIZE, MAGIC_POSITION, TRANSACTIONAL_FLAG, batch_size_at, parse_header
+from odradek.records.record_size import check_record_sizes
 from odradek.storage.cleaner.latest_offsets import LatestOffsets
 from odradek.storage.cleaner.record_walk import RecordWalk
 from odradek.storage.cleaner.transactions import CleanedTransactions
@@ -33,9 +34,21 @@ class KeyScan:
     `is_full` is set when the offset map is full. The records after its `latest_offset` are left for a later compaction.
     """
 
-    __slots__ = ("_base_offset", "_block", "_first_offset", "_last_offset", "_latest", "_transactions", "_walk", "is_full", "position")
+    __slots__ = (
+        "_base_offset",
+        "_block",
+        "_first_offset",
+        "_last_offset",
+        "_latest",
+        "_record_bytes_max",
+        "_transactions",
+        "_walk",
+        "is_full",
+        "position",
+    )
 
-    def __init__(self, latest: LatestOffsets, transactions: CleanedTransactions, first_offset: i64) -> None:
+    def __init__(self, latest: LatestOffsets, transactions: CleanedTransactions, first_offset: i64, record_bytes_max: i64) -> None:
+        self._record_bytes_max = record_bytes_max
         self._latest = latest
         self._transactions = transactions
         self._first_offset = first_offset
@@ -56,6 +69,7 @@ class KeyScan:
 
         Raises:
             CorruptRecords: a batch is damaged.
+            OversizedRecord: a record exceeds `max.decompressed.message.bytes`.
         """
         left = records_max
         while left > 0:
@@ -104,6 +118,7 @@ class KeyScan:
             self._walk = RecordWalk(block, position + HEADER_SIZE, position + size, header.record_count)
         else:
             body = batch_body(block, position, header)
+            check_record_sizes(body, self._record_bytes_max)
             self._walk = RecordWalk(body, 0, len(body), header.record_count)
         return True
 

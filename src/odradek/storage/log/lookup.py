@@ -51,22 +51,22 @@ def _upper_within(segments: Segments, segment: Segment, upper_bound: int, log_en
     return (segment.size, end_offset) if position is None else (position, upper_bound)
 
 
-def first_at_or_after(segments: Segments, timestamp: int, log_start_offset: int) -> TimestampAt | None:
+def first_at_or_after(segments: Segments, timestamp: int, log_start_offset: int, record_bytes_max: int) -> TimestampAt | None:
     """The first record of the log that is not earlier than `timestamp`."""
     for segment in segments.between(log_start_offset, 1 << 62):
         if segment.max_timestamp().timestamp < timestamp:
             continue
-        found = segment.find_timestamp(timestamp, log_start_offset)
+        found = segment.find_timestamp(timestamp, log_start_offset, record_bytes_max)
         if found is not None:
             return found
     return None
 
 
-def first_with_max_timestamp(segments: Segments) -> TimestampAt | None:
+def first_with_max_timestamp(segments: Segments, record_bytes_max: int) -> TimestampAt | None:
     """The first record with the greatest timestamp in the log."""
     # An empty segment has the same maximum as one without timestamps and can precede it, so skip empty segments.
     latest = max((segment for segment in segments if segment.size), key=lambda segment: segment.max_timestamp().timestamp, default=None)
-    return None if latest is None else latest.find_max_timestamp()
+    return None if latest is None else latest.find_max_timestamp(record_bytes_max)
 
 
 def aborted_transactions(segments: Segments, first_offset: int, upper_bound: int, *, never_waits: bool = False) -> list[AbortedTransaction]:

@@ -203,9 +203,11 @@ class ReadableLog:
 
         Raises:
             StorageFailure: the disk could not be read.
+            OversizedRecord: the batch to search has a record that exceeds `max.decompressed.message.bytes`.
         """
+        record_bytes_max = self._writer.configuration.max_decompressed_message_bytes
         try:
-            return log_lookup.first_at_or_after(self.segments, timestamp, self.log_start_offset)
+            return log_lookup.first_at_or_after(self.segments, timestamp, self.log_start_offset, record_bytes_max)
         except OSError as error:
             raise self._writer.side_file_failed(error) from error
 
@@ -214,9 +216,10 @@ class ReadableLog:
 
         Raises:
             StorageFailure: the disk could not be read.
+            OversizedRecord: the batch to search has a record that exceeds `max.decompressed.message.bytes`.
         """
         try:
-            return log_lookup.first_with_max_timestamp(self.segments)
+            return log_lookup.first_with_max_timestamp(self.segments, self._writer.configuration.max_decompressed_message_bytes)
         except OSError as error:
             raise self._writer.side_file_failed(error) from error
 

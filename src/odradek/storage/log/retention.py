@@ -19,7 +19,7 @@ from enum import Enum
 from itertools import islice
 
 from odradek.base.quick_tuple import NamedTuple
-from odradek.config.topic.log_configuration import AS_WHOLE_LOG, LONG_MAX
+from odradek.config.topic.log_configuration import LONG_MAX
 from odradek.storage.log.flush_work import FlushWork
 from odradek.storage.log.log import Log
 from odradek.storage.log.segment_times import omitted_timestamp
@@ -87,7 +87,7 @@ def _has_only_deleted_records(log: Log, now_ms: int) -> bool:
 def segments_beyond_time(log: Log, now_ms: int, *, behind: int = 0, segments_max: int | None = None) -> list[Segment]:
     """Segments whose latest record is older than `retention.ms`, skipping the first `behind` segments.
 
-    A record with a future timestamp keeps its segment, and so does a missing scan (`segments_to_scan`).
+    A missing scan keeps a segment (`segments_to_scan`). So does a record with a future timestamp, unless the log is tiered.
     """
     return _oldest_while(log, lambda segment: _is_expired(log, segment, now_ms) is True, segments_max, behind)
 
@@ -102,27 +102,32 @@ def segments_to_scan(log: Log, now_ms: int) -> list[Segment]:
 
 def _is_expired(log: Log, segment: Segment, now_ms: int) -> bool | None:
     """None if only a scan can decide. A segment that has been stored for the whole retention time needs none."""
-    configuration = log.configuration
-    retention_ms = configuration.retention_ms
-    if configuration.is_copied_to_remote and configuration.local_retention_ms != AS_WHOLE_LOG:
-        retention_ms = configuration.local_retention_ms
+    retention_ms = log.configuration.effective_local_retention_ms
     if retention_ms < 0:
         return False
     latest = segment.max_timestamp().timestamp
-    if now_ms - (latest if latest >= 0 else segment.modified_ms()) <= retention_ms:
+    if _age_ms(log, segment, latest if latest >= 0 else segment.modified_ms(), now_ms) <= retention_ms:
         return False
     omitted = omitted_timestamp(log, segment)
     if omitted is None:
         return True if now_ms - segment.modified_ms() > retention_ms else None
-    return now_ms - omitted > retention_ms
+    return _age_ms(log, segment, omitted, now_ms) > retention_ms
+
+
+def _age_ms(log: Log, segment: Segment, timestamp: int, now_ms: int) -> int:
+    """The age of a segment whose latest record has `timestamp`.
+
+    One future timestamp would keep all later segments of a tiered log on the local disk. Such a segment ages from its last write instead,
+    which loses nothing, because the remote store keeps it by its timestamp.
+    """
+    if timestamp > now_ms and log.configuration.is_copied_to_remote:
+        return now_ms - segment.modified_ms()
+    return now_ms - timestamp
 
 
 def segments_beyond_size(log: Log, segments_max: int | None = None) -> list[Segment]:
     """Segments without which the log still has at least `retention.bytes`."""
-    configuration = log.configuration
-    retention_bytes = configuration.retention_bytes
-    if configuration.is_copied_to_remote and configuration.local_retention_bytes != AS_WHOLE_LOG:
-        retention_bytes = configuration.local_retention_bytes
+    retention_bytes = log.configuration.effective_local_retention_bytes
     excess = log.size - retention_bytes
     if retention_bytes < 0 or excess < 0:
         return []

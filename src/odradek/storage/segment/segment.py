@@ -21,6 +21,7 @@ from odradek.records.batch import batch_body, decode_records
 from odradek.records.header import CURRENT_MAGIC, HEADER_SIZE, INT64_MAX, BatchHeader, parse_header
 from odradek.records.key_values import NotPlain
 from odradek.records.record import Record
+from odradek.records.record_size import check_record_sizes
 from odradek.storage.errors import CorruptIndex, NotInMemory
 from odradek.storage.files.cached_reads import read_part
 from odradek.storage.files.filesystem import File
@@ -285,23 +286,28 @@ class Segment:
             next_offset, position = int(batch.header.next_offset()), batch.end
         return next_offset, position
 
-    def find_timestamp(self, timestamp: int, first_offset: int, *, decodes_unset: bool = False) -> TimestampAt | None:
+    def find_timestamp(
+        self, timestamp: int, first_offset: int, record_bytes_max: int, *, decodes_unset: bool = False
+    ) -> TimestampAt | None:
         """The first record at or after `first_offset` whose timestamp is at least `timestamp`.
 
         With `decodes_unset`, the scan also decodes the batches that lack a maximum timestamp, which is too slow for the event loop.
+
+        Raises:
+            OversizedRecord: the batch to search is compressed and has a record that exceeds `record_bytes_max`.
         """
         position = self._indexed_position(max(self.time_index.offset_for(timestamp), first_offset))
         for batch in self._batches_from(position):
             may_match = batch.header.max_timestamp >= timestamp or (decodes_unset and batch.header.is_max_timestamp_unset())
             if not may_match or batch.header.last_offset() < first_offset:
                 continue
-            found = self._first_between(batch, timestamp, INT64_MAX, first_offset)
+            found = self._first_between(batch, timestamp, INT64_MAX, first_offset, record_bytes_max)
             if found is not None:
                 return found
         return None
 
-    def find_max_timestamp(self) -> TimestampAt | None:
-        """The first record with the segment's greatest timestamp."""
+    def find_max_timestamp(self, record_bytes_max: int) -> TimestampAt | None:
+        """The first record with the segment's greatest timestamp. Raises like `find_timestamp`."""
         greatest = self.max_timestamp()
         for batch in self._batches_from(self._indexed_position(greatest.offset)):
             if batch.header.max_timestamp != greatest.timestamp:
@@ -309,7 +315,7 @@ class Segment:
             if greatest.timestamp < 0 and batch.header.is_max_timestamp_unset():
                 # The maximum is not in the index (`log.unset_timestamps`).
                 return None
-            found = self._first_between(batch, greatest.timestamp, greatest.timestamp, 0)
+            found = self._first_between(batch, greatest.timestamp, greatest.timestamp, 0, record_bytes_max)
             if found is not None:
                 return found
         return None
@@ -474,14 +480,19 @@ class Segment:
         position = self.offset_index.position_for(offset, never_waits)
         return position if 0 <= position < self.size else 0
 
-    def _first_between(self, batch: BatchInFile, earliest: int, latest: int, first_offset: int) -> TimestampAt | None:
+    def _first_between(
+        self, batch: BatchInFile, earliest: int, latest: int, first_offset: int, record_bytes_max: int
+    ) -> TimestampAt | None:
         """The first record of `batch` from `first_offset` on whose timestamp is in the inclusive range."""
         header = batch.header
         data = self.log.file().pread(int(header.size), batch.position)
         epoch = int(header.partition_leader_epoch)
         if header.magic == CURRENT_MAGIC and header.record_count <= RECORDS_LOOKED_AT_MAX:
             try:
-                found = first_between(batch_body(data, 0, header, size_max=BYTES_LOOKED_AT_MAX), header, earliest, latest, first_offset)
+                body = batch_body(data, 0, header, size_max=BYTES_LOOKED_AT_MAX)
+                if header.codec() != 0:
+                    check_record_sizes(body, record_bytes_max)
+                found = first_between(body, header, earliest, latest, first_offset)
                 return None if found is None else TimestampAt(found[0], found[1], epoch)
             except (NotPlain, CorruptRecords):
                 pass

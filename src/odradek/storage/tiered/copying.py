@@ -1,7 +1,7 @@
 """Selects the segments to copy to the remote store, and collects their files (`RemoteLogManager.RLMCopyTask`).
 
-A segment is eligible once it is closed and ends at or below the last stable offset. Segments are copied in order, so the store holds a
-gapless prefix of the log.
+A segment is eligible once it is closed, ends at or below the last stable offset, and has reached one of the two copy lags (KIP-1241).
+Segments are copied in order, so the store holds a gapless prefix of the log.
 """
 
 from __future__ import annotations
@@ -11,6 +11,7 @@ from collections.abc import Mapping
 from typing import NamedTuple
 
 from odradek.base.identifiers import NO_TIMESTAMP, NodeId, random_uuid
+from odradek.config.topic.log_configuration import AS_LOCAL_RETENTION, LogConfiguration
 from odradek.storage.files.checkpoint_file import epoch_checkpoint_text
 from odradek.storage.files.filesystem import FileSystem
 from odradek.storage.files.names import PRODUCER_SNAPSHOT_SUFFIX, offset_name
@@ -30,13 +31,15 @@ class Candidate(NamedTuple):
     end_offset: int
 
 
-def candidates(log: Log) -> list[Candidate]:
+def candidates(log: Log, now_ms: int) -> list[Candidate]:
     """The segments that are not copied yet and are eligible now, oldest first."""
     first_offset = max(log.highest_remote_offset + 1, log.log_start_offset)
     last_stable_offset = log.last_stable_offset
     corrupt = [damage.segment for damage in log.known_damage()]
     found = []
+    newer_bytes = log.size
     for segment in log.segments:
+        newer_bytes -= segment.size
         following = log.segments.higher(segment.base_offset)
         if following is None or following.base_offset > last_stable_offset:
             break
@@ -44,8 +47,29 @@ def candidates(log: Log) -> list[Candidate]:
             if segment in corrupt:
                 # The other replicas would delete their intact copies after the upload.
                 break
+            if not _has_reached_time_lag(log.configuration, segment, now_ms) and not _has_reached_size_lag(log.configuration, newer_bytes):
+                break
             found.append(Candidate(segment, following.base_offset))
     return found
+
+
+def _has_reached_time_lag(configuration: LogConfiguration, segment: Segment, now_ms: int) -> bool:
+    """A segment with a future timestamp does not wait, because it would hold back all later segments."""
+    lag_ms = configuration.remote_copy_lag_ms
+    if lag_ms == AS_LOCAL_RETENTION:
+        lag_ms = configuration.effective_local_retention_ms
+    if lag_ms <= 0:
+        return lag_ms == 0
+    latest = segment.max_timestamp().timestamp
+    age_ms = now_ms - (latest if latest >= 0 else segment.modified_ms())
+    return age_ms < 0 or age_ms >= lag_ms
+
+
+def _has_reached_size_lag(configuration: LogConfiguration, newer_bytes: int) -> bool:
+    lag_bytes = configuration.remote_copy_lag_bytes
+    if lag_bytes == AS_LOCAL_RETENTION:
+        lag_bytes = configuration.effective_local_retention_bytes
+    return 0 <= lag_bytes <= newer_bytes
 
 
 def only_local_sizes(log: Log) -> list[int]:

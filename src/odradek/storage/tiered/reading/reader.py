@@ -11,6 +11,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple, final
 
+from odradek.config.bounds import RECORD_SIZE_MAX
 from odradek.storage.errors import NotInMemory
 from odradek.storage.files.filesystem import FileSystem
 from odradek.storage.files.open_files import OpenFiles
@@ -119,19 +120,22 @@ class RemoteReader:
             raise NotInMemory(ColdPages(found.file, found.position, found.size))
         return LogSlice(held, 0, found.size, found.next_offset)
 
-    def first_at_or_after(self, parts: Iterable[RemotePart], timestamp: int, log_start_offset: int) -> TimestampAt | None:
+    def first_at_or_after(
+        self, parts: Iterable[RemotePart], timestamp: int, log_start_offset: int, record_bytes_max: int = RECORD_SIZE_MAX
+    ) -> TimestampAt | None:
         """The first record in `parts` that is not earlier than `timestamp`.
 
         Raises:
             StoreError: a read from the store failed.
             CorruptRecords: the store returned invalid batches.
+            OversizedRecord: the batch to search has a record that exceeds `record_bytes_max`.
         """
         for part in parts:
             if part.segment.max_timestamp_ms < timestamp:
                 continue
             segment = self.open(part.segment)
             segment.time_index.entries.handle.adopt(self._indexes.open(part.segment, IndexType.TIMESTAMP))
-            found = segment.find_timestamp(timestamp, log_start_offset, decodes_unset=True)
+            found = segment.find_timestamp(timestamp, log_start_offset, record_bytes_max, decodes_unset=True)
             if found is not None and found.offset < part.upper_bound:
                 return found
         return None
