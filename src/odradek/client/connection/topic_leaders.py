@@ -63,6 +63,7 @@ class TopicLeaders:
         self._former_ids: dict[str, Uuid] = {}
         # The topics that the latest update has taken back to an earlier state.
         self.restored: list[str] = []
+        self.rack_by_broker: dict[int, str] = {}
 
     def topic(self, name: str) -> TopicDescription | None:
         """Return the topic's metadata if it is known and usable. Otherwise request a refresh and return None."""
@@ -192,7 +193,9 @@ class TopicLeaders:
 
     async def _fetch(self, names: list[str] | None) -> Mapping[str, TopicDescription]:
         async def describe(topics: list[str] | None, *, may_create: bool) -> Mapping[str, TopicDescription]:
-            return (await self._requester.cluster(topics, Deadline.after(self._age_s_max), may_create=may_create)).topics
+            cluster = await self._requester.cluster(topics, Deadline.after(self._age_s_max), may_create=may_create)
+            self.rack_by_broker = dict(cluster.racks)
+            return cluster.topics
 
         known = {name for name in names or () if self._topics[name] is not None}
         if not known or not self._may_create or self._idle_s_max is None:

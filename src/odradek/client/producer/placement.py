@@ -136,6 +136,7 @@ class RecordPlacement:
         "_pair_serializer",
         "_partitioner",
         "_places",
+        "_preferred_rack",
         "_record_size_max",
         "_rng",
         "_sticky_bytes",
@@ -159,6 +160,7 @@ class RecordPlacement:
         are_keys_ignored: bool,
         is_adaptive: bool,
         is_in_turn: bool,
+        preferred_rack: str | None,
         partitioner: Partitioner | None,
         key_serializer: AnySerializer | None,
         value_serializer: AnySerializer | None,
@@ -187,6 +189,7 @@ class RecordPlacement:
         self._are_keys_ignored = are_keys_ignored
         self._is_adaptive = is_adaptive
         self._is_in_turn = is_in_turn
+        self._preferred_rack = preferred_rack
         self._partitioner = partitioner
         self._key_serializer = key_serializer
         self._value_serializer = value_serializer
@@ -497,6 +500,10 @@ class RecordPlacement:
     def _new_places(self, topic: str, described: TopicDescription) -> TopicPlaces:
         queues = {index: self._intake.queue_of(TopicPartition(topic, index)) for index in described.partitions}
         available = [index for index, one in described.partitions.items() if one.leader_id != NO_LEADER] or list(described.partitions)
+        if self._preferred_rack is not None and not self._is_in_turn:
+            racks = self._leaders.rack_by_broker
+            in_rack = [index for index in available if racks.get(described.partitions[index].leader_id) == self._preferred_rack]
+            available = in_rack or available
         chooser = self._choosers.get(topic)
         if chooser is None:
             chooser = self._choosers[topic] = RoundRobin(self._rng) if self._is_in_turn else StickyPartition(self._sticky_bytes, self._rng)

@@ -21,7 +21,7 @@ from functools import partial
 from types import TracebackType
 from typing import Any, Final, Self, final
 
-from odradek.base.errors import Misuse
+from odradek.base.errors import Misuse, SettingError
 from odradek.client.connection.broker_connection import VERSION, ClientIdentity
 from odradek.client.connection.connector import Connector, TokenSource, connector_for
 from odradek.client.connection.core.address import parse_addresses
@@ -141,6 +141,8 @@ class Producer(BulkSending, TransactionalSending, ClosedWhenAbandoned):
             sasl_username=sasl_username,
             sasl_password=sasl_password,
         )
+        if self._settings[setting.PARTITIONER_RACK_AWARE] and not self._settings[setting.CLIENT_RACK]:
+            raise SettingError("partitioner.rack.aware needs client.rack, the rack of this producer")
         self._limits = limits_of(self._settings)
         super().__init__(buffer_size=self._settings[setting.BUFFER_MEMORY])
         self._block_s = self._settings[setting.MAX_BLOCK_MS] / 1_000
@@ -213,6 +215,7 @@ class Producer(BulkSending, TransactionalSending, ClosedWhenAbandoned):
             are_keys_ignored=self._settings[setting.PARTITIONER_IGNORE_KEYS],
             is_adaptive=self._settings[setting.ADAPTIVE_PARTITIONING],
             is_in_turn=self._settings[setting.PARTITIONER_CLASS] in ROUND_ROBIN,
+            preferred_rack=self._settings[setting.CLIENT_RACK] if self._settings[setting.PARTITIONER_RACK_AWARE] else None,
             partitioner=self._partitioner,
             key_serializer=self._key_serializer,
             value_serializer=self._value_serializer,

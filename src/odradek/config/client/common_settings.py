@@ -31,6 +31,7 @@ INTERCEPTOR_CLASSES = listing("interceptor.classes", (), "Java classes; pass `in
 
 # These have no effect in the Python client. They are accepted so that a configuration can be shared with other clients.
 _WITHOUT_USE = (
+    long("bootstrap.resolve.timeout.ms", 0, "Names are resolved for each connection attempt.", importance=HIGH, effect=INERT, minimum=0),
     string("client.dns.lookup", "use_all_dns_ips", "Every address of a name is tried.", effect=INERT),
     long("connections.max.idle.ms", 540_000, "Brokers close idle connections.", effect=INERT),
     string(

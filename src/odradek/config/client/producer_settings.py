@@ -17,6 +17,7 @@ ACKS = string(
 ALLOW_AUTO_CREATE_TOPICS = boolean("allow.auto.create.topics", True, "Whether sending to a missing topic may create it.")
 BATCH_SIZE = integer("batch.size", 16_384, "The maximum size of a batch for one partition, in bytes.", minimum=0)
 BUFFER_MEMORY = long("buffer.memory", 33_554_432, "The maximum bytes of records waiting to be sent.", importance=HIGH, minimum=0)
+CLIENT_RACK = string("client.rack", "", "The rack of this producer, for `partitioner.rack.aware`.", importance=LOW)
 COMPRESSION_TYPE = string(
     "compression.type", "none", "How batches are compressed.", importance=HIGH, validator=OneOf(("none", "gzip", "snappy", "lz4", "zstd"))
 )
@@ -47,6 +48,12 @@ ADAPTIVE_PARTITIONING = boolean(
 )
 PARTITIONER_IGNORE_KEYS = boolean("partitioner.ignore.keys", False, "Whether the partitioner ignores record keys.")
 PARTITIONER_CLASS = class_name("partitioner.class", None, "Only Kafka's RoundRobinPartitioner; pass `partitioner` for a custom one.")
+PARTITIONER_RACK_AWARE = boolean(
+    "partitioner.rack.aware",
+    False,
+    "Whether records without a key go to partitions whose leader is in `client.rack`, if there are any.",
+    importance=LOW,
+)
 RETRIES = integer("retries", 2_147_483_647, "The maximum number of retries per batch.", importance=HIGH, minimum=0)
 TRANSACTION_TIMEOUT_MS = integer(
     "transaction.timeout.ms", 60_000, "The time after which the coordinator aborts an open transaction.", importance=LOW
@@ -63,6 +70,7 @@ PRODUCER_SETTINGS: dict[str, Setting[object]] = {
         ALLOW_AUTO_CREATE_TOPICS,
         BATCH_SIZE,
         BUFFER_MEMORY,
+        CLIENT_RACK,
         COMPRESSION_TYPE,
         COMPRESSION_GZIP_LEVEL,
         COMPRESSION_LZ4_LEVEL,
@@ -76,12 +84,14 @@ PRODUCER_SETTINGS: dict[str, Setting[object]] = {
         ADAPTIVE_PARTITIONING,
         PARTITIONER_IGNORE_KEYS,
         PARTITIONER_CLASS,
+        PARTITIONER_RACK_AWARE,
         RETRIES,
         TRANSACTION_TIMEOUT_MS,
         TRANSACTIONAL_ID,
         class_name("key.serializer", None, "A Java class; pass `key_serializer` instead.", importance=HIGH, effect=REFUSED),
         class_name("value.serializer", None, "A Java class; pass `value_serializer` instead.", importance=HIGH, effect=REFUSED),
         METADATA_MAX_IDLE_MS,
+        string("buffer.memory.allocation.strategy", "full", "Batches always grow as needed.", effect=INERT),
         long("partitioner.availability.timeout.ms", 0, "Unresponsive brokers are avoided after this long.", importance=LOW, effect=INERT),
         boolean("transaction.two.phase.commit.enable", False, "Transactions without a timeout.", importance=LOW, effect=REFUSED),
     )

@@ -135,6 +135,8 @@ SECURITY_SETTINGS = (
         _OF_BROKERS,
         effect=INERT,
     ),
+    boolean("sasl.oauthbearer.allow.unverified.audience", False, _OF_BROKERS, importance=LOW, effect=INERT),
+    boolean("sasl.oauthbearer.allow.unverified.issuer", False, _OF_BROKERS, importance=LOW, effect=INERT),
     listing("sasl.oauthbearer.expected.audience", (), _OF_BROKERS, importance=HIGH, effect=INERT),
     optional_string("sasl.oauthbearer.expected.issuer", _OF_BROKERS, importance=HIGH, effect=INERT),
     optional_string("sasl.oauthbearer.jwks.endpoint.url", _OF_BROKERS, effect=INERT),

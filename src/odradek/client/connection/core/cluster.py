@@ -64,6 +64,8 @@ class Cluster:
 
     brokers: Mapping[int, Broker]
     topics: Mapping[str, TopicDescription]
+    # The node id and the rack of each broker that has one.
+    racks: tuple[tuple[int, str], ...] = ()
 
     def partition(self, partition: TopicPartition) -> PartitionDescription | None:
         """Return a partition's metadata, or None if the topic or the partition does not exist."""
@@ -74,7 +76,8 @@ class Cluster:
 def cluster_of(response: MetadataResponse) -> Cluster:
     """Convert a Metadata response."""
     brokers = {broker.node_id: Broker(broker.node_id, Address(broker.host, broker.port)) for broker in response.brokers}
-    return Cluster(brokers, {topic.name: _topic_of(topic) for topic in response.topics if topic.name is not None})
+    racks = tuple((broker.node_id, broker.rack) for broker in response.brokers if broker.rack is not None)
+    return Cluster(brokers, {topic.name: _topic_of(topic) for topic in response.topics if topic.name is not None}, racks)
 
 
 def _topic_of(topic: MetadataResponseTopic) -> TopicDescription:
