@@ -5,6 +5,7 @@ The changes to one entity are atomic. An unchanged quota needs no record. `secur
 
 from __future__ import annotations
 
+import math
 from collections.abc import Mapping
 from ipaddress import ip_address
 from typing import Final
@@ -103,8 +104,9 @@ def _keys_of(entry: AlterClientQuotasRequestEntryData) -> Mapping[str, Range] | 
 def _value_refusal(operation: OpData, keys: Mapping[str, Range]) -> Refusal | None:
     if operation.key not in keys:
         return _invalid(f"Invalid configuration key {operation.key}")
-    # Negated so that NaN is rejected too.
-    if not operation.value > 0:
+    if not math.isfinite(operation.value):
+        return _invalid(f"Quota {operation.key} must be a finite number")
+    if operation.value <= 0:
         return _invalid(f"Quota {operation.key} must be greater than 0")
     whole = keys[operation.key]
     if whole is None:
