@@ -1,4 +1,4 @@
-"""Turn a folder of Kafka's message definitions into our notation: `import_definitions.py FOLDER`.
+"""Turn the message definitions in Kafka's jars into our notation: `import_definitions.py FOLDER`.
 
 Needed once for each Kafka release. Only facts cross over: names, types, versions, tags, defaults. Two facts that the
 definitions do not hold are added here: which APIs a broker forwards to the controller, and which lowest version is
@@ -10,7 +10,8 @@ from __future__ import annotations
 import argparse
 import json
 import re
-from collections.abc import Mapping
+import zipfile
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 
 from tools.schema_notation import NO_VERSIONS, Field, Message, Schema, SharedStruct, Versions, format_schema, parse_versions
@@ -18,13 +19,16 @@ from tools.schema_notation import NO_VERSIONS, Field, Message, Schema, SharedStr
 SCHEMA_FOLDER = Path(__file__).parent.parent / "src" / "odradek" / "protocol" / "schema"
 
 # `ApiKeys.forwardable`: a broker hands these to the active controller in an Envelope.
-FORWARDED_KEYS = frozenset({19, 20, 30, 31, 33, 37, 38, 39, 40, 43, 44, 45, 46, 49, 51, 55, 57, 64, 67, 80, 81})
+FORWARDED_KEYS = frozenset({19, 20, 30, 31, 33, 37, 38, 39, 40, 43, 44, 45, 46, 49, 51, 55, 57, 64, 67, 80, 81, 94})
 # librdkafka takes a missing Produce 0 for a broker without compression, so 4.x advertises it and refuses 0 to 2 (KAFKA-18659).
 ADVERTISED_LOW = {0: 0}
 
-# The family of each record, by the folder of its definition or by the name of the message.
-FAMILY_BY_FOLDER = {
-    "metadata": "metadata", "group-coordinator": "group", "transaction-coordinator": "transaction",
+# `storage` reads and writes the entries of a transaction index itself.
+SKIPPED_NAMES = frozenset({"AbortedTxn"})
+
+# The family of each record, by the jar of its definition or by the name of the message.
+FAMILY_BY_JAR = {
+    "clients": "raft", "metadata": "metadata", "group-coordinator": "group", "transaction-coordinator": "transaction",
     "share-coordinator": "share", "storage": "storage", "raft": "raft",
 }  # fmt: skip
 FAMILY_BY_NAME = {
@@ -126,13 +130,23 @@ def _strip_comments(text: str) -> str:
     return re.sub(r"^\s*//.*$", "", text, flags=re.MULTILINE)
 
 
+def _definitions(folder: Path) -> Iterator[tuple[str, str]]:
+    """Yield the text of every definition in the jars, with the default family of its jar."""
+    for artifact, family in FAMILY_BY_JAR.items():
+        (path,) = folder.glob(f"kafka-{artifact}-[0-9]*.jar")
+        with zipfile.ZipFile(path) as jar:
+            for name in sorted(jar.namelist()):
+                if name.endswith(".json"):
+                    yield jar.read(name).decode(), family
+
+
 def convert_folder(folder: Path) -> dict[Path, Schema]:
     """Every schema, by its path below the schema folder."""
     schemas: dict[Path, Schema] = {}
-    for path in sorted(folder.glob("*/*.json")):
-        source = json.loads(_strip_comments(path.read_text()))
+    for text, jar_family in _definitions(folder):
+        source = json.loads(_strip_comments(text))
         message = convert_message(source)
-        if message is None:
+        if message is None or message.name in SKIPPED_NAMES:
             continue
         key = int(source.get("apiKey", -1))
         is_api = message.kind in ("request", "response")
@@ -142,7 +156,7 @@ def convert_folder(folder: Path) -> dict[Path, Schema]:
         if is_api:
             schema_path = Path(f"{snake_case(name)}.schema")
         else:
-            family = FAMILY_BY_NAME.get(message.name) or FAMILY_BY_FOLDER.get(path.parent.name, "raft")
+            family = FAMILY_BY_NAME.get(message.name, jar_family)
             schema_path = Path("internal_records") / family / f"{snake_case(name)}.schema"
         schema = schemas.setdefault(schema_path, Schema("api" if is_api else "record", name, key))
         schema.messages.append(message)
@@ -156,7 +170,7 @@ def convert_folder(folder: Path) -> dict[Path, Schema]:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description="Convert Kafka's message definitions to our notation.")
-    parser.add_argument("folder", type=Path, help="holds messages/, metadata/, group-coordinator/, ... with JSON files")
+    parser.add_argument("folder", type=Path, help="the folder with the jars of a Kafka release")
     folder: Path = parser.parse_args().folder
     schemas = convert_folder(folder)
     for old in SCHEMA_FOLDER.rglob("*.schema"):

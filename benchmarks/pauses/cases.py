@@ -38,12 +38,13 @@ _REASONS = {
     "it concerns one token or one client": (
         "CreateDelegationToken RenewDelegationToken ExpireDelegationToken GetTelemetrySubscriptions PushTelemetry"
     ),
+    "its size depends on one application's code, and at most 1 MiB is kept": "StreamsGroupTopologyDescriptionUpdate",
     "its size depends on the number of tokens, not on topics, partitions or members": "DescribeDelegationToken",
     "it changes the quorum, which this check requires to stay unchanged": (
         "Vote BeginQuorumEpoch EndQuorumEpoch AddRaftVoter RemoveRaftVoter UpdateRaftVoter"
     ),
     "it has work only when a node joins or leaves, which changes ISRs": (
-        "BrokerRegistration ControllerRegistration BrokerHeartbeat UnregisterBroker AlterPartition FetchSnapshot"
+        "BrokerRegistration ControllerRegistration BrokerHeartbeat UnregisterBroker UnregisterController AlterPartition FetchSnapshot"
     ),
     "it needs several log directories, and follows copies that run in the background": "AssignReplicasToDirs",
     "the node without ACLs sends it for every request to the controller": "Envelope",

@@ -52,8 +52,8 @@ def test_every_directory_gets_an_identity_and_the_first_one_the_voters() -> None
     said = format_node(filesystem)
 
     assert said == [
-        "Formatting dynamic metadata voter directory /a with metadata.version 4.3-IV0.",
-        "Formatting data directory /b with metadata.version 4.3-IV0.",
+        "Formatting dynamic metadata voter directory /a with metadata.version 4.4-IV2.",
+        "Formatting data directory /b with metadata.version 4.4-IV2.",
     ]
     first, second = read_meta_properties(filesystem, "/a"), read_meta_properties(filesystem, "/b")
     assert first is not None
@@ -79,7 +79,7 @@ def test_all_nodes_get_the_voters_that_a_new_quorum_begins_with(node_id: int, ki
 
     said = format_node(filesystem, settings, InitialQuorum.NAMED, voters=initial_voters(settings, INITIAL_CONTROLLERS))
 
-    assert said[0] == f"Formatting dynamic metadata {kind} directory /a with metadata.version 4.3-IV0."
+    assert said[0] == f"Formatting dynamic metadata {kind} directory /a with metadata.version 4.4-IV2."
     meta = read_meta_properties(filesystem, "/a")
     assert meta is not None
     assert meta.directory_id is not None
@@ -130,7 +130,7 @@ def test_formatted_directory_is_refused_unless_that_is_ignored() -> None:
 
     with pytest.raises(StartRefused, match="Log directory /a is already formatted"):
         format_node(filesystem)
-    assert format_node(filesystem, ignore_formatted=True) == ["Formatting data directory /b with metadata.version 4.3-IV0."]
+    assert format_node(filesystem, ignore_formatted=True) == ["Formatting data directory /b with metadata.version 4.4-IV2."]
     assert format_node(filesystem, ignore_formatted=True) == ["All of the log directories are already formatted."]
 
 

@@ -15,7 +15,7 @@ def test_version_names_every_hot_module_and_how_it_runs(capsys: pytest.CaptureFi
 
     result = json.loads(capsys.readouterr().out)
     assert sorted(result["compiled"] + result["interpreted"]) == sorted(hot_modules())
-    assert result["kafka"] == "4.3"
+    assert result["kafka"] == "4.4"
 
 
 def test_version_is_one_line_for_people(capsys: pytest.CaptureFixture[str]) -> None:

@@ -120,7 +120,7 @@ class CoordinatedProducer:
             case TxnOffsetCommitRequest():
                 code = self._join((request.producer_id, request.producer_epoch), _OFFSETS, api)
                 parts = [TxnOffsetCommitResponsePartition(ORDERS.partition, code)]
-                return TxnOffsetCommitResponse(topics=[TxnOffsetCommitResponseTopic(ORDERS.topic, parts)])
+                return TxnOffsetCommitResponse(topics=[TxnOffsetCommitResponseTopic(ORDERS.topic, partitions=parts)])
         raise AssertionError(request.NAME)
 
     def _join(self, producer: Producer, partition: tuple[str, int], api: str) -> ErrorCode:

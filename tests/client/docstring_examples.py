@@ -41,6 +41,7 @@ READING: Final = {"group.id": "readers", "auto.offset.reset": "earliest", "enabl
 NOT_RUN: Final = {
     "AdminClient.add_voter": "it needs a second controller",
     "AdminClient.remove_voter": "it needs a second controller",
+    "AdminClient.unregister_controller": "it needs a second controller",
     "AdminClient.unregister_broker": "it needs a second broker",
     **dict.fromkeys((f"DelegationTokens.{name}" for name in ("create", "list", "renew", "expire")), "tokens need a login"),
     "StreamsGroups.describe": "nodes have no groups of Kafka Streams",

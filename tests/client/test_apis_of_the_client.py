@@ -14,6 +14,7 @@ MESSAGES = "odradek.protocol.messages."
 NOT_ASKED = {
     "AlterConfigs": "IncrementalAlterConfigs has taken its place; Kafka's own client has it no more",
     "DescribeTopicPartitions": "Metadata says the same; `odradek kafka-topics` asks for eligible leaders by itself",
+    "StreamsGroupTopologyDescriptionUpdate": "it is optional, and brokers do not request it by default",
     **dict.fromkeys(
         (
             "InitializeShareGroupState",

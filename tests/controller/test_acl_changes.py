@@ -32,6 +32,21 @@ def names(cluster: Cluster) -> list[str]:
     return sorted(one.resource_name for one in cluster.image.acls.entries.values())
 
 
+@pytest.mark.parametrize(
+    ("metadata_version", "host", "code"),
+    [
+        (31, "10.0.0.0/8", ErrorCode.UNSUPPORTED_VERSION),
+        (32, "10.0.0.0/8", ErrorCode.NONE),
+        (32, "10.0.0.0/33", ErrorCode.INVALID_REQUEST),
+        (32, "", ErrorCode.INVALID_REQUEST),
+    ],
+)
+def test_host_can_be_a_cidr_range_once_every_broker_evaluates_one(metadata_version: int, host: str, code: ErrorCode) -> None:
+    ((found, _),) = create(Cluster(has_authorizer=True, metadata_version=metadata_version), entry(host=host))
+
+    assert found == code
+
+
 def test_entry_is_written_once_however_often_it_is_made() -> None:
     cluster = Cluster(has_authorizer=True)
 

@@ -31,14 +31,14 @@ def update(cluster: Cluster, feature: str, level: int, upgrade_type: int = 1) ->
 
 
 def test_new_cluster_has_the_levels_of_the_release_and_a_cluster_wide_min_insync_replicas() -> None:
-    """As a 4.3.1 controller bootstraps an empty log, record by record."""
+    """As Apache Kafka's controller bootstraps an empty log, record by record."""
     cluster = Cluster()
 
     assert cluster.image.finalized_levels() == {
-        "metadata.version": 30,
+        "metadata.version": 33,
         "eligible.leader.replicas.version": 1,
         "group.version": 1,
-        "share.version": 1,
+        "share.version": 2,
         "streams.version": 1,
         "transaction.version": 2,
         "kraft.version": 1,
@@ -81,7 +81,7 @@ def test_feature_goes_down_only_when_that_is_said() -> None:
     [
         ("no.such.version", 1, "Local controller 100 does not support this feature."),
         (GROUP, 2, "Local controller 100 only supports versions 0-1"),
-        (METADATA_VERSION, 31, "Local controller 100 only supports versions 7-30"),
+        (METADATA_VERSION, 34, "Local controller 100 only supports versions 7-33"),
     ],
 )
 def test_level_that_nobody_supports_is_refused(feature: str, level: int, sentence: str) -> None:
@@ -93,12 +93,12 @@ def test_level_that_nobody_supports_is_refused(feature: str, level: int, sentenc
 
 
 def test_metadata_version_does_not_go_back_over_a_change_of_format() -> None:
-    code, message = update(Cluster(1), METADATA_VERSION, 29, upgrade_type=2)
+    code, message = update(Cluster(1), METADATA_VERSION, 32, upgrade_type=2)
 
     assert code is ErrorCode.INVALID_UPDATE_VERSION
     assert message is not None
     assert message.endswith(
-        "Unsupported metadata.version downgrade from 30 to 29. "
+        "Unsupported metadata.version downgrade from 33 to 32. "
         "Refusing to perform the requested downgrade because it might delete metadata information."
     )
 

@@ -9,7 +9,7 @@ from odradek.base.error_codes import ERROR_TABLE, ErrorCode, error_entry
 
 def test_every_code_has_an_entry_of_its_own_name() -> None:
     assert set(ERROR_TABLE) == set(ErrorCode)
-    assert [int(code) for code in ERROR_TABLE] == list(range(-1, 134))
+    assert [int(code) for code in ERROR_TABLE] == list(range(-1, 137))
     assert all(entry.code is code and entry.name == code.name for code, entry in ERROR_TABLE.items())
 
 

@@ -23,6 +23,18 @@ KINDS: dict[str, LoadableEntityType] = {
     "data": EntityType.data,
     "header": EntityType.header,
 }
+# Fields that Kafka renamed after kio's release.
+FORMER_NAMES = {"generation_id_or_member_epoch": "generation_id", "acceptable_recovery_lag_legacy": "acceptable_recovery_lag"}
+# What Kafka added after kio's release. The generated requests compare these with Apache Kafka itself.
+NEWER_THAN_KIO = {
+    "ApiVersions": 5,
+    "DeleteGroups": 3,
+    "StreamsGroupDescribe": 1,
+    "StreamsGroupHeartbeat": 1,
+    "StreamsGroupTopologyDescriptionUpdate": 0,
+    "TxnOffsetCommit": 6,
+    "UnregisterController": 0,
+}
 
 
 def kio_name(entry: Entry) -> str:
@@ -34,7 +46,7 @@ def kio_name(entry: Entry) -> str:
 
 def plain_name(field: str) -> str:
     """A field's name without the unit, which kio puts into the type."""
-    return field.removesuffix("_ms").replace("k_raft", "kraft").replace("_", "")
+    return FORMER_NAMES.get(field, field).removesuffix("_ms").replace("k_raft", "kraft").replace("_", "")
 
 
 def known_to_kio() -> list[tuple[str, int]]:
@@ -59,8 +71,9 @@ def test_kio_knows_every_api_in_every_version() -> None:
         for version in entry.versions
         if (entry.name, version) not in set(PAIRS)
     }
-    # Both live in files, not on the wire.
-    assert missing == {("ProducerSnapshot", 1), ("QuorumStateData", 0), ("QuorumStateData", 1)}
+    newer = {(name + kind, version) for name, version in NEWER_THAN_KIO.items() for kind in ("Request", "Response")}
+    # The others live in files, not on the wire.
+    assert missing == newer | {("ProducerSnapshot", 1), ("QuorumStateData", 0), ("QuorumStateData", 1)}
 
 
 @pytest.mark.sampled(one_in=2)

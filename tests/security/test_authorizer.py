@@ -16,6 +16,7 @@ from odradek.security.host import host_text
 from tests.security.authorizer_table import OPERATIONS, TABLE, with_our_answers
 
 HOST: Final = "10.0.0.1"
+MATCHING_HOSTS: Final = (HOST, "*", "10.0.0.0/8", "10.0.0.9/24", "010.0.0.1/32", "0.0.0.0/0")
 NAMES: Final = st.text("ab*", min_size=1, max_size=3)
 PRINCIPALS: Final = ("User:x", "User:y")
 ENTRIES: Final = st.builds(
@@ -24,7 +25,7 @@ ENTRIES: Final = st.builds(
     name=NAMES,
     pattern=st.sampled_from((PatternType.LITERAL, PatternType.PREFIXED)),
     principal=st.sampled_from((*PRINCIPALS, "User:*")),
-    host=st.sampled_from((HOST, "10.0.0.2", "*")),
+    host=st.sampled_from((*MATCHING_HOSTS, "10.0.0.2", "10.0.0.2/31", "::/0", "10.0.0.1/33")),
     operation=st.sampled_from((AclOperation.ALL, *OPERATIONS)),
     permission=st.sampled_from((Permission.ALLOW, Permission.DENY)),
 )
@@ -44,7 +45,7 @@ def walk(entries: Sequence[Acl], principal: str, operation: AclOperation, name: 
         if one.resource is ResourceKind.TOPIC
         and (name.startswith(one.name) if one.pattern is PatternType.PREFIXED else one.name in (name, "*"))
     ]
-    own = [one for one in concerning if one.principal in (principal, "User:*") and one.host in (HOST, "*")]
+    own = [one for one in concerning if one.principal in (principal, "User:*") and one.host in MATCHING_HOSTS]
     exact = [one for one in own if one.operation in (operation, AclOperation.ALL)]
     implied = [
         one
@@ -156,3 +157,17 @@ def test_address_is_written_as_java_prints_it(address: str, text: str) -> None:
 def test_address_is_refused_when_it_is_a_name() -> None:
     with pytest.raises(Misuse, match="'localhost' is not an IP address"):
         host_text("localhost")
+
+
+def test_cidr_range_applies_until_its_last_acl_is_removed() -> None:
+    """KIP-1276."""
+    first, second = (reading(name, host="2001:db8::/32") for name in "ab")
+    authorizer = Authorizer([first, second])
+
+    def is_allowed(address):
+        return authorizer.verdict("User:x", host_text(address), AclOperation.READ, ResourceKind.TOPIC, "b").is_allowed
+
+    authorizer.remove(first)
+    assert [is_allowed(address) for address in ("2001:db8::7", "2001:db9::7", "32.1.13.184")] == [True, False, False]
+    authorizer.remove(second)
+    assert not is_allowed("2001:db8::7")

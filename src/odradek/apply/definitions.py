@@ -18,7 +18,7 @@ from odradek.client.files.text_file import read_text
 from odradek.connect.core.owners import ASSIGNED_OWNER
 from odradek.security import quota_keys
 from odradek.security.acl import CLUSTER_NAME, OPERATIONS, WILDCARD, Acl, PatternType, Permission, ResourceKind
-from odradek.security.host import host_text
+from odradek.security.host import host_pattern_text
 from odradek.security.quota_keys import CLIENT_ID, IP, USER
 from odradek.web.access.caller import as_principal
 
@@ -133,7 +133,7 @@ def _acl_principal(text: str) -> str:
 
 def _acl_host(text: str) -> str:
     try:
-        return text if text == WILDCARD else host_text(text)
+        return text if text == WILDCARD else host_pattern_text(text)
     except Misuse as error:
         raise ValueError(f"{error}; ACLs match IP addresses, not host names") from error
 

@@ -15,7 +15,7 @@ from odradek.base.quick_tuple import NamedTuple
 
 
 class ErrorCode(IntEnum):
-    """Every error code of Kafka 4.3."""
+    """Every error code of Kafka's protocol."""
 
     UNKNOWN_SERVER_ERROR = -1
     NONE = 0
@@ -152,6 +152,9 @@ class ErrorCode(IntEnum):
     STREAMS_INVALID_TOPOLOGY_EPOCH = 131
     STREAMS_TOPOLOGY_FENCED = 132
     SHARE_SESSION_LIMIT_REACHED = 133
+    GROUP_DELETION_FAILED = 134
+    STREAMS_TOPOLOGY_DESCRIPTION_UPDATE_FAILED = 135
+    CONTROLLER_ID_NOT_REGISTERED = 136
 
 
 # An alias for the request path, because enum member lookups are slow in Python 3.11.
@@ -340,6 +343,9 @@ _ROWS: tuple[tuple[ErrorCode, tuple[bool, bool], str], ...] = (
     (ErrorCode.STREAMS_INVALID_TOPOLOGY_EPOCH, _GIVE_UP, "The topology epoch in the request is not valid."),
     (ErrorCode.STREAMS_TOPOLOGY_FENCED, _GIVE_UP, "The topology epoch in the request is older than the group's."),
     (ErrorCode.SHARE_SESSION_LIMIT_REACHED, _RETRY, "The broker cannot open more share sessions."),
+    (ErrorCode.GROUP_DELETION_FAILED, _GIVE_UP, "The group could not be deleted."),
+    (ErrorCode.STREAMS_TOPOLOGY_DESCRIPTION_UPDATE_FAILED, _GIVE_UP, "The broker could not store the topology description."),
+    (ErrorCode.CONTROLLER_ID_NOT_REGISTERED, _GIVE_UP, "No controller with this id is registered."),
 )
 
 ERROR_TABLE: Mapping[ErrorCode, ErrorEntry] = MappingProxyType(

@@ -47,6 +47,7 @@ from odradek.broker.quorum.assembly import Resources
 from odradek.broker.quorum.broker_peers import BrokerPeers
 from odradek.broker.quorum.fencing import Farewell, has_successor
 from odradek.broker.quorum.metadata_publisher import MetadataPublisher
+from odradek.broker.quorum.stored_levels import require_supported_levels
 from odradek.broker.ready_report import ReadyReport
 from odradek.broker.replicas.large_writes import LARGE_WRITE_BYTES, LargeWrites
 from odradek.broker.replicas.replication_throttle import rate_of
@@ -220,6 +221,7 @@ class NodeRun:
             self._metrics.bind()
             self._probes.bind()
             require_finished_restores(self._filesystem, [metadata_log_directory(self._settings), *log_directories(self._settings)])
+            require_supported_levels(self._filesystem, metadata_log_directory(self._settings))
             data_disks = [disk for disk in self._disks if disk.path != metadata_log_directory(self._settings)]
             logs = LogDirectories.open(
                 GuardedFileSystem(self._filesystem, data_disks) if data_disks else self._filesystem,

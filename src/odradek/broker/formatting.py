@@ -18,6 +18,7 @@ from odradek.base.identifiers import Uuid, random_uuid, uuid_to_text
 from odradek.base.quick_dataclass import dataclass
 from odradek.broker.quorum.bootstrap_checkpoint import write_bootstrap
 from odradek.broker.quorum.machine_name import registered_endpoints
+from odradek.broker.quorum.stored_levels import require_supported_levels
 from odradek.broker.quorum.voters import local_voter
 from odradek.config.broker.listeners import controller_listeners
 from odradek.config.broker.node_settings import CONTROLLER_QUORUM_VOTERS, NODE_ID, PROCESS_ROLES
@@ -79,6 +80,7 @@ def format_directories(
     existing = {directory: _identity_of(filesystem, directory) for directory in directories}
     formatted = {directory: meta for directory, meta in existing.items() if meta is not None}
     _check_formatted(formatted, request, settings[NODE_ID])
+    require_supported_levels(filesystem, metadata_log_directory(settings))
     said = [
         _format(directory, settings, request, filesystem=filesystem, clock=clock, rng=rng)
         for directory in directories
@@ -175,6 +177,10 @@ def inspect_directories(settings: Settings, filesystem: FileSystem) -> Directori
         if meta.node_id != settings[NODE_ID]:
             problems.append(f"{directory} belongs to node {meta.node_id}, and node.id is {settings[NODE_ID]}")
         found = found or meta
+    try:
+        require_supported_levels(filesystem, metadata_log_directory(settings))
+    except StartRefused as refused:
+        problems.append(str(refused))
     return DirectoriesReport(directories, found, problems)
 
 

@@ -11,6 +11,7 @@ from typing import Final
 
 from odradek import __version__
 from odradek.base.interpreted import PACKAGE_DIRECTORY, hot_modules, interpreted_notice, is_compiled, stale_modules
+from odradek.base.kafka_version import KAFKA_RELEASE
 from odradek.cli.entry import Entry
 from odradek.cli.problems import ExitCode
 
@@ -33,7 +34,7 @@ def run(options: argparse.Namespace) -> int:
         print(json.dumps(_as_data(compiled)))
         return ExitCode.DONE
     stale = stale_modules()
-    print(f"odradek {__version__} for Kafka 4.3, Python {platform.python_version()}, {_how_it_runs(compiled, stale)}")
+    print(f"odradek {__version__} for Kafka {KAFKA_RELEASE}, Python {platform.python_version()}, {_how_it_runs(compiled, stale)}")
     if options.verbose:
         _print_details(compiled, stale)
     return ExitCode.DONE
@@ -69,7 +70,7 @@ def _as_data(compiled: Mapping[str, bool]) -> dict[str, object]:
     return {
         "version": __version__,
         **_release(),
-        "kafka": "4.3",
+        "kafka": KAFKA_RELEASE,
         "python": platform.python_version(),
         "compiled": sorted(name for name, is_machine_code in compiled.items() if is_machine_code),
         "interpreted": sorted(name for name, is_machine_code in compiled.items() if not is_machine_code),

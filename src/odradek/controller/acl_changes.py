@@ -15,6 +15,7 @@ from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import Uuid, random_uuid
 from odradek.controller.refusal import RECORDS_PER_REQUEST_MAX, Refusal, too_many_records
 from odradek.metadata.acls import AccessControlEntry
+from odradek.metadata.feature_levels import CIDR_ACLS_SINCE, METADATA_VERSION_NAMES
 from odradek.metadata.image import MetadataImage
 from odradek.metadata.record_codec import MetadataRecord
 from odradek.protocol.internal_records.metadata import AccessControlEntryRecord, RemoveAccessControlEntryRecord
@@ -28,6 +29,7 @@ from odradek.protocol.messages.delete_acls import (
 )
 from odradek.protocol.messages.describe_acls import DescribeAclsRequest
 from odradek.security.acl import CLUSTER_NAME, Acl, AclFilter, AclOperation, PatternType, Permission, ResourceKind
+from odradek.security.host import network_of
 
 _KINDS: Final = frozenset(ResourceKind) - {ResourceKind.ANY}
 _PATTERNS: Final = frozenset({PatternType.LITERAL, PatternType.PREFIXED})
@@ -53,7 +55,7 @@ def decide_create_acls(
     records: list[MetadataRecord] = []
     results = []
     for creation in request.creations:
-        refusal = _refusal(creation)
+        refusal = _refusal(creation) or _refusal_of_host(creation.host, image.features.metadata_version_or_minimum)
         if refusal is not None:
             results.append(AclCreationResult(error_code=refusal.code, error_message=refusal.message))
             continue
@@ -154,6 +156,20 @@ def _refusal(creation: AclCreation) -> Refusal | None:
         return _invalid(f"Invalid permissionType {_name(Permission, creation.permission_type)}")
     if ":" not in creation.principal:
         return _invalid(f"Could not parse principal from `{creation.principal[:100]}`. Write it as TYPE:NAME, such as User:alice.")
+    return None
+
+
+def _refusal_of_host(host: str, metadata_version: int) -> Refusal | None:
+    if not host:
+        return _invalid("Host pattern cannot be null or empty")
+    if "/" not in host:
+        return None
+    # An older broker would compare the range as text, and so ignore a deny ACL.
+    if metadata_version < CIDR_ACLS_SINCE:
+        release = METADATA_VERSION_NAMES[CIDR_ACLS_SINCE]
+        return Refusal(ErrorCode.UNSUPPORTED_VERSION, f"CIDR-based ACL host patterns require metadata version {release} or higher.")
+    if network_of(host) is None:
+        return _invalid(f"Invalid CIDR notation '{host[:100]}': write an address and a prefix length, such as 10.0.0.0/8.")
     return None
 
 

@@ -21,6 +21,7 @@ from odradek.metadata.feature_levels import (
     METADATA_VERSION_LATEST,
     METADATA_VERSION_MINIMUM,
     default_levels,
+    require_supported,
 )
 from odradek.metadata.image import MetadataImage
 from odradek.metadata.record_codec import MetadataRecord
@@ -56,7 +57,7 @@ def activation_records(
     """Return the first records of a newly active controller, which may be none.
 
     Raises:
-        StartRefused: the bootstrap records have no metadata.version, or one that this release does not support.
+        StartRefused: the bootstrap records have no metadata.version, or a level that this release does not support.
     """
     if image.features.metadata_version is not None:
         return [AbortTransactionRecord(reason=ABORT_REASON)] if is_transaction_open else []
@@ -67,6 +68,7 @@ def activation_records(
             f"the cluster was formatted with metadata.version {metadata_version}; this release supports {METADATA_VERSION_MINIMUM} to "
             f"{METADATA_VERSION_LATEST}"
         )
+    require_supported(levels)
     records: list[MetadataRecord] = list(bootstrap)
     if levels.get(ELIGIBLE_LEADER_REPLICAS_VERSION, 0) > 0:
         records.append(min_insync_replicas_record(defaults))

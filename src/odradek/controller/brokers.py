@@ -18,7 +18,6 @@ from odradek.base.standstill import Standstill
 from odradek.controller.leadership import Leadership
 from odradek.metadata.cluster import BrokerRegistration
 from odradek.metadata.feature_levels import (
-    CONTROLLER_REGISTRATION_SINCE,
     CORDONED_DIRECTORIES_SINCE,
     DIRECTORY_IDS_SINCE,
     KRAFT_VERSION,
@@ -31,15 +30,11 @@ from odradek.protocol.internal_records.metadata import (
     BrokerEndpoint,
     BrokerFeature,
     BrokerRegistrationChangeRecord,
-    ControllerEndpoint,
-    ControllerFeature,
     RegisterBrokerRecord,
-    RegisterControllerRecord,
     UnregisterBrokerRecord,
 )
 from odradek.protocol.messages.broker_heartbeat import BrokerHeartbeatRequest, BrokerHeartbeatResponse
 from odradek.protocol.messages.broker_registration import BrokerRegistrationRequest, BrokerRegistrationResponse
-from odradek.protocol.messages.controller_registration import ControllerRegistrationRequest, ControllerRegistrationResponse
 from odradek.protocol.messages.unregister_broker import UnregisterBrokerRequest, UnregisterBrokerResponse
 
 # How often sessions are checked per session timeout, so that a broker is fenced soon after its session expires.
@@ -379,35 +374,6 @@ def _has_succeeded(existing: BrokerRegistration, request: BrokerRegistrationRequ
     listeners = {end.name: (end.host, end.port) for end in request.listeners}
     has_same_listeners = listeners == {end.name: (end.host, end.port) for end in existing.listeners.values()}
     return has_same_listeners and bool(request.log_dirs) and set(request.log_dirs) == set(existing.directories)
-
-
-def decide_register_controller(
-    image: MetadataImage, request: ControllerRegistrationRequest
-) -> Decision[MetadataRecord, ControllerRegistrationResponse]:
-    """Register a controller, so that clients can discover it (KIP-919).
-
-    Raises:
-        RequestRefused: the cluster's metadata.version does not support controller registration.
-    """
-    if image.features.metadata_version_or_minimum < CONTROLLER_REGISTRATION_SINCE:
-        raise RequestRefused(ErrorCode.UNSUPPORTED_VERSION, "The current MetadataVersion is too old to support controller registrations.")
-    record = RegisterControllerRecord(
-        controller_id=request.controller_id,
-        incarnation_id=request.incarnation_id,
-        end_points=[
-            ControllerEndpoint(name=end.name, host=end.host, port=end.port, security_protocol=end.security_protocol)
-            for end in request.listeners
-        ],
-        features=[
-            ControllerFeature(
-                name=feature.name,
-                min_supported_version=feature.min_supported_version,
-                max_supported_version=feature.max_supported_version,
-            )
-            for feature in request.features
-        ],
-    )
-    return Decision(records=[record], response=ControllerRegistrationResponse())
 
 
 def _check_level(name: str, supported: VersionRange, finalized: int) -> None:

@@ -34,8 +34,9 @@ from odradek.controller import (
     topic_deletion,
 )
 from odradek.controller.activation import activation_records
-from odradek.controller.brokers import BrokerDecisions, BrokerSessions, decide_register_controller
+from odradek.controller.brokers import BrokerDecisions, BrokerSessions
 from odradek.controller.config_rules import ConfigRules
+from odradek.controller.controller_registrations import QuorumPresence, decide_register_controller, decide_unregister_controller
 from odradek.controller.directory_assignment import decide_assign_replicas_to_dirs
 from odradek.controller.in_sync_changes import decide_alter_partition
 from odradek.controller.leadership import Leadership
@@ -77,11 +78,13 @@ if TYPE_CHECKING:
     from odradek.protocol.messages.list_partition_reassignments import ListPartitionReassignmentsRequest
     from odradek.protocol.messages.renew_delegation_token import RenewDelegationTokenRequest
     from odradek.protocol.messages.unregister_broker import UnregisterBrokerRequest
+    from odradek.protocol.messages.unregister_controller import UnregisterControllerRequest
     from odradek.protocol.messages.update_features import UpdateFeaturesRequest
 
 ControllerDecision = Decision[MetadataRecord, Message]
 
 NO_AUTHORIZER: Final = "No Authorizer is configured."
+NO_PRESENCE: Final = QuorumPresence()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -116,6 +119,8 @@ class Situation:
     # The wall-clock time, and the requesting principal, such as `User:anna`.
     wall_ms: int = 0
     principal: str = ANONYMOUS
+    # Set only for UpdateFeatures.
+    presence: QuorumPresence = NO_PRESENCE
 
 
 @dataclass(frozen=True, slots=True)
@@ -153,6 +158,7 @@ class Controller:
             "BrokerHeartbeatRequest": self._heartbeat,
             "UnregisterBrokerRequest": self._unregister_broker,
             "ControllerRegistrationRequest": self._register_controller,
+            "UnregisterControllerRequest": self._unregister_controller,
             "ElectLeadersRequest": self._elect_leaders,
             "IncrementalAlterConfigsRequest": self._incremental_alter_configs,
             "AlterConfigsRequest": self._alter_configs,
@@ -318,6 +324,7 @@ class Controller:
             kraft_version=situation.kraft_version,
             obstacle_to_dynamic_voters=situation.obstacle_to_dynamic_voters,
             defaults=self._settings.topic_defaults,
+            presence=situation.presence,
         )
         return _widened(updates.decide(cast("UpdateFeaturesRequest", request), situation.api_version))
 
@@ -335,6 +342,10 @@ class Controller:
 
     def _register_controller(self, request: Message, situation: Situation) -> ControllerDecision:
         return _widened(decide_register_controller(self._image, cast("ControllerRegistrationRequest", request)))
+
+    def _unregister_controller(self, request: Message, situation: Situation) -> ControllerDecision:
+        unregistration = cast("UnregisterControllerRequest", request)
+        return _widened(decide_unregister_controller(self._image, unregistration, active_id=self._settings.node_id))
 
     def _elect_leaders(self, request: Message, situation: Situation) -> ControllerDecision:
         return _widened(elections.decide_elect_leaders(self._image, self.leadership, self.recovery, cast("ElectLeadersRequest", request)))

@@ -1,7 +1,7 @@
 """UpdateFeatures: upgrades or downgrades the cluster's finalized feature levels (KIP-584; `FeatureControlManager`).
 
-A level is allowed if every registered node supports it. A downgrade is allowed if it loses no metadata. The updates of a request are
-applied atomically.
+A level is allowed if every registered broker, every voter and every other controller that has not departed supports it. A downgrade is
+allowed if it loses no metadata. The updates of a request are applied atomically.
 """
 
 from __future__ import annotations
@@ -13,9 +13,12 @@ from odradek.base.error_codes import ErrorCode
 from odradek.base.quick_dataclass import dataclass
 from odradek.config.broker.log_settings import MIN_INSYNC_REPLICAS
 from odradek.controller.activation import min_insync_replicas_record
+from odradek.controller.controller_registrations import QuorumPresence
 from odradek.controller.refusal import Refusal
 from odradek.controller.topic_defaults import TopicDefaults
 from odradek.metadata.feature_levels import (
+    CONTROLLER_REGISTRATION_SINCE,
+    CONTROLLER_UNREGISTRATION_SINCE,
     ELIGIBLE_LEADER_REPLICAS_VERSION,
     ELIGIBLE_LEADERS_SINCE,
     KRAFT_VERSION,
@@ -27,7 +30,7 @@ from odradek.metadata.image import MetadataImage
 from odradek.metadata.record_codec import MetadataRecord
 from odradek.metadata.version_range import VersionRange
 from odradek.protocol.field_versions import UPDATE_FEATURES_RESULTS_UNTIL
-from odradek.protocol.internal_records.metadata import FeatureLevelRecord
+from odradek.protocol.internal_records.metadata import FeatureLevelRecord, UnregisterControllerRecord
 from odradek.protocol.message import Message
 from odradek.protocol.messages.update_features import UpdatableFeatureResult, UpdateFeaturesRequest, UpdateFeaturesResponse
 
@@ -45,6 +48,7 @@ class FeatureUpdates:
     node_id: int
     kraft_version: int
     defaults: TopicDefaults
+    presence: QuorumPresence
     obstacle_to_dynamic_voters: str | None = None
 
     def decide(self, request: UpdateFeaturesRequest, api_version: int) -> Decision[MetadataRecord, UpdateFeaturesResponse]:
@@ -62,6 +66,7 @@ class FeatureUpdates:
             records += outcome
         if proposed.get(ELIGIBLE_LEADER_REPLICAS_VERSION, 0) > 0:
             records = self._cluster_wide_min_insync_replicas() + records
+        records += self._outdated_registrations(proposed)
         response = UpdateFeaturesResponse(error_message=None)
         if api_version <= UPDATE_FEATURES_RESULTS_UNTIL:
             response.results = [UpdatableFeatureResult(feature=name, error_message=ErrorCode.NONE.name) for name in proposed]
@@ -100,6 +105,8 @@ class FeatureUpdates:
         unsupported = self._unsupported(name, level)
         if unsupported is not None:
             return unsupported
+        if level > current and name != KRAFT_VERSION and (unregistered := self._unregistered_voters()):
+            return f"controller {unregistered[0]} has not registered, and may not support this feature"
         if level < current and upgrade_type == UPGRADE:
             return "Can't downgrade the version of this feature without setting the upgrade type to either safe or unsafe downgrade."
         if level > current and upgrade_type != UPGRADE:
@@ -115,12 +122,31 @@ class FeatureUpdates:
             if complaint is not None:
                 return complaint
         for controller in self.image.cluster.controllers.values():
-            if controller.node_id == self.node_id:
+            if controller.node_id == self.node_id or self.presence.has_departed(controller.node_id):
                 continue
             complaint = _outside(f"Controller {controller.node_id}", level, controller.supported_features.get(name, UNSUPPORTED))
-            if complaint is not None:
-                return complaint
+            if complaint is None:
+                continue
+            if self.presence.voter_ids and controller.node_id not in self.presence.voter_ids:
+                return f"{complaint.removesuffix('.')}. Upgrade it, or stop it and retry after broker.session.timeout.ms."
+            return complaint
         return None
+
+    def _unregistered_voters(self) -> list[int]:
+        if self.image.features.metadata_version_or_minimum < CONTROLLER_REGISTRATION_SINCE:
+            return []
+        return sorted(self.presence.voter_ids - {self.node_id, *self.image.cluster.controllers})
+
+    def _outdated_registrations(self, proposed: Mapping[str, int]) -> list[MetadataRecord]:
+        """Unregister the departed controllers that do not support the new levels. They would block an Apache Kafka controller."""
+        if proposed.get(METADATA_VERSION, self.image.features.metadata_version_or_minimum) < CONTROLLER_UNREGISTRATION_SINCE:
+            return []
+        records: list[MetadataRecord] = []
+        for controller in self.image.cluster.controllers.values():
+            is_supported = all(controller.supported_features.get(name, UNSUPPORTED).allows(level) for name, level in proposed.items())
+            if not is_supported and self.presence.has_departed(controller.node_id):
+                records.append(UnregisterControllerRecord(controller_id=controller.node_id))
+        return records
 
     def _update_metadata_version(self, level: int, current: int, upgrade_type: int) -> list[MetadataRecord] | Refusal:
         if any(level < change <= current for change in METADATA_FORMAT_CHANGES):

@@ -25,6 +25,7 @@ from odradek.protocol.internal_records.metadata import (
     RegisterControllerRecord,
     UnfenceBrokerRecord,
     UnregisterBrokerRecord,
+    UnregisterControllerRecord,
 )
 
 # The values of the two flags in a BrokerRegistrationChangeRecord.
@@ -210,9 +211,11 @@ class ClusterDelta:
         self._put(self._broker(record.broker_id, record.broker_epoch).changed_by(record))
 
     def replay_register_controller(self, record: RegisterControllerRecord) -> None:
-        if self._controllers is None:
-            self._controllers = dict(self.before.controllers)
-        self._controllers[record.controller_id] = ControllerRegistration.from_record(record)
+        self._writable_controllers()[record.controller_id] = ControllerRegistration.from_record(record)
+
+    def replay_unregister_controller(self, record: UnregisterControllerRecord) -> None:
+        if self._writable_controllers().pop(record.controller_id, None) is None:
+            raise Misuse(f"the metadata log unregisters controller {record.controller_id}, which never registered")
 
     def apply(self) -> ClusterImage:
         """Return the new image, or the same object if nothing changed."""
@@ -227,6 +230,11 @@ class ClusterDelta:
         if self._brokers is None:
             self._brokers = dict(self.before.brokers)
         return self._brokers
+
+    def _writable_controllers(self) -> dict[int, ControllerRegistration]:
+        if self._controllers is None:
+            self._controllers = dict(self.before.controllers)
+        return self._controllers
 
     def _put(self, registration: BrokerRegistration) -> None:
         self._writable()[registration.node_id] = registration

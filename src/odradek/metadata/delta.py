@@ -61,6 +61,7 @@ class MetadataDelta:
             "UnfenceBrokerRecord": self.cluster.replay_unfence_broker,
             "BrokerRegistrationChangeRecord": self.cluster.replay_broker_registration_change,
             "RegisterControllerRecord": self.cluster.replay_register_controller,
+            "UnregisterControllerRecord": self.cluster.replay_unregister_controller,
             "FeatureLevelRecord": self.features.replay_feature_level,
             "TopicRecord": self.topics.replay_topic,
             "PartitionRecord": self.topics.replay_partition,

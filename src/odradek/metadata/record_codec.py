@@ -52,6 +52,7 @@ RECORD_TYPES: tuple[type[Message], ...] = (
     records.RemoveDelegationTokenRecord,
     records.RegisterControllerRecord,
     records.ClearElrRecord,
+    records.UnregisterControllerRecord,
 )
 _TYPE_BY_KEY: dict[int, type[Message]] = {record_type.API_KEY: record_type for record_type in RECORD_TYPES}
 # The record types that occur by the thousand and differ only in their partition, with getters for the fields after the partition id.

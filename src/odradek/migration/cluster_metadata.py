@@ -14,7 +14,7 @@ from typing import Final
 
 from odradek.base.identifiers import METADATA_TOPIC_NAME, MIGRATING_DIRECTORY, NO_NODE, TopicPartition, Uuid, uuid_from_text
 from odradek.controller.activation import bootstrap_records
-from odradek.metadata.feature_levels import ELIGIBLE_LEADER_REPLICAS_VERSION, METADATA_VERSION_LATEST
+from odradek.metadata.feature_levels import ELIGIBLE_LEADER_REPLICAS_VERSION
 from odradek.metadata.record_codec import MetadataRecord
 from odradek.migration.config_conversion import broker_config_records, topic_config_records
 from odradek.migration.derived_ids import derived_id
@@ -24,6 +24,8 @@ from odradek.migration.znodes import BROKER_IDS, CONSUMERS, TOPICS, Tree, parsin
 from odradek.protocol.internal_records.metadata import PartitionRecord, ProducerIdsRecord, TopicRecord
 
 _PRODUCER_IDS: Final = "/latest_producer_id_block"
+# 4.3-IV0, so that Apache Kafka 4.3 can serve the result too. An operator raises it after the migration.
+MIGRATED_METADATA_VERSION: Final = 30
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -47,7 +49,7 @@ class ClusterMetadata:
 
 def feature_records() -> list[MetadataRecord]:
     """The features of a new cluster, except eligible leader replicas (ELR), which would change how min.insync.replicas is configured."""
-    return bootstrap_records(METADATA_VERSION_LATEST, {ELIGIBLE_LEADER_REPLICAS_VERSION: 0})
+    return bootstrap_records(MIGRATED_METADATA_VERSION, {ELIGIBLE_LEADER_REPLICAS_VERSION: 0})
 
 
 def convert_cluster(tree: Tree, findings: Findings) -> ClusterMetadata:

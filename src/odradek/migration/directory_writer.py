@@ -12,8 +12,7 @@ from contextlib import ExitStack, contextmanager
 from typing import Final
 
 from odradek.broker.quorum.bootstrap_checkpoint import BOOTSTRAP_CHECKPOINT, write_bootstrap
-from odradek.metadata.feature_levels import METADATA_VERSION_LATEST
-from odradek.migration.cluster_metadata import feature_records
+from odradek.migration.cluster_metadata import MIGRATED_METADATA_VERSION, feature_records
 from odradek.migration.derived_ids import derived_id
 from odradek.migration.directory_survey import (
     MIGRATED_EPOCH,
@@ -82,7 +81,7 @@ def migrate_node(filesystem: FileSystem, plan: Plan, node: NodePlan, now_ms: int
             filesystem.fsync_directory(path)
         # An earlier run may have read another state.
         filesystem.remove_tree(metadata_log_directory(directory.path))
-        write_bootstrap(filesystem, directory.path, feature_records(), METADATA_VERSION_LATEST, now_ms)
+        write_bootstrap(filesystem, directory.path, feature_records(), MIGRATED_METADATA_VERSION, now_ms)
     _write_snapshot(filesystem, node.directories[-1].path, plan, now_ms)
     # The metadata directory comes last, because a KRaft node cannot start without it.
     for directory in node.directories:

@@ -17,10 +17,9 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from odradek.metadata.feature_levels import METADATA_VERSION_LATEST
 from odradek.metadata.record_codec import encode_metadata_records
 from odradek.migration.behavior_checks import check_behavior, check_unclean_election
-from odradek.migration.cluster_metadata import ClusterMetadata, convert_cluster
+from odradek.migration.cluster_metadata import MIGRATED_METADATA_VERSION, ClusterMetadata, convert_cluster
 from odradek.migration.config_conversion import dynamic_config_of
 from odradek.migration.directory_checks import check_identity, check_logs, check_shutdown
 from odradek.migration.directory_survey import FoundDirectory
@@ -81,7 +80,7 @@ def plan_migration(
     findings.blockers += [f"node {node_id} is given {count} times; check --config" for node_id, count in ids.items() if count > 1]
     if new_controllers := sorted(choices.controllers.keys() - cluster.broker_ids - ids.keys()):
         findings.notices.append(f"controllers without replicas must be migrated too, not formatted: nodes {examples(new_controllers)}")
-    values = list(encode_metadata_records(cluster.records, METADATA_VERSION_LATEST))
+    values = list(encode_metadata_records(cluster.records, MIGRATED_METADATA_VERSION))
     return Plan(
         cluster=cluster,
         values=values,

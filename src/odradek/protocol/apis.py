@@ -1,4 +1,4 @@
-"""The APIs of Kafka 4.3: keys, versions, the listeners that offer them, and their message classes.
+"""Kafka's APIs: keys, versions, the listeners that offer them, and their message classes.
 
 The data is in `protocol.api_table`, which is generated from the schemas. Importing this module loads no messages: `request_type` and
 `response_type` import an API's module on first use.
@@ -51,7 +51,7 @@ def api_of(key: int) -> ApiEntry:
     """The API of `key`.
 
     Raises:
-        ProtocolViolation: Kafka 4.3 has no such API.
+        ProtocolViolation: there is no such API.
     """
     entry = API_BY_KEY.get(key)
     if entry is None:
@@ -60,12 +60,12 @@ def api_of(key: int) -> ApiEntry:
 
 
 def advertised_on_broker() -> list[ApiEntry]:
-    """Return the APIs that a 4.3 broker without a telemetry receiver advertises, in key order."""
+    """Return the APIs that a broker without a telemetry receiver advertises, in key order."""
     return [entry for entry in API_BY_KEY.values() if entry.is_on_broker and entry.key not in TELEMETRY_KEYS]
 
 
 def advertised_on_controller() -> list[ApiEntry]:
-    """Return the APIs that a 4.3 controller advertises, in key order."""
+    """Return the APIs that a controller advertises, in key order."""
     return [entry for entry in API_BY_KEY.values() if entry.is_on_controller]
 
 
@@ -81,7 +81,7 @@ def request_type(key: int) -> type[Message]:
     """The class of the API's requests; imports its module at the first call.
 
     Raises:
-        ProtocolViolation: Kafka 4.3 has no such API.
+        ProtocolViolation: there is no such API.
     """
     return _message_type(key, "Request")
 
@@ -90,7 +90,7 @@ def response_type(key: int) -> type[Message]:
     """The class of the API's responses; imports its module at the first call.
 
     Raises:
-        ProtocolViolation: Kafka 4.3 has no such API.
+        ProtocolViolation: there is no such API.
     """
     return _message_type(key, "Response")
 

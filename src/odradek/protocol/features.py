@@ -1,4 +1,4 @@
-"""The features of Kafka 4.3 as ApiVersions reports them: their ranges and their order.
+"""Kafka's features as ApiVersions reports them: their ranges and their order.
 
 Kafka keeps features in hash maps, so their order on the wire is arbitrary. It is reproduced here because tools print it, and because
 identical bytes are the simplest proof of an identical response.
@@ -25,8 +25,8 @@ class SupportedFeature:
 SUPPORTED_FEATURES = (
     SupportedFeature("group.version", 0, 1),
     SupportedFeature("kraft.version", 0, 1),
-    SupportedFeature("metadata.version", 7, 30),
-    SupportedFeature("share.version", 0, 1),
+    SupportedFeature("metadata.version", 7, 33),
+    SupportedFeature("share.version", 0, 2),
     SupportedFeature("streams.version", 0, 1),
     SupportedFeature("transaction.version", 0, 2),
     SupportedFeature("eligible.leader.replicas.version", 0, 1),

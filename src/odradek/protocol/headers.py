@@ -2,7 +2,7 @@
 
 A request header must be parsed before its version is known. The API key, API version, correlation id and client id have the same positions
 in header versions 1 and 2, and version 2 only adds tagged fields. The client id keeps its non-compact encoding even there (KIP-482). A
-response header is the correlation id plus, in version 1, tagged fields; Kafka 4.3 defines none.
+response header is the correlation id plus, in version 1, tagged fields; Kafka defines none.
 """
 
 from __future__ import annotations

@@ -5,6 +5,7 @@ operations imply a weaker one, but only in allow ACLs: denying Read does not den
 `allow.everyone.if.no.acl.found` decides.
 
 A decision never scans the ACLs. It takes one lookup for the exact name, one for `*`, and one for each distinct prefix length.
+An ACL's host is an address, a CIDR range or `*`.
 """
 
 from __future__ import annotations
@@ -16,6 +17,7 @@ from typing import Final, final
 from odradek.base.errors import Misuse
 from odradek.base.quick_dataclass import dataclass
 from odradek.security.acl import WILDCARD, Acl, AclOperation, PatternType, Permission, ResourceKind
+from odradek.security.host_ranges import HostRanges
 
 EVERYBODY: Final = "User:*"
 # The resource name that Kafka's `authorizeByResourceType` checks first.
@@ -100,11 +102,12 @@ class Authorizer:
         if entries is None:
             return self._without_entries
         denied_by, allowed_by = _DENIED_BY[operation], _ALLOWED_BY[operation]
+        clients = entries.clients_matching(principal, host)
         is_concerned = False
         allowing: Acl | None = None
         for entries_by_client in entries.concerning(name):
             is_concerned = True
-            for one in _of_client(entries_by_client, principal, host):
+            for one in _of_clients(entries_by_client, clients):
                 if one.permission is Permission.DENY:
                     if one.operation in denied_by:
                         return Verdict(False, Reason.ENTRY, one)
@@ -130,7 +133,8 @@ class Authorizer:
         entries = self._by_resource.get(resource)
         if verdict.is_allowed or entries is None:
             return verdict
-        relevant = [one for one in _of_client(entries.by_client, principal, host) if one.operation in _DENIED_BY[operation]]
+        clients = entries.clients_matching(principal, host)
+        relevant = [one for one in _of_clients(entries.by_client, clients) if one.operation in _DENIED_BY[operation]]
         denying = {(one.pattern, one.name): one for one in relevant if one.permission is Permission.DENY}
         everything = denying.get((PatternType.LITERAL, WILDCARD))
         if everything is not None:
@@ -145,8 +149,8 @@ class Authorizer:
         return _NONE_ALLOWS if stronger is None else Verdict(False, Reason.ENTRY, stronger)
 
 
-def _of_client(entries: _EntriesByClient, principal: str, host: str) -> Iterator[Acl]:
-    for client in ((principal, host), (principal, WILDCARD), (EVERYBODY, host), (EVERYBODY, WILDCARD)):
+def _of_clients(entries: _EntriesByClient, clients: Iterable[_Client]) -> Iterator[Acl]:
+    for client in clients:
         yield from entries.get(client, ())
 
 
@@ -165,7 +169,7 @@ def _overruling(allowing: Acl, denying: Mapping[tuple[PatternType, str], Acl]) -
 class _Entries:
     """The ACLs for one resource type."""
 
-    __slots__ = ("_count_by_length", "_lengths", "_literal", "_prefixed", "by_client")
+    __slots__ = ("_count_by_length", "_lengths", "_literal", "_prefixed", "_ranges", "by_client")
 
     def __init__(self) -> None:
         self.by_client: _EntriesByClient = {}
@@ -174,6 +178,12 @@ class _Entries:
         # The number of prefixes of each length, and those lengths in descending order.
         self._count_by_length: dict[int, int] = {}
         self._lengths: list[int] = []
+        self._ranges = HostRanges()
+
+    def clients_matching(self, principal: str, host: str) -> list[_Client]:
+        """The principals and hosts whose ACLs apply to a client, most specific first."""
+        hosts = (host, *self._ranges.containing(host), WILDCARD)
+        return [(name, pattern) for name in (principal, EVERYBODY) for pattern in hosts]
 
     def concerning(self, name: str) -> Iterator[_EntriesByClient]:
         """Yield the ACLs that apply to a resource, grouped by pattern, most specific first."""
@@ -190,6 +200,8 @@ class _Entries:
         if by_name is self._prefixed and entry.name not in by_name:
             self._count_length(len(entry.name), 1)
         client = (entry.principal, entry.host)
+        if client not in self.by_client:
+            self._ranges.add(entry.host)
         for entries in (self.by_client, by_name.setdefault(entry.name, {})):
             entries.setdefault(client, {})[entry] = None
 
@@ -200,6 +212,8 @@ class _Entries:
             del entries[client][entry]
             if not entries[client]:
                 del entries[client]
+        if client not in self.by_client:
+            self._ranges.remove(entry.host)
         if not by_name[entry.name]:
             del by_name[entry.name]
             if by_name is self._prefixed:

@@ -17,7 +17,7 @@ def test_broker_listener_announces_the_apis_of_brokers_with_produce_from_zero() 
     versions = {entry.api_key: (entry.min_version, entry.max_version) for entry in api_versions.announced_versions(for_controller=False)}
 
     assert versions[0] == (0, 13)
-    assert versions[18] == (0, 4)
+    assert versions[18] == (0, 5)
     assert {52, 71, 72} & versions.keys() == set()
 
 
@@ -32,7 +32,7 @@ def test_every_version_of_api_versions_has_the_features() -> None:
     node = ClusterNode()
     node.replay(FeatureLevelRecord(name="metadata.version", feature_level=30), FeatureLevelRecord(name="group.version", feature_level=1))
 
-    for version in range(5):
+    for version in range(6):
         request = ApiVersionsRequest(client_software_name="kcat", client_software_version="1.7.1")
         response = api_versions.handle(node.as_node, request, node.context(18, version))
         encode_message(response, version)
@@ -51,9 +51,22 @@ def test_client_that_names_itself_wrongly_is_refused(name: str, version: str) ->
     assert api_versions.handle(node.as_node, request, node.context(18, 2)).error_code == ErrorCode.NONE
 
 
+def test_client_that_expects_another_cluster_or_broker_must_bootstrap_again() -> None:
+    """KIP-1242."""
+    node = ClusterNode()
+
+    def code_for(cluster_id, node_id):
+        request = ApiVersionsRequest("kcat", "1", cluster_id, node_id)
+        return api_versions.handle(node.as_node, request, node.context(18, 5)).error_code
+
+    assert code_for(node.cluster_id, node.node_id) == ErrorCode.NONE
+    assert code_for("other", node.node_id) == code_for(node.cluster_id, node.node_id + 1) == ErrorCode.REBOOTSTRAP_REQUIRED
+    assert code_for(None, node.node_id) == code_for(node.cluster_id, -1) == ErrorCode.INVALID_REQUEST
+
+
 def test_unknown_version_gets_the_versions_there_are() -> None:
     """KIP-511."""
     response = api_versions.unsupported_version_response()
 
     assert response.error_code == ErrorCode.UNSUPPORTED_VERSION
-    assert [(entry.api_key, entry.min_version, entry.max_version) for entry in response.api_keys] == [(18, 0, 4)]
+    assert [(entry.api_key, entry.min_version, entry.max_version) for entry in response.api_keys] == [(18, 0, 5)]

@@ -120,7 +120,7 @@ class Producer:
         )
 
     async def commit_offset(self, group: str) -> None:
-        topic = TxnOffsetCommitRequestTopic("first", [TxnOffsetCommitRequestPartition(0, 7)])
+        topic = TxnOffsetCommitRequestTopic("first", partitions=[TxnOffsetCommitRequestPartition(0, 7)])
         request = TxnOffsetCommitRequest(
             transactional_id=COPIER, group_id=group, producer_id=self.id, producer_epoch=self.epoch, topics=[topic]
         )

@@ -296,7 +296,7 @@ def commit_offset(cluster: Cluster, producer: Producer, offset: int, *, version:
         group_id="readers",
         producer_id=producer[0],
         producer_epoch=producer[1],
-        topics=[TxnOffsetCommitRequestTopic("orders", [partition])],
+        topics=[TxnOffsetCommitRequestTopic("orders", partitions=[partition])],
     )
     response = cluster.client.request(request, TxnOffsetCommitResponse, version)
     return response.topics[0].partitions[0].error_code

@@ -236,7 +236,7 @@ def test_kafkas_script_takes_the_vote_of_a_controller_away(quorum: Quorum, capsy
     quorum.code = ErrorCode.VOTER_NOT_FOUND
     assert kafka_metadata_quorum(quorum, *which) == 1
 
-    told = f"  KRaft controller 3 with directory id {uuid_to_text(directory(3))}\n"
+    told = f" KRaft controller 3 with directory id {uuid_to_text(directory(3))}\n"
     printed = capsys.readouterr()
     assert printed.out == f"DRY RUN of removing{told}Removed{told}"
     assert printed.err.startswith("org.apache.kafka.common.errors.VoterNotFoundException: ")

@@ -43,8 +43,8 @@ def test_format_makes_every_directory_and_info_shows_them(tmp_path: Path, capsys
     shown = capsys.readouterr().out
 
     assert said.splitlines() == [
-        f"Formatting dynamic metadata voter directory {directories[0]} with metadata.version 4.3-IV0.",
-        f"Formatting data directory {directories[1]} with metadata.version 4.3-IV0.",
+        f"Formatting dynamic metadata voter directory {directories[0]} with metadata.version 4.4-IV2.",
+        f"Formatting data directory {directories[1]} with metadata.version 4.4-IV2.",
     ]
     assert shown.startswith(
         f"Found log directories:\n  {directories[0]}\n  {directories[1]}\n\nFound metadata: {{cluster.id={CLUSTER_ID}, "
@@ -99,9 +99,9 @@ def test_format_begins_with_the_metadata_of_an_earlier_release(
         (
             ["-f", "group.version=0", "-f", "transaction.version=1"],
             {
-                "metadata.version": 30,
+                "metadata.version": 33,
                 "eligible.leader.replicas.version": 1,
-                "share.version": 1,
+                "share.version": 2,
                 "streams.version": 1,
                 "transaction.version": 1,
             },
@@ -111,7 +111,7 @@ def test_format_begins_with_the_metadata_of_an_earlier_release(
     ],
 )
 def test_format_begins_with_the_features_that_were_chosen(tmp_path: Path, flags: list[str], levels: dict[str, int]) -> None:
-    """The records are those that `kafka-storage format` of Apache Kafka 4.3.1 writes for the same flags."""
+    """The records are those that `kafka-storage format` of Apache Kafka writes for the same flags."""
     file = str(properties_file(tmp_path, [tmp_path / "data"]))
 
     assert main(["storage", "format", "-s", "-t", CLUSTER_ID, "-c", file, *flags]) == ExitCode.DONE
@@ -124,7 +124,7 @@ def test_format_begins_with_the_features_that_were_chosen(tmp_path: Path, flags:
     ("flags", "sentence"),
     [
         (["-r", "2.8"], "--release-version 2.8 is unknown; choose from 3.3,"),
-        (["-f", "metadata.version=99"], "the level must be a number from 7 to 30"),
+        (["-f", "metadata.version=99"], "the level must be a number from 7 to 33"),
         (["-f", "group.version=7"], "--feature group.version=7: the level must be a number from 0 to 1"),
         (["-f", "nosuch=1"], "unknown feature; choose from eligible.leader.replicas.version, group.version"),
         (["-r", "4.0", "-f", "metadata.version=25"], "Use --release-version instead"),

@@ -208,7 +208,8 @@ class TransactionalSession:
             await self._ask(f"add offsets of {group}", announcement, AddOffsetsToTxnResponse, 3, lambda it: it.error_code)
         topics = [
             TxnOffsetCommitRequestTopic(
-                topic, [TxnOffsetCommitRequestPartition(index, offset) for (name, index), offset in offsets.items() if name == topic]
+                topic,
+                partitions=[TxnOffsetCommitRequestPartition(index, offset) for (name, index), offset in offsets.items() if name == topic],
             )
             for topic in dict.fromkeys(topic for topic, _ in offsets)
         ]
@@ -223,7 +224,7 @@ class TransactionalSession:
             group_id=group,
             producer_id=self._producer[0],
             producer_epoch=self._producer[1],
-            generation_id=generation,
+            generation_id_or_member_epoch=generation,
             member_id=member_id,
             topics=topics,
         )

@@ -204,7 +204,8 @@ def _transactions() -> Iterator[Asked]:
     marker = markers.WritableTxnMarker(NO_PRODUCER, 0, False, [markers.WritableTxnMarkerTopic(ABSENT, [0])])
     yield Asked(markers.WriteTxnMarkersRequest([marker]), 1)
     committed = [
-        transactional.TxnOffsetCommitRequestTopic(name, [transactional.TxnOffsetCommitRequestPartition(0, 1)]) for name in (ORDERS, BILLS)
+        transactional.TxnOffsetCommitRequestTopic(name, partitions=[transactional.TxnOffsetCommitRequestPartition(0, 1)])
+        for name in (ORDERS, BILLS)
     ]
     yield Asked(transactional.TxnOffsetCommitRequest(TRANSACTION, GROUP, NO_PRODUCER, 0, topics=committed), 3)
     yield Asked(DescribeTransactionsRequest([TRANSACTION, "others"]), 0)

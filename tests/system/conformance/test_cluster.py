@@ -245,7 +245,7 @@ def test_metadata_quorum_tool_tells_three_voters(tool: RunTool) -> None:
 def test_features_tool_tells_what_all_nodes_can(tool: RunTool) -> None:
     levels = dict(re.findall(r"^Feature: (\S+)\s.*FinalizedVersionLevel: (\S+)", tool("FeatureCommand", "describe"), re.MULTILINE))
 
-    assert levels["metadata.version"] == "4.3-IV0"
+    assert levels["metadata.version"] == "4.4-IV2"
     assert levels["transaction.version"] == "2"
 
 

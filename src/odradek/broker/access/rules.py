@@ -103,7 +103,7 @@ RULES: Final[Mapping[int, Rule]] = {
     api_keys.ADD_OFFSETS_TO_TXN: _rule("WRITE TRANSACTIONAL_ID transactional_id", "READ GROUP group_id"),
     api_keys.END_TXN: _rule("WRITE TRANSACTIONAL_ID transactional_id"),
     api_keys.WRITE_TXN_MARKERS: _rule("CLUSTER_ACTION CLUSTER", instead="ALTER CLUSTER"),
-    api_keys.TXN_OFFSET_COMMIT: _rule("WRITE TRANSACTIONAL_ID transactional_id", "READ GROUP group_id", each="READ TOPIC topics.name"),
+    api_keys.TXN_OFFSET_COMMIT: _rule("WRITE TRANSACTIONAL_ID transactional_id", "READ GROUP group_id", each="READ TOPIC topics"),
     api_keys.DESCRIBE_ACLS: _DESCRIBE,
     api_keys.CREATE_ACLS: _ALTER,
     api_keys.DELETE_ACLS: _ALTER,
@@ -172,6 +172,8 @@ RULES: Final[Mapping[int, Rule]] = {
     api_keys.DESCRIBE_SHARE_GROUP_OFFSETS: _rule(each="DESCRIBE GROUP groups.group_id", by_handler="DESCRIBE TOPIC for each"),
     api_keys.ALTER_SHARE_GROUP_OFFSETS: _rule("READ GROUP group_id", by_handler="READ TOPIC for each"),
     api_keys.DELETE_SHARE_GROUP_OFFSETS: _rule("DELETE GROUP group_id", by_handler="READ TOPIC for each"),
+    api_keys.STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE: _MEMBER,
+    api_keys.UNREGISTER_CONTROLLER: _ALTER,
 }
 
 # Overrides for controller listeners.

@@ -1,11 +1,12 @@
 """ApiVersions (key 18): the APIs that this node serves, and the cluster's supported and finalized features (KIP-511, KIP-584).
 
-The version ranges are exactly those of Kafka 4.3, because clients infer capabilities from them (librdkafka disables features). The
+The version ranges are exactly Apache Kafka's, because clients infer capabilities from them (librdkafka disables features). The
 telemetry APIs are advertised only while client metrics are being collected, as in Kafka with a telemetry receiver.
 
 Version 1: the response has a throttle time.
 Version 3: the request has the client's software name, which must be valid; the response has features; flexible (KIP-482).
 Version 4: the response includes features whose minimum level is 0, which older clients treat as an error (KIP-1022).
+Version 5: the request can name the cluster and the broker that the client expects, to detect a misrouted connection (KIP-1242).
 Any other version: a version 0 response with UNSUPPORTED_VERSION and the supported range.
 """
 
@@ -34,6 +35,7 @@ if TYPE_CHECKING:
 
 # Older clients treat a feature with minimum level 0 as an error (KIP-1022).
 KNOWS_LEVEL_ZERO_SINCE = 4
+NO_NODE = -1
 _SOFTWARE = re.compile(r"[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?", re.ASCII)
 
 
@@ -41,9 +43,15 @@ def handle(node: Node, request: ApiVersionsRequest, context: RequestContext) -> 
     """Return the APIs served on the client's listener."""
     if context.api_version >= API_VERSIONS_CLIENT_SOFTWARE_NAME_SINCE and not _names_software(request):
         return ApiVersionsResponse(error_code=ErrorCode.INVALID_REQUEST)
+    if (request.cluster_id is None) != (request.node_id == NO_NODE):
+        return ApiVersionsResponse(error_code=ErrorCode.INVALID_REQUEST)
+    for_controller = is_for_controller(node.settings, context)
+    is_misrouted = request.cluster_id is not None and (request.cluster_id, request.node_id) != (node.cluster_id, node.node_id)
+    if is_misrouted and not for_controller:
+        return ApiVersionsResponse(error_code=ErrorCode.REBOOTSTRAP_REQUIRED)
     node.telemetry.remember_software(context.connection_id, request.client_software_name, request.client_software_version)
     return ApiVersionsResponse(
-        api_keys=announced_versions(for_controller=is_for_controller(node.settings, context), has_telemetry=node.telemetry.is_receiving),
+        api_keys=announced_versions(for_controller=for_controller, has_telemetry=node.telemetry.is_receiving),
         supported_features=[
             SupportedFeatureKey(name=name, min_version=levels.minimum, max_version=levels.maximum)
             for name, levels in SUPPORTED_FEATURES.items()

@@ -2,6 +2,8 @@
 
 With transaction version 2 (request version 5 and later), the producer does not send AddOffsetsToTxn, so this handler adds the offsets
 partition. For older producers it verifies that the partition was added, so that a fenced producer's late commit is not written (KIP-890).
+
+Version 6: topics are identified by id, and GROUP_ID_NOT_FOUND and STALE_MEMBER_EPOCH are returned as such (KIP-1319).
 """
 
 from __future__ import annotations
@@ -10,6 +12,7 @@ from typing import TYPE_CHECKING, Final, cast
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused
+from odradek.base.identifiers import Uuid
 from odradek.broker.handlers.add_offsets_to_txn import add_offsets_partition
 from odradek.broker.handlers.group_asking import caller_of
 from odradek.broker.requests.context import RequestContext
@@ -17,6 +20,7 @@ from odradek.config.broker.log_settings import TRANSACTION_PARTITION_VERIFICATIO
 from odradek.controller.topic_names import GROUP_METADATA_TOPIC
 from odradek.coordinator.group.offsets.commit_request import NotedOffsets
 from odradek.coordinator.transaction.transaction import EPOCH_BUMP_VERSION
+from odradek.protocol.field_versions import TXN_OFFSET_COMMIT_TOPIC_ID_SINCE
 from odradek.protocol.messages.txn_offset_commit import (
     TxnOffsetCommitRequest,
     TxnOffsetCommitRequestTopic,
@@ -33,29 +37,41 @@ ABORTABLE_VERSION_MIN: Final = 4
 # Older clients get COORDINATOR_NOT_AVAILABLE instead of COORDINATOR_LOAD_IN_PROGRESS.
 LOAD_IN_PROGRESS_VERSION_MIN: Final = 2
 
+# A topic's name and id, and a partition index.
+_Partition = tuple[str, Uuid, int]
+
 
 async def handle(node: Node, request: TxnOffsetCommitRequest, context: RequestContext) -> TxnOffsetCommitResponse:
     """Return an error code for each partition."""
-    partitions = [(topic.name, it.partition_index) for topic in request.topics for it in topic.partitions]
-    codes = {partition: ErrorCode.UNKNOWN_TOPIC_OR_PARTITION for partition in partitions if node.image.topics.partition(*partition) is None}
-    known = [
-        TxnOffsetCommitRequestTopic(topic.name, existing)
-        for topic in request.topics
-        if (existing := [it for it in topic.partitions if (topic.name, it.partition_index) not in codes])
-    ]
+    has_topic_ids = context.api_version >= TXN_OFFSET_COMMIT_TOPIC_ID_SINCE
+    codes: dict[_Partition, ErrorCode] = {}
+    known: list[TxnOffsetCommitRequestTopic] = []
+    for topic in request.topics:
+        found = node.image.topics.by_id.get(topic.topic_id) if has_topic_ids else node.image.topics.by_name.get(topic.name)
+        if found is not None:
+            topic.name, topic.topic_id = found.name, found.id
+        code = ErrorCode.UNKNOWN_TOPIC_ID if has_topic_ids and found is None else ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+        existing = []
+        for partition in topic.partitions:
+            if found is not None and partition.partition_index in found.partitions:
+                existing.append(partition)
+            else:
+                codes[topic.name, topic.topic_id, partition.partition_index] = code
+        if existing:
+            known.append(TxnOffsetCommitRequestTopic(topic.name, topic.topic_id, existing))
     if known:
         request.topics = known
         codes.update(await _commit(node, request, context))
     # The partitions that do not exist come first.
-    by_topic: dict[str, TxnOffsetCommitResponseTopic] = {}
-    for (topic, index), code in codes.items():
-        result = by_topic.setdefault(topic, TxnOffsetCommitResponseTopic(topic, []))
+    by_topic: dict[tuple[str, Uuid], TxnOffsetCommitResponseTopic] = {}
+    for (name, topic_id, index), code in codes.items():
+        result = by_topic.setdefault((name, topic_id), TxnOffsetCommitResponseTopic(name, topic_id, []))
         result.partitions.append(TxnOffsetCommitResponsePartition(index, code))
     return TxnOffsetCommitResponse(topics=list(by_topic.values()))
 
 
-async def _commit(node: Node, request: TxnOffsetCommitRequest, context: RequestContext) -> dict[tuple[str, int], ErrorCode]:
-    partitions = [(topic.name, it.partition_index) for topic in request.topics for it in topic.partitions]
+async def _commit(node: Node, request: TxnOffsetCommitRequest, context: RequestContext) -> dict[_Partition, ErrorCode]:
+    partitions = [(topic.name, topic.topic_id, it.partition_index) for topic in request.topics for it in topic.partitions]
     if not request.group_id:
         return dict.fromkeys(partitions, ErrorCode.INVALID_GROUP_ID)
     await node.auto_topics.ensure(GROUP_METADATA_TOPIC, context)

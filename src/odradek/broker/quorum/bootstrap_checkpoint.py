@@ -1,4 +1,8 @@
-"""`bootstrap.checkpoint`, which formatting writes to a log directory: the initial metadata records of a new cluster."""
+"""The initial metadata records of a new cluster.
+
+Formatting writes them to `bootstrap.checkpoint`, which every release of Apache Kafka reads. Kafka's own tool has written them to the
+snapshot at 0-0 since 4.4 (KIP-1170), and that snapshot takes precedence.
+"""
 
 from __future__ import annotations
 
@@ -7,7 +11,8 @@ from collections.abc import Sequence
 from odradek.controller.activation import bootstrap_records
 from odradek.metadata.feature_levels import METADATA_VERSION_LATEST
 from odradek.metadata.record_codec import MetadataRecord, decode_metadata_record, encode_metadata_record
-from odradek.raft.snapshot_files import encode_snapshot, read_snapshot
+from odradek.raft.metadata_log import metadata_log_directory
+from odradek.raft.snapshot_files import BOOTSTRAP_SNAPSHOT, encode_snapshot, read_snapshot, snapshot_name
 from odradek.storage.files.filesystem import FileSystem
 
 BOOTSTRAP_CHECKPOINT = "bootstrap.checkpoint"
@@ -21,12 +26,20 @@ def write_bootstrap(filesystem: FileSystem, directory: str, records: Sequence[Me
 
 
 def read_bootstrap(filesystem: FileSystem, directory: str) -> list[MetadataRecord]:
-    """Read the bootstrap records. Without a file, returns those for the latest metadata version.
+    """Read the bootstrap records. Without any, returns those for the latest metadata version.
 
     Raises:
         CorruptRecords: the file is damaged.
     """
-    path = f"{directory}/{BOOTSTRAP_CHECKPOINT}"
-    if not filesystem.exists(path):
-        return list(bootstrap_records(METADATA_VERSION_LATEST))
-    return [decode_metadata_record(value) for value in read_snapshot(filesystem.read_bytes(path)).values]
+    values = read_bootstrap_values(filesystem, directory)
+    if not values:
+        return bootstrap_records(METADATA_VERSION_LATEST)
+    return [decode_metadata_record(value) for value in values]
+
+
+def read_bootstrap_values(filesystem: FileSystem, directory: str) -> Sequence[bytes]:
+    """Like `read_bootstrap`, but the records stay encoded and have no default."""
+    for path in (f"{metadata_log_directory(directory)}/{snapshot_name(BOOTSTRAP_SNAPSHOT)}", f"{directory}/{BOOTSTRAP_CHECKPOINT}"):
+        if filesystem.exists(path) and (values := read_snapshot(filesystem.read_bytes(path)).values):
+            return values
+    return ()

@@ -1,12 +1,15 @@
 """Reads committed metadata from the log and its snapshots into the controller, and publishes it to the node.
 
 This is all that a standby controller does. The active controller has applied its records before they are committed, and only publishes.
+
+A node stops if the cluster has a feature level that it does not support, before it can serve, write a snapshot or become active.
 """
 
 from __future__ import annotations
 
 from dataclasses import replace
 
+from odradek.base.errors import CorruptRecords
 from odradek.broker.quorum.decision_gate import serve_others
 from odradek.broker.quorum.metadata_publisher import MetadataPublisher
 from odradek.broker.quorum.raft_driver import RaftDriver
@@ -14,6 +17,7 @@ from odradek.broker.quorum.snapshot_writer import SnapshotWriter
 from odradek.broker.quorum.stored_quorum import snapshot_to_load
 from odradek.controller.controller import Controller, MetadataUpdate
 from odradek.metadata.delta import MetadataDelta
+from odradek.metadata.feature_levels import KRAFT_VERSION, require_supported
 from odradek.metadata.image import EMPTY_IMAGE
 from odradek.metadata.record_codec import decode_metadata_records
 from odradek.metadata.snapshot_replay import SnapshotReplay
@@ -44,6 +48,7 @@ class CommittedMetadata:
         """Load the newest snapshot, replay the log up to the high watermark, and publish the result."""
         while not await self._try_to_load():
             pass
+        self._require_supported_levels()
         self._installed_count = self._raft.installed_count
         self._snapshots.on_start()
         image = self._controller.image
@@ -71,7 +76,11 @@ class CommittedMetadata:
         for first in range(0, len(snapshot.values), SLICE_RECORDS_MAX):
             if first > 0:
                 await serve_others()
-            replay.feed(snapshot.values[first : first + SLICE_RECORDS_MAX])
+            try:
+                replay.feed(snapshot.values[first : first + SLICE_RECORDS_MAX])
+            except CorruptRecords:
+                require_supported(replay.delta.features.apply().levels())
+                raise
         self._controller.load_snapshot(replay.delta.apply(end_offset - 1, epoch, snapshot.last_contained_log_timestamp_ms))
         return end_offset
 
@@ -84,6 +93,7 @@ class CommittedMetadata:
             if self._replay_slice(publishes=True):
                 break
             await serve_others()
+        self._require_supported_levels()
         self.write_snapshot_when_due()
 
     def _replay_slice(self, *, publishes: bool) -> bool:
@@ -117,9 +127,14 @@ class CommittedMetadata:
         self._publisher.publish(update.delta, image)
 
     def _replay(self, batch: ReadBatch) -> MetadataUpdate:
-        return self._controller.replay(
-            decode_metadata_records(batch.values),
-            base_offset=batch.base_offset,
-            epoch=batch.epoch,
-            append_time_ms=batch.max_timestamp_ms,
-        )
+        try:
+            records = decode_metadata_records(batch.values)
+        except CorruptRecords:
+            # A newer level is the better explanation of an unknown record.
+            self._require_supported_levels()
+            raise
+        return self._controller.replay(records, base_offset=batch.base_offset, epoch=batch.epoch, append_time_ms=batch.max_timestamp_ms)
+
+    def _require_supported_levels(self) -> None:
+        """Only the latest levels count, because the log may have a level that was downgraded later."""
+        require_supported(self._controller.image.features.levels() | {KRAFT_VERSION: self._raft.node.kraft_version})

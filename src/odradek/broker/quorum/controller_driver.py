@@ -25,6 +25,7 @@ from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
 from concurrent.futures import Executor
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, cast
 
@@ -45,6 +46,7 @@ from odradek.broker.quorum.staged_decision import StagedDecision
 from odradek.broker.quorum.wait_log import Waits
 from odradek.controller import elections, features
 from odradek.controller.controller import Controller, MetadataUpdate, Situation
+from odradek.controller.controller_registrations import QuorumPresence
 from odradek.controller.new_history import new_history_records, required_generation
 from odradek.metadata.record_codec import MetadataRecord, encode_metadata_records
 from odradek.protocol import api_keys
@@ -103,6 +105,7 @@ class ControllerDriver:
         self._bootstrap = bootstrap
         self._restored_generation = restored_generation
         self._clock = clock
+        self._silence_ms_max = times.broker_session_timeout_ms
         self._schedule = ControllerSchedule(times, raft.node.is_followed, clock.monotonic_ms())
         self._snapshots = SnapshotWriter(raft, clock, pool, snapshots)
         self._committed = CommittedMetadata(controller, raft, publisher, self._snapshots)
@@ -205,7 +208,10 @@ class ControllerDriver:
         if len(self._staged) >= STAGED_MAX:
             raise RequestRefused(ErrorCode.REQUEST_TIMED_OUT, "The controller has more requests than it can write.")
         started_ms = self._clock.monotonic_ms()
-        decision = self._controller.decide(message, self._situation(api_version, principal))
+        situation = self._situation(api_version, principal)
+        if message.API_KEY == api_keys.UPDATE_FEATURES:
+            situation = replace(situation, presence=self._presence())
+        decision = self._controller.decide(message, situation)
         if self._raises_kraft_version(message, decision.response):
             await self._raft.upgrade()
             self._committed.publish(MetadataUpdate(self._publisher.image, None))
@@ -335,6 +341,16 @@ class ControllerDriver:
             wall_ms=self._clock.now_ms(),
             principal=principal,
         )
+
+    def _presence(self) -> QuorumPresence:
+        """Observers fetch only from the leader, so their silence counts from this node's election."""
+        silent_since_ms = self._clock.monotonic_ms() - self._silence_ms_max
+        silent_ids = {
+            node_id
+            for node_id in self._controller.image.cluster.controllers
+            if max(self._raft.heard_at_ms.get(node_id, silent_since_ms), self._raft.leading_since_ms) <= silent_since_ms
+        }
+        return QuorumPresence(frozenset(self._raft.node.voters.by_node_id), silent_ids - {self._raft.node.leader_id})
 
     def _stage(
         self, records: Sequence[MetadataRecord], *, is_atomic: bool = True, is_rest: bool = False, request: Message | None = None

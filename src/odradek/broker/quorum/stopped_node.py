@@ -7,6 +7,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 
 from odradek.base.errors import CorruptRecords
+from odradek.broker.quorum.stored_levels import require_supported_levels
 from odradek.metadata.delta import MetadataDelta
 from odradek.metadata.image import EMPTY_IMAGE, MetadataImage
 from odradek.metadata.record_codec import decode_metadata_records
@@ -46,7 +47,14 @@ class StoredMetadata:
 
 
 def read_stored_metadata(filesystem: FileSystem, log_directory: str) -> StoredMetadata:
-    """Raises CorruptRecords if the newest snapshot is damaged, and OSError if a file is unreadable."""
+    """Read the newest snapshot and the log after it.
+
+    Raises:
+        StartRefused: a newer release wrote the metadata, whose records would be taken for damage.
+        CorruptRecords: the newest snapshot is damaged.
+        OSError: a file is unreadable.
+    """
+    require_supported_levels(filesystem, log_directory)
     directory = metadata_log_directory(log_directory)
     image, quorum = EMPTY_IMAGE, QuorumHistory()
     if snapshots := list_snapshots(filesystem, directory):

@@ -23,6 +23,6 @@ def quorum_history(metadata_log: MetadataLog) -> QuorumHistory:
 
 
 def snapshot_to_load(metadata_log: MetadataLog) -> tuple[SnapshotId, Snapshot] | None:
-    """Return the newest snapshot, unless it is the bootstrap snapshot, which holds only the initial voters."""
+    """Return the newest snapshot, unless it is the bootstrap snapshot, whose records are not part of the log yet."""
     newest = metadata_log.newest_snapshot()
     return None if newest is None or newest == BOOTSTRAP_SNAPSHOT else (newest, metadata_log.read_snapshot(newest))

@@ -80,7 +80,7 @@ ECHOES_BY_MODULE: Final[Mapping[str, tuple[Echo, ...]]] = {
         ),
     ),
     "offset_commit": (_offset_topic("OffsetCommit", ("name", "topic_id")),),
-    "txn_offset_commit": (_offset_topic("TxnOffsetCommit"),),
+    "txn_offset_commit": (_offset_topic("TxnOffsetCommit", ("name", "topic_id")),),
     "offset_delete": (),
     "describe_groups": (Echo(source="groups", target="groups", item="DescribedGroup", fields=("group_id",), message_version_min=6),),
     "consumer_group_describe": (_groups("group_ids", "groups", "DescribedGroup"),),

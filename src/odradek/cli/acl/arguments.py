@@ -17,7 +17,7 @@ from odradek.cli.output.table import TABLE, json_lines
 from odradek.cli.problems import CommandFailed
 from odradek.client.errors import Refused
 from odradek.security.acl import CLUSTER_NAME, WILDCARD, Acl, AclOperation, PatternType, ResourceKind
-from odradek.security.host import host_text
+from odradek.security.host import host_pattern_text
 from odradek.security.sentences import sentence
 
 KINDS: Final[Mapping[str, ResourceKind]] = {
@@ -51,7 +51,7 @@ def add_who_arguments(parser: argparse.ArgumentParser, *, is_required: bool) -> 
     names = parser.add_mutually_exclusive_group(required=is_required)
     names.add_argument("--user", dest="principal", type=_user, metavar="NAME", help="the user; '*' means all users")
     names.add_argument("--principal", type=acl_principal, metavar="TYPE:NAME", help="a principal of a type other than User")
-    parser.add_argument("--host", type=acl_host, metavar="ADDRESS", help="only from this IP address")
+    parser.add_argument("--host", type=acl_host, metavar="ADDRESS", help="only from this IP address or CIDR range")
 
 
 def add_action_arguments(parser: argparse.ArgumentParser) -> None:
@@ -106,7 +106,7 @@ def acl_principal(text: str) -> str:
 
 def acl_host(text: str) -> str:
     try:
-        return text if text == WILDCARD else host_text(text)
+        return text if text == WILDCARD else host_pattern_text(text)
     except Misuse as error:
         raise argparse.ArgumentTypeError(f"{error}; ACLs match IP addresses, not host names") from error
 

@@ -72,9 +72,9 @@ async def measure(plan: Plan, ready: Ready, tell: Tell, stopped: asyncio.Event) 
     return await _WORKS[plan.work](plan, ready, tell, stopped)
 
 
-def random_letters(size: int) -> Iterator[bytes]:
+def random_letters(size: int, rng: random.Random | None = None) -> Iterator[bytes]:
     """Return an endless series of values of `size` random letters. The letters are generated now, so that no measurement includes that."""
-    letters = "".join(random.choices(string.ascii_uppercase, k=LETTERS + size)).encode()
+    letters = "".join((rng or random).choices(string.ascii_uppercase, k=LETTERS + size)).encode()
 
     def values() -> Iterator[bytes]:
         offset = 0

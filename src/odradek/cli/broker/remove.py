@@ -1,5 +1,5 @@
-"""`odradek broker remove`: unregisters a decommissioned broker and removes it from the quorum (`kafka-cluster unregister`,
-`kafka-metadata-quorum remove-controller`).
+"""`odradek broker remove`: removes a decommissioned node from the quorum, and unregisters its broker and its controller
+(`kafka-metadata-quorum remove-controller --unregister`, `kafka-cluster unregister`).
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ from odradek.cli.cluster.replica_moves import as_command_failure
 from odradek.cli.common.cluster_command import Report, add_change_arguments, add_cluster_arguments, change, is_wanted, not_wanted
 from odradek.cli.output.table import lines_of
 from odradek.cli.problems import CommandFailed
+from odradek.cli.quorum.voters import unregister_departed_controller
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.consistent_view import agreeing_view
 from odradek.client.admin.core.cluster_calls import BrokerListing, QuorumDescription
@@ -51,6 +52,7 @@ def run(options: argparse.Namespace) -> int:
                 if broker_id in voters and broker_id not in fixed:
                     # The voter is removed first, because this command cannot be repeated for an unregistered broker.
                     await admin.remove_voter(broker_id, voters[broker_id].directory_id)
+                await unregister_departed_controller(admin, broker_id)
                 await admin.unregister_broker(broker_id)
         rows = [{"broker": broker_id, "result": "would be removed" if options.dry_run else "removed"} for broker_id in broker_ids]
         notes = [f"it is a static voter: remove {one}@... from controller.quorum.voters on the other nodes" for one in fixed]

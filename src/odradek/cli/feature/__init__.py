@@ -15,7 +15,7 @@ COMMAND: Final = Entry(
         "set": Entry(
             "change feature levels, for example after an upgrade",
             "odradek.cli.feature.set",
-            examples=("odradek feature set kraft.version=1 --dry-run", "odradek feature set metadata.version=30 --yes"),
+            examples=("odradek feature set kraft.version=1 --dry-run", "odradek feature set metadata.version=33 share.version=2 --yes"),
         ),
     },
 )

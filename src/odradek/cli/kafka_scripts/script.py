@@ -7,10 +7,10 @@ from collections.abc import Callable, Sequence
 from importlib import import_module
 from typing import Final, NamedTuple, cast, final
 
+from odradek.base.kafka_version import KAFKA_VERSION
 from odradek.cli.entry import Entry
 from odradek.cli.kafka_scripts.common.script_options import HELP, VERSION, OptionMistake, Options, OptionTable
 
-KAFKA_VERSION: Final = "4.3.1"
 # The exit code of every usage error and failure. As in Kafka's scripts, only the output distinguishes them.
 FAILED: Final = 1
 PREFIX: Final = "kafka-"

@@ -25,6 +25,7 @@ from odradek.client.admin.core.cluster_calls import ClusterListing, QuorumDescri
 from odradek.client.connection.core.address import Address
 from odradek.client.errors import ClientError, OperationTimedOut
 from odradek.config.settings import Settings
+from odradek.metadata.feature_levels import require_supported
 from odradek.net.loopback import is_loopback
 from odradek.storage.directories.meta_properties import read_meta_properties
 from odradek.storage.files.filesystem import RealFileSystem
@@ -54,11 +55,14 @@ def ask_cluster(addresses: Sequence[Address], login: Mapping[str, str], own: Add
 
     Raises:
         CommandFailed: the cluster is unreachable, or other machines cannot reach its controllers.
+        StartRefused: the cluster has a feature level that this release does not support.
     """
     names = ", ".join(map(str, addresses))
 
     async def ask(admin: AdminClient) -> Invitation:
         listing = await admin.describe_cluster()
+        features = await admin.features.describe()
+        require_supported({name: feature.level for name, feature in features.by_name.items()}, f"the cluster at {names}")
         try:
             return invitation(listing, await admin.describe_quorum(), own)
         except OperationTimedOut as error:

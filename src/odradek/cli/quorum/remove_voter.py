@@ -7,7 +7,7 @@ import argparse
 from odradek.cli.cluster.status import SILENT_MS_MIN
 from odradek.cli.common.cluster_command import Report, add_change_arguments, add_cluster_arguments, change, is_wanted, not_wanted
 from odradek.cli.problems import CommandFailed
-from odradek.cli.quorum.voters import changed, node_number, refuse_fixed_voters, refused
+from odradek.cli.quorum.voters import changed, node_number, refuse_fixed_voters, refused, unregister_departed_controller
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.errors import Refused
 
@@ -43,6 +43,8 @@ def run(options: argparse.Namespace) -> int:
             # It may rejoin automatically (`controller.quorum.auto.join.enable`), and the next node that joins promotes all running
             # controllers.
             done.notes.append(f"node {node_id} is still running and may become a voter again: stop it to prevent that")
+        else:
+            await unregister_departed_controller(admin, node_id)
         return done
 
     return change(options, effect)

@@ -1,4 +1,4 @@
-"""Helpers shared by `add-voter` and `remove-voter`."""
+"""Helpers shared by `add-voter`, `remove-voter` and `broker remove`."""
 
 from __future__ import annotations
 
@@ -10,8 +10,10 @@ from odradek.base.identifiers import ZERO_UUID
 from odradek.cli.common.cluster_command import Report, failed
 from odradek.cli.output.table import lines_of
 from odradek.cli.problems import CommandFailed
+from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.core.cluster_calls import QuorumDescription
 from odradek.client.errors import Refused
+from odradek.metadata.feature_levels import CONTROLLER_UNREGISTRATION_SINCE, METADATA_VERSION
 
 NODE_ID_MAX: Final = 2**31 - 1
 _HELP_BY_CODE: Final = {ErrorCode.REQUEST_TIMED_OUT: "the change may still complete: check `odradek quorum describe` before retrying"}
@@ -28,6 +30,22 @@ def refuse_fixed_voters(quorum: QuorumDescription) -> None:
             "the voters of this cluster are fixed by controller.quorum.voters",
             help_line="`odradek feature set kraft.version=1` enables dynamic voters; this cannot be undone",
         )
+
+
+async def unregister_departed_controller(admin: AdminClient, node_id: int) -> None:
+    """Remove the controller registration of a stopped node, if it has one and the cluster can remove it.
+
+    Below metadata.version 4.4-IV2 it stays. It then blocks no feature upgrade, and the upgrade to that level removes it if it is outdated.
+    """
+    # The level is checked first, because an older controller behind a newer broker would not understand the request.
+    metadata_version = (await admin.features.describe()).by_name.get(METADATA_VERSION)
+    if metadata_version is None or metadata_version.level < CONTROLLER_UNREGISTRATION_SINCE:
+        return
+    try:
+        await admin.unregister_controller(node_id)
+    except Refused as error:
+        if error.code != ErrorCode.CONTROLLER_ID_NOT_REGISTERED:
+            raise
 
 
 def node_number(text: str) -> int:

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Final, NoReturn, final
 
 from odradek.broker.formatting import HARMLESS_NAMES
+from odradek.broker.quorum.stored_levels import require_supported_levels
 from odradek.cli.node.cluster_folder import CLUSTER_PROPERTIES
 from odradek.cli.problems import CommandFailed
 from odradek.raft.metadata_log import metadata_log_directory
@@ -81,6 +82,7 @@ def _checked(restore: DirectoryRestore, node_id: int | None, *, has_metadata: bo
         if restore.backup != restore.target and (directory.is_symlink() or (restore.target / relative).is_symlink()):
             raise CommandFailed(f"the node directory {relative} is a symbolic link", help_line="copy the files back, and use --in-place")
         restored_generation(filesystem, str(directory))
+        require_supported_levels(filesystem, str(directory))
         identity = read_meta_properties(filesystem, str(directory))
         assert identity is not None, "the directory was found by this file"
         if node_id not in (None, identity.node_id):

@@ -20,7 +20,7 @@ from odradek.base.errors import Misuse, ProtocolViolation
 from odradek.client.connection.core.address import Address
 from odradek.client.connection.core.cluster import Broker, Cluster, cluster_of
 from odradek.client.connection.core.keyed_call import Ask, Call, K, Outcomes, Progress, V
-from odradek.client.connection.core.negotiation import VERSION, BrokerVersions
+from odradek.client.connection.core.negotiation import UNCHECKED_VERSION_MAX, VERSION, BrokerVersions
 from odradek.protocol import apis
 from odradek.protocol.field_versions import METADATA_ALLOW_AUTO_TOPIC_CREATION_SINCE
 from odradek.protocol.headers import RequestHeader, decode_response_header, encode_request_header
@@ -156,7 +156,7 @@ class _BrokerSocket:
     def negotiate(self) -> None:
         """Fetch the broker's API versions. There is no fallback for a broker that is too old for this request (KIP-511)."""
         request = ApiVersionsRequest(client_software_name="odradek", client_software_version=VERSION)
-        response = self._exchange(request, ApiVersionsResponse, ApiVersionsRequest.VERSION_MAX)
+        response = self._exchange(request, ApiVersionsResponse, UNCHECKED_VERSION_MAX)
         assert isinstance(response, ApiVersionsResponse)
         if response.error_code != ErrorCode.NONE:
             raise NotAnswered

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 
 from odradek.base.identifiers import Uuid
-from odradek.client.admin.core.broker_calls import AlterBrokerSettings, UnregisterBroker
+from odradek.client.admin.core.broker_calls import AlterBrokerSettings, UnregisterBroker, UnregisterController
 from odradek.client.admin.core.cluster_calls import WHOLE_CLUSTER, ClusterListing, DescribeCluster, DescribeQuorum, QuorumDescription
 from odradek.client.admin.core.voter_calls import AddVoter, NewVoter, RemoveVoter
 from odradek.client.admin.operations import Operations
@@ -62,3 +62,10 @@ class ClusterOperations(Operations):
         >>> await admin.unregister_broker(7)
         """
         await self._questions.one(UnregisterBroker(), broker_id)
+
+    async def unregister_controller(self, controller_id: int) -> None:
+        """Unregister a controller. A running controller registers again. This needs metadata.version 4.4-IV2.
+
+        >>> await admin.unregister_controller(7)
+        """
+        await self._questions.one(UnregisterController(), controller_id)

@@ -142,6 +142,7 @@ class Admin(PerProcessClient[asynchronous_admin.Admin]):
     remove_voter = blocking(AdminClient.remove_voter)
     alter_broker_settings = blocking(AdminClient.alter_broker_settings)
     unregister_broker = blocking(AdminClient.unregister_broker)
+    unregister_controller = blocking(AdminClient.unregister_controller)
 
     reassign_replicas = blocking(AdminClient.reassign_replicas)
     reassignments = blocking(AdminClient.reassignments)

@@ -21,8 +21,8 @@ from odradek.base.errors import Misuse, ProtocolViolation
 from odradek.base.quick_dataclass import dataclass
 from odradek.client.connection.core.address import Address
 from odradek.client.connection.core.failover import DIRECT, Route
+from odradek.client.connection.core.negotiation import UNCHECKED_VERSION_MAX, BrokerVersions, first_release_with, version_to_ask_again
 from odradek.client.connection.core.negotiation import VERSION as VERSION
-from odradek.client.connection.core.negotiation import BrokerVersions, first_release_with, version_to_ask_again
 from odradek.client.connection.frame_receiver import SIZE_BYTES, Frame, FrameReceiver
 from odradek.client.connection.streams import SaslStreamReader
 from odradek.client.errors import ClientError, ConnectionLost, Refused, RequestTimedOut, UnsupportedByBroker
@@ -124,7 +124,7 @@ class Connection:
         asked = ApiVersionsRequest(
             client_software_name=self._identity.software_name, client_software_version=self._identity.software_version
         )
-        response = await self._negotiate_in(asked, ApiVersionsRequest.VERSION_MAX, timeout_s)
+        response = await self._negotiate_in(asked, UNCHECKED_VERSION_MAX, timeout_s)
         if response.error_code == ErrorCode.UNSUPPORTED_VERSION:
             version = version_to_ask_again(response)
             again = asked if version >= ApiVersionsRequest.FLEXIBLE_VERSION_MIN else ApiVersionsRequest()

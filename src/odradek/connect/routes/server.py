@@ -11,6 +11,7 @@ from starlette.requests import Request
 
 from odradek.base.errors import SettingError
 from odradek.base.json_value import JsonObject, JsonValue
+from odradek.base.kafka_version import KAFKA_VERSION
 from odradek.client.connection.broker_connection import VERSION
 from odradek.connect.access.rights import WRITE, Use, first_denial
 from odradek.connect.connectors.cdc.record_format import legacy_format_warning
@@ -44,8 +45,6 @@ from odradek.web.host import caller_of
 from odradek.web.json_body import parsed
 from odradek.web.refusal import HttpRefusal
 
-# REST clients check this version to detect features.
-KAFKA_VERSION: Final = "4.3.1"
 # The timeout for fetching log lines from another worker, whose host may be down.
 OTHERS_LOGS_S: Final = 5.0
 DRY_RUN_S: Final = 30.0

@@ -2467,7 +2467,14 @@ class StreamsGroupMetadataValue(Structure):
     VERSION_MAX: ClassVar[int] = 0
     FLEXIBLE_VERSION_MIN: ClassVar[int] = 0
 
-    __slots__ = ("epoch", "metadata_hash", "validated_topology_epoch", "last_assignment_configs")
+    __slots__ = (
+        "epoch",
+        "metadata_hash",
+        "validated_topology_epoch",
+        "last_assignment_configs",
+        "stored_description_topology_epoch",
+        "failed_description_topology_epoch",
+    )
 
     def __init__(
         self,
@@ -2475,11 +2482,15 @@ class StreamsGroupMetadataValue(Structure):
         metadata_hash: int = 0,
         validated_topology_epoch: int = -1,
         last_assignment_configs: list[LastAssignmentConfig] | None = FRESH,
+        stored_description_topology_epoch: int = -1,
+        failed_description_topology_epoch: int = -1,
     ) -> None:
         self.epoch = epoch
         self.metadata_hash = metadata_hash
         self.validated_topology_epoch = validated_topology_epoch
         self.last_assignment_configs = [] if last_assignment_configs is FRESH else last_assignment_configs
+        self.stored_description_topology_epoch = stored_description_topology_epoch
+        self.failed_description_topology_epoch = failed_description_topology_epoch
 
     def encode(self, out: bytearray, version: int) -> None:
         if version < 0 or version > 0:
@@ -2500,6 +2511,16 @@ class StreamsGroupMetadataValue(Structure):
                 for last_assignment_configs_element in self.last_assignment_configs or ():
                     last_assignment_configs_element.encode(value, version)
                 write_tagged_field(tagged, 1, value)
+            if self.stored_description_topology_epoch != -1:
+                count += 1
+                value = bytearray()
+                value += _LAYOUT_2.pack(self.stored_description_topology_epoch)
+                write_tagged_field(tagged, 2, value)
+            if self.failed_description_topology_epoch != -1:
+                count += 1
+                value = bytearray()
+                value += _LAYOUT_2.pack(self.failed_description_topology_epoch)
+                write_tagged_field(tagged, 3, value)
             out.append(count)
             out += tagged
         except UNENCODABLE as error:
@@ -2514,6 +2535,8 @@ class StreamsGroupMetadataValue(Structure):
             position += 12
             validated_topology_epoch: int = -1
             last_assignment_configs: list[LastAssignmentConfig] | None = []
+            stored_description_topology_epoch: int = -1
+            failed_description_topology_epoch: int = -1
             count, position = read_unsigned_varint(data, position)
             for _ in range(count):
                 tag, position, end = read_tag(data, position)
@@ -2529,11 +2552,17 @@ class StreamsGroupMetadataValue(Structure):
                         for _ in range(count_of_tag):
                             last_assignment_configs_element, position = LastAssignmentConfig.decode(data, position, version)
                             last_assignment_configs.append(last_assignment_configs_element)
+                elif tag == 2:
+                    (stored_description_topology_epoch,) = _LAYOUT_2.unpack_from(data, position)
+                    position += 4
+                elif tag == 3:
+                    (failed_description_topology_epoch,) = _LAYOUT_2.unpack_from(data, position)
+                    position += 4
                 else:
                     position = end
                 if position != end:
                     raise tag_size_mismatch(cls.__name__, tag)
-            return cls(epoch, metadata_hash, validated_topology_epoch, last_assignment_configs), position
+            return cls(epoch, metadata_hash, validated_topology_epoch, last_assignment_configs, stored_description_topology_epoch, failed_description_topology_epoch), position
         except MALFORMED as error:
             raise malformed(cls.NAME, version, error) from error
 

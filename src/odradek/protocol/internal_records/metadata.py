@@ -2035,6 +2035,45 @@ class UnregisterBrokerRecord(Structure):
             raise malformed(cls.NAME, version, error) from error
 
 
+class UnregisterControllerRecord(Structure):
+    """UnregisterControllerRecord, version 0."""
+
+    NAME: ClassVar[str] = "UnregisterControllerRecord"
+    API_KEY: ClassVar[int] = 29
+    VERSION_MIN: ClassVar[int] = 0
+    VERSION_MAX: ClassVar[int] = 0
+    FLEXIBLE_VERSION_MIN: ClassVar[int] = 0
+
+    __slots__ = ("controller_id",)
+
+    def __init__(self, controller_id: int = 0) -> None:
+        self.controller_id = controller_id
+
+    def encode(self, out: bytearray, version: int) -> None:
+        if version < 0 or version > 0:
+            raise unencodable_version(self.NAME, version)
+        try:
+            out += _LAYOUT_8.pack(self.controller_id)
+            out.append(0)
+        except UNENCODABLE as error:
+            raise unencodable(self.NAME, version, error) from error
+
+    @classmethod
+    def decode(cls, data: bytes, position: int, version: int) -> tuple[Self, int]:
+        if version < 0 or version > 0:
+            raise unknown_version(cls.NAME, version)
+        try:
+            (controller_id,) = _LAYOUT_8.unpack_from(data, position)
+            position += 4
+            if data[position]:
+                position = skip_tagged_fields(data, position)
+            else:
+                position += 1
+            return cls(controller_id), position
+        except MALFORMED as error:
+            raise malformed(cls.NAME, version, error) from error
+
+
 class UserScramCredentialRecord(Structure):
     """UserScramCredentialRecord, version 0."""
 
@@ -2156,6 +2195,7 @@ AnyRecord = (
     | TopicRecord
     | UnfenceBrokerRecord
     | UnregisterBrokerRecord
+    | UnregisterControllerRecord
     | UserScramCredentialRecord
     | ZkMigrationStateRecord
 )
@@ -2186,4 +2226,5 @@ RECORD_TYPES: Mapping[int, type[AnyRecord]] = {
     26: RemoveDelegationTokenRecord,
     27: RegisterControllerRecord,
     28: ClearElrRecord,
+    29: UnregisterControllerRecord,
 }

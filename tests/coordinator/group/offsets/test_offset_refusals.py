@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from odradek.base.error_codes import ErrorCode
-from odradek.base.identifiers import Uuid
+from odradek.base.identifiers import ZERO_UUID, Uuid
 from odradek.coordinator.group.group import Group
 from odradek.coordinator.group.offsets.commit_request import NotedOffsets
 from odradek.protocol.messages.offset_delete import (
@@ -79,19 +79,29 @@ def commit_for_what_another_has_now() -> ErrorCode:
 
 
 def transactional_commit(
-    scenario: ShardScenario, member_id: str = "", generation: int = -1, *, metadata: str = "", topic: str = "orders", partition: int = 0
+    scenario: ShardScenario,
+    member_id: str = "",
+    generation: int = -1,
+    *,
+    metadata: str = "",
+    topic: str = "orders",
+    partition: int = 0,
+    version: int = 5,
 ) -> ErrorCode:
+    known = scenario.image.topics.by_name.get(topic)
     partitions = [TxnOffsetCommitRequestPartition(partition_index=partition, committed_offset=5, committed_metadata=metadata)]
     request = TxnOffsetCommitRequest(
         transactional_id="copier",
         group_id=GROUP,
         producer_id=PRODUCER,
         producer_epoch=0,
-        generation_id=generation,
+        generation_id_or_member_epoch=generation,
         member_id=member_id,
-        topics=[TxnOffsetCommitRequestTopic(name=topic, partitions=partitions)],
+        topics=[TxnOffsetCommitRequestTopic(topic, ZERO_UUID if known is None else known.id, partitions)],
     )
-    ticket = scenario.ask(lambda ticket: scenario.shard.commit_offsets_in_transaction(ticket, request, scenario.caller(5), scenario.now))
+    ticket = scenario.ask(
+        lambda ticket: scenario.shard.commit_offsets_in_transaction(ticket, request, scenario.caller(version), scenario.now)
+    )
     response = scenario.responses[ticket]
     return response.codes[0] if isinstance(response, NotedOffsets) else scenario.code(ticket)
 
@@ -207,6 +217,18 @@ CASES = [
         "a_generation_of_an_unknown_group",
         ErrorCode.ILLEGAL_GENERATION,
         lambda: transactional_commit(GroupScenario(), "who", 1),
+    ),
+    RefusalCase(
+        "TxnOffsetCommit",
+        "a_generation_of_an_unknown_group_in_version_6",
+        ErrorCode.GROUP_ID_NOT_FOUND,
+        lambda: transactional_commit(GroupScenario(), "who", 1, version=6),
+    ),
+    RefusalCase(
+        "TxnOffsetCommit",
+        "a_past_epoch_in_version_6",
+        ErrorCode.STALE_MEMBER_EPOCH,
+        lambda: transactional_commit(shared_scenario(), "one", EPOCH, partition=3, version=6),
     ),
     RefusalCase("TxnOffsetCommit", "a_stranger", ErrorCode.UNKNOWN_MEMBER_ID, lambda: transactional_commit_of_member("stranger")),
     RefusalCase("TxnOffsetCommit", "a_past_generation", ErrorCode.ILLEGAL_GENERATION, lambda: transactional_commit_of_member(generation=0)),

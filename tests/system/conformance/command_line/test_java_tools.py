@@ -126,7 +126,7 @@ def test_features_are_finalized_at_the_levels_of_this_release(tool: RunTool) -> 
     reported = tool("org.apache.kafka.tools.FeatureCommand", ["describe"]).text
 
     levels = dict(re.findall(r"^Feature: (\S+)\s.*FinalizedVersionLevel: (\S+)", reported, re.MULTILINE))
-    assert levels["metadata.version"] == "4.3-IV0"
+    assert levels["metadata.version"] == "4.4-IV2"
     assert levels["kraft.version"] == "1"
 
 

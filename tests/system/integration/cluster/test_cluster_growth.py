@@ -7,7 +7,9 @@ from contextlib import ExitStack
 import pytest
 from confluent_kafka import Consumer, TopicPartition
 
+from odradek.broker.quorum.stopped_node import read_stored_metadata
 from odradek.cli.main import main
+from odradek.storage.files.filesystem import RealFileSystem
 from tests.support.odradek_node import free_port
 from tests.support.polling import wait_until
 from tests.system.integration.cluster.test_up_cluster import START_S_MAX, running_up
@@ -68,6 +70,10 @@ def test_two_nodes_join_at_the_same_time_and_a_lost_one_is_replaced(tmp_path, ru
         wait_until(lambda: run(first, "cluster", "status")[0]["nodes"][lost - 1]["state"], accept=lambda state: state.startswith("fenced"))
         run(first, "broker", "remove", str(lost), "--yes")
         await_redundancy(run, first, sorted({1, 2, 3, 4} - {lost}))
+        wait_until(
+            lambda: read_stored_metadata(RealFileSystem(), str(tmp_path / "first")).image.cluster.controllers,
+            accept=lambda controllers: controllers.keys() == {1, 2, 3, 4} - {lost},
+        )
 
 
 @pytest.mark.timeout(5 * START_S_MAX)

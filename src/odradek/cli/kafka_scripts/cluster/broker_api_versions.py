@@ -25,21 +25,24 @@ def run(options: Options) -> int:
     options.require(BOOTSTRAP)
 
     async def work(cluster: ClusterAccess) -> int:
-        await cluster.topics([])
-        brokers = (await cluster.ask(DescribeCluster(), [WHOLE_CLUSTER])).single().brokers
-        request = ApiVersionsRequest(client_software_name="odradek", client_software_version="1")
-        for broker in brokers.values():
-            if broker.is_fenced:
-                continue
-            response = await cluster.request(request, ApiVersionsResponse, broker_id=broker.node_id)
-            print(f"{broker.address} (id: {broker.node_id} rack: {broker.rack or 'null'} isFenced: false) -> (")
-            print(
-                ",\n".join(f"\t{line}" for line in _lines({one.api_key: (one.min_version, one.max_version) for one in response.api_keys}))
-            )
-            print(")")
+        await print_api_versions(cluster)
         return 0
 
     return on_cluster(options, work)
+
+
+async def print_api_versions(cluster: ClusterAccess) -> None:
+    await cluster.topics([])
+    brokers = (await cluster.ask(DescribeCluster(), [WHOLE_CLUSTER])).single().brokers
+    request = ApiVersionsRequest(client_software_name="odradek", client_software_version="1")
+    for broker in brokers.values():
+        if broker.is_fenced:
+            continue
+        response = await cluster.request(request, ApiVersionsResponse, broker_id=broker.node_id)
+        offered = {api.api_key: (api.min_version, api.max_version) for api in response.api_keys}
+        print(f"{broker.address} (id: {broker.node_id} rack: {broker.rack or 'null'} isFenced: false) -> (")
+        print(",\n".join(f"\t{line}" for line in _lines(offered)))
+        print(")")
 
 
 def _lines(offered: dict[int, tuple[int, int]]) -> Iterator[str]:

@@ -1,23 +1,26 @@
-"""`kafka-cluster`: prints the cluster id, lists broker endpoints and unregisters brokers (`ClusterTool`)."""
+"""`kafka-cluster`: prints the cluster id, lists broker endpoints and API versions, and unregisters nodes (`ClusterTool`)."""
 
 from __future__ import annotations
 
 from typing import Final
 
+from odradek.base.error_codes import ErrorCode
+from odradek.cli.kafka_scripts.cluster.broker_api_versions import print_api_versions
 from odradek.cli.kafka_scripts.common.cluster_access import BOOTSTRAP, ClusterAccess, on_cluster
 from odradek.cli.kafka_scripts.common.script_options import OptionMistake, Options, OptionTable
 from odradek.cli.kafka_scripts.script import Script
 from odradek.client.admin.admin_client import AdminClient
+from odradek.client.errors import Refused, UnsupportedByBroker
 
 OPTIONS: Final = OptionTable("""
 --bootstrap-server HOST:PORT,...  the brokers to connect to
 --command-config FILE  client settings, such as security.protocol
 
-after cluster-id, list-endpoints or unregister:
+after cluster-id, list-endpoints, api-versions, unregister or unregister-controller:
 --include-fenced-brokers  with list-endpoints: include fenced brokers
---id ID  with unregister: the broker to unregister
+-i, --id ID  the broker or controller to unregister
 """)
-ACTIONS: Final = ("cluster-id", "unregister", "list-endpoints")
+ACTIONS: Final = ("cluster-id", "unregister", "unregister-controller", "list-endpoints", "api-versions")
 
 
 def run(options: Options) -> int:
@@ -29,8 +32,8 @@ def run(options: Options) -> int:
         raise OptionMistake(f"invalid choice: '{action}' (choose from {choices})")
     if not options.has(BOOTSTRAP):
         raise OptionMistake("one of the arguments --bootstrap-server/-b --bootstrap-controller/-C is required")
-    broker_id = options.number("id")
-    if action == "unregister" and broker_id is None:
+    node_id = options.number("id")
+    if action.startswith("unregister") and node_id is None:
         raise OptionMistake("argument --id/-i is required")
 
     async def work(cluster: ClusterAccess) -> int:
@@ -39,12 +42,27 @@ def run(options: Options) -> int:
             print(f"Cluster ID: {(await admin.describe_cluster()).cluster_id}")
         elif action == "list-endpoints":
             await _list(admin, has_fenced=options.has("include-fenced-brokers"))
-        elif broker_id is not None:
-            await admin.unregister_broker(broker_id)
-            print(f"Broker {broker_id} is no longer registered.")
+        elif action == "api-versions":
+            await print_api_versions(cluster)
+        elif action == "unregister" and node_id is not None:
+            await admin.unregister_broker(node_id)
+            print(f"Broker {node_id} is no longer registered.")
+        elif node_id is not None:
+            await _unregister_controller(admin, node_id)
         return 0
 
     return on_cluster(options, work)
+
+
+async def _unregister_controller(admin: AdminClient, node_id: int) -> None:
+    try:
+        await admin.unregister_controller(node_id)
+    except (Refused, UnsupportedByBroker) as error:
+        if isinstance(error, Refused) and error.code != ErrorCode.UNSUPPORTED_VERSION:
+            raise
+        print("The target cluster does not support the controller unregistration API.")
+    else:
+        print(f"Controller {node_id} is no longer registered.")
 
 
 async def _list(admin: AdminClient, *, has_fenced: bool) -> None:
@@ -62,7 +80,7 @@ async def _list(admin: AdminClient, *, has_fenced: bool) -> None:
 
 SCRIPT: Final = Script(
     name="kafka-cluster",
-    summary="Prints the cluster id and the broker endpoints; unregisters brokers.",
+    summary="Prints the cluster id, the broker endpoints and their API versions; unregisters brokers and controllers.",
     options=OPTIONS,
     examples=(
         "kafka-cluster cluster-id --bootstrap-server 127.0.0.1:9092",

@@ -6,6 +6,7 @@ import sys
 from collections.abc import Mapping
 from typing import Final
 
+from odradek.base.kafka_version import KAFKA_RELEASE
 from odradek.cli.kafka_scripts.common.cluster_access import BOOTSTRAP, ClusterAccess, on_cluster
 from odradek.cli.kafka_scripts.common.feature_tables import TABLES, level_of_release, print_table
 from odradek.cli.kafka_scripts.common.kafka_wording import sentence
@@ -114,7 +115,7 @@ SCRIPT: Final = Script(
     options=OPTIONS,
     examples=(
         "kafka-features --bootstrap-server 127.0.0.1:9092 describe",
-        "kafka-features --bootstrap-server 127.0.0.1:9092 upgrade --release-version 4.3 --dry-run",
+        f"kafka-features --bootstrap-server 127.0.0.1:9092 upgrade --release-version {KAFKA_RELEASE} --dry-run",
     ),
     run=run,
 )

@@ -34,6 +34,7 @@ add-controller, remove-controller  change the voters
 --command-config FILE  with add-controller: the server.properties of the new controller
 -i, --controller-id ID  with remove-controller: its node id
 -d, --controller-directory-id ID  with remove-controller: its directory id
+--unregister  with remove-controller: also remove its registration
 --dry-run  only show what would be done
 """)
 COMMANDS: Final = ("describe", ADD_CONTROLLER, REMOVE_CONTROLLER)

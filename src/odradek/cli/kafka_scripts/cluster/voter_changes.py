@@ -67,6 +67,7 @@ def _node_id_in(given: Mapping[str, str]) -> int:
 
 def remove_controller(options: Options) -> int:
     """Remove a controller from the voters. Raises OptionMistake or ClientError."""
+    from odradek.client.admin.core.broker_calls import UnregisterController
     from odradek.client.admin.core.voter_calls import RemoveVoter
 
     for name, short in (("controller-id", "i"), ("controller-directory-id", "d")):
@@ -83,9 +84,19 @@ def remove_controller(options: Options) -> int:
     async def change(cluster: ClusterAccess) -> None:
         (await cluster.ask(RemoveVoter(directory_id), [node_id])).single()
 
-    # Kafka prints two spaces here.
-    told = f"  KRaft controller {node_id} with directory id {text}"
-    return _changed(options, change, f"DRY RUN of removing{told}", f"Removed{told}")
+    async def unregister(cluster: ClusterAccess) -> None:
+        (await cluster.ask(UnregisterController(), [node_id])).single()
+
+    controller = f"KRaft controller {node_id}"
+    voter = f"{controller} with directory id {text}"
+    exit_code = _changed(options, change, f"DRY RUN of removing {voter}", f"Removed {voter}")
+    if not options.has("unregister"):
+        return exit_code
+    if exit_code == 0:
+        exit_code = _changed(options, unregister, f"DRY RUN of unregistering {controller}", f"Unregistered {controller}")
+    if exit_code != 0:
+        print(f"To unregister the controller from the cluster, run `kafka-cluster unregister-controller --id {node_id}`.", file=sys.stderr)
+    return exit_code
 
 
 def _changed(options: Options, change: Callable[[ClusterAccess], Awaitable[None]], planned: str, done: str) -> int:

@@ -41,7 +41,7 @@ def _print_levels(release: str | None) -> None:
     metadata_version = METADATA_VERSION_LATEST if release is None else level_of_release(release)
     print(f"{METADATA_VERSION}={metadata_version} ({release or METADATA_VERSION_NAMES[metadata_version]})")
     for feature in FEATURES:
-        print(f"{feature.name}={feature.default_level if metadata_version >= feature.default_since else 0}")
+        print(f"{feature.name}={feature.default_level(metadata_version)}")
 
 
 def level_of_release(release: str) -> int:

@@ -18,10 +18,12 @@ from odradek.cli.kafka_scripts.common.script_options import OptionMistake, Optio
 from odradek.cli.kafka_scripts.groups import typed_groups
 from odradek.cli.kafka_scripts.groups.consumer_groups import known
 from odradek.cli.kafka_scripts.groups.group_descriptions import Cells, partitions_text, print_table
-from odradek.cli.kafka_scripts.groups.group_reset import reset_target, selected_partitions
+from odradek.cli.kafka_scripts.groups.group_reset import csv_lines, reset_target, selected_partitions
 from odradek.cli.kafka_scripts.script import FAILED, Script
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.core.group_description import EMPTY, SHARE
+from odradek.client.admin.core.offset_calls import Committed, CommittedByPartition
+from odradek.client.admin.core.offset_plan import ToGiven
 from odradek.client.admin.core.share_group_calls import ShareGroupDescription, ShareStart
 from odradek.client.errors import BrokerError
 
@@ -49,11 +51,15 @@ OPTIONS: Final = OptionTable("""
 --reset-offsets  set the start offsets of a group without members; the target:
 --to-earliest  the first record
 --to-latest  the end
+--to-current  the start offset
+--to-offset N  this offset
 --to-datetime TIME  the first record from 2026-01-31T12:00:00.000 on
+--from-file FILE  the output of --export, also that of kafka-consumer-groups
 --execute  set them
 --dry-run  only print them
+--export  print them as CSV
 """)
-SCENARIOS: Final = ("to-datetime", "to-earliest", "to-latest")
+SCENARIOS: Final = ("from-file", "to-current", "to-datetime", "to-earliest", "to-latest", "to-offset")
 STATES: Final = ("Stable", "Dead", "Empty")
 
 
@@ -63,7 +69,8 @@ def run(options: Options) -> int:
     if action == "delete-offsets" and not options.has("topic"):
         raise OptionMistake("Option [delete-offsets] takes the following options: [group], [topic]")
     if action == "reset-offsets":
-        typed_groups.require_one_of(options, action, ("all-topics", "topic"))
+        typed_groups.require_one_of(options, action, ("all-topics", "from-file", "topic"))
+        options.refuse_with("from-file", ["all-topics", "topic"])
         if options.value("group") is None:
             raise OptionMistake("Option [reset-offsets] takes the option: [group]")
     states = known(options.value("state"), STATES, "state")
@@ -166,17 +173,30 @@ async def _reset(admin: AdminClient, group_id: str, options: Options) -> int:
     if error is None and described.done[group_id].members:
         print(f"Share group '{group_id}' is not empty.", file=sys.stderr)
         return FAILED
-    if options.has("topic"):
+    target = reset_target(options, group_id, [group_id])
+    if isinstance(target, ToGiven):
+        partitions = list(target.offsets)
+    elif options.has("topic"):
         partitions, missing = await selected_partitions(admin, options.values("topic"))
         if missing:
             raise BrokerError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
     else:
         partitions = sorted((await admin.share_groups.starts([group_id], include_unstarted=True, require_all=True)).single())
-    offsets = (await admin.plan_offsets(reset_target(options, group_id, [group_id]), partitions, {})).offsets
+    current: CommittedByPartition = {}
+    if options.has("to-current"):
+        starts = (await admin.share_groups.starts([group_id], require_all=True)).single()
+        current = {partition: Committed(start.offset, None, "") for partition, start in starts.items()}
+    plan = await admin.plan_offsets(target, partitions, current)
+    for warning in plan.warnings:
+        print(f"warning: {warning}", file=sys.stderr)
+    offsets = plan.offsets
     if options.has("execute") and offsets:
         for failure in (await admin.share_groups.set_starts(group_id, offsets)).values():
             if failure is not None:
                 raise failure
+    if options.has("export"):
+        print(*csv_lines({group_id: offsets}), "", sep="\n")
+        return 0
     rows = [{"GROUP": group_id, "TOPIC": one.topic, "PARTITION": one.partition, "NEW-OFFSET": offset} for one, offset in offsets.items()]
     print_table({"GROUP": 15, "TOPIC": 15, "PARTITION": 10, "NEW-OFFSET": 0}, rows, growing=("GROUP", "TOPIC"))
     return 0

@@ -10,7 +10,7 @@ import time
 from collections.abc import Iterator, Sequence
 from contextlib import AbstractAsyncContextManager, nullcontext
 from functools import partial
-from itertools import count
+from itertools import count, repeat
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, final
 
@@ -34,6 +34,9 @@ OPTIONS: Final = OptionTable("""
 --payload-file FILE  or pick payloads from this file at random
 --payload-delimiter PATTERN  the payload delimiter; a newline by default
 --payload-monotonic  or 0, 1, 2, ...
+--key-distribution KIND  none, or integer keys in turn (range) or at random (random)
+--record-key-range N  the number of distinct keys
+--random-seed N  the seed of random keys and payloads; 0 by default
 --warmup-records N  exclude N records from a second summary
 --reporting-interval N  milliseconds between two lines; 5000 by default
 
@@ -60,7 +63,9 @@ def run(options: Options) -> int:
     count_wanted = _checked_count(options)
     rate = _rate(options.value("throughput") or "")
     settings = _settings(options)
-    return asyncio.run(_Test(options, count_wanted, rate, _payloads(options), settings).run())
+    rng = random.Random(options.number("random-seed") or 0)
+    keys = _keys(options, rng)
+    return asyncio.run(_Test(options, count_wanted, rate, zip(keys, _payloads(options, rng), strict=True), settings).run())
 
 
 def _checked_count(options: Options) -> int:
@@ -105,7 +110,26 @@ def _settings(options: Options) -> dict[str, str]:
     return settings
 
 
-def _payloads(options: Options) -> Iterator[bytes]:
+def _keys(options: Options, rng: random.Random) -> Iterator[bytes | None]:
+    """Return an endless iterator of keys. Raises OptionMistake."""
+    distribution = options.value("key-distribution") or "none"
+    keys_count = options.number("record-key-range")
+    if distribution not in ("none", "range", "random"):
+        raise OptionMistake(f"argument --key-distribution: invalid choice: '{distribution}' (choose from {{none,range,random}})")
+    if keys_count is None:
+        if distribution != "none":
+            raise OptionMistake("--record-key-range is required when --key-distribution is 'range' or 'random'.")
+        return repeat(None)
+    if keys_count <= 0:
+        raise OptionMistake("--record-key-range should be greater than zero.")
+    if distribution == "none":
+        raise OptionMistake("--key-distribution must be 'range' or 'random' when --record-key-range is specified.")
+    if distribution == "range":
+        return (b"%d" % (number % keys_count) for number in count())
+    return (b"%d" % rng.randrange(keys_count) for _ in count())
+
+
+def _payloads(options: Options, rng: random.Random) -> Iterator[bytes]:
     """Return an endless iterator of payloads. Raises OptionMistake if the payload file is missing or empty."""
     if options.has("payload-monotonic"):
         return (b"%d" % number for number in count())
@@ -113,7 +137,7 @@ def _payloads(options: Options) -> Iterator[bytes]:
     if name is None:
         from odradek.cli.bench.work import random_letters
 
-        return random_letters(options.number("record-size") or 0)
+        return random_letters(options.number("record-size") or 0, rng)
     print(f"Reading payloads from: {Path(name).absolute()}")
     try:
         text = Path(name).read_text(encoding="utf-8")
@@ -125,7 +149,7 @@ def _payloads(options: Options) -> Iterator[bytes]:
     if not found:
         raise OptionMistake("File does not exist or empty file provided.")
     print(f"Number of records read: {len(found)}")
-    return iter(lambda: random.choice(found), None)
+    return iter(lambda: rng.choice(found), None)
 
 
 def _rate(text: str) -> float | None:
@@ -193,11 +217,16 @@ class _Test:
     """One test run."""
 
     def __init__(
-        self, options: Options, count_wanted: int, rate: float | None, payloads: Iterator[bytes], settings: dict[str, str]
+        self,
+        options: Options,
+        count_wanted: int,
+        rate: float | None,
+        records: Iterator[tuple[bytes | None, bytes]],
+        settings: dict[str, str],
     ) -> None:
         self._topic = options.value("topic") or ""
         self._count = count_wanted
-        self._payloads = payloads
+        self._records = records
         self._settings = settings
         self._rate = rate
         self._warmup_count = options.number("warmup-records") or 0
@@ -253,11 +282,11 @@ class _Test:
     async def _send(self, producer: Producer, figures: Sequence[_Figures]) -> None:
         from odradek.client.producer.producer import BufferFull
 
-        value = next(self._payloads)
+        key, value = next(self._records)
         sent_s = time.perf_counter()
         while True:
             try:
-                delivery = producer.send(self._topic, value)
+                delivery = producer.send(self._topic, value, key=key)
                 break
             except BufferFull:
                 await producer.room()

@@ -1,4 +1,4 @@
-"""Requests that change a broker's dynamic settings or unregister it (`Admin.unregisterBroker`)."""
+"""Requests that change a broker's dynamic settings or unregister a node (`Admin.unregisterBroker`, `unregisterController`)."""
 
 from __future__ import annotations
 
@@ -17,6 +17,7 @@ from odradek.protocol.messages.incremental_alter_configs import (
     IncrementalAlterConfigsResponse,
 )
 from odradek.protocol.messages.unregister_broker import UnregisterBrokerRequest, UnregisterBrokerResponse
+from odradek.protocol.messages.unregister_controller import UnregisterControllerRequest, UnregisterControllerResponse
 
 
 @final
@@ -56,4 +57,23 @@ class UnregisterBroker:
         (broker_id,) = ask.keys
         api_result: ApiResult[int, None] = ApiResult()
         api_result.add_outcome(broker_id, response.error_code, response.error_message or None, AT_CONTROLLER)
+        return api_result
+
+
+@final
+class UnregisterController:
+    """Unregisters a controller. The key is its id."""
+
+    def __init__(self) -> None:
+        self.lookup: ControllerLookup[int] = ControllerLookup()
+
+    def asks(self, keys: Collection[int]) -> Iterator[Ask[int]]:
+        for controller_id in keys:
+            yield Ask(UnregisterControllerRequest(controller_id=controller_id), UnregisterControllerResponse, [controller_id])
+
+    def read(self, node_id: int, ask: Ask[int], response: Message) -> ApiResult[int, None]:
+        assert isinstance(response, UnregisterControllerResponse)
+        (controller_id,) = ask.keys
+        api_result: ApiResult[int, None] = ApiResult()
+        api_result.add_outcome(controller_id, response.error_code, response.error_message or None, AT_CONTROLLER)
         return api_result

@@ -7,11 +7,14 @@ from typing import Final, final
 
 from odradek import __version__
 from odradek.protocol import api_keys
+from odradek.protocol.field_versions import API_VERSIONS_CLUSTER_ID_SINCE
 from odradek.protocol.message import Message
 from odradek.protocol.messages.api_versions import ApiVersion, ApiVersionsRequest, ApiVersionsResponse, FinalizedFeatureKey
 
 # The software version that this client reports to brokers.
 VERSION: Final = __version__
+# The last ApiVersions version without the check of the cluster and node id. A newer one costs older brokers a second request.
+UNCHECKED_VERSION_MAX: Final = API_VERSIONS_CLUSTER_ID_SINCE - 1
 # By API key, the first Apache Kafka release whose brokers offer a version that this client supports, if later than 2.1.
 _FIRST_RELEASE: Final[Mapping[int, str]] = {
     api_keys.ADD_RAFT_VOTER: "3.9",
@@ -32,6 +35,7 @@ _FIRST_RELEASE: Final[Mapping[int, str]] = {
     api_keys.OFFSET_DELETE: "2.4",
     api_keys.REMOVE_RAFT_VOTER: "3.9",
     api_keys.UNREGISTER_BROKER: "2.8",
+    api_keys.UNREGISTER_CONTROLLER: "4.4",
     api_keys.UPDATE_FEATURES: "2.7",
     api_keys.WRITE_TXN_MARKERS: "2.8",
 }

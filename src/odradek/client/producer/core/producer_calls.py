@@ -17,6 +17,7 @@ from odradek.client.connection.core.lookups import CoordinatorKind, CoordinatorL
 from odradek.client.consumer.core.group_membership import GroupMembership
 from odradek.client.consumer.core.offsets import OffsetAndMetadata, as_offset
 from odradek.client.producer.core.accumulator import Identity
+from odradek.protocol.field_versions import TXN_OFFSET_COMMIT_NAME_UNTIL
 from odradek.protocol.message import Message
 from odradek.protocol.messages.add_offsets_to_txn import AddOffsetsToTxnRequest, AddOffsetsToTxnResponse
 from odradek.protocol.messages.add_partitions_to_txn import (
@@ -228,17 +229,18 @@ class CommitInTransaction:
     def asks(self, keys: Collection[str]) -> Iterator[Ask[str]]:
         for key in keys:
             group = self._groups[key]
+            version_max = TXN_OFFSET_COMMIT_NAME_UNTIL if self._is_newer else OFFSETS_ANNOUNCED_UNTIL
             request = TxnOffsetCommitRequest(
                 transactional_id=self._transactional_id,
                 group_id=key,
                 producer_id=self._identity.producer_id,
                 producer_epoch=self._identity.epoch,
-                generation_id=group.member.generation,
+                generation_id_or_member_epoch=group.member.generation,
                 member_id=group.member.member_id,
                 group_instance_id=group.member.instance_id,
                 topics=group.topics(),
             )
-            yield Ask(request, TxnOffsetCommitResponse, [key], version_max=None if self._is_newer else OFFSETS_ANNOUNCED_UNTIL)
+            yield Ask(request, TxnOffsetCommitResponse, [key], version_max=version_max)
 
     def read(self, node_id: int, ask: Ask[str], response: Message) -> ApiResult[str, None]:
         assert isinstance(response, TxnOffsetCommitResponse)

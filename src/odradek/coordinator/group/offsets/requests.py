@@ -25,6 +25,7 @@ from odradek.coordinator.group.settings import GroupSettings
 from odradek.coordinator.record import CoordinatorRecord
 from odradek.coordinator.shard import INLINE_ENTRIES_MAX, Moment, Outcome, Refusal, Ticket, Unfinished
 from odradek.metadata.image import MetadataImage
+from odradek.protocol.field_versions import TXN_OFFSET_COMMIT_TOPIC_ID_SINCE
 from odradek.protocol.messages.offset_commit import OffsetCommitRequest, OffsetCommitRequestPartition
 from odradek.protocol.messages.offset_delete import (
     OffsetDeleteRequest,
@@ -116,7 +117,7 @@ class OffsetRequests:
         outcome = Outcome(producer=(request.producer_id, request.producer_epoch))
         codes: list[ErrorCode] = []
         for topic in request.topics:
-            of = GroupTopic(request.group_id, topic.name, ZERO_UUID)
+            of = GroupTopic(request.group_id, topic.name, topic.topic_id)
             codes += [self._note(outcome, of, partition, now.wall_ms, NO_EXPIRY) for partition in topic.partitions]
         outcome.responses.append((ticket, NotedOffsets(codes)))
         return outcome
@@ -154,26 +155,24 @@ class OffsetRequests:
 
     def _refusal_of_transactional_commit(self, request: TxnOffsetCommitRequest, caller: Caller) -> ErrorCode:
         group = self._groups.get(request.group_id)
+        epoch = request.generation_id_or_member_epoch
+        version = caller.api_version
         if group is None:
-            return self._refusal_of_new_group() if request.generation_id < 0 else ErrorCode.ILLEGAL_GENERATION
-        code = group.refusal_of_commit(
-            request.member_id, request.group_instance_id, request.generation_id, is_transactional=True, version=caller.api_version
-        )
-        if code is ErrorCode.NONE:
-            code = self._refusal_of_partitions(group, request)
-        # Producers do not know STALE_MEMBER_EPOCH.
-        return ErrorCode.ILLEGAL_GENERATION if code is ErrorCode.STALE_MEMBER_EPOCH else code
+            code = self._refusal_of_new_group() if epoch < 0 else ErrorCode.GROUP_ID_NOT_FOUND
+        else:
+            code = group.refusal_of_commit(request.member_id, request.group_instance_id, epoch, is_transactional=True, version=version)
+            if code is ErrorCode.NONE:
+                code = self._refusal_of_partitions(group, request)
+        # Older producers know neither error (KIP-1319).
+        if version < TXN_OFFSET_COMMIT_TOPIC_ID_SINCE and code in (ErrorCode.GROUP_ID_NOT_FOUND, ErrorCode.STALE_MEMBER_EPOCH):
+            return ErrorCode.ILLEGAL_GENERATION
+        return code
 
     def _refusal_of_partitions(self, group: Group, request: TxnOffsetCommitRequest) -> ErrorCode:
-        """Validate the commit for each partition. A deleted topic has no id, so no member owns its partitions."""
-        topics = self._image().topics.by_name
+        epoch = request.generation_id_or_member_epoch
         for topic in request.topics:
-            known = topics.get(topic.name)
-            topic_id = ZERO_UUID if known is None else known.id
             for partition in topic.partitions:
-                code = group.refusal_of_partition_commit(
-                    request.member_id, request.generation_id, topic.name, topic_id, partition.partition_index
-                )
+                code = group.refusal_of_partition_commit(request.member_id, epoch, topic.name, topic.topic_id, partition.partition_index)
                 if code is not ErrorCode.NONE:
                     return code
         return ErrorCode.NONE
