@@ -419,3 +419,26 @@ def test_commit_counts_for_whoever_has_the_partition_since_the_epoch_it_says() -
     # What it has had since then it may still commit for in the old epoch; what it gave up it may not.
     assert group.refusal_of_partition_commit("one", old_epoch, "orders", topic, 0) is ErrorCode.NONE
     assert group.refusal_of_partition_commit("one", old_epoch, "orders", topic, 5) is ErrorCode.STALE_MEMBER_EPOCH
+
+
+def test_first_member_of_an_emptied_group_does_not_wait_for_the_assignment_interval() -> None:
+    scenario = ConsumerScenario({"orders": 2}, consumer_assignment_interval_ms=1_000)
+    first, second = Consumer(scenario, "a"), Consumer(scenario, "b")
+    first.join()
+    first.leave()
+    assert scenario.group.target_epoch == scenario.group.epoch
+
+    second.join()
+
+    assert second.holds == {"orders": {0, 1}}
+
+
+def test_group_is_assigned_again_when_a_static_member_rejoins_with_another_assignor() -> None:
+    scenario = ConsumerScenario({"orders": 2})
+    before = Consumer(scenario, "a", instance_id="one", assignor="uniform")
+    epoch = before.join().member_epoch
+    before.leave(for_a_while=True)
+
+    Consumer(scenario, "b", instance_id="one", assignor="range").join()
+
+    assert (scenario.group.epoch, scenario.group.target_epoch) == (epoch + 1, epoch + 1)

@@ -11,6 +11,7 @@ from collections.abc import Callable, Sequence
 from typing import final
 
 from odradek.coordinator.deadlines import Deadlines
+from odradek.coordinator.group.assignment_interval import NEVER_ASSIGNED
 from odradek.coordinator.group.classic.group import ClassicGroup
 from odradek.coordinator.group.classic.rebalance import ClassicRebalance
 from odradek.coordinator.group.consumer import records as consumer_records
@@ -148,6 +149,8 @@ class ConsumerSessions:
             records.append(consumer_records.regular_expression_tombstone(group.group_id, regex))
         metadata_hash = subscription_hash(names_subscribed_by(others, group.topics_by_regex), self._image())
         records.append(consumer_records.group_epoch(group.group_id, group.epoch + 1, metadata_hash))
+        if not others:
+            records.append(consumer_records.target_epoch(group.group_id, group.epoch + 1, NEVER_ASSIGNED))
 
         def refuse(late: Moment) -> Outcome:
             """The batch is too large: keep the members, and let each one expire individually."""

@@ -101,7 +101,8 @@ class ConsumerSteps:
         if work.member != work.before:
             work.records.append(consumer_records.member_subscription(work.group.group_id, work.member))
         regex_changed = self._resolve_regexes(work, now)
-        epoch = self._epoch(work, now, is_changed=names_changed or regex_changed or work.is_rebalance_due)
+        is_changed = names_changed or regex_changed or work.is_rebalance_due or _changes_assignor(work)
+        epoch = self._epoch(work, now, is_changed=is_changed)
         target_epoch, target = self._target(work, epoch, now)
         subscription_changed = names_changed or work.member.topic_regex != work.before.topic_regex
         work.member = self._reconcile(work, target_epoch, target, now, has_subscription_changed=subscription_changed)
@@ -255,6 +256,14 @@ class ConsumerSteps:
             return work.group.is_owned
         former = work.group.members[work.replaced]
         return lambda topic, index: work.group.is_owned(topic, index) and former.assignment_epoch(topic, index) is None
+
+
+def _changes_assignor(work: Working) -> bool:
+    """Whether the member's new choice changes the group's assignor. Static members can rejoin with another one."""
+    if work.member.assignor == work.before.assignor:
+        return False
+    group, default = work.group, work.settings.consumer_assignors[0]
+    return group.preferred_assignor(work.members().values(), default) != group.preferred_assignor(group.members.values(), default)
 
 
 def outcome_of(work: Working, ticket: Ticket, response: Response) -> Outcome:

@@ -14,7 +14,7 @@ from typing import Final, NamedTuple, final
 from odradek.base.error_codes import ErrorCode
 from odradek.config.broker.share_group_settings import GROUP_SHARE_MAX_SIZE
 from odradek.config.group.settings import SHARE_ASSIGNMENT_INTERVAL_MS, SHARE_HEARTBEAT_INTERVAL_MS, SHARE_SESSION_TIMEOUT_MS
-from odradek.coordinator.group.assignment_interval import is_within_interval
+from odradek.coordinator.group.assignment_interval import NEVER_ASSIGNED, is_within_interval
 from odradek.coordinator.group.caller import Caller
 from odradek.coordinator.group.consumer.subscription_hash import subscribed_ids, subscription_hash
 from odradek.coordinator.group.shard_parts import ShardParts
@@ -202,7 +202,10 @@ class ShareHeartbeat:
         self._parts.deadlines.cancel(("share session", group.group_id, member_id))
         names = _subscribed_names(member for member in group.members.values() if member.member_id != member_id)
         epoch = share_records.group_epoch(group.group_id, group.epoch + 1, subscription_hash(names, self._parts.image()))
-        return [*share_records.member_tombstones(group.group_id, member_id), epoch]
+        records = [*share_records.member_tombstones(group.group_id, member_id), epoch]
+        if len(group.members) == 1:
+            records.append(share_records.target_epoch(group.group_id, group.epoch + 1, NEVER_ASSIGNED))
+        return records
 
 
 def _updated(member: ShareMember, request: ShareGroupHeartbeatRequest, caller: Caller) -> ShareMember:
