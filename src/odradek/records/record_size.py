@@ -43,7 +43,6 @@ def check_record_sizes(body: bytes, size_max: i64, pause: Callable[[], None] | N
             return
         size = zigzag >> 1
         if size > size_max:
-            # Kafka's message, which producers show.
             raise OversizedRecord(f"Invalid record size: {size} exceeds the configured maximum record size of {size_max}.")
         position += size
         count += 1

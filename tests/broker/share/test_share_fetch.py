@@ -312,6 +312,9 @@ def test_metrics_count_the_records_in_each_state():
         f"odradek_share_dlq_pending_records{labels} 3",
         f"odradek_share_lag_records{labels} 8",
     }
+    assert any(
+        line.startswith('kafka_server_sharegroupmetrics_deadletterqueuefailedproducerequests_total{group="workers"}') for line in lines
+    )
 
 
 def test_java_console_share_consumer_reads_and_acknowledges(make):

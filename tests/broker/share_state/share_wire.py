@@ -68,13 +68,27 @@ class ShareWire:
         data = initialize.PartitionData(partition, state_epoch, start_offset)
         return self._to_state(initialize.InitializeShareGroupStateRequest, initialize.InitializeStateData, data).error_code
 
-    def read(self, leader_epoch=-1, partition=0):
-        """Return the error code, or the start offset and the batches."""
+    def _stored_epochs(self, partition):
+        """Return the state epoch and the leader epoch, or zeros if there is no state."""
+        stored = self.summary(partition)
+        return stored[:2] if isinstance(stored, tuple) else (0, 0)
+
+    def read(self, leader_epoch=None, partition=0):
+        """Return the error code, or the start offset and the batches. The leader epoch defaults to the stored one."""
+        if leader_epoch is None:
+            leader_epoch = self._stored_epochs(partition)[1]
         result = self._to_state(read.ReadShareGroupStateRequest, read.ReadStateData, read.PartitionData(partition, leader_epoch))
         batches = [(it.first_offset, it.last_offset, it.delivery_state, it.delivery_count) for it in result.state_batches]
         return result.error_code or (result.start_offset, batches)
 
-    def write(self, start_offset, *batches, state_epoch=-1, leader_epoch=-1, complete=0):
+    def write(self, start_offset, *batches, state_epoch=None, leader_epoch=None, complete=0):
+        """The epochs default to the stored ones. As a leader does, such a write first reads the state."""
+        stored_state_epoch, stored_leader_epoch = self._stored_epochs(0)
+        if state_epoch is None:
+            state_epoch = stored_state_epoch
+        if leader_epoch is None:
+            leader_epoch = stored_leader_epoch
+            self.read(leader_epoch)
         data = write.PartitionData(0, state_epoch, leader_epoch, start_offset, complete, [write.StateBatch(*it) for it in batches])
         return self._to_state(write.WriteShareGroupStateRequest, write.WriteStateData, data).error_code
 
@@ -138,14 +152,18 @@ def check_share_state(wire):
     assert wire.summary() == (3, 4, -1, -1)
     assert wire.write(0, (0, 9, AVAILABLE, 1), state_epoch=3, leader_epoch=4) == 0
     assert wire.write(2, (4, 5, ACKNOWLEDGED, 1), (6, 6, ACKNOWLEDGED, 1), (8, 11, AVAILABLE, 2)) == 0
-    assert wire.write(-1, (9, 9, ARCHIVED, 1), complete=3) == 0
+    assert wire.write(2, complete=3) == 0
+    # Delayed writes lower neither the start offset nor the count.
+    assert wire.write(2, complete=1) == wire.write(1, complete=7) == wire.write(-1, (9, 9, ARCHIVED, 1), complete=8) == 0
     assert wire.read(leader_epoch=5) == (2, [(2, 3, AVAILABLE, 1), (4, 6, ACKNOWLEDGED, 1), (7, 7, AVAILABLE, 1), (8, 11, AVAILABLE, 2)])
     assert wire.summary() == (3, 5, 2, 3)
+    assert wire.read(leader_epoch=-1) == wire.write(2, leader_epoch=-1) == ErrorCode.INVALID_REQUEST
+    assert wire.write(2, state_epoch=-1) == wire.initialize(-1, 0) == ErrorCode.INVALID_REQUEST
     assert wire.write(3, leader_epoch=4) == wire.read(leader_epoch=4) == ErrorCode.FENCED_LEADER_EPOCH
     assert wire.write(3, state_epoch=2) == wire.initialize(2, 0) == ErrorCode.FENCED_STATE_EPOCH
     assert wire.initialize(4, 1) == 0
     assert wire.summary() == (4, 0, 1, 0)
-    assert wire.read() == (1, [])
+    assert wire.read(leader_epoch=5) == (1, [])
     assert wire.delete_state() == wire.delete_state() == 0
     assert wire.read() == ErrorCode.INVALID_REQUEST
 
@@ -180,6 +198,8 @@ def check_membership(wire):
     assert wire.offsets()[0] == (2, 5)
     assert wire.alter({0: 1}) == wire.delete_offsets() == wire.delete_group() == ErrorCode.NON_EMPTY_GROUP
     assert wire.heartbeat("a", -1).member_epoch == wire.heartbeat("b", -1).member_epoch == -1
+    group = wire.describe()
+    assert (group.group_state, group.group_epoch, group.assignment_epoch) == ("Empty", 6, 6)
     assert wire.alter({0: 7, 2: 0}) == {0: 0, 2: ErrorCode.UNKNOWN_TOPIC_OR_PARTITION}
     assert wire.offsets() == {0: (7, 3), 1: (-1, -1)}
     assert wire.summary() == (6, 0, 7, 0)

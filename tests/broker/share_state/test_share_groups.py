@@ -89,6 +89,8 @@ def test_group_follows_new_partitions_and_topic_deletion(kafka):
     wire.join("a", 2)
     send(kafka.bootstrap, CreatePartitionsRequest([CreatePartitionsTopic(wire.topic, 3, None)], 10_000))
     wire.join("a", 3)
+    # With `latest`, the new partition would skip the records that arrive before its first fetch.
+    assert (wire.read(partition=1), wire.read(partition=2)) == ((-1, []), (0, []))
 
     send(kafka.bootstrap, DeleteTopicsRequest(topics=[DeleteTopicState(wire.topic)], timeout_ms=10_000))
 
@@ -118,7 +120,7 @@ def test_admin_creates_a_group_by_setting_its_offsets(kafka):
     with Admin(kafka.bootstrap) as admin:
         assert admin.share_groups.set_starts("workers", {TopicPartition(wire.topic, 0): 4}) == {TopicPartition(wire.topic, 0): None}
     assert wire.join("a", 2)
-    assert wire.offsets() == {0: (4, 6), 1: (-1, -1)}
+    assert wire.offsets() == {0: (4, 6), 1: (0, 0)}
 
 
 def test_topic_acls_apply_to_membership_and_offsets():

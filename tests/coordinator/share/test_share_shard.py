@@ -106,6 +106,14 @@ def test_delayed_write_does_not_lower_the_start_offset():
     assert coordinator.states()[0][1:3] == (8, (StateBatch(8, 9, 0, 1),))
 
 
+def test_delayed_write_does_not_lower_the_count_of_complete_records():
+    coordinator = initialized()
+    for count in (5, 2):
+        coordinator.apply(coordinator.shard.write(1, KEYS[0], StateUpdate(-1, -1, 0, count, ()), coordinator.now))
+
+    assert coordinator.states()[0].delivery_complete_count == 5
+
+
 def test_topic_deleted_while_unloaded_loses_its_state():
     assert len(Coordinator(initialized().log, image=EMPTY_IMAGE).shard) == 0
 

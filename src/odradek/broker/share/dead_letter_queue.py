@@ -1,7 +1,8 @@
 """Writes rejected and exhausted records to a share group's dead letter queue (DLQ), with the settings and headers of KIP-1191.
 
 A record is archived only after its DLQ record is acknowledged by all in-sync replicas. A failover in between writes it again, so the DLQ
-can contain duplicates.
+can contain duplicates. Apache Kafka archives a record whose DLQ write fails; here it keeps waiting. The DLQ also works with
+`share.version` 1, because releases had it before Kafka did.
 
 The broker produces with its own principal. It therefore writes only to a topic whose name has the configured prefix and that has opted in
 with `errors.deadletterqueue.group.enable`. `handlers/guard.py` authorizes the user who sets the topic or enables copying.
@@ -28,7 +29,7 @@ from odradek.config.broker.share_group_settings import (
     ERRORS_DEADLETTERQUEUE_AUTO_CREATE_TOPICS_ENABLE,
     ERRORS_DEADLETTERQUEUE_TOPIC_NAME_PREFIX,
 )
-from odradek.config.topic.table import ERRORS_DEADLETTERQUEUE_GROUP_ENABLE, MAX_MESSAGE_BYTES, topic_values
+from odradek.config.topic.table import ERRORS_DEADLETTERQUEUE_GROUP_ENABLE, MAX_MESSAGE_BYTES, MESSAGE_TIMESTAMP_TYPE, topic_values
 from odradek.metadata.partition_registration import NO_LEADER
 from odradek.metadata.topics import TopicImage
 from odradek.net.output import FileRange
@@ -84,6 +85,16 @@ class DeadLetterQueue:
         Raises:
             DeadLetterFailure: the topic cannot be used, or a read or the write has failed.
         """
+        counts = self._parts.counts
+        label = counts.label_of(self._group_id)
+        counts.dead_letter_writes[label] += 1
+        try:
+            return await self._write(waiting)
+        except DeadLetterFailure:
+            counts.failed_dead_letter_writes[label] += 1
+            raise
+
+    async def _write(self, waiting: Sequence[Run]) -> list[Run]:
         topic, bytes_max = await self._topic()
         run_by_offset = dict(_first_offsets(waiting))
         originals = await self._originals(list(run_by_offset)) if self._rules.copies_dead_letters else None
@@ -132,6 +143,7 @@ class DeadLetterQueue:
         node = self._parts.node
         topic = automatic_topic(node.settings, name, len(node.metadata.image.cluster.brokers))
         topic.configs.append(CreatableTopicConfig(ERRORS_DEADLETTERQUEUE_GROUP_ENABLE.name, "true"))
+        topic.configs.append(CreatableTopicConfig(MESSAGE_TIMESTAMP_TYPE.name, "CreateTime"))
         try:
             response = await self._parts.controller.decide(CreateTopicsRequest(topics=[topic]), CreateTopicsRequest.VERSION_MAX)
         except RequestRefused as error:
@@ -206,7 +218,8 @@ class DeadLetterQueue:
             raise DeadLetterFailure(f"the write to {topic.name}-{index} failed with {error_entry(code).code.name}")
 
     def _report(self, records: list[Record]) -> None:
-        self._parts.counts.dead_letters += len(records)
+        counts = self._parts.counts
+        counts.dead_letters[counts.label_of(self._group_id)] += len(records)
         not_copied = [record.headers[-1].value or b"" for record in records if record.headers[-1].key == NOT_COPIED_HEADER]
         if not_copied:
             extra = {"group": self._group_id, "partition": str(self._source.topic_partition), "reason": not_copied[0].decode()}

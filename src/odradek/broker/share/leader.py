@@ -197,7 +197,14 @@ class SharePartitionLeader:
         offset = self._truncation_since(summary.leader_epoch)
         if offset is None or summary.start_offset == UNSET:
             return ()
-        stored = await persister.read(key, UNSET)
+        try:
+            # Reading with the stored leader epoch changes nothing.
+            stored = await persister.read(key, summary.leader_epoch)
+        except RequestRefused as refused:
+            if refused.code != ErrorCode.FENCED_LEADER_EPOCH:
+                raise
+            # Either the offsets were just reset, which Apache Kafka reports as leader epoch 0, or the next read is fenced too.
+            return ()
         end_offset = stored.batches[-1].last_offset + 1 if stored.batches else stored.start_offset
         if end_offset <= offset:
             return ()
@@ -410,7 +417,6 @@ class SharePartitionLeader:
                     self._store([run for it in written for run in state.on_dead_lettered(it.first_offset, it.last_offset)])
             pause_ms, self._dead_letter_problem = 0, ""
         except DeadLetterFailure as failure:
-            self._parts.counts.failed_dead_letter_writes += 1
             if str(failure) != self._dead_letter_problem:
                 self._dead_letter_problem = str(failure)
                 extra = {"group": self.key.group_id, "partition": str(self.partition.topic_partition), "reason": str(failure)}

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from typing import Final
 
 from odradek.base.prometheus import COUNTER, Family, Metric, Value, escaped
@@ -13,6 +13,7 @@ from odradek.broker.share.leaders import SharePartitionLeaders
 
 BY_PARTITION: Final = ("group", "topic", "partition")
 _PARTITION: Final = "kafka_server_sharepartitionmetrics_"
+_DLQ: Final = "kafka_server_sharegroupmetrics_deadletterqueue"
 
 SESSIONS: Final = Metric("kafka_server_sharesessioncache_sharesessionscount", (), "Open share sessions.")
 SESSION_PARTITIONS: Final = Metric("kafka_server_sharesessioncache_sharepartitionscount", (), "Partitions in all share sessions.")
@@ -28,6 +29,9 @@ PENDING_DEAD_LETTERS: Final = Metric("odradek_share_dlq_pending_records", BY_PAR
 LAG: Final = Metric("odradek_share_lag_records", BY_PARTITION, "Offsets below the high watermark whose delivery is not complete.")
 DEAD_LETTERS: Final = Metric("odradek_share_dlq_records_total", (), "Records written to dead letter queues.", COUNTER)
 FAILED_WRITES: Final = Metric("odradek_share_dlq_failed_writes_total", (), "Failed writes to dead letter queues.", COUNTER)
+GROUP_DEAD_LETTERS: Final = Metric(f"{_DLQ}recordcount_total", ("group",), "Records written to the group's DLQ.", COUNTER)
+GROUP_WRITES: Final = Metric(f"{_DLQ}totalproducerequests_total", ("group",), "Attempts to write to the group's DLQ.", COUNTER)
+GROUP_FAILED_WRITES: Final = Metric(f"{_DLQ}failedproducerequests_total", ("group",), "Failed writes to the group's DLQ.", COUNTER)
 
 TYPE_NAMES: Final = {ACCEPT: "Accept", RELEASE: "Release", REJECT: "Reject", RENEW: "Renew"}
 
@@ -39,8 +43,11 @@ def share_families(leaders: SharePartitionLeaders) -> Iterator[Family]:
     yield SESSION_PARTITIONS, [((), sum(len(session.partitions) for session in sessions))]
     yield ACKNOWLEDGEMENTS, [((name,), counts.acknowledged[number]) for number, name in TYPE_NAMES.items()]
     yield EXPIRED_LOCKS, [((), counts.expired_locks)]
-    yield DEAD_LETTERS, [((), counts.dead_letters)]
-    yield FAILED_WRITES, [((), counts.failed_dead_letter_writes)]
+    yield DEAD_LETTERS, [((), counts.dead_letters.total())]
+    yield FAILED_WRITES, [((), counts.failed_dead_letter_writes.total())]
+    yield GROUP_DEAD_LETTERS, _by_group(counts.dead_letters)
+    yield GROUP_WRITES, _by_group(counts.dead_letter_writes)
+    yield GROUP_FAILED_WRITES, _by_group(counts.failed_dead_letter_writes)
     yield IN_FLIGHT, _each(leaders, lambda _, records: records.end_offset - records.start_offset)
     yield IN_FLIGHT_BATCHES, _each(leaders, lambda _, records: len({run.batch_offset for run in records.runs if run.batch_size}))
     yield LOCKED, _each(leaders, lambda _, records: _count(records, ACQUIRED))
@@ -50,6 +57,10 @@ def share_families(leaders: SharePartitionLeaders) -> Iterator[Family]:
         LAG,
         _each(leaders, lambda leader, records: max(leader.partition.high_watermark - records.start_offset - records.complete_count, 0)),
     )
+
+
+def _by_group(counts: Mapping[str, int]) -> list[Value]:
+    return [((escaped(group_id),), count) for group_id, count in counts.items()]
 
 
 def _count(records: InFlightRecords, state: int) -> int:

@@ -22,16 +22,23 @@ if TYPE_CHECKING:
     from odradek.config.settings import Settings
 
 RULES_CACHED_MAX: Final = 1_000
+COUNTED_GROUPS_MAX: Final = 1_000
 
 
 @dataclass(slots=True)
 class ShareCounts:
-    """Counters for the metrics. `acknowledged` counts records by acknowledgement type."""
+    """Counters for the metrics. `acknowledged` counts records by acknowledgement type. The DLQ's counters are by group id."""
 
     acknowledged: Counter[int] = field(default_factory=Counter)
     expired_locks: int = 0
-    dead_letters: int = 0
-    failed_dead_letter_writes: int = 0
+    dead_letters: Counter[str] = field(default_factory=Counter)
+    dead_letter_writes: Counter[str] = field(default_factory=Counter)
+    failed_dead_letter_writes: Counter[str] = field(default_factory=Counter)
+
+    def label_of(self, group_id: str) -> str:
+        """Return the group id under which to count. Beyond `COUNTED_GROUPS_MAX`, further groups share the empty one."""
+        is_counted = group_id in self.dead_letter_writes or len(self.dead_letter_writes) < COUNTED_GROUPS_MAX
+        return group_id if is_counted else ""
 
 
 @dataclass(slots=True, kw_only=True, eq=False)

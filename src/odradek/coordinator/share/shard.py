@@ -25,11 +25,14 @@ from odradek.coordinator.shard import ACCEPTED, Moment, Outcome, Payload, Refusa
 from odradek.coordinator.share import records as share_records
 from odradek.coordinator.share.state import UNSET, ShareKey, SharePartitionState, StateBatch, StateUpdate, combine
 from odradek.metadata.delta import MetadataDelta
+from odradek.metadata.feature_levels import SHARE_VERSION
 from odradek.metadata.image import EMPTY_IMAGE, MetadataImage
 from odradek.protocol.internal_records import share as records
 
 # Limits the work of one timer step to a few milliseconds.
 SNAPSHOTS_PER_STEP_MAX: Final = 200
+# The `share.version` from which every request must carry its epochs.
+CHECKED_EPOCHS_SINCE: Final = 2
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -90,6 +93,8 @@ class ShareShard:
 
     def initialize(self, ticket: Ticket, key: ShareKey, state_epoch: int, start_offset: int, now: Moment) -> Outcome:
         """Create the state, or replace it with an empty one that starts at `start_offset`."""
+        if refusal := self._check_request(key, state_epoch=state_epoch):
+            return Outcome.respond(ticket, refusal)
         stored = self._stored.get(key)
         if stored is not None and UNSET != state_epoch < stored.state_epoch:
             return Outcome.refusal(ticket, ErrorCode.FENCED_STATE_EPOCH)
@@ -102,7 +107,7 @@ class ShareShard:
 
     def read(self, ticket: Ticket, key: ShareKey, leader_epoch: int, now: Moment) -> Outcome:
         """Return the state. A new leader epoch is persisted first, which fences the previous leader."""
-        if refusal := self._check_leader(key, "Read", leader_epoch, UNSET):
+        if refusal := self._check_request(key, leader_epoch=leader_epoch) or self._check_leader(key, "Read", leader_epoch, UNSET):
             return Outcome.respond(ticket, refusal)
         stored = self._stored[key]
         outcome = Outcome.respond(ticket, Payload(stored.state()))
@@ -114,17 +119,21 @@ class ShareShard:
     def write(self, ticket: Ticket, key: ShareKey, update: StateUpdate, now: Moment) -> Outcome:
         """Persist an update.
 
-        Unlike in Apache Kafka, an update never lowers the start offset. A request that timed out can arrive after later ones, and would
-        otherwise cause acknowledged records to be delivered again.
+        A request that timed out can arrive after later ones. An update therefore never lowers the start offset, which would deliver
+        acknowledged records again, or the count of complete records at the same start offset, which would raise the lag.
         """
+        if refusal := self._check_request(key, leader_epoch=update.leader_epoch, state_epoch=update.state_epoch):
+            return Outcome.respond(ticket, refusal)
         if refusal := self._check_leader(key, "Write", update.leader_epoch, update.state_epoch):
             return Outcome.respond(ticket, refusal)
         stored = self._stored[key]
         if stored.leader_epoch == UNSET != update.leader_epoch:
             return Outcome.refusal(ticket, ErrorCode.FENCED_STATE_EPOCH)
         start_offset, count = update.start_offset, update.delivery_complete_count
-        if UNSET != start_offset < stored.start_offset:
+        if start_offset < stored.start_offset:
             start_offset, count = stored.start_offset, stored.delivery_complete_count
+        elif start_offset == stored.start_offset:
+            count = max(count, stored.delivery_complete_count)
         change = StateUpdate(stored.state_epoch, stored.leader_epoch, start_offset, count, combine(update.batches, start_offset))
         return Outcome([self._record(key, stored, change, now)], [(ticket, ACCEPTED)])
 
@@ -140,17 +149,27 @@ class ShareShard:
             return Outcome.respond(ticket, refusal)
         return Outcome([share_records.tombstone(key)] if key in self._stored else [], [(ticket, ACCEPTED)])
 
-    def _check_partition(self, key: ShareKey) -> Refusal | None:
+    def _check_request(self, key: ShareKey, *, leader_epoch: int = 0, state_epoch: int = 0) -> Refusal | None:
+        """Reject negative numbers. Below `share.version` 2, a broker of an earlier release may still send an epoch that is `UNSET`."""
         if key.partition < 0:
             return Refusal(ErrorCode.INVALID_REQUEST, "The partition id cannot be a negative number.")
+        if self._image.features.level(SHARE_VERSION) < CHECKED_EPOCHS_SINCE:
+            return None
+        if leader_epoch < 0:
+            return Refusal(ErrorCode.INVALID_REQUEST, "The leader epoch cannot be a negative number.")
+        if state_epoch < 0:
+            return Refusal(ErrorCode.INVALID_REQUEST, "The state epoch cannot be a negative number.")
+        return None
+
+    def _check_partition(self, key: ShareKey) -> Refusal | None:
+        if refusal := self._check_request(key):
+            return refusal
         topic = self._image.topics.by_id.get(key.topic_id)
         return Refusal(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION) if topic is None or key.partition >= len(topic.partitions) else None
 
     def _check_leader(self, key: ShareKey, operation: str, leader_epoch: int, state_epoch: int) -> Refusal | None:
         stored = self._stored.get(key)
         if stored is None:
-            if key.partition < 0:
-                return self._check_partition(key)
             return Refusal(ErrorCode.INVALID_REQUEST, f"{operation} operation on uninitialized share partition not allowed.")
         if UNSET != leader_epoch < stored.fencing_leader_epoch:
             return Refusal(ErrorCode.FENCED_LEADER_EPOCH)
@@ -214,7 +233,7 @@ class ShareShard:
             stored = self._stored[key] = _Stored(snapshot_epoch=value.snapshot_epoch, snapshot_offset=offset)
         if value.start_offset != UNSET:
             if value.start_offset < stored.start_offset:
-                # Apache Kafka can write this. Batches that the higher start offset has removed must not reappear.
+                # Apache Kafka 4.3 can write this. Batches that the higher start offset has removed must not reappear.
                 stored.batches = combine(stored.batches, stored.start_offset)
             stored.start_offset = value.start_offset
         if value.leader_epoch != UNSET:

@@ -21,9 +21,12 @@ from odradek.coordinator.group.share.group import ShareGroup, StatePartitions, d
 from odradek.coordinator.record import CoordinatorRecord
 from odradek.coordinator.shard import ACCEPTED, Moment, Outcome, Payload, Refusal, Ticket
 from odradek.coordinator.share.state import UNSET, ShareKey
+from odradek.metadata.feature_levels import SHARE_VERSION
 
 # The delay before a heartbeat retries an initialization that has failed.
 RETRY_BACKOFF_MS: Final = 1_000
+# A level of `share.version`.
+ADDED_PARTITIONS_FROM_START_SINCE: Final = 2
 
 
 @dataclass(frozen=True, slots=True, kw_only=True, eq=False)
@@ -60,6 +63,8 @@ class StateChanges:
         self._parts = parts
         self._in_flight: dict[str, StateChange] = {}
         self._retry_at_ms: dict[str, int] = {}
+        # The partitions of a newly subscribed topic whose initialization has failed. Their retry must not mistake them for added ones.
+        self._failed_first: dict[str, set[ShareKey]] = {}
 
     def in_flight(self, group_id: str, now: Moment) -> StateChange | None:
         """Return the group's unfinished change. One whose result never arrives is abandoned after the retry interval."""
@@ -73,10 +78,18 @@ class StateChanges:
     def forget(self, group_id: str) -> None:
         self._in_flight.pop(group_id, None)
         self._retry_at_ms.pop(group_id, None)
+        self._failed_first.pop(group_id, None)
 
     def initialize(self, group: ShareGroup, partitions: Partitions, epoch: int, now: Moment) -> tuple[StateChange, CoordinatorRecord]:
-        """Start to initialize newly subscribed partitions. Their leaders choose the start offsets (`share.auto.offset.reset`)."""
+        """Start to initialize newly subscribed partitions. Their leaders choose the start offsets (`share.auto.offset.reset`).
+
+        A further partition of a topic that the group has starts at 0, because `latest` would skip the records that it has received since
+        it was added. That includes partitions that an offset reset has omitted, so clusters with `share.version` 1 keep their behaviour.
+        """
         offsets = dict.fromkeys(_keys_of(group.group_id, partitions), UNSET)
+        if self._parts.image().features.level(SHARE_VERSION) >= ADDED_PARTITIONS_FROM_START_SINCE:
+            failed_first = self._failed_first.get(group.group_id, set())
+            offsets |= {key: 0 for key in offsets if key not in failed_first and _is_added(key, group.state_partitions)}
         change = StateChange(group_id=group.group_id, started_ms=now.monotonic_ms, state_epoch=epoch, start_offsets=offsets)
         self._in_flight[group.group_id] = change
         return change, self._record(group, group.state_partitions.with_initializing(partitions))
@@ -109,6 +122,7 @@ class StateChanges:
         self.forget(group.group_id)
         if failed:
             self._retry_at_ms[group.group_id] = now.monotonic_ms + RETRY_BACKOFF_MS
+            self._failed_first[group.group_id] = {key for key in failed if change.start_offsets.get(key) == UNSET}
         state = group.state_partitions
         # A topic that was deleted meanwhile is no longer initializing.
         done = _partitions_of([key for key in change.start_offsets if key not in failed and key.topic_id in state.initializing])
@@ -143,6 +157,13 @@ class StateChanges:
 
     def _record(self, group: ShareGroup, state: StatePartitions) -> CoordinatorRecord:
         return share_records.state_partitions(group.group_id, state, self._parts.image())
+
+
+def _is_added(key: ShareKey, state: StatePartitions) -> bool:
+    """Whether the group knew the topic before this partition. A retry of a topic's first initialization does not count."""
+    if key.topic_id in state.initialized:
+        return True
+    return key.topic_id in state.initializing and key.partition not in state.initializing[key.topic_id]
 
 
 def _keys_of(group_id: str, partitions: Partitions) -> list[ShareKey]:
