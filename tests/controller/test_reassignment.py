@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import pytest
+
 from odradek.base.error_codes import ErrorCode
+from odradek.metadata.feature_levels import METADATA_VERSION_LATEST
 from odradek.metadata.partition_registration import PartitionRegistration
 from odradek.protocol.messages.alter_partition import (
     AlterPartitionRequest,
@@ -24,9 +27,9 @@ from odradek.protocol.messages.list_partition_reassignments import ListPartition
 from tests.controller.a_cluster import Cluster, directory_of
 
 
-def cluster_with_orders(*replicas: int) -> Cluster:
+def cluster_with_orders(*replicas: int, metadata_version: int = METADATA_VERSION_LATEST) -> Cluster:
     """Four brokers, and `orders` with one partition on `replicas`."""
-    cluster = Cluster(1, 2, 3, 4)
+    cluster = Cluster(1, 2, 3, 4, metadata_version=metadata_version)
     assignment = CreatableReplicaAssignment(partition_index=0, broker_ids=list(replicas))
     cluster.decide(
         CreateTopicsRequest(topics=[CreatableTopic(name="orders", num_partitions=-1, replication_factor=-1, assignments=[assignment])])
@@ -162,8 +165,9 @@ def test_partition_that_is_added_during_a_move_gets_the_replication_factor_of_th
     assert len(cluster.image.topics.by_name["orders"].partitions[1].replicas) == 2
 
 
-def test_manual_assignment_may_list_a_cordoned_broker():
-    cluster = cluster_with_orders(1, 2)
+@pytest.mark.parametrize(("metadata_version", "code"), [(30, ErrorCode.NONE), (31, ErrorCode.INVALID_REPLICA_ASSIGNMENT)])
+def test_manual_assignment_may_keep_a_cordoned_broker_but_not_add_one(metadata_version, code):
+    cluster = cluster_with_orders(1, 2, metadata_version=metadata_version)
     assert move(cluster, [2, 3]) == (ErrorCode.NONE, None)
     epoch = cluster.image.cluster.brokers[2].epoch
     cluster.decide(BrokerHeartbeatRequest(2, epoch, cluster.next_offset, cordoned_log_dirs=[directory_of(2)]))
@@ -175,8 +179,10 @@ def test_manual_assignment_may_list_a_cordoned_broker():
         *cluster.decide(CreatePartitionsRequest(topics=[grown]))[0].results,
     ]
 
-    assert [one.error_code for one in results] == [ErrorCode.NONE] * 2
+    assert [one.error_code for one in results] == [code] * 2
     assert move(cluster, [2, 4]) == (ErrorCode.NONE, None)
+    assert move(cluster, None) == move(cluster, [1]) == (ErrorCode.NONE, None)
+    assert move(cluster, [1, 2])[0] == code
 
 
 def test_controller_lists_the_ongoing_reassignments_of_the_requested_partitions():

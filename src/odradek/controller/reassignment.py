@@ -97,11 +97,11 @@ def redirect(
     AlterPartitionReassignments cannot: a replacement that adds no new broker keeps waiting for the old targets, and one that does counts
     them as original replicas from then on. Cancelling first would delete what the remaining targets have copied.
     """
-    complaint = assignment_complaint(image, wanted, None)
-    if complaint is not None:
-        return Refusal(ErrorCode.INVALID_REPLICA_ASSIGNMENT, complaint)
     topic = image.topics.by_name[partition.topic]
     state = topic.partitions[partition.partition]
+    complaint = assignment_complaint(image, wanted, None, state.replicas)
+    if complaint is not None:
+        return Refusal(ErrorCode.INVALID_REPLICA_ASSIGNMENT, complaint)
     original = set(state.replicas) - set(state.adding_replicas)
     change = leadership.change_of(topic, partition.partition)
     change.target_adding = tuple(sorted(set(wanted) - original))
@@ -124,7 +124,7 @@ def _decide(
     if asked.replicas is None:
         return _take_back(leadership, topic, index, registration)
     wanted = tuple(asked.replicas)
-    complaint = assignment_complaint(image, wanted, None)
+    complaint = assignment_complaint(image, wanted, None, registration.replicas)
     if complaint is not None:
         return Refusal(ErrorCode.INVALID_REPLICA_ASSIGNMENT, complaint)
     count = len({*registration.replicas, *registration.adding_replicas} - set(registration.removing_replicas))

@@ -24,12 +24,14 @@ from odradek.controller.config_rules import ConfigRules
 from odradek.controller.placement import (
     PlacementRefused,
     directory_for_new_replica,
+    has_uncordoned_directory,
     place_replicas,
     usable_brokers,
 )
 from odradek.controller.refusal import RECORDS_PER_REQUEST_MAX, Refusal, too_many_records
 from odradek.controller.topic_defaults import TopicDefaults
 from odradek.controller.topic_names import TopicNameCollisions, topic_name_complaint
+from odradek.metadata.feature_levels import CORDONED_ASSIGNMENTS_SINCE
 from odradek.metadata.image import MetadataImage
 from odradek.metadata.partition_registration import PartitionRegistration
 from odradek.metadata.record_codec import MetadataRecord
@@ -242,17 +244,23 @@ def _active(image: MetadataImage, broker_ids: Sequence[int]) -> tuple[int, ...]:
     return tuple(broker_id for broker_id in broker_ids if broker_id in brokers and brokers[broker_id].is_active)
 
 
-def assignment_complaint(image: MetadataImage, broker_ids: Sequence[int], replication_factor: int | None) -> str | None:
+def assignment_complaint(
+    image: MetadataImage, broker_ids: Sequence[int], replication_factor: int | None, current_ids: Sequence[int] = ()
+) -> str | None:
     """Validate a manual replica assignment. Returns the error message, or None.
 
-    A cordoned broker is valid, as in Kafka 4.3.1. Later versions reject it (KAFKA-20832).
+    A cordoned broker gets no new replica (KAFKA-20832). Kafka also rejects one of `current_ids`, which already has the partition, and so
+    cannot move any other replica of it.
     """
+    applies_cordons = image.features.metadata_version_or_minimum >= CORDONED_ASSIGNMENTS_SINCE
     if not broker_ids:
         return "The manual partition assignment includes an empty replica list."
     previous: int | None = None
     for broker_id in sorted(broker_ids):
         if broker_id not in image.cluster.brokers:
             return f"The manual partition assignment includes broker {broker_id}, but no such broker is registered."
+        if applies_cordons and broker_id not in current_ids and not has_uncordoned_directory(image.cluster.brokers[broker_id]):
+            return f"The manual partition assignment includes broker {broker_id}, but all its log directories are cordoned."
         if broker_id == previous:
             return f"The manual partition assignment includes the broker {broker_id} more than once."
         previous = broker_id

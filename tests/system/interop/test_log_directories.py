@@ -1,6 +1,6 @@
 """Several log directories, of Apache Kafka and of a node of ours: where partitions go, what cordoning does, what is reported.
 
-Manual assignments are not compared: 4.3.1 accepts them on a cordoned broker, while later versions and Odradek reject them (KAFKA-20832).
+Manual assignments on a cordoned broker are tested in tests/controller/test_reassignment.py.
 """
 
 from __future__ import annotations

@@ -169,7 +169,7 @@ async def _seemingly_outdated(admin: AdminClient, moves: Mapping[TopicPartition,
     present = moves.keys() & current.keys()
     targets = {one for partition in present for one in moves[partition].added_ids if one not in current[partition]}
     cordoned: frozenset[int] = frozenset()
-    # The controller would accept a cordoned target. A hung broker must not delay the moves to the others.
+    # An older controller would accept a cordoned target. A hung broker must not delay the moves to the others.
     with suppress(TimeoutError):
         async with asyncio.timeout(SIZES_TIMEOUT_S):
             cordoned = await cordoned_brokers(admin, targets & cluster.brokers.keys())
