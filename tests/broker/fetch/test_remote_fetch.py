@@ -8,12 +8,14 @@ from functools import partial
 import pytest
 
 from odradek.base.error_codes import ErrorCode
+from odradek.base.errors import OversizedRecord
 from odradek.base.identifiers import Uuid
 from odradek.broker.fetch.plan import READ_COMMITTED
 from odradek.broker.fetch.remote_fetch import RemoteFetch
 from odradek.broker.metrics.tiering import FAILED_FETCHES, FETCHED_BYTES, FETCHES, remote_read_families
 from odradek.config.topic.log_configuration import LogConfiguration
 from odradek.records.builder import encode_batch
+from odradek.records.compression import Codec
 from odradek.records.control import ControlType
 from odradek.records.end_marker import encode_end_marker
 from odradek.records.record import Record
@@ -375,6 +377,23 @@ def test_timestamp_lookup_skips_deleted_segments_but_not_missing_ones() -> None:
         node.remote_logs[identity] = remote = remote_log(first, second, third)
         bring_to(remote, first, SegmentState.DELETE_STARTED)
         assert (await lookup(partition, 0)).offset == 1
+
+    with_loop(scenario)
+
+
+def test_timestamp_lookup_in_the_store_applies_the_limit_of_decompressed_records() -> None:
+    async def scenario() -> None:
+        node = TieredNode(replace(CONFIGURATION, max_decompressed_message_bytes=100))
+        node.create_topic(TOPIC)
+        partition = node.partition(TOPIC)
+        partition.log.append(encode_batch([Record(0, 5, None, bytes(100))], compression=Codec.GZIP), partition.leader_epoch, 5)
+        partition.after_append()
+        partition.log.roll()
+        node.tier(TOPIC, 1, 1)
+        assert partition.log.local_log_start_offset == 1
+
+        with pytest.raises(OversizedRecord):
+            await node.remote_times.first_at_or_after(partition, 0, None)
 
     with_loop(scenario)
 

@@ -184,6 +184,16 @@ def test_segments_are_copied_again_where_remote_storage_is_enabled_again(tiering
     assert (partition.log.highest_remote_offset, copied(tiering)) == (0, [0])
 
 
+def test_segment_is_copied_after_the_copy_lag_without_another_write(tiering: SmallTiering) -> None:
+    tiering.node.partition(TOPIC).configure(LogConfiguration(remote_storage_enable=True, remote_copy_lag_ms=4 * INTERVAL_MS))
+    tiering.add_segment(b"a")
+
+    tiering.run_for(3 * INTERVAL_MS)
+    assert copied(tiering) == []
+    tiering.run_for(3 * INTERVAL_MS)
+    assert copied(tiering) == [0]
+
+
 def test_nothing_more_is_copied_where_copying_is_disabled(tiering: SmallTiering) -> None:
     """KIP-950: what is there stays."""
     tiering.add_segment(b"a")

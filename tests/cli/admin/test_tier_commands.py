@@ -64,17 +64,21 @@ def test_status_shows_what_is_remote_and_what_waits(shell: Shell) -> None:
     assert shell("tier", "status", "others", "-o", "json").rows == []
 
 
-def test_status_says_why_nothing_of_a_new_topic_is_remote(shell: Shell, node: NodeInProcess) -> None:
+@pytest.mark.parametrize(
+    ("topic", "lag_ms", "reason"),
+    [("invoices", "0", "has an open transaction"), ("delayed", "60000", "has not reached remote.copy.lag.ms")],
+)
+def test_status_says_why_nothing_of_a_new_topic_is_remote(shell: Shell, node: NodeInProcess, topic: str, lag_ms: str, reason: str) -> None:
     with closing(node.client()) as client:
-        create_topic(client, "invoices", {"remote.storage.enable": "true"})
-        produce(client, "invoices", 0, batch_of([b"first"], timestamp_ms=now_ms()))
+        create_topic(client, topic, {"remote.storage.enable": "true", "remote.copy.lag.ms": lag_ms})
+        produce(client, topic, 0, batch_of([b"first"], timestamp_ms=now_ms()))
 
-    (row,) = shell("tier", "status", "invoices", "-o", "json").rows
+    (row,) = shell("tier", "status", topic, "-o", "json").rows
 
     assert (row["remote_segments"], row["end_offset"], row["waits"]) == (
         0,
         1,
-        "1 record: their segment is active or has an open transaction",
+        f"1 record: their segment is active or {reason}",
     )
 
 

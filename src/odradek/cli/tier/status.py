@@ -17,7 +17,7 @@ from odradek.cli.topic.arguments import unreadable_settings
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.core.topic_calls import TopicSetting
 from odradek.config.setting import Setting
-from odradek.config.topic.settings import REMOTE_LOG_COPY_DISABLE, REMOTE_STORAGE_ENABLE
+from odradek.config.topic.settings import REMOTE_COPY_LAG_BYTES, REMOTE_COPY_LAG_MS, REMOTE_LOG_COPY_DISABLE, REMOTE_STORAGE_ENABLE
 from odradek.storage.tiered.remote_log import RemoteLog
 from odradek.storage.tiered.remote_segment import RemoteSegment, SegmentState
 
@@ -44,9 +44,9 @@ async def _report(admin: AdminClient, options: argparse.Namespace) -> Report:
     }
     cluster = await admin.describe_topics(options.topics or None)
     names = [name for name, topic in cluster.topics.items() if topic.error_code == ErrorCode.NONE]
-    described = await admin.topic_settings(names, (REMOTE_STORAGE_ENABLE.name, REMOTE_LOG_COPY_DISABLE.name))
+    wanted = (REMOTE_STORAGE_ENABLE, REMOTE_LOG_COPY_DISABLE, REMOTE_COPY_LAG_MS, REMOTE_COPY_LAG_BYTES)
+    described = await admin.topic_settings(names, [setting.name for setting in wanted])
     settings = described.done
-    stopped = {topic for topic, values in settings.items() if _is_true(values, REMOTE_LOG_COPY_DISABLE)}
     for topic, values in settings.items():
         if _is_true(values, REMOTE_STORAGE_ENABLE):
             # Also list partitions without remote segments, such as those of a new topic, to show why they have none.
@@ -56,9 +56,7 @@ async def _report(admin: AdminClient, options: argparse.Namespace) -> Report:
     timeout_s = options.timeout / 1_000
     local = (await admin.offsets_at(ends, EARLIEST_LOCAL_TIMESTAMP, timeout_s=timeout_s)).done if ends else {}
     rows = [
-        _row(
-            partition, log, local.get(partition), ends.get(partition), is_stopped=partition.topic in stopped, is_data=options.output == JSON
-        )
+        _row(partition, log, local.get(partition), ends.get(partition), settings.get(partition.topic, {}), is_data=options.output == JSON)
         for partition, log in sorted(logs.items())
     ]
     report = listing(options.output, _COLUMNS, rows, none="no topic has remote storage", dispensable=("local_from",))
@@ -71,12 +69,24 @@ def _is_true(settings: Mapping[str, TopicSetting], flag: Setting[bool]) -> bool:
     return text is not None and flag.parse(text)
 
 
+def _has_copy_lag(settings: Mapping[str, TopicSetting]) -> bool:
+    """A lag of 0 in either setting copies immediately. Brokers before Kafka 4.4 have neither."""
+    lags = (REMOTE_COPY_LAG_MS.name, REMOTE_COPY_LAG_BYTES.name)
+    return all(name in settings and settings[name].value != "0" for name in lags)
+
+
 def _last_event_ms(log: RemoteLog) -> int:
     return max(segment.event_timestamp_ms for segment in log.segments())
 
 
 def _row(
-    partition: TopicPartition, log: RemoteLog, local_from: int | None, end_offset: int | None, *, is_stopped: bool, is_data: bool
+    partition: TopicPartition,
+    log: RemoteLog,
+    local_from: int | None,
+    end_offset: int | None,
+    settings: Mapping[str, TopicSetting],
+    *,
+    is_data: bool,
 ) -> Row:
     segments = log.segments()
     copied = [segment for segment in segments if segment.state is SegmentState.COPY_FINISHED]
@@ -89,11 +99,11 @@ def _row(
         "remote_size": log.size if is_data else bytes_text(log.size),
         "local_from": local_from,
         "end_offset": end_offset,
-        "waits": _waits(segments, copied_end, end_offset, is_stopped=is_stopped),
+        "waits": _waits(segments, copied_end, end_offset, settings),
     }
 
 
-def _waits(segments: Sequence[RemoteSegment], copied_end: int, end_offset: int | None, *, is_stopped: bool) -> str | None:
+def _waits(segments: Sequence[RemoteSegment], copied_end: int, end_offset: int | None, settings: Mapping[str, TopicSetting]) -> str | None:
     """Explain why records are not yet in the remote store, or segments are not yet deleted from it."""
     if end_offset is None:
         return "the topic is deleted; its segments are pending deletion"
@@ -104,11 +114,13 @@ def _waits(segments: Sequence[RemoteSegment], copied_end: int, end_offset: int |
     if waiting <= 0:
         return None
     under_way = [segment for segment in segments if segment.state is SegmentState.COPY_STARTED and segment.end_offset > copied_end]
-    if is_stopped:
+    if _is_true(settings, REMOTE_LOG_COPY_DISABLE):
         reason = "remote.log.copy.disable is set"
     elif under_way:
         first = under_way[0]
         reason = f"offsets {first.start_offset}-{first.end_offset} have been copying since {local_text(first.event_timestamp_ms)}"
+    elif _has_copy_lag(settings):
+        reason = "their segment is active or has not reached remote.copy.lag.ms"
     else:
         reason = "their segment is active or has an open transaction"
     return f"{waiting:,} record{'' if waiting == 1 else 's'}: {reason}"
