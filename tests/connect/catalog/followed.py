@@ -13,7 +13,7 @@ from odradek.changes.source_config import WHOLE_DATABASE, parse_url, source_conf
 from odradek.client import Admin, Consumer, Producer, TopicPartition
 from odradek.client.history.source_barrier import READING, await_barrier
 from odradek.connect.converters.choice import converter_for
-from odradek.connect.repair.constants import decoded_constant
+from odradek.connect.repair.missing_value_encoding import decoded_constant
 from odradek.connect.repair.topics import next_records
 from tests.support.polling import wait_until
 

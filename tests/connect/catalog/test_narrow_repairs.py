@@ -12,7 +12,7 @@ from odradek.client.history.source_watch import SourceWatch
 from odradek.connect.connectors.cdc.incremental import Windows
 from odradek.connect.connectors.postgres_changes.wal_stream import WalStream
 from odradek.connect.repair import default_fills, job
-from odradek.connect.repair.constants import decoded_constant
+from odradek.connect.repair.missing_value_encoding import decoded_constant
 from odradek.connect.repair.narrow_jobs import FillJob, RangeJob
 from odradek.connect.repair.row_keys import RowCounts
 from tests.connect.catalog.test_large_values import published_rows

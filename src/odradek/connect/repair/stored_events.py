@@ -18,7 +18,7 @@ from odradek.connect.connectors.cdc.settings import CdcSettings
 from odradek.connect.converters.json_text import json_bytes, json_text, parsed_json, with_quoted_floats
 from odradek.connect.data.errors import DataError
 from odradek.connect.repair.added_columns import AddedColumns
-from odradek.connect.repair.constants import decoded_constant
+from odradek.connect.repair.missing_value_encoding import decoded_constant
 from odradek.connect.tasks.conversion import SourceOutlet
 from odradek.connect.tasks.source_writing import Row
 from odradek.records.record import Header

@@ -21,7 +21,7 @@ from odradek.connect.data.record import ConnectRecord
 from odradek.connect.plugin.errors import ConnectError, RetriableError
 from odradek.connect.repair.added_columns import AddedColumns, Constant
 from odradek.connect.repair.announcements import Announced, Announcements
-from odradek.connect.repair.constants import constants_of
+from odradek.connect.repair.missing_value_encoding import constants_of
 from odradek.connect.repair.narrowing import new_constants, scope_of_change, scope_of_columns
 from odradek.connect.repair.outlines import Outline, Outlines, Sighting
 from odradek.connect.repair.requirements import RecordFormat
