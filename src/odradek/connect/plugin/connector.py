@@ -189,6 +189,11 @@ class SourceConnector(Connector[S]):
         return [{}]
 
     @classmethod
+    def producer_defaults(cls, settings: S) -> Mapping[str, str]:
+        """Return the producer settings that suit this source. The user's settings replace them, and no override policy applies."""
+        return {}
+
+    @classmethod
     def validate_offset(cls, partition: Mapping[str, Any], offset: Mapping[str, Any] | None) -> str | None:
         """The validation error for an offset that a user sets, or resets with None; None if it is valid."""
         return None

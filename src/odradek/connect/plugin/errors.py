@@ -21,6 +21,10 @@ class PositionLost(ConnectError):
     """The source cannot resume at its stored offset without a gap. The task fails, and is not restarted automatically."""
 
 
+class PreviousTaskActive(ConnectError):
+    """Raised by a source's `open` while its previous task runs, as on an evicted worker. The task retries with the latest offsets."""
+
+
 class AccessDenied(ConnectError):
     """The connector's owner lacks a permission. `errors.tolerance` never applies."""
 

@@ -10,7 +10,7 @@ from odradek.connect.data.errors import DataError
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.plugin.errors import RetriableError
 from odradek.connect.tasks.batch_conversion import BatchConversion
-from odradek.connect.tasks.source_writing import Row
+from odradek.connect.tasks.source_writing import Row, large_rows
 
 
 def convert_chunk(
@@ -25,8 +25,8 @@ def convert_chunk(
     if rows is None:
         return [], list(map(record, range(chunk.row_count)))
     # The general path checks the size of a large record exactly.
-    plain_bytes_max = record_bytes_max // 2
-    unusual = {index for index, row in enumerate(rows) if not row[0] or not row[1] or len(row[0]) + len(row[1]) > plain_bytes_max}
+    unusual = set(large_rows(rows, record_bytes_max))
+    unusual.update(index for index, row in enumerate(rows) if not row[0] or not row[1])
     if not unusual:
         return rows, []
     return [row for index, row in enumerate(rows) if index not in unusual], list(map(record, sorted(unusual)))

@@ -23,6 +23,7 @@ from odradek.connect.core.source_offsets import Fields, SourceOffsets
 from odradek.connect.plugin.errors import RetriableError, ToleranceExceeded
 from odradek.connect.tasks.host import Host, Signals, TaskPlan
 from odradek.connect.tasks.source_writing import (
+    NEEDED,
     Outgoing,
     Places,
     Row,
@@ -30,7 +31,6 @@ from odradek.connect.tasks.source_writing import (
     last_places,
     place_topics,
     placed_together,
-    producer_defaults,
     sent_to,
 )
 
@@ -53,13 +53,15 @@ class ExactWriting:
 
     can_write_together = True
 
-    def __init__(self, plan: TaskPlan, settings: SourceSettings, host: Host, signals: Signals) -> None:
+    def __init__(
+        self, plan: TaskPlan, settings: SourceSettings, host: Host, signals: Signals, producer_defaults: Mapping[str, str]
+    ) -> None:
         self._plan = plan
         self._host = host
         self._signals = signals
         interval_ms = settings.transaction_boundary_interval_ms or plan.worker.offset_flush_interval_ms
         self._interval_s = interval_ms / 1_000 if settings.transaction_boundary.lower() == "interval" else 0.0
-        needed = producer_defaults(plan.client.connector)
+        needed = {**NEEDED, **producer_defaults}
         needed["transaction.timeout.ms"] = str(min(round(self._interval_s * 1_000) + GRACE_MS, TRANSACTION_MS_MAX))
         own = {"transactional.id": transactional_id(plan.worker.group_id, plan.id), "enable.idempotence": "true"}
         self.producer = Producer(settings=plan.client.producer(needed) | own)

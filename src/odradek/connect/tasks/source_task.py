@@ -26,7 +26,7 @@ from odradek.connect.plugin.errors import ConnectError, RetriableError, Toleranc
 from odradek.connect.tasks.batch_conversion import BatchConversion
 from odradek.connect.tasks.host import Host, Signals, TaskPlan
 from odradek.connect.tasks.record_errors import RecordErrors
-from odradek.connect.tasks.source_writing import Outgoing, Places, Row, SourceWriting, places_of
+from odradek.connect.tasks.source_writing import Outgoing, Places, Row, SourceWriting, large_rows, places_of
 from odradek.connect.tasks.stall import Stall, watch_writes
 from odradek.connect.tasks.topic_creation import TopicCreation
 from odradek.connect.transforms.lookups import after_lookups
@@ -307,10 +307,10 @@ class SourceTask:
         return topics
 
     def _are_small(self, topic: str, rows: Sequence[Row]) -> bool:
-        """The values dominate the size. `_send` checks larger records exactly."""
+        """`_send` checks larger records exactly."""
         if self._companion is None:
             return True
-        return max([len(row[1] or b"") + len(row[0] or b"") for row in rows]) <= self._companion.record_bytes_max(topic) // 2
+        return not large_rows(rows, self._companion.record_bytes_max(topic))
 
     async def _send_in_order(self, records: Sequence[ConnectRecord]) -> None:
         for _, group in groupby(records, attrgetter("topic")):

@@ -42,15 +42,12 @@ FLUSH_WAIT_S: Final = 2.0
 Places = Sequence[tuple[Fields, Fields]]
 # A key, a value, a partition, a timestamp and headers.
 Row = tuple[bytes | None, bytes | None, int | None, int | None, Sequence[tuple[str, bytes | None]]]
-# Each poll of such a source is already a batch, and gzip is the only codec that every client has.
-_FOR_CHUNKED_CAPTURE: Final = {"compression.type": "gzip", "compression.gzip.level": "1", "linger.ms": "0", "batch.size": str(256 << 10)}
 
 
-def producer_defaults(connector: Mapping[str, str]) -> dict[str, str]:
-    """Unlike a connector's overrides, these need no entry in the worker's allowlist."""
-    if connector.get("snapshot.while.streaming", "").strip().lower() == "true":
-        return {**NEEDED, **_FOR_CHUNKED_CAPTURE}
-    return {**NEEDED}
+def large_rows(rows: Sequence[Row], record_bytes_max: int) -> list[int]:
+    """The indexes of the rows whose size needs an exact check. The key and the value dominate that size."""
+    unchecked_bytes_max = record_bytes_max // 2
+    return [index for index, row in enumerate(rows) if len(row[0] or b"") + len(row[1] or b"") > unchecked_bytes_max]
 
 
 @final
@@ -185,12 +182,12 @@ async def close_within(producer: Producer, wait_ms: int) -> None:
 class RepeatingWriting:
     """At-least-once writing. Periodically stores the offset of the last record that is acknowledged along with all its predecessors."""
 
-    def __init__(self, plan: TaskPlan, errors: RecordErrors, host: Host) -> None:
+    def __init__(self, plan: TaskPlan, errors: RecordErrors, host: Host, producer_defaults: Mapping[str, str]) -> None:
         self._plan = plan
         self._errors = errors
         self.can_write_together = not errors.is_tolerant
         self._host = host
-        self.producer = Producer(settings=plan.client.producer(producer_defaults(plan.client.connector)))
+        self.producer = Producer(settings=plan.client.producer({**NEEDED, **producer_defaults}))
         self._acknowledged = Acknowledged()
         self._failed: list[Delivery] = []
         self._blocks: deque[BlockDelivery] = deque()

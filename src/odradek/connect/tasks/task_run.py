@@ -6,6 +6,7 @@ import logging
 import random
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
+from functools import partial
 from typing import Any
 
 from odradek.client import Admin
@@ -20,6 +21,7 @@ from odradek.connect.core.setting_findings import findings_of
 from odradek.connect.data.losses import counting_losses
 from odradek.connect.error_redaction import error_redactor
 from odradek.connect.plugin.connector import SinkConnector, SourceConnector
+from odradek.connect.plugin.errors import PreviousTaskActive
 from odradek.connect.plugin.settings import settings_from
 from odradek.connect.repair.progress import Progress
 from odradek.connect.repair.reader_warnings import ReaderWarnings
@@ -27,12 +29,13 @@ from odradek.connect.store.own_offsets import OwnOffsets
 from odradek.connect.tasks.conversion import intake_of, outlet_of
 from odradek.connect.tasks.dead_letters import DeadLetters
 from odradek.connect.tasks.exact_writing import ExactWriting
+from odradek.connect.tasks.handover import Handover
 from odradek.connect.tasks.host import Host, Signals, TaskPlan
 from odradek.connect.tasks.own_offsets_host import OwnOffsetsHost
 from odradek.connect.tasks.record_errors import RecordErrors
 from odradek.connect.tasks.sink_task import SinkTask
 from odradek.connect.tasks.source_task import Companion, SourceTask
-from odradek.connect.tasks.source_writing import Places, RepeatingWriting
+from odradek.connect.tasks.source_writing import Places, RepeatingWriting, SourceWriting
 from odradek.connect.tasks.topic_creation import TopicCreation, TopicRules
 from odradek.security.acl import AclOperation
 
@@ -64,15 +67,19 @@ async def _run_task(plan: TaskPlan, host: Host, signals: Signals, rng: random.Ra
         finally:
             await letters.close()
     else:
-        await _run_source_across_restores(plan, connector, host, signals, rng)
+        await _run_source_with_retries(plan, connector, host, signals, rng)
 
 
-async def _run_source_across_restores(
+async def _run_source_with_retries(
     plan: TaskPlan, connector: type[SourceConnector[Any]], host: Host, signals: Signals, rng: random.Random
 ) -> None:
-    while True:
+    handover = Handover(host, signals)
+    while not signals.stop.is_set():
         try:
-            return await _run_source(plan, connector, host, signals, rng)
+            await _run_source(plan, connector, host, signals, rng, handover)
+            return
+        except PreviousTaskActive as obstacle:
+            plan = await handover.next_attempt(plan, obstacle)
         except Fenced as fenced:
             async with Admin(settings=plan.client.admin()) as admin:
                 if not await is_fenced_by_restore(admin, fenced):
@@ -80,7 +87,9 @@ async def _run_source_across_restores(
             log.info("restarting a source because Kafka was restored", extra={"task": str(plan.id)})
 
 
-async def _run_source(plan: TaskPlan, connector: type[SourceConnector[Any]], host: Host, signals: Signals, rng: random.Random) -> None:
+async def _run_source(
+    plan: TaskPlan, connector: type[SourceConnector[Any]], host: Host, signals: Signals, rng: random.Random, handover: Handover
+) -> None:
     settings = settings_from(SourceSettings, plan.config)
     own = OwnOffsets.of(plan.client, plan.worker)
     own_host = None if own is None else OwnOffsetsHost(host, plan, own)
@@ -93,7 +102,13 @@ async def _run_source(plan: TaskPlan, connector: type[SourceConnector[Any]], hos
     errors = RecordErrors(ErrorRules.of(settings), None, rng, signals.pause_s, host.on_dropped, _confirmation(plan, host))
     rules = TopicRules.read(plan.config) if plan.worker.topic_creation_enable else TopicRules()
     creation = TopicCreation(rules, plan.client)
-    writing = ExactWriting(plan, settings, host, signals) if plan.worker.is_exactly_once else RepeatingWriting(plan, errors, host)
+    own_settings: Any = settings_from(connector.settings_class, plan.config)
+    defaults = connector.producer_defaults(own_settings)
+    writing: SourceWriting
+    if plan.worker.is_exactly_once:
+        writing = ExactWriting(plan, settings, host, signals, defaults)
+    else:
+        writing = RepeatingWriting(plan, errors, host, defaults)
     outlet = outlet_of(plan.config, plan.defaults)
     source = SourceTask(plan, outlet, errors, creation, writing, host, signals)
     progress: Progress | None = None
@@ -108,9 +123,14 @@ async def _run_source(plan: TaskPlan, connector: type[SourceConnector[Any]], hos
         progress = Progress(plan, host, source, writing, opened.capture)
         return Repairs(plan, opened.capture, outlet, creation, host, source, offsets, progress)
 
-    instance = connector(settings_from(connector.settings_class, plan.config), source)
+    instance = connector(own_settings, source)
+    if isinstance(instance, CdcSource):
+        instance.confirm_offsets = partial(handover.confirm_offsets, plan, host)
     try:
         await source.run(instance, companion_of)
+    except PreviousTaskActive:
+        # The readers of the topics are served by that task.
+        raise
     except Exception:
         has_failed = not signals.stop.is_set()
         if isinstance(instance, CdcSource) and instance.settings.topic_repair and has_failed:

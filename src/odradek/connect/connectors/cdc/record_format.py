@@ -6,7 +6,7 @@ whose offset comes from an earlier release keeps its format. The format also sur
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final, TypeVar, final
 from uuid import uuid4
@@ -29,6 +29,10 @@ _SOURCE: Final = _LEGACY_SOURCE | {
     "snapshot": replace_schema(debezium.ENUM, is_optional=True, parameters={"allowed": _PHASES}, default="false"),
     "sequence": OPTIONAL_STRING, "ts_us": INT64.as_optional(), "ts_ns": INT64.as_optional(),
 }  # fmt: skip
+# Each poll or chunk is already a batch, and gzip is the only codec that every client has.
+_CHUNK_PRODUCER_DEFAULTS: Final = {
+    "compression.type": "gzip", "compression.gzip.level": "1", "linger.ms": "0", "batch.size": str(256 << 10),
+}  # fmt: skip
 
 
 class CdcSource(SourceConnector[S]):
@@ -36,6 +40,12 @@ class CdcSource(SourceConnector[S]):
 
     captures_tables = True
     capture: Capture
+    # The worker sets it. A source awaits it as soon as it has excluded its previous task. It raises PreviousTaskActive.
+    confirm_offsets: Callable[[], Awaitable[None]] | None = None
+
+    @classmethod
+    def producer_defaults(cls, settings: S) -> Mapping[str, str]:
+        return _CHUNK_PRODUCER_DEFAULTS if settings.snapshot_while_streaming else {}
 
     @staticmethod
     def is_from_debezium(offset: SourceOffset) -> bool:

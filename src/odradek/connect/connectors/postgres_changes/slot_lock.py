@@ -18,7 +18,7 @@ from hashlib import sha256
 from typing import TYPE_CHECKING, Any, Final, final
 
 from odradek.connect.connectors.jdbc.library import sqlalchemy
-from odradek.connect.plugin.errors import ConnectError
+from odradek.connect.plugin.errors import ConnectError, PreviousTaskActive
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection, Engine
@@ -30,14 +30,25 @@ LEASE_S_MIN: Final = 2
 LEASE_S_MAX: Final = 30
 _RENEWALS_PER_LEASE: Final = 4
 BLOCKING_CHECK_S: Final = 0.25
-# A reader holds only ACCESS SHARE locks, so only ACCESS EXCLUSIVE requests can wait for it.
+# Only ACCESS EXCLUSIVE requests wait for a reader's locks on tables. CREATE INDEX CONCURRENTLY waits for its virtual transaction ID.
 _END_IF_BLOCKING: Final = """
     SELECT pg_terminate_backend(%(pid)s) WHERE EXISTS (
-        SELECT FROM pg_locks WHERE CASE WHEN NOT granted AND locktype = 'relation' THEN %(pid)s = ANY (pg_blocking_pids(pid)) END)"""
+        SELECT FROM pg_locks
+        WHERE CASE WHEN NOT granted AND locktype IN ('relation', 'virtualxid') THEN %(pid)s = ANY (pg_blocking_pids(pid)) END)"""
+# All tasks of a connector have the same application_name. pg_locks shows the key in two halves.
+_IS_HELD_BY_OTHER_CONNECTOR: Final = """
+    SELECT EXISTS (
+        SELECT FROM pg_locks l JOIN pg_stat_activity a ON a.pid = l.pid AND a.datid = l.database
+        WHERE locktype = 'advisory' AND granted AND objsubid = 1 AND (classid::bigint << 32 | objid::bigint) = %s
+            AND datname = current_database() AND application_name <> current_setting('application_name'))"""
 
 
 class SlotInUse(ConnectError):
     """Another session holds the lock."""
+
+
+class SlotNotReleased(SlotInUse, PreviousTaskActive):
+    """That session is a task of the same connector."""
 
 
 @contextmanager
@@ -93,7 +104,9 @@ class SlotLock:
         end_s = time.monotonic() + SLOT_WAIT_S
         while not self._connection.exec_driver_sql("SELECT pg_try_advisory_lock(CAST(%s AS bigint))", (key,)).scalar():
             if time.monotonic() >= end_s:
-                raise SlotInUse(
+                is_foreign = self._connection.exec_driver_sql(_IS_HELD_BY_OTHER_CONNECTOR, (key,)).scalar()
+                error_class = SlotInUse if is_foreign else SlotNotReleased
+                raise error_class(
                     f"the replication slot {slot} is in use by another task: give each connector its own slot.name. "
                     f"A task that has lost its connection releases the slot within {self._lease_s} seconds."
                 )
@@ -116,7 +129,7 @@ class SlotLock:
 
     @contextmanager
     def yielding(self, connection: Connection) -> Iterator[None]:
-        """End this session during the block if another one waits for its lock on a table."""
+        """End this session during the block if another one waits for it."""
         pid = connection.exec_driver_sql("SELECT pg_backend_pid()").scalar_one()
         self._yielding_pids.add(pid)
         try:

@@ -195,6 +195,9 @@ class PostgresChanges(CdcSource[ChangesSettings]):
         self._needs_snapshot = mode == "always" or (mode in ("initial", "when_needed") and (not stored or is_in_snapshot(stored)))
         self._reached: SourceOffset = {} if mode == "always" else stored
         self._rows: Generator[list[ConnectRecord], None, None] | None = None
+        if self.confirm_offsets is not None:
+            await self._in_thread(lambda: self._replication.lock)
+            await self.confirm_offsets()
         await self._in_thread(self._prepare)
         self.capture.starts_with_snapshot = self._needs_snapshot and not self._reached
         notify(self.settings, INITIAL, "STARTED" if self._needs_snapshot else "SKIPPED")

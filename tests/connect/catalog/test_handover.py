@@ -1,0 +1,76 @@
+"""A task that starts while its predecessor still runs on an evicted worker."""
+
+from contextlib import closing
+from dataclasses import replace
+
+import pytest
+
+from odradek.connect.connectors.postgres_changes import slot_lock
+from odradek.connect.connectors.postgres_changes.replication import Replication
+from odradek.connect.connectors.postgres_changes.settings import ChangesSettings
+from odradek.connect.plugin.errors import PreviousTaskActive
+from odradek.connect.plugin.settings import settings_from
+from odradek.connect.tasks.task_thread import TaskThread
+from tests.connect.catalog.test_table_catalog import registry as registry
+from tests.connect.catalog.test_table_catalog import shop as shop
+from tests.connect.catalog.test_table_catalog import worker as worker
+from tests.connect.connectors.test_cdc_recovery import only_postgres
+from tests.connect.connectors.test_cdc_recovery import server as server
+from tests.connect.connectors.test_cdc_recovery import servers as servers
+from tests.support.polling import wait_until
+
+pytestmark = [pytest.mark.timeout(240), only_postgres]
+
+
+def session(shop, **options):
+    return closing(Replication(settings_from(ChangesSettings, shop.config(**options))))
+
+
+def start(shop):
+    shop.sql("CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t VALUES (1)")
+    shop.start()
+    return shop.settled()["t"]
+
+
+def test_task_waits_for_the_slot_without_failing(shop, monkeypatch):
+    def is_waiting():
+        tasks = shop.worker(f"GET /connectors/{shop.name}/status")[1]["tasks"]
+        assert [task["state"] for task in tasks] != ["FAILED"]
+        return "in use by another task" in str(tasks)
+
+    start(shop)
+    shop.stop()
+    with session(shop) as predecessor:
+        assert predecessor.lock
+        monkeypatch.setattr(slot_lock, "SLOT_WAIT_S", 0)
+        shop.resume()
+        wait_until(is_waiting)
+    shop.sql("INSERT INTO t VALUES (2)")
+    shop.assert_equal("t")
+    wait_until(lambda: not is_waiting())
+
+
+def test_task_uses_the_last_offsets_of_its_predecessor(shop, monkeypatch):
+    plans, construct = [], TaskThread.__init__
+
+    def with_first_plan(thread, plan, *arguments, **options):
+        plans.append(plan)
+        construct(thread, replace(plan, offsets=plans[0].offsets), *arguments, **options)
+
+    table = start(shop)
+    monkeypatch.setattr(TaskThread, "__init__", with_first_plan)
+    for number in (2, 3):
+        shop.stop()
+        shop.resume()
+        shop.sql(f"INSERT INTO t VALUES ({number})")
+        shop.assert_equal("t")
+    assert len(shop.records(table.topic)) == 3
+
+
+def test_slot_of_another_connector_is_not_awaited(shop, monkeypatch):
+    monkeypatch.setattr(slot_lock, "SLOT_WAIT_S", 0)
+    with session(shop) as holder, session(shop, topic_prefix="other") as other:
+        assert holder.lock
+        with pytest.raises(slot_lock.SlotInUse) as raised:
+            assert other.lock
+    assert not isinstance(raised.value, PreviousTaskActive)
