@@ -133,3 +133,28 @@ def test_a_stalled_snapshot_yields_to_a_migration_and_resumes(shop, engine, stat
                 records += poll()
     gc.collect()
     assert [record.key["id"] for record in records] == list(range(100))
+
+
+@only_postgres
+def test_a_stalled_snapshot_yields_to_a_concurrent_index_on_another_table(shop):
+    shop.sql("CREATE TABLE t (id int PRIMARY KEY, note text)", "CREATE TABLE u (id int PRIMARY KEY)")
+    shop.sql("INSERT INTO t SELECT id, repeat('x', 200000) FROM generate_series(0, 99) id")
+    shop.configure(max_batch_size="2")
+    with shop.running() as poll:
+        records = list(poll())
+        shop.sql("SET lock_timeout = '60s'", "CREATE INDEX CONCURRENTLY ON u (id)")
+        while len(records) < 100:
+            with suppress(RetriableError):
+                records += poll()
+    assert [record.key["id"] for record in records] == list(range(100))
+
+
+@only_mariadb
+def test_a_snapshot_ignores_the_limits_that_a_dba_has_set_for_the_application(shop):
+    limits = {"max_join_size": 10, "sql_select_limit": 5, "max_statement_time": 0.000001, "sql_buffer_result": 1}
+    shop.sql("CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t VALUES " + ", ".join(f"({number})" for number in range(100)))
+    try:
+        shop.sql("SET " + ", ".join(f"GLOBAL {name} = {value}" for name, value in limits.items()))
+        assert len(shop.read(100)) == 100
+    finally:
+        shop.sql("SET " + ", ".join(f"GLOBAL {name} = DEFAULT" for name in (*limits, "sql_big_selects")))

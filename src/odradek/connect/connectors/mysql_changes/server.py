@@ -46,8 +46,12 @@ FIRST_EVENT_POS: Final = 4
 RETRY_S: Final = 1.0
 # A paused task does not read, and the server must not close the connection of a snapshot because of that.
 _WRITE_TIMEOUT_S: Final = 86_400
-# A global sql_select_limit would end a snapshot early, without an error.
-_SESSION: Final = f"SET time_zone = '+00:00', net_write_timeout = {_WRITE_TIMEOUT_S}, sql_select_limit = {2**64 - 1}"
+# A session inherits the limits that a DBA has set for the application. sql_select_limit would end a snapshot early without an error, and
+# max_join_size or a statement's time limit would fail it. Only MySQL reads the first comment, and only MariaDB the second.
+_SESSION: Final = (
+    f"SET time_zone = '+00:00', net_write_timeout = {_WRITE_TIMEOUT_S}, sql_select_limit = {2**64 - 1}, sql_big_selects = 1, "
+    "sql_buffer_result = 0 /*!50708 , max_execution_time = 0 */ /*M!100101 , max_statement_time = 0 */"
+)
 # A lock request is soon withdrawn and retried. If the worker stalls while it has the lock, the server ends the session.
 _LOCKING_SESSION: Final = "SET SESSION lock_wait_timeout = 1, wait_timeout = 1"
 # A chunk checks its size after this many rows.
