@@ -5,6 +5,8 @@ None of it reports the state of a source or a table. For a source with a catalog
 - **Headers and the transaction topic are data.** Each describes one event or transaction, and a reader needs it on reaching that event,
   which can be days later. The catalog is compacted to the present state, and Kafka does not order two topics.
 - **A barrier request is a command.** A reader with Write on the catalog could mark any table as ready. The response is in the catalog.
+- **A reader's committed offsets show what it needs.** A source publishes a new column's default as events only for the groups that do
+  not declare that they follow the catalog; see `odradek.client.history.event_readers`.
 - **Connect's REST API manages the connector**, also while no task runs to write a record. No read of a table or a view calls it.
 
 `odradek.client.history.source_groups` adapts the sources without a catalog, and release 0.4.
@@ -24,6 +26,8 @@ UNSETTLED_HEADER: Final = "__odradek.unsettled"
 NEW_KEY_HEADER: Final = "__odradek.key.columns"
 # Lists the columns in which an event has null or zero instead of a value that does not fit its type, such as NaN.
 SUBSTITUTES_HEADER: Final = "__odradek.substitutes"
+# Lists the large values that an event has from the table instead of the row's previous event. They may be those of a later change.
+RESELECTED_HEADER: Final = "__odradek.reselected"
 
 # The value of a barrier request is a random ASCII token, which the source repeats in `CatalogProgress.confirmed`.
 REQUEST_KEY: Final = b"request"

@@ -37,6 +37,8 @@ class TableFacts(NamedTuple):
     repair_reason: str | None = None
     # Whether the record has the table's current definition.
     is_described: bool = True
+    # Whether it is among the `tables_ahead`.
+    is_ahead: bool = False
 
 
 @final
@@ -46,10 +48,21 @@ class SourceState:
         # Whether the stream has passed the end of the log since the start, the last snapshot and the last unchecked change.
         self.is_settled = False
         self._marks: list[Mark] = []
+        # By table, when a query has last given its events a value.
+        self._reselected_ms: dict[str, int] = {}
 
     @property
     def has_marks(self) -> bool:
         return bool(self._marks)
+
+    @property
+    def tables_ahead(self) -> frozenset[str]:
+        """The tables whose topics may have a value from a commit that the stream has yet to reach."""
+        return frozenset(self._reselected_ms)
+
+    def on_reselected(self, table: str, time_ms: int) -> None:
+        """The next events of a table have values from a query that ended at this time."""
+        self._reselected_ms[table] = time_ms
 
     def on_polled(self, time_ms: int, *, is_snapshotting: bool) -> None:
         phase = SourcePhase.SNAPSHOTTING if is_snapshotting else SourcePhase.STREAMING
@@ -81,6 +94,7 @@ class SourceState:
         return passed[-1] if passed else None
 
     def on_delivered(self, position: str, time_ms: int) -> None:
+        self._reselected_ms = {table: queried_ms for table, queried_ms in self._reselected_ms.items() if queried_ms >= time_ms}
         known_ms = self.progress.complete_ms
         # A time in the future comes from a clock that was wrong, and would hide every delay until then.
         if known_ms is None or time_ms > known_ms or known_ms > self.progress.polled_ms + _SILENCE_MS_MAX:
@@ -105,7 +119,7 @@ class SourceState:
         """The status of a captured table, and why it is not ready."""
         if table.obstacle:
             return TableStatus.BLOCKED, table.obstacle
-        if self.is_settled and table.repair_reason is None and table.is_described:
+        if self.is_settled and table.repair_reason is None and table.is_described and not table.is_ahead:
             return TableStatus.READY, ""
         if table.previous in (None, TableStatus.SNAPSHOTTING, TableStatus.DROPPED):
             return TableStatus.SNAPSHOTTING, "its first snapshot is not complete"

@@ -2,12 +2,15 @@
 
 import asyncio
 from collections import Counter
+from contextlib import closing
 
 import pytest
 
+from odradek.changes.channels import RESELECTED_HEADER
 from odradek.connect.connectors.postgres_changes.current_rows import CurrentRows
 from odradek.connect.connectors.postgres_changes.wal_stream import WalStream
 from odradek.connect.repair import earlier_rows, latest_values
+from odradek.connect.repair.cataloging import Cataloging
 from odradek.connect.tasks.source_task import SourceTask
 from tests.connect.catalog.test_table_catalog import registry as registry
 from tests.connect.catalog.test_table_catalog import shop as shop
@@ -15,6 +18,7 @@ from tests.connect.catalog.test_table_catalog import worker as worker
 from tests.connect.connectors.test_cdc_recovery import only_postgres
 from tests.connect.connectors.test_cdc_recovery import server as server
 from tests.connect.connectors.test_cdc_recovery import servers as servers
+from tests.support.polling import wait_until
 
 pytestmark = [pytest.mark.timeout(240), only_postgres]
 
@@ -102,6 +106,40 @@ def test_changes_that_a_crash_repeats_are_hidden_from_readers(shop, monkeypatch)
     assert set(statuses) == {"catching_up"}
     repeated = published_rows(shop, shop.settled()["pages"])[len(existed) :]
     assert repeated == existed[-10:]
+
+
+def test_a_value_from_the_table_is_marked_and_hidden_until_the_stream_has_passed_its_query(shop, monkeypatch):
+    """A change of key after a restart needs a query, and the row changes again just before it."""
+    topic = create_pages(shop).topic
+    shop.stop()
+    shop.sql("UPDATE pages SET id = -1 WHERE id = 1")
+    find_all, send, statuses = CurrentRows.find_all, SourceTask.send, []
+
+    def late_find_all(*arguments):
+        with closing(shop.connect()) as connection:
+            connection.execute(f"{REVISE} WHERE id = -1")
+        return find_all(*arguments)
+
+    async def noting_send(task, records):
+        if any(record.topic == topic for record in records):
+            statuses.append((await asyncio.to_thread(shop.catalog)).tables["public.pages"].status)
+        await send(task, records)
+
+    async def settled_start(cataloging):
+        cataloging._state.is_settled = True
+        await start(cataloging)
+
+    # As if the stream had passed the end of the log that it saw first.
+    start = Cataloging.start
+    monkeypatch.setattr(Cataloging, "start", settled_start)
+    monkeypatch.setattr(CurrentRows, "find_all", late_find_all)
+    monkeypatch.setattr(SourceTask, "send", noting_send)
+    shop.resume()
+    wait_until(lambda: len(statuses) == 2)
+    assert shop.assert_equal("pages")["pages"].ready_offsets == (len(shop.records(topic)),)
+    assert statuses == ["catching_up"] * 2
+    marks = [value for record in shop.records(topic) for name, value in record.headers if name == RESELECTED_HEADER]
+    assert marks == [b"body"]
 
 
 def test_a_short_value_outside_of_its_row_is_found(shop, monkeypatch):

@@ -57,8 +57,8 @@ class CatalogTopic:
         self._published = Catalog()
         self._descriptions: dict[str, _Description] = {}
         self.snapshot_rows: dict[str, int] = {}
-        # The revision of the watch and `is_settled` that the topic shows. None while a record is held back.
-        self._shown: tuple[int, bool] | None = None
+        # The revision of the watch, `is_settled` and `tables_ahead` that the topic shows. None while a record is held back.
+        self._shown: tuple[int, bool, frozenset[str]] | None = None
         self._progress_due_s = 0.0
         # The number of the connection in which the time zone was read.
         self._zone_connection: int | None = None
@@ -86,7 +86,10 @@ class CatalogTopic:
     async def publish(self, *, may_become_ready: bool) -> bool:
         """Returns whether the topic is up to date, apart from progress. With `may_become_ready`, it can make the watch check the tables."""
         is_progress_due = time.monotonic() >= self._progress_due_s
-        if self._shown == (self._watch.revision, self._state.is_settled) and not (is_progress_due and self._capture.is_snapshotting):
+        # It also changes between turns.
+        tables_ahead = self._state.tables_ahead
+        is_shown = self._shown == (self._watch.revision, self._state.is_settled, tables_ahead)
+        if is_shown and not (is_progress_due and self._capture.is_snapshotting):
             return True
         await self._read_time_zone()
         tables = await self._tables()
@@ -99,7 +102,7 @@ class CatalogTopic:
         changed = [table for table in tables if self._differs(table, with_progress=is_progress_due)]
         await self._write(await self._with_ready_offsets(changed))
         is_complete = not held and not self._undescribed()
-        self._shown = (self._watch.revision, self._state.is_settled) if is_complete else None
+        self._shown = (self._watch.revision, self._state.is_settled, tables_ahead) if is_complete else None
         if is_progress_due:
             self._progress_due_s = time.monotonic() + PROGRESS_INTERVAL_S
         return is_complete
@@ -187,6 +190,7 @@ class CatalogTopic:
             obstacle=shape.problem or self._redacted(table.problem or state.problem),
             repair_reason=self._redacted(state.reason) if state.is_pending else None,
             is_described=description.version == _version(shape),
+            is_ahead=table.collection in self._state.tables_ahead,
         )
         status, problem = self._state.table_status(facts)
         is_only_repairing = status is TableStatus.REPAIRING and self._state.is_settled and facts.is_described

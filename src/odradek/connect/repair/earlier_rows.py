@@ -18,6 +18,8 @@ from collections.abc import Mapping, Sequence
 from contextlib import aclosing, suppress
 from typing import Any, Final, NamedTuple, final
 
+from odradek.changes.source_state import SourceState
+from odradek.client.admin.admin_client import wall_clock_ms
 from odradek.client.errors import ClientError
 from odradek.connect.connectors.cdc.envelope import OddRow
 from odradek.connect.connectors.cdc.partial_rows import PartialRow, PartialRows
@@ -62,8 +64,8 @@ class _TableRows:
 class EarlierRows:
     """Its methods need the turn."""
 
-    def __init__(self, parts: Parts, source: PartialRows, odd_values: OddValues) -> None:
-        self._odd_values = odd_values
+    def __init__(self, parts: Parts, source: PartialRows, odd_values: OddValues, state: SourceState) -> None:
+        self._odd_values, self._state = odd_values, state
         self._parts, self._watch, self._source = parts, parts.watch, source
         self._tables: dict[str, _TableRows] = {}
         self._versions: dict[str, str] = {}
@@ -152,7 +154,9 @@ class EarlierRows:
                 self._fill(name, partials[id(record)], events.get(_key(record)))
             events[_key(record)] = record.value
         if incomplete := [partial for partial in own if partial.missing_fields]:
-            await self._parts.capture.in_thread(lambda: self._source.query(incomplete))
+            has_read_table = await self._parts.capture.in_thread(lambda: self._source.query(incomplete))
+            if has_read_table:
+                self._state.on_reselected(name, wall_clock_ms())
 
     def _fill(self, name: str, partial: PartialRow, previous: Event | None) -> None:
         is_overtaken, is_repairing = self._source.may_be_overtaken(partial), self._watch.states[name].is_pending

@@ -110,7 +110,8 @@ class Repairs:
         self._progress = progress
         self._row_keys = RowKeys(self._watch.added_columns)
         self._default_fills = DefaultFills(self._parts)
-        self._earlier_rows = None if capture.partial_rows is None else EarlierRows(self._parts, capture.partial_rows, self._odd_values)
+        partial_rows = capture.partial_rows
+        self._earlier_rows = None if partial_rows is None else EarlierRows(self._parts, partial_rows, self._odd_values, progress.state)
         self._size_limits = SizeLimits(plan.client, has_catalog=capture.settings.table_catalog)
         # The warnings of an earlier configuration with the setting must end.
         self._has_old_warnings = not capture.settings.topic_repair and any(one.definition for one in self._watch.states.values())

@@ -42,8 +42,8 @@ class PartialRows(Protocol):
     def position(self) -> int:
         """The end of the log, to compare with the `lsn` of events."""
 
-    def query(self, partials: Sequence[PartialRow]) -> None:
-        """Get the values that are still missing from the database."""
+    def query(self, partials: Sequence[PartialRow]) -> bool:
+        """Get the values that are still missing from the database. Returns whether any came from a table's present rows."""
 
     def abandon(self, partial: PartialRow) -> None:
         """Replace the missing values with empty ones."""

@@ -1,7 +1,7 @@
 """PostgreSQL's `PartialRows`: the updates that omit a TOASTed value.
 
-A value that the topic lacks is read from the table, with one query for all such rows of a poll. It can be newer than its event, but
-the changes in between follow. That happens only while a snapshot, a repair or a restart has unsettled the topic.
+A value that the topic lacks is read from the table, with one query for all such rows of a poll. It can be newer than its event, so
+the event gets a header, and the table is not ready until the changes in between have followed.
 """
 
 from __future__ import annotations
@@ -10,6 +10,7 @@ from collections import defaultdict
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, Final, final
 
+from odradek.changes.channels import RESELECTED_HEADER
 from odradek.connect.connectors.cdc.envelope import UNCHANGED, UnconvertibleValue
 from odradek.connect.connectors.cdc.partial_rows import PartialRow
 from odradek.connect.connectors.cdc.selection import Table
@@ -18,7 +19,8 @@ from odradek.connect.connectors.postgres_changes.envelope import TableRecords
 from odradek.connect.connectors.postgres_changes.pgoutput import Values
 from odradek.connect.connectors.postgres_changes.replication import Replication
 from odradek.connect.data.losses import Loss, count_loss
-from odradek.connect.data.record import ConnectRecord
+from odradek.connect.data.record import ConnectHeader, ConnectRecord
+from odradek.connect.data.schema import STRING
 
 if TYPE_CHECKING:
     from odradek.connect.connectors.cdc.capture import Capture
@@ -63,7 +65,8 @@ class LargeValues:
     def position(self) -> int:
         return self._replication.wal_end()
 
-    def query(self, partials: Sequence[PartialRow]) -> None:
+    def query(self, partials: Sequence[PartialRow]) -> bool:
+        has_read = False
         by_table: dict[TableRecords, list[PartialRow]] = defaultdict(list)
         for partial in partials:
             by_table[partial.builder].append(partial)
@@ -72,9 +75,11 @@ class LargeValues:
                 for partial in rows if table.layout.computed else ():
                     self._compute_generated(table, partial)
                 if incomplete := [partial for partial in rows if partial.missing_fields]:
+                    has_read = True
                     self._read_current(table, incomplete)
             except UnconvertibleValue as error:
                 self._capture.on_unconvertible(table, error)
+        return has_read
 
     def _compute_generated(self, table: TableRecords, partial: PartialRow) -> None:
         logged = list(partial.values[: -len(table.layout.computed)])
@@ -89,6 +94,8 @@ class LargeValues:
         found = self._current_rows.find_all(table, [tuple(partial.values) for partial in partials])
         self.on_queried(table.table)
         for partial, current in zip(partials, found, strict=True):
+            header = ConnectHeader(RESELECTED_HEADER, ",".join(partial.missing_fields), STRING)
+            partial.record.headers = (*partial.record.headers, header)
             if current is not None:
                 # A null has replaced the large value, and may not fit the event's schema.
                 table.complete(partial.record, tuple(UNCHANGED if value is None else value for value in current))
