@@ -10,6 +10,7 @@ from tests.sql.syntax.test_database_source_parser import DIALECTS
 
 (STANDARD,) = (dialect for dialect in DIALECTS if dialect.is_standard)
 VIEWS = {"NARROW": "SELECT id FROM s.t", "WIDE": "SELECT odd AS id FROM s.t"}
+COLUMNS = {"S.T": ("ID", "ODD"), "S.ARCHIVE": ("ID", "ODD"), "S.U": ("ODD", "ID")}
 
 
 def parsed(text):
@@ -19,7 +20,7 @@ def parsed(text):
 
 def uses_odd(text):
     views = {name: SimpleNamespace(query=parsed(query)) for name, query in VIEWS.items()}
-    used = used_columns(parsed(text), views)["S.T"]
+    used = used_columns(parsed(text), views, COLUMNS.get)["S.T"]
     return used is None or "ODD" in used
 
 
@@ -35,6 +36,10 @@ def uses_odd(text):
         "SELECT odd.id FROM s.t odd",
         "SELECT u.*, u.odd FROM s.t JOIN s.u USING (id)",
         "SELECT * FROM narrow",
+        "SELECT id FROM (SELECT * FROM s.t JOIN s.u USING (id)) x",
+        "SELECT n FROM (SELECT 1 AS n, u.*, t.* FROM s.t, s.u) x",
+        "SELECT id FROM (SELECT * FROM s.t UNION ALL SELECT * FROM s.u) x",
+        "SELECT id, age FROM (SELECT *, 'old' AS age FROM s.archive UNION ALL SELECT *, 'new' FROM s.t) x",
     ],
 )
 def test_column_is_not_used(query):
@@ -53,6 +58,11 @@ def test_column_is_not_used(query):
         "WITH x (a, b) AS (SELECT * FROM s.t) SELECT b FROM x",
         "WITH x AS (SELECT * FROM s.t) SELECT id FROM x WHERE id IN (SELECT max(odd) FROM x)",
         "SELECT id FROM (SELECT * FROM s.u UNION ALL SELECT * FROM s.t) x",
+        "SELECT id FROM (SELECT * FROM s.archive UNION SELECT * FROM s.t) x",
+        "SELECT id FROM (SELECT * FROM s.t EXCEPT ALL SELECT * FROM s.archive) x",
+        "SELECT id FROM (SELECT * FROM s.t UNION ALL SELECT * FROM s.archive ORDER BY 2 LIMIT 1) x",
+        "SELECT id FROM (SELECT 1 AS n, * FROM s.archive UNION ALL SELECT *, 2 FROM s.t) x",
+        "SELECT odd_1 FROM (SELECT * FROM s.u JOIN s.t USING (id)) x",
         "SELECT to_json(x) FROM (SELECT * FROM s.t) x",
         "SELECT id FROM s.t NATURAL JOIN s.u",
         "SELECT u.id FROM s.t JOIN s.u USING (odd)",

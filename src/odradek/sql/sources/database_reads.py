@@ -111,19 +111,27 @@ class DatabaseReads:
     def _read_inputs(self, names: Sequence[str], query: Query | None) -> list[_Input]:
         """Each table behind a read, with the columns that its views and the query itself use."""
         found: dict[str, _Input] = {}
-        of_query = None
+        of_query, plain_views = None, self._services.state.catalog.plain_views
         for name in names:
             for table in self.lineage(name).inputs:
                 used = table.used
                 if table.table.name == name:
                     if of_query is None:
-                        of_query = {} if query is None else used_columns(query, self._services.state.catalog.plain_views)
+                        of_query = {} if query is None else used_columns(query, plain_views, self._table_columns)
                     used = of_query.get(name.upper())
                 known = found.get(table.table.name)
                 if known is not None:
                     used = combined(used, known.used)
                 found[table.table.name] = table._replace(used=used)
         return list(found.values())
+
+    def _table_columns(self, name: str) -> tuple[str, ...] | None:
+        """Those of a source's table, which no CTE can hide because its name has a schema."""
+        sources = self._services.state.catalog.sources
+        tables = [sources[match] for match in matching(name, sources)]
+        if len(tables) != 1 or tables[0].upstream is None:
+            return None
+        return tuple(column.name.upper() for column in tables[0].schema.columns)
 
     def _declared(self, written: set[str], permissions: Permissions) -> list[str]:
         catalog = permissions.visible().catalog

@@ -5,9 +5,10 @@ It may list too many, but never too few: an unqualified name counts for every re
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+import re
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
-from typing import TypeAlias, final
+from typing import Final, TypeAlias, final
 
 from odradek.sql.binder.names import matching
 from odradek.sql.catalog.catalog import PlainView
@@ -26,15 +27,20 @@ from odradek.sql.syntax.queries import (
     SelectExpression,
     SourceRef,
     Subquery,
+    Union,
 )
 
 # None stands for all columns.
 Columns: TypeAlias = frozenset[str] | None
+# The columns of a table in their order, by its upper-case name. None if they are not known.
+ColumnLookup: TypeAlias = Callable[[str], tuple[str, ...] | None]
+# A column gets this suffix if an earlier one has its name.
+_DUPLICATE_SUFFIX: Final = re.compile(r"_\d+$")
 
 
-def used_columns(query: Query, plain_views: Mapping[str, PlainView]) -> dict[str, Columns]:
+def used_columns(query: Query, plain_views: Mapping[str, PlainView], columns_of: ColumnLookup) -> dict[str, Columns]:
     """By the name of each table and CTE."""
-    finder = _Finder(plain_views)
+    finder = _Finder(plain_views, columns_of)
     finder.visit(query, None)
     return finder.found
 
@@ -45,9 +51,9 @@ def combined(first: Columns, second: Columns) -> Columns:
 
 @final
 class _Finder:
-    def __init__(self, plain_views: Mapping[str, PlainView]) -> None:
+    def __init__(self, plain_views: Mapping[str, PlainView], columns_of: ColumnLookup) -> None:
         self.found: dict[str, Columns] = {}
-        self._plain_views = plain_views
+        self._plain_views, self._columns_of = plain_views, columns_of
         self._visited: set[tuple[int, Columns]] = set()
 
     def visit(self, query: Query, wanted: Columns) -> None:
@@ -58,13 +64,39 @@ class _Finder:
         if isinstance(query, Select):
             self._visit_select(query, wanted)
         else:
-            # A set operation matches columns by position.
-            for part in query.parts:
-                self.visit(part, None)
-            self._visit_nested([node for item in query.order_by for node in nodes_of(item)])
+            self._visit_union(query, wanted)
         # Only the query and the later CTEs can read a CTE that is not recursive.
         for cte in reversed(query.ctes):
             self.visit(cte.query, None if cte.is_recursive else self.found.get(cte.name.upper()))
+
+    def _visit_union(self, union: Union, wanted: Columns) -> None:
+        """The first part names the columns, and the others match them by position. Only UNION ALL does not compare whole rows."""
+        if union.operator != "UNION" or union.distinct or union.order_by:
+            wanted = None
+        first, *others = union.parts
+        self.visit(first, wanted)
+        layout = self._star_layout(first)
+        for part in others:
+            has_same_names = layout is not None and self._star_layout(part) == layout
+            self.visit(part, wanted if has_same_names else None)
+        self._visit_nested([node for item in union.order_by for node in nodes_of(item)])
+
+    def _star_layout(self, query: Query) -> list[str | None] | None:
+        """For a SELECT from one table: the table's column at each position that a star fills. None for other queries."""
+        if not (isinstance(query, Select) and isinstance(query.source, SourceRef)) or query.source.columns:
+            return None
+        columns = self._columns_of(_table_name(query.source))
+        if columns is None:
+            return None
+        layout: list[str | None] = []
+        for item in query.items:
+            if isinstance(item, AllColumns):
+                layout += columns
+            elif isinstance(item, SelectExpression):
+                layout.append(None)
+            else:
+                return None
+        return layout
 
     def _visit_select(self, select: Select, wanted: Columns) -> None:
         parts = list(_from_clause(select.source))
@@ -85,7 +117,7 @@ class _Finder:
                 is_natural = join.using == ()
                 used = combined(used, None if is_natural else frozenset(map(str.upper, join.using or ())))
             if any(isinstance(item, AllColumns) and not _is_among(item.source, other_aliases) for item in select.items):
-                used = combined(used, wanted if _only_passes_star_on(select) else None)
+                used = combined(used, _before_renaming(wanted) if _only_passes_star_on(select) else None)
             self._visit_relation(relation, used)
         self._visit_nested(nodes)
 
@@ -101,7 +133,7 @@ class _Finder:
             is_renamed = bool(relation.columns) or relation.is_scalar_function
             self.visit(relation.query, None if is_renamed else used)
             return
-        name = (relation.name if "." in relation.name else relation.full_name).upper()
+        name = _table_name(relation)
         self.found[name] = combined(self.found.get(name, frozenset()), used)
         for view in {*matching(relation.name, self._plain_views), *matching(relation.full_name, self._plain_views)}:
             self.visit(self._plain_views[view].query, None)
@@ -114,6 +146,14 @@ def _from_clause(source: Relation | None) -> Iterator[Relation]:
         source = source.left
     if source is not None:
         yield source
+
+
+def _table_name(relation: SourceRef) -> str:
+    return (relation.name if "." in relation.name else relation.full_name).upper()
+
+
+def _before_renaming(wanted: Columns) -> Columns:
+    return None if wanted is None else wanted | {_DUPLICATE_SUFFIX.sub("", name) for name in wanted}
 
 
 def _alias(relation: SourceRef | Subquery) -> str:
@@ -154,10 +194,7 @@ def _is_output_name(key: OrderItem, select: Select) -> bool:
 
 
 def _only_passes_star_on(select: Select) -> bool:
-    """Whether the columns of `*` keep their names, and do not decide which rows the SELECT returns."""
+    """Whether the columns of `*` do not decide which rows the SELECT returns."""
     keys = [*select.group_by, *select.distinct_on, *(item.expression for item in select.order_by)]
     may_have_ordinal = not all(any(isinstance(node, ColumnRef) for node in nodes_of(key)) for key in keys)
-    # A column gets another name if an earlier one has the same.
-    has_later_star = any(isinstance(item, AllColumns) for item in select.items[1:])
-    may_rename = has_later_star or (isinstance(select.source, Join) and select.items[0] == AllColumns())
-    return not (select.distinct or may_have_ordinal or may_rename)
+    return not (select.distinct or may_have_ordinal)
