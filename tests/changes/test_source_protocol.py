@@ -2,8 +2,27 @@
 
 import pytest
 
-from odradek.changes.catalog import Catalog, CatalogProgress, CatalogSource, SourcePhase, TableStatus, catalog_record
-from odradek.changes.readability import Action, Condition, Reader, SourceReport, TableReport, action_of, decide, source_report
+from odradek.changes.catalog import (
+    Catalog,
+    CatalogColumn,
+    CatalogProgress,
+    CatalogSource,
+    CatalogTable,
+    SourcePhase,
+    TableStatus,
+    catalog_record,
+)
+from odradek.changes.readability import (
+    Action,
+    Condition,
+    Reader,
+    SourceReport,
+    TableReport,
+    action_of,
+    decide,
+    report_for_events,
+    source_report,
+)
 from odradek.changes.source_state import MARKS_MAX, Mark, SourceState, TableFacts
 from odradek.client.admin.core.offset_calls import Committed
 from odradek.client.history.source_groups.heartbeats import Heartbeat, report_of_earlier_release
@@ -104,3 +123,30 @@ def test_only_a_later_heartbeat_of_release_0_4_overrides_the_catalog():
 )
 def test_the_text_of_a_status_counts_only_if_release_0_4_has_written_it(offset, reason, condition):
     assert status_report("app.t", Committed(offset, None, reason)).condition is condition
+
+
+@pytest.mark.parametrize(
+    ("status", "fields", "of_sink", "of_streams"),
+    [
+        (TableStatus.READY, {}, Condition.EQUAL, Condition.EQUAL),
+        (TableStatus.READY, {"unpublished": ("gift",)}, Condition.DOUBTFUL, Condition.DOUBTFUL),
+        (TableStatus.CATCHING_UP, {}, Condition.SETTLING, Condition.EQUAL),
+        (TableStatus.REPAIRING, {}, Condition.SETTLING, Condition.SETTLING),
+        (TableStatus.REPAIRING, {"filling": ("gift",)}, Condition.SETTLING, Condition.EQUAL),
+        (TableStatus.BLOCKED, {"filling": ("gift",)}, Condition.DIFFERENT, Condition.DIFFERENT),
+        (TableStatus.DROPPED, {}, Condition.DOUBTFUL, Condition.DOUBTFUL),
+    ],
+)
+def test_report_for_a_reader_of_events(status, fields, of_sink, of_streams):
+    table = CatalogTable("public", "t", "app.public.t", status, columns=(CatalogColumn("gift", "gift", "int"),), **fields)
+    assert [report_for_events(table, includes_routine=flag).condition for flag in (True, False)] == [of_sink, of_streams]
+
+
+def test_table_is_ahead_until_a_mark_after_its_query_is_delivered():
+    state = SourceState(NOW_MS)
+    state.on_reselected("public.t", NOW_MS)
+    state.on_caught_up("0/1", NOW_MS)
+    assert state.tables_ahead == {"public.t"}
+    assert state.table_status(TableFacts(TableStatus.READY, is_ahead=True))[0] is TableStatus.CATCHING_UP
+    state.on_delivered("0/2", NOW_MS + 1)
+    assert state.tables_ahead == set()

@@ -10,7 +10,7 @@ from datetime import UTC, datetime
 from enum import Enum, IntEnum, auto
 from typing import Final, NamedTuple
 
-from odradek.changes.catalog import Catalog, CatalogTable, SourcePhase
+from odradek.changes.catalog import Catalog, CatalogTable, SourcePhase, TableStatus
 
 # Every reader is warned of a higher staleness. It is longer than a restart or a rebalance of the source's task.
 STALENESS_WARNING_MS: Final = 30_000
@@ -166,6 +166,21 @@ def table_condition(table: CatalogTable | None, used: Collection[str] | None = N
     if table.offsets_for(used) is not None:
         return Condition.EQUAL
     return Condition.SETTLING if table.is_settling else Condition.DIFFERENT
+
+
+def report_for_events(table: CatalogTable, *, includes_routine: bool) -> TableReport:
+    """For a reader that knows only the events. Catching up after a restart and a fill are *routine*: no row is missing meanwhile."""
+    is_routine = table.status is TableStatus.CATCHING_UP or (table.status is TableStatus.REPAIRING and bool(table.filling))
+    condition = Condition.EQUAL if is_routine and not includes_routine else table_condition(table)
+    if table.status is TableStatus.DROPPED:
+        condition = Condition.DOUBTFUL
+    if condition is not Condition.EQUAL:
+        return TableReport(table.topic, condition, difference_warning(table.topic, table.problem.rstrip(".;")))
+    if table.unpublished:
+        remedy = "If this lasts, run `odradek connect compare CONNECTOR TABLE --repair --force`"
+        reason = f"older rows lack the default of {', '.join(table.unpublished)} so far. {remedy}"
+        return TableReport(table.topic, Condition.DOUBTFUL, difference_warning(table.topic, reason))
+    return TableReport(table.topic)
 
 
 def is_in_commit_order(table: CatalogTable | None, used: Collection[str]) -> bool:

@@ -109,9 +109,13 @@ def test_a_snapshot_reports_a_lost_position_before_it_ends(shop, monkeypatch):
 
 
 @only_postgres
-def test_a_sink_or_an_iceberg_table_learns_of_a_drop_and_a_failure_from_the_catalog(shop, monkeypatch):
+def test_every_reader_learns_of_a_drop_and_a_failure_from_the_catalog(shop, monkeypatch):
     def warning(table):
-        return administer(shop, lambda admin: SourceWatch(admin, f"{shop.name}.public.{table}", follows_progress=True).warning())
+        """That of a sink, if Streams gets the same one."""
+        topic = f"{shop.name}.public.{table}"
+        of_sink = administer(shop, lambda admin: SourceWatch(admin, topic, follows_progress=True).warning())
+        of_streams = administer(shop, lambda admin: SourceWatch(admin, topic, follows_progress=False).warning())
+        return of_sink if of_sink == of_streams else "they differ"
 
     async def fail(source):
         raise RuntimeError("planted")
@@ -121,7 +125,7 @@ def test_a_sink_or_an_iceberg_table_learns_of_a_drop_and_a_failure_from_the_cata
     shop.sql("DROP TABLE gone")
     shop.settled()
     wait_until(lambda: "it was dropped or renamed" in warning("gone"))
-    assert warning("t") == ""
+    wait_until(lambda: warning("t") == "")
 
     monkeypatch.setattr(PostgresChanges, "poll", fail)
     wait_until(lambda: f"may be stale: the connector {shop.name} has failed" in warning("t"))

@@ -1,5 +1,6 @@
 """CREATE SOURCE with `odradek up`, on PostgreSQL and MariaDB. The databases themselves are the oracle."""
 
+import asyncio
 import os
 import subprocess
 import sys
@@ -12,9 +13,11 @@ import pymysql
 import pytest
 
 import odradek.apply
+from odradek import client
 from odradek.cli.main import main
 from odradek.client import TopicPartition
 from odradek.client.blocking import Admin
+from odradek.client.history.event_readers import topics_with_readers
 from odradek.sql import SqlError, connect
 from tests.support.database_server import DatabaseServer, missing_reason
 from tests.support.odradek_node import free_port
@@ -203,6 +206,11 @@ def test_mariadb_is_followed_and_dropped(platform):
         assert leftovers(platform, "blog") == []
 
 
+async def topics_read_as_events(bootstrap, topics):
+    async with client.Admin(bootstrap) as admin:
+        return await topics_with_readers(admin, topics)
+
+
 def test_older_rows_have_the_default_of_a_new_column_without_events(platform):
     database, url = new_database(platform, "gifts", "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1), (2)")
     sql = platform.sql
@@ -224,6 +232,7 @@ def test_older_rows_have_the_default_of_a_new_column_without_events(platform):
             ksql.execute("SET 'auto.offset.reset' = 'earliest'")
             assert list(ksql.execute("SELECT id, n FROM gifts.t EMIT CHANGES LIMIT 3")) == [(1, 7), (2, 7), (3, 100)]
         assert list(admin.log_end_offsets([TopicPartition("gifts.public.t", 0)]).values()) == [3]
+        assert asyncio.run(topics_read_as_events(platform.bootstrap, ["gifts.public.t"])) == set()
 
         assert_followed("ALTER TABLE t RENAME n TO former")
         assert_followed("ALTER TABLE t ADD n int")

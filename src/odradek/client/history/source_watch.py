@@ -1,123 +1,111 @@
-"""Finds out what a CDC source reports about one topic, for a reader that knows only that topic.
+"""Finds out what CDC sources report about their topics, for the readers that know only a topic and its events.
 
-The topic's name shows where a catalog could be. That catalog counts only if it lists the topic; otherwise the source's groups do.
+Those are sinks, Iceberg tables, Streams applications and the tables that a user has declared in SQL. A catalog that lists the topic is
+their only source of reports. Otherwise, and while a worker of release 0.4 runs the source, `source_groups` adapts its groups.
 """
 
 from __future__ import annotations
 
 import asyncio
 import math
-from contextlib import aclosing, suppress
+from contextlib import suppress
 from typing import Final, final
 
-from odradek.base.error_codes import ErrorCode
-from odradek.base.identifiers import EARLIEST_TIMESTAMP, ZERO_UUID, TopicPartition
-from odradek.changes.catalog import Catalog, catalog_topic
-from odradek.changes.readability import Reader, SourceReport, TableReport, decide, difference_warning, source_report, table_condition
+from odradek.changes.readability import Reader, SourceReport, TableReport, decide, report_for_events
 from odradek.client.admin.admin_client import AdminClient, wall_clock_ms
-from odradek.client.consumer.core.fetched_part import FetchedPart
-from odradek.client.consumer.core.reading_plan import OffsetRange, ReadingPlan
-from odradek.client.consumer.partition_reader import PartitionReader
-from odradek.client.errors import BrokerError, ClientError
-from odradek.client.history.source_groups.readers import register_reader, unregister_reader
+from odradek.client.errors import ClientError
+from odradek.client.history.event_readers import register_reader, unregister_reader
 from odradek.client.history.source_groups.reports import GroupReports
+from odradek.client.history.source_groups.tables import SourceTable, read_source_table
+from odradek.client.history.table_record import TableRecord
 
 _TIMEOUT_S: Final = 5.0
-_DECODED_MAX: Final = 1_024
+# A query can name any topic. The oldest entry is read again when it is needed.
+_TOPICS_MAX: Final = 10_000
 _READER: Final = Reader(only_warns=True)
 
 
 @final
+class SourceReports:
+    """A reader needs no permission for this. During an outage, the last reports stay."""
+
+    def __init__(self, admin: AdminClient, *, timeout_s: float, denied_retry_s: float) -> None:
+        self._admin, self._timeout_s, self._denied_retry_s = admin, timeout_s, denied_retry_s
+        self._groups = GroupReports(admin, timeout_s=timeout_s, denied_retry_s=denied_retry_s)
+        self._records: dict[str, TableRecord] = {}
+        # The topics whose source this reader has asked to publish the rows that lack a default.
+        self._requested: set[str] = set()
+
+    async def refresh(self, topic: str, age_s_max: float = 0.0, *, is_table: bool = True, follows_progress: bool = True) -> None:
+        """A result younger than `age_s_max` is kept."""
+        record = self._record(topic)
+        await record.refresh(age_s_max)
+        described, source = record.table, record.source
+        if is_table and (described is None or source is None):
+            await self._groups.refresh_table(topic, age_s_max)
+        is_quiet = described is None or source is None or bool(decide(TableReport(topic), source, _READER, wall_clock_ms()))
+        if follows_progress and is_quiet:
+            await self._groups.refresh_source(topic, age_s_max)
+        if is_table:
+            await self._request_rows(topic, is_needed=bool(described and described.unpublished))
+
+    def table(self, topic: str, *, includes_routine: bool = False) -> TableReport:
+        """See `report_for_events`."""
+        record = self._record(topic)
+        if record.table is None or (record.source is None and not includes_routine):
+            return self._groups.table(topic)
+        return report_for_events(record.table, includes_routine=includes_routine)
+
+    def source(self, topic: str) -> SourceReport | None:
+        record = self._record(topic)
+        if record.table is None:
+            return self._groups.source(topic)
+        return self._groups.source_of_earlier_release(topic, record.source) or record.source
+
+    def _record(self, topic: str) -> TableRecord:
+        if topic not in self._records:
+            if len(self._records) >= _TOPICS_MAX:
+                del self._records[next(iter(self._records))]
+            self._records[topic] = TableRecord(self._admin, topic, timeout_s=self._timeout_s, denied_retry_s=self._denied_retry_s)
+        return self._records[topic]
+
+    async def _request_rows(self, topic: str, *, is_needed: bool) -> None:
+        """The source publishes the rows with a new column's default only for a reader that it can find."""
+        if is_needed == (topic in self._requested):
+            return
+        with suppress(ClientError, TimeoutError):
+            async with asyncio.timeout(self._timeout_s):
+                if is_needed:
+                    await register_reader(self._admin, topic)
+                    self._requested.add(topic)
+                else:
+                    await unregister_reader(self._admin, topic)
+                    self._requested.discard(topic)
+
+
+@final
 class SourceWatch:
-    """A reader needs no permission for this, and a denied request is not repeated. During an outage, the last reports stay."""
+    """The warning for a reader of one topic. A denied request is not repeated."""
 
     def __init__(self, admin: AdminClient, topic: str, *, follows_progress: bool) -> None:
-        """Without `follows_progress`, it makes one cheap lookup, and reports only a lasting difference from the table."""
-        self._admin, self._topic, self._follows_progress = admin, topic, follows_progress
-        self._groups = GroupReports(admin, timeout_s=_TIMEOUT_S, denied_retry_s=math.inf)
-        prefix, *schema_and_table = topic.rsplit(".", 2)
-        self._may_have_catalog = follows_progress and len(schema_and_table) == 2
-        self._partition = TopicPartition(catalog_topic(prefix), 0)
-        # It has only this topic's table.
-        self._catalog = Catalog()
-        self._catalog_id, self._next_offset = ZERO_UUID, 0
-        self._is_registered = False
+        """Without `follows_progress`, it omits staleness and the routine states that end within moments."""
+        self._topic, self._follows_progress = topic, follows_progress
+        self._reports = SourceReports(admin, timeout_s=_TIMEOUT_S, denied_retry_s=math.inf)
 
     async def warning(self) -> str:
         """Why the topic may differ from its table now, if so."""
-        if self._may_have_catalog:
-            await self._refresh_catalog()
-        table, source = await self._reports()
-        texts = [verdict.text for verdict in decide(table, source, _READER, wall_clock_ms())]
-        unpublished = [column for described in self._catalog.tables.values() for column in described.unpublished]
-        await self._request_rows(is_needed=bool(unpublished))
-        if unpublished:
-            remedy = "If this lasts, run `odradek connect compare CONNECTOR TABLE --repair --force`"
-            texts.append(difference_warning(self._topic, f"older rows lack the default of {', '.join(unpublished)} so far. {remedy}"))
-        return " ".join(texts)
+        await self._reports.refresh(self._topic, follows_progress=self._follows_progress)
+        table = self._reports.table(self._topic, includes_routine=self._follows_progress)
+        source = self._reports.source(self._topic)
+        if source is not None and not (self._follows_progress or source.has_failed):
+            source = None
+        return " ".join(verdict.text for verdict in decide(table, source, _READER, wall_clock_ms()))
 
-    async def _request_rows(self, *, is_needed: bool) -> None:
-        """The source publishes the rows with a new column's default only for a reader that it can find."""
-        if is_needed == self._is_registered:
-            return
-        with suppress(ClientError, TimeoutError):
-            async with asyncio.timeout(_TIMEOUT_S):
-                if is_needed:
-                    await register_reader(self._admin, self._topic)
-                else:
-                    await unregister_reader(self._admin, self._topic)
-            self._is_registered = is_needed
 
-    async def _reports(self) -> tuple[TableReport, SourceReport | None]:
-        topic, groups = self._topic, self._groups
-        described = next(iter(self._catalog.tables.values()), None)
-        if described is None:
-            await groups.refresh_table(topic)
-            if self._follows_progress:
-                await groups.refresh_source(topic)
-            return groups.table(topic), groups.source(topic)
-        source = source_report(self._catalog)
-        if source is None or decide(TableReport(topic), source, _READER, wall_clock_ms()):
-            await groups.refresh_source(topic)
-        table = TableReport(topic, table_condition(described), difference_warning(topic, described.problem.rstrip(".;")))
-        return table, groups.source_of_earlier_release(topic, source) or source
-
-    async def _refresh_catalog(self) -> None:
-        try:
-            async with asyncio.timeout(_TIMEOUT_S):
-                await self._read_catalog()
-        except (ClientError, TimeoutError) as error:
-            if isinstance(error, BrokerError) and error.code == ErrorCode.TOPIC_AUTHORIZATION_FAILED:
-                self._may_have_catalog, self._catalog = False, Catalog()
-        self._catalog.tables = {name: table for name, table in self._catalog.tables.items() if table.topic == self._topic}
-
-    async def _read_catalog(self) -> None:
-        partition, reader = self._partition, PartitionReader(self._admin.requester, _TIMEOUT_S)
-        described = (await self._admin.describe_topics([partition.topic])).topics[partition.topic]
-        if len(described.partitions) != 1:
-            self._may_have_catalog = described.error_code != ErrorCode.TOPIC_AUTHORIZATION_FAILED
-            self._catalog, self._next_offset = Catalog(), 0
-            return
-        end = (await reader.ends([partition]))[partition]
-        if described.topic_id != self._catalog_id or end < self._next_offset:
-            self._catalog, self._catalog_id, self._next_offset = Catalog(), described.topic_id, 0
-        start = (await self._admin.offsets_at([partition], EARLIEST_TIMESTAMP, timeout_s=_TIMEOUT_S)).single()
-        plan = ReadingPlan({partition: OffsetRange(max(start, self._next_offset), end)})
-        async with aclosing(reader.read(plan)) as fetches:
-            async for read in fetches:
-                self._apply(FetchedPart(partition, read.fetched.batches, read.wanted.first, read.fetched.aborted, is_checked=True))
-                catalog = self._catalog
-                if self._next_offset and not (catalog.source or catalog.progress or catalog.tables):
-                    # It is an application's topic, which may be large.
-                    self._may_have_catalog = False
-                    return
-
-    def _apply(self, part: FetchedPart) -> None:
-        while not part.is_empty:
-            records = part.peek(_DECODED_MAX)
-            part.advance(len(records))
-            for record in records:
-                # The source replaces an invalid record at its next start.
-                with suppress(ValueError):
-                    self._catalog.apply(record.key, record.value)
-                self._next_offset = record.offset + 1
+async def describe_source_table(admin: AdminClient, topic: str) -> SourceTable | None:
+    """None unless a source repairs the topic. Raises ClientError."""
+    record = TableRecord(admin, topic, timeout_s=_TIMEOUT_S, denied_retry_s=math.inf)
+    await record.refresh()
+    if record.table is not None and record.table.columns:
+        return SourceTable(record.table.source_types)
+    return await read_source_table(admin, topic)

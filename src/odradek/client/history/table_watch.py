@@ -6,7 +6,6 @@ The findings are small named numbers. The consumer commits them with its offsets
 from __future__ import annotations
 
 import asyncio
-import zlib
 from collections.abc import Callable, Collection, Iterable, Mapping, MutableMapping
 from contextlib import suppress
 from typing import Final, final
@@ -16,6 +15,7 @@ from odradek.client.admin.admin_client import AdminClient
 from odradek.client.errors import ClientError
 from odradek.client.history.completeness import TableTopic
 from odradek.client.history.core.completeness import Cause, ReadProgress
+from odradek.client.history.core.offset_values import FOLLOWS_CATALOG, value_name
 
 CAUGHT_UP: Final = "read"
 _INTERVAL_S: Final = 30.0
@@ -23,13 +23,8 @@ _INTERVAL_S: Final = 30.0
 _LOOKUP_S_MAX: Final = 5.0
 
 
-def _name(kind: str, topic: str) -> str:
-    """It is short because brokers limit the metadata of an offset."""
-    return f"{kind}:{zlib.crc32(topic.encode()):08x}"
-
-
 def stored_warnings(topics: Iterable[str], findings: Mapping[str, int]) -> list[str]:
-    return [cause.message(topic) for topic in topics for cause in Cause if findings.get(_name(cause.value, topic))]
+    return [cause.message(topic) for topic in topics for cause in Cause if findings.get(value_name(cause.value, topic))]
 
 
 @final
@@ -46,9 +41,11 @@ class TableWatch:
         self._findings: dict[TopicPartition, MutableMapping[str, int]] = {}
         self._ends: dict[TopicPartition, tuple[int, int]] = {}
         self._announced: set[str] = set()
+        self._cataloged: set[str] = set()
 
     async def add_topics(self, names: Iterable[str], cataloged: Collection[str] = ()) -> None:
         """For the `cataloged` topics, the caller follows the source's catalog itself."""
+        self._cataloged.update(cataloged)
         added = {
             name: TableTopic(self._admin, name, follows_progress=self._follows_progress, checks_source=name not in cataloged)
             for name in names
@@ -76,8 +73,10 @@ class TableWatch:
 
     def on_started(self, partition: TopicPartition, position: int, findings: MutableMapping[str, int]) -> None:
         """`findings` are those of the committed offset. They are updated in place."""
+        if partition.topic in self._cataloged:
+            findings[value_name(FOLLOWS_CATALOG, partition.topic)] = 1
         if partition.topic in self._topics:
-            self._progress[partition] = ReadProgress(position, findings.setdefault(_name(CAUGHT_UP, partition.topic), self._now_ms()))
+            self._progress[partition] = ReadProgress(position, findings.setdefault(value_name(CAUGHT_UP, partition.topic), self._now_ms()))
             self._findings[partition] = findings
             self._announce([partition])
 
@@ -94,7 +93,7 @@ class TableWatch:
 
     def note(self, partition: TopicPartition, cause: Cause) -> None:
         if partition in self._findings:
-            self._findings[partition][_name(cause.value, partition.topic)] = 1
+            self._findings[partition][value_name(cause.value, partition.topic)] = 1
             self._announce([partition])
 
     async def before_commit(self, partition: TopicPartition, consumed: int, applied: int) -> None:
@@ -103,7 +102,7 @@ class TableWatch:
             return
         topic, findings = self._topics[partition.topic], self._findings[partition]
         suspects = progress.take_suspect_offsets(consumed, topic.retention, self._now_ms())
-        if suspects and _name(Cause.TOMBSTONES.value, partition.topic) not in findings:
+        if suspects and value_name(Cause.TOMBSTONES.value, partition.topic) not in findings:
             is_intact = False
             with suppress(ClientError, TimeoutError):
                 async with asyncio.timeout(_LOOKUP_S_MAX):
@@ -112,7 +111,7 @@ class TableWatch:
                 self.note(partition, Cause.TOMBSTONES)
         if partition in self._ends:
             progress.on_applied(applied, *self._ends[partition])
-            findings[_name(CAUGHT_UP, partition.topic)] = progress.time_to_save(topic.retention)
+            findings[value_name(CAUGHT_UP, partition.topic)] = progress.time_to_save(topic.retention)
 
     def warnings(self, partitions: Iterable[TopicPartition]) -> set[str]:
         """What retention will delete, what the sources report, and what the reader has missed in these partitions."""

@@ -15,7 +15,8 @@ from odradek.client import Admin, AdminClient, BrokerError, ClientError, Consume
 from odradek.client.history.completeness import TableTopic
 from odradek.client.history.core.completeness import Cause
 from odradek.client.history.core.divergence import LogDiverged
-from odradek.client.history.source_groups.tables import SourceTable, read_source_table
+from odradek.client.history.source_groups.tables import SourceTable
+from odradek.client.history.source_watch import describe_source_table
 from odradek.client.services.state_topics import REPLICAS_WANTED
 from odradek.serde.registered_schema import Refusal
 from odradek.serde.registry_client import RegistryClient, registry_path
@@ -135,7 +136,7 @@ class Cluster:
     async def source_table(self, topic: str) -> SourceTable | None:
         """A server that may not read the description treats it as missing."""
         try:
-            return await read_source_table(self.admin, topic)
+            return await describe_source_table(self.admin, topic)
         except BrokerError as error:
             if error.code != ErrorCode.GROUP_AUTHORIZATION_FAILED:
                 raise

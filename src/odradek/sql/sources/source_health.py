@@ -8,7 +8,7 @@ from typing import Final, NamedTuple, final
 
 from odradek.changes.readability import Action, Reader, SourceReport, Subject, TableReport, Verdict, action_of, decide, table_condition
 from odradek.client.admin.admin_client import wall_clock_ms
-from odradek.client.history.source_groups.reports import GroupReports
+from odradek.client.history.source_watch import SourceReports
 from odradek.sql.catalog.model import Source, Upstream
 from odradek.sql.engine.cluster import Cluster
 from odradek.sql.faults import INCOMPLETE, Finding
@@ -42,8 +42,9 @@ class SourceHealth:
         self._cluster, self._catalogs = cluster, catalogs
 
     @cached_property
-    def _groups(self) -> GroupReports:
-        return GroupReports(self._cluster.admin, timeout_s=LOOKUP_S_MAX, denied_retry_s=DENIED_RETRY_S)
+    def _by_topic(self) -> SourceReports:
+        """The reports on the topics that are not read as the tables of a database source."""
+        return SourceReports(self._cluster.admin, timeout_s=LOOKUP_S_MAX, denied_retry_s=DENIED_RETRY_S)
 
     async def refresh(self, origins: Collection[Origin], *, force: bool = False) -> None:
         """Call this before `findings`. A fault is always read again, so that a recovery shows immediately."""
@@ -54,13 +55,11 @@ class SourceHealth:
             if origin.upstream is not None:
                 continue
             age_s_max = 0.0 if force or action_of(self._verdicts(origin)) > Action.WARN else _AGE_S_MAX
-            await self._groups.refresh_source(origin.topic, age_s_max)
-            if origin.is_table:
-                await self._groups.refresh_table(origin.topic, age_s_max)
+            await self._by_topic.refresh(origin.topic, age_s_max, is_table=origin.is_table)
 
     def has_source(self, origin: Origin) -> bool:
-        """Whether a CDC source has written a heartbeat for the topic."""
-        return self._groups.source(origin.topic) is not None
+        """Whether a CDC source has reported its progress for the topic."""
+        return self._by_topic.source(origin.topic) is not None
 
     def findings(self, origin: Origin) -> list[Finding]:
         return list(map(finding_of, self._verdicts(origin)))
@@ -80,8 +79,8 @@ class SourceHealth:
     def _reports(self, origin: Origin) -> tuple[TableReport, SourceReport | None]:
         topic = origin.topic
         if origin.upstream is None:
-            table = self._groups.table(topic) if origin.is_table else TableReport(topic)
-            return table, self._groups.source(topic)
+            table = self._by_topic.table(topic) if origin.is_table else TableReport(topic)
+            return table, self._by_topic.source(topic)
         catalog = self._catalogs.named(origin.upstream.database)
         if catalog is None:
             return TableReport(topic), None

@@ -9,14 +9,13 @@ from collections.abc import Mapping
 from typing import Final
 
 from odradek.client import OffsetAndMetadata
+from odradek.client.history.core.offset_values import HEAD, VERSION, decode_values
+from odradek.client.history.core.offset_values import UNKNOWN_TIME as UNKNOWN_TIME
 from odradek.client.history.table_watch import CAUGHT_UP
 from odradek.client.processing.core import finished_offsets
 from odradek.client.processing.core.finished_offsets import FinishedOffsets
 from odradek.streams.stores.signatures import GAP_PREFIX, SIGNATURE_PREFIX
 
-UNKNOWN_TIME: Final = -1
-_VERSION: Final = 2
-_HEAD: Final = struct.Struct(">bq")
 CHANGELOG_END_PREFIX: Final = "end:"
 # The kind of value that holds a topic's partition count at the application's first start.
 FIRST_COUNT: Final = "parts"
@@ -41,12 +40,12 @@ def changelog_end_name(topic_id: str) -> str:
 def encode_offset_metadata(partition_time_ms: int, values: Mapping[str, int]) -> str:
     """Version 2, which Kafka Streams writes since 3.3. Values that are only safeguards are omitted if they do not fit."""
     entries = {name: struct.pack(f">i{len(name.encode())}sq", len(name.encode()), name.encode(), value) for name, value in values.items()}
-    size = _HEAD.size + 4 + sum(map(len, entries.values()))
+    size = HEAD.size + 4 + sum(map(len, entries.values()))
     for prefix in (GAP_PREFIX, f"{FIRST_COUNT}:", f"{CAUGHT_UP}:", SIGNATURE_PREFIX, CHANGELOG_END_PREFIX):
         for name in reversed(list(entries)):
             if size > _BYTES_MAX and name.startswith(prefix):
                 size -= len(entries.pop(name))
-    parts = [_HEAD.pack(_VERSION, partition_time_ms)]
+    parts = [HEAD.pack(VERSION, partition_time_ms)]
     if entries:
         parts += [struct.pack(">i", len(entries)), *entries.values()]
     return base64.b64encode(b"".join(parts)).decode()
@@ -55,7 +54,7 @@ def encode_offset_metadata(partition_time_ms: int, values: Mapping[str, int]) ->
 def with_finished_offsets(metadata: str, finished: FinishedOffsets) -> str:
     """Append the records past the offset that async operators have finished. Java and earlier releases ignore what follows the values."""
     data = base64.b64decode(metadata)
-    if len(data) == _HEAD.size:
+    if len(data) == HEAD.size:
         data += struct.pack(">i", 0)
     encoded = finished_offsets.encode(finished, _BYTES_MAX - len(data))
     if not encoded:
@@ -65,29 +64,11 @@ def with_finished_offsets(metadata: str, finished: FinishedOffsets) -> str:
 
 def decode_finished_offsets(committed: OffsetAndMetadata) -> FinishedOffsets | None:
     """What `with_finished_offsets` has appended."""
-    _, _, rest = _decode(committed.metadata)
+    _, _, rest = decode_values(committed.metadata)
     return finished_offsets.decode(rest, committed.offset)
 
 
 def decode_offset_metadata(text: str) -> tuple[int, dict[str, int]]:
     """The partition time and the values. Text of any other origin, such as a tool that reset the offset, gives neither."""
-    partition_time_ms, values, _ = _decode(text)
+    partition_time_ms, values, _ = decode_values(text)
     return partition_time_ms, values
-
-
-def _decode(text: str) -> tuple[int, dict[str, int], bytes]:
-    try:
-        data = base64.b64decode(text, validate=True)
-        version, partition_time_ms = _HEAD.unpack_from(data)
-        if not 1 <= version <= _VERSION:
-            return UNKNOWN_TIME, {}, b""
-        values: dict[str, int] = {}
-        position = _HEAD.size + 4
-        for _ in range(struct.unpack_from(">i", data, _HEAD.size)[0] if version == _VERSION and len(data) > _HEAD.size else 0):
-            (size,) = struct.unpack_from(">i", data, position)
-            name, value = struct.unpack_from(f">{size}sq", data, position + 4)
-            values[name.decode()] = value
-            position += 4 + size + 8
-    except (ValueError, struct.error):
-        return UNKNOWN_TIME, {}, b""
-    return partition_time_ms, values, data[position:]
