@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 from urllib.parse import urlencode
 from zlib import crc32
@@ -17,6 +17,10 @@ from odradek.changes.database_url import parse_url as parse_url
 from odradek.changes.url_options import LIBPQ_OPTIONS, SERVER_OPTIONS, TLS_OPTIONS
 
 CONNECTOR_CLASSES: Final = {POSTGRESQL: "postgres-changes", MYSQL: "mysql-changes"}
+CATALOG_DEFAULTS: Final = "table.catalog.defaults"
+_SNAPSHOT_WHILE_STREAMING: Final = "snapshot.while.streaming"
+# These change what a topic's consumers get, and the sources of release 0.4 lack them.
+_LIFELONG_SETTINGS: Final = (CATALOG_DEFAULTS, _SNAPSHOT_WHILE_STREAMING)
 # A larger change blocks its table.
 RECORD_BYTES_MAX: Final = 16 << 20
 # A view that falls further behind skips to a later commit. Retention deletes whole segments.
@@ -70,8 +74,8 @@ def source_config(
         "database.user": url.user,
         "topic.prefix": prefix,
         "table.catalog": "true",
-        "snapshot.while.streaming": "true",
-        "table.catalog.defaults": "true",
+        _SNAPSHOT_WHILE_STREAMING: "true",
+        CATALOG_DEFAULTS: "true",
         "topic.repair": "true",
         "topic.repair.check.interval.ms": "1000",
         "record.format": "debezium",
@@ -113,6 +117,12 @@ def source_config(
     if scope.publication is not None:
         config |= {"publication.name": scope.publication, "publication.autocreate.mode": "disabled"}
     return config
+
+
+def with_lifelong_settings(config: Mapping[str, str], current: Mapping[str, str]) -> dict[str, str]:
+    """The configuration for an existing source, which publishes its rows as it did before."""
+    others = {name: text for name, text in config.items() if name not in _LIFELONG_SETTINGS}
+    return others | {name: current[name] for name in _LIFELONG_SETTINGS if name in current}
 
 
 def followed_schemas(url: DatabaseUrl, scope: SourceScope) -> tuple[str, ...]:

@@ -2,6 +2,7 @@
 
 import asyncio
 import itertools
+import re
 from contextlib import ExitStack
 from types import SimpleNamespace
 
@@ -115,6 +116,37 @@ def test_password_reaches_only_the_connector(shop, platform, caplog):
     shown.append(shop.sql.backend.export_folder())
     assert "s3cret" not in f"{shown} {caplog.text}"
     assert shop.configs()[0]["database.password"] == "s3cret"
+
+
+def test_source_of_release_0_4_keeps_publishing_defaults_when_its_statement_is_repeated(shop):
+    shop.create()
+    (config,) = shop.configs()
+    del config["table.catalog.defaults"], config["snapshot.while.streaming"]
+    released = dict(config)
+    shop.run(f"CREATE SOURCE @ FROM '{URL}'")
+    shop.run(f"CREATE OR REPLACE SOURCE @ FROM '{URL}' WITH (STALENESS_LIMIT = '1 MINUTE')")
+    assert shop.configs() == [released]
+
+    for clause, expected in (("WITH (PUBLISH_DEFAULTS = FALSE)", "true"), ("WITH (PUBLISH_DEFAULTS = TRUE)", "false"), ("", "false")):
+        shop.run(f"CREATE OR REPLACE SOURCE @ FROM '{URL}' {clause}")
+        assert shop.configs() == [released | {"table.catalog.defaults": expected}]
+
+
+def test_source_warns_of_a_default_that_its_events_lack(shop):
+    shop.create()
+    shop.publish(replace(shop.orders, unpublished=("cents",)))
+    for statement in ("SHOW SOURCES", "DESCRIBE SOURCE @ "):
+        (warning,) = shop.run(statement).warnings
+        assert re.search(r"lack the default of public\.orders\.cents.*PUBLISH_DEFAULTS", warning)
+
+
+def test_union_all_uses_only_the_selected_columns_of_its_stars(shop):
+    archive = table(shop.name, "archive", COLUMNS, status=TableStatus.BLOCKED, problem="it has NaN", filling=("cents",))
+    shop.create(archive)
+    rows = "(SELECT * FROM @.orders UNION ALL SELECT * FROM @.archive) x"
+    assert list(shop.run(f"SELECT id FROM {rows}")) == []
+    with pytest.raises(SqlError, match="it has NaN"):
+        list(shop.run(f"SELECT cents FROM {rows}"))
 
 
 def test_missing_prerequisite_creates_nothing(shop):

@@ -76,6 +76,8 @@ class DatabaseSource:
     # Set while DROP SOURCE deletes its connector and topics.
     is_dropping: bool = False
     scope: SourceScope = WHOLE_DATABASE
+    # PUBLISH_DEFAULTS. None leaves an existing connector as it is.
+    publishes_defaults: bool | None = None
 
     @property
     def connector(self) -> str:

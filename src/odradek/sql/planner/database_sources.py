@@ -19,7 +19,9 @@ DATABASE_STATEMENTS: Final = (CreateDatabaseSource, DropDatabaseSource)
 STALENESS_LIMIT_MS_DEFAULT: Final = 30_000
 # Heartbeats are 5 seconds apart.
 STALENESS_LIMIT_MS_MIN: Final = 10_000
-_PROPERTIES: Final = frozenset({"PASSWORD", "SSL_PASSWORD", "STALENESS_LIMIT", "TOPIC_PREFIX", "PARTITIONS", "REPLICAS", "CHECK_ONLY"})
+_PROPERTIES: Final = frozenset(
+    {"PASSWORD", "SSL_PASSWORD", "STALENESS_LIMIT", "TOPIC_PREFIX", "PARTITIONS", "REPLICAS", "PUBLISH_DEFAULTS", "CHECK_ONLY"}
+)
 _ID_LENGTH: Final = 8
 _LISTED_MAX: Final = 10
 
@@ -82,6 +84,7 @@ def _described(statement: CreateDatabaseSource, new_id: str) -> DatabaseSource:
     prefix = clause.text("TOPIC_PREFIX") if "TOPIC_PREFIX" in clause else statement.name.lower()
     if prefix is None or not re.fullmatch(r"[a-zA-Z0-9][a-zA-Z0-9_-]{0,63}", prefix):
         raise clause.error("TOPIC_PREFIX", "TOPIC_PREFIX can have up to 64 letters, digits, - and _, and starts with a letter or digit.")
+    publish_defaults = clause.choice("PUBLISH_DEFAULTS", ("TRUE", "FALSE"))
     stored = {name: value for name, value in statement.properties.items() if name != "CHECK_ONLY"}
     return DatabaseSource(
         name=statement.name,
@@ -93,6 +96,7 @@ def _described(statement: CreateDatabaseSource, new_id: str) -> DatabaseSource:
         staleness_limit_ms=limit_ms or STALENESS_LIMIT_MS_DEFAULT,
         partitions=clause.integer("PARTITIONS", 1) or 1,
         replicas=clause.integer("REPLICAS", 1, 32_767),
+        publishes_defaults=None if publish_defaults is None else publish_defaults == "TRUE",
         statement=format_statement(replace(statement, properties=stored, or_replace=False, if_not_exists=False)),
     )
 

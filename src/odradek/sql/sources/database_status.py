@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Collection
 from http import HTTPStatus
-from typing import Any, final
+from typing import Any, Final, final
 
 from odradek.changes.catalog import CatalogTable, TableStatus
 from odradek.config.redaction import HIDDEN
@@ -20,6 +20,8 @@ from odradek.sql.planner.database_sources import find_database
 from odradek.sql.sources.freshness import staleness_s
 from odradek.sql.sources.source_catalogs import SourceCatalogs
 from odradek.web.access.caller import principal_of
+
+_LISTED_COLUMNS_MAX: Final = 5
 
 
 def snapshot_percent(tables: Collection[CatalogTable]) -> int | None:
@@ -98,6 +100,7 @@ class DatabaseStatus:
         unusable = [table.collection for table in tables if table.status is TableStatus.BLOCKED or table.collection in database.problems]
         if unusable and problem is None:
             problem = f"Tables that cannot be read: {len(unusable)}, such as {unusable[0]}. DESCRIBE SOURCE {database.name} has the causes."
+        warnings = [*slot.get("warnings", ()), *_default_warnings(tables)]
         return {
             "name": database.name,
             "kind": database.url.kind,
@@ -111,7 +114,7 @@ class DatabaseStatus:
             "stalenessSeconds": staleness,
             "retainedWalBytes": slot.get("wal_bytes"),
             "problem": problem,
-            "warnings": [{"message": f"{database.name}: {warning}"} for warning in slot.get("warnings", ())],
+            "warnings": [{"message": f"{database.name}: {warning}"} for warning in warnings],
         }
 
     def _setback(self, database: DatabaseSource, tables: Collection[CatalogTable]) -> str | None:
@@ -134,6 +137,18 @@ class DatabaseStatus:
         problem = problem or slot.get("problem")
         # The worker has answered for the server's user, and a trace can quote any setting.
         return state, HIDDEN if problem and self._permissions.is_read_only else problem, slot
+
+
+def _default_warnings(tables: Collection[CatalogTable]) -> list[str]:
+    """The source cannot find a consumer without a group, and has no other way to reach its user."""
+    columns = [f"{table.collection}.{column}" for table in tables for column in table.unpublished]
+    if not columns:
+        return []
+    listed = ", ".join(columns[:_LISTED_COLUMNS_MAX]) + ", ..." * (len(columns) > _LISTED_COLUMNS_MAX)
+    return [
+        f"The older events lack the default of {listed}. SQL applies it, but a Kafka consumer without a group does not get it. "
+        "If you have such a consumer, replace the source WITH (PUBLISH_DEFAULTS = TRUE)."
+    ]
 
 
 def _table(database: DatabaseSource, table: CatalogTable, source_staleness_s: float | None) -> Entity:

@@ -7,6 +7,7 @@ from contextlib import contextmanager, suppress
 from http import HTTPStatus
 from typing import Any, Final, NamedTuple, final
 
+from odradek.changes.source_config import CATALOG_DEFAULTS, with_lifelong_settings
 from odradek.config.redaction import HIDDEN, secrets_of
 from odradek.sql.catalog.databases import DatabaseSource
 from odradek.sql.engine.connectors import Connectors
@@ -63,6 +64,10 @@ class SourceConnector:
     def wanted_config(self, statement: CreateDatabaseSource, current: dict[str, str] | None) -> dict[str, str]:
         """A statement without a password keeps the current one of the same user and server, so that an export applies unchanged."""
         config = self._database.connector_config(statement.password, statement.key_password)
+        if current is not None:
+            config = with_lifelong_settings(config, current)
+        if self._database.publishes_defaults is not None:
+            config[CATALOG_DEFAULTS] = "false" if self._database.publishes_defaults else "true"
         if current is None or any(current.get(name) != config.get(name) for name in _LOGIN_SETTINGS):
             return config
         return {name: current[name] for name in _PASSWORD_SETTINGS if name in current} | config
