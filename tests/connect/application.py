@@ -31,9 +31,13 @@ def with_limited_lock_waits(connection, wait_s=None):
 
 
 class Application:
-    """The history holds `turn` for its own statements, so that only the source can make the application wait or fail."""
+    """The history holds `turn` for its own statements, so that only the source can make the application wait or fail.
 
-    def __init__(self, connect, tables, faults, turn, probes=PROBES):
+    With the semaphore `permits`, each commit takes one. Otherwise a slow machine commits more often in a history, and gets slower still.
+    """
+
+    def __init__(self, connect, tables, faults, turn, probes=PROBES, permits=None):
+        self._permits = permits
         self._connect, self._tables, self._faults, self._turn, self._probes = connect, tables, faults, turn, probes
         self._stop = threading.Event()
         self._thread = threading.Thread(target=self._run)
@@ -58,11 +62,13 @@ class Application:
             self._connection = self._connect()
 
     def _run(self):
+        commit = 0
         for number in count():
             if self._stop.wait(PAUSE_S):
                 return
-            commit, rest = divmod(number, ROUNDS_PER_COMMIT)
-            writes = [] if rest else [TRAFFIC[commit % len(TRAFFIC)]]
+            is_due = number % ROUNDS_PER_COMMIT == 0 and (self._permits is None or self._permits.acquire(blocking=False))
+            commit += is_due
+            writes = [TRAFFIC[commit % len(TRAFFIC)]] if is_due else []
             for template in (*self._probes, *writes):
                 statement = template.format(table=self._tables[number % len(self._tables)], number=commit)
                 try:

@@ -5,9 +5,11 @@ In the end, each must equal the current state. An application runs meanwhile, an
 """
 
 import argparse
+import faulthandler
 import os
 import random
 import sys
+import threading
 import time
 import traceback
 from collections import Counter
@@ -19,22 +21,33 @@ from tests.connect.copies.statement.services import running
 
 # A waiting history uses CPU time too, so more of them finish later.
 PARALLEL = 4
+# A history that takes longer prints its statements and the stacks of all threads, and continues.
+SLOW_S = 600
 
 
 def play(services, seed, *, errors, is_verbose, lock_wait_s=PATIENT_LOCK_WAIT_S):
     """Returns the faults and the counts, and adds the errors of reads to `errors`."""
     playback, started_s = Playback(services, seed, lock_wait_s), time.monotonic()
+    watchdog = threading.Timer(SLOW_S, _report_slow, (seed, playback))
+    watchdog.start()
     try:
         oracle = playback.run()
         faults, counts = oracle.faults, oracle.counts
         errors.update(oracle.errors)
     except Exception:
         faults, counts = [("the history was not played", traceback.format_exc())], Counter()
+    finally:
+        watchdog.cancel()
     lines = [f"{seed} {database_of(seed)} -> {'DIFFERS' if faults else 'equal'} in {time.monotonic() - started_s:.0f} s {dict(counts)}"]
     lines += playback.log if is_verbose or faults else []
     lines += [f"{symptom}: {details}" for symptom, details in faults]
     print("\n  ".join(lines), flush=True)
     return faults, counts
+
+
+def _report_slow(seed, playback):
+    print("\n  ".join([f"{seed} is still running after {SLOW_S} s", *playback.log]), flush=True)
+    faulthandler.dump_traceback(sys.__stderr__)
 
 
 def compare(seeds, *, parallel=PARALLEL, is_verbose=False, log=None, lock_wait_s=PATIENT_LOCK_WAIT_S, minutes=float("inf")):

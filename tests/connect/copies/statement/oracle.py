@@ -15,6 +15,8 @@ from tests.support.polling import Deadline
 
 DATABASE_ERRORS = (psycopg.Error, pymysql.MySQLError)
 SETTLE_S = 180
+# Reads mostly go to the results that are still changing. The others could regress after a kill, so some continue.
+IDLE_READ_SHARE = 0.25
 OWN_WRITES = "SET 'ksql.query.read.your.writes' = 'true'"
 
 
@@ -57,10 +59,12 @@ class Session:
         except psycopg.Error as error:
             return error
 
-    def until_accepted(self, statement):
-        """Retry while a server is down or a table is settling."""
+    def until_accepted(self, statement, final=None):
+        """Retry while a server is down or a table is settling, unless the error has the text `final`."""
         deadline = Deadline(SETTLE_S)
         while isinstance(outcome := self.execute(statement), psycopg.Error) and deadline.is_ahead:
+            if final is not None and final in str(outcome):
+                break
             time.sleep(0.5)
         return outcome
 
@@ -84,6 +88,8 @@ class Oracle:
         self.queries = {}
         self._states = defaultdict(list)
         self._reads = []
+        # The queries whose last read had the database's present state.
+        self._current = set()
         self.faults, self.counts, self.errors = [], Counter(), Counter()
         self._stop = threading.Event()
         self._thread = threading.Thread(target=self._read)
@@ -108,12 +114,20 @@ class Oracle:
             result = database_result(self._connection, original)
             if self._states[query][-1:] != [result]:
                 self._states[query].append(result)
+                self._current.clear()
 
     def _read(self):
         while not self._stop.wait(self._rng.random() * 2 * self._pause_s):
-            if queries := list(self._states):
-                query = self._rng.choice(queries)
-                self._reads.append((query, self._reader.execute(query)))
+            queries = list(self._states)
+            pending = [query for query in queries if query not in self._current]
+            if not queries or not (pending or self._rng.random() < IDLE_READ_SHARE):
+                continue
+            query = self._rng.choice(pending or queries)
+            result = self._reader.execute(query)
+            self._reads.append((query, result))
+            state = self._states[query][-1] if self._states[query] else None
+            if result == state or (state is None and not isinstance(result, Result)):
+                self._current.add(query)
 
     def _judge(self, query, result):
         if not isinstance(result, Result):

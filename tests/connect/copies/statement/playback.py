@@ -16,6 +16,7 @@ APPLICATION_TABLES = ("items", "log", "parted")
 PROBES = ("SELECT count(*) FROM {table}", "UPDATE {table} SET n = 0 WHERE id = -1", "DELETE FROM {table} WHERE id = -1")
 # The errors of the application's statements that capture could cause: a missing replica identity, a deadlock and a lock timeout.
 HARMFUL_STATES = ("55000", "40P01", "55P03", 1213, 1205)
+OTHER_KEY = "A replacement cannot change the key"
 
 
 def database_of(seed):
@@ -29,6 +30,9 @@ class Playback:
         self._lock_wait_s, self._turn = lock_wait_s, threading.RLock()
         self._services, self._rng, self._kind, self._name = services, random.Random(seed), database_of(seed), f"shop{seed}"
         self._generator = Generator(self._rng, self._kind)
+        self._permits = threading.Semaphore(0)
+        # When the history last wanted each server killed.
+        self._kills_s = {}
         self.log = []
 
     def run(self):
@@ -38,7 +42,7 @@ class Playback:
             self._connection, self._session = connection, session
             self._oracle = Oracle(self._services, connection, random.Random(self._rng.random()))
             self._apply(self._generator.setup())
-            with Application(self._connect, APPLICATION_TABLES, self._oracle.faults, self._turn, PROBES):
+            with Application(self._connect, APPLICATION_TABLES, self._oracle.faults, self._turn, PROBES, self._permits):
                 try:
                     self._require(f"CREATE SOURCE {self._name} FROM '{url}'")
                     with self._oracle:
@@ -62,10 +66,9 @@ class Playback:
     def _play(self):
         rng, oracle = self._rng, self._oracle
         self._apply(self._generator.writes())
-        for view, query in VIEWS.items():
-            self._require(f"CREATE MATERIALIZED VIEW IF NOT EXISTS {self._definition(view)}")
-            oracle.queries[f"SELECT * FROM {self._name}_{view}"] = query.format(items="items", log="log")
-        oracle.note_state()
+        for view in VIEWS:
+            self._create_view(view)
+        self._exposed_s = time.monotonic()
         for _ in range(STEPS):
             if rng.random() < 0.15:
                 self._cause(rng.choice(INCIDENTS))
@@ -78,20 +81,30 @@ class Playback:
         for query in oracle.queries:
             oracle.check_final(query)
 
-    def _definition(self, view):
-        return f"{self._name}_{view} AS " + VIEWS[view].format(items=f"{self._name}.items", log=f"{self._name}.log")
+    def _create_view(self, view, suffix=""):
+        self._require(f"CREATE MATERIALIZED VIEW IF NOT EXISTS {self._definition(view, suffix)}")
+        self._oracle.queries[f"SELECT * FROM {self._name}_{view}{suffix}"] = VIEWS[view].format(items="items", log="log")
+        self._oracle.note_state()
+
+    def _definition(self, view, suffix=""):
+        return f"{self._name}_{view}{suffix} AS " + VIEWS[view].format(items=f"{self._name}.items", log=f"{self._name}.log")
 
     def _replace_rekeyed_views(self):
-        """A view cannot follow a table to another key. Its error has this remedy."""
+        """A view cannot follow a table to another key. Its error has this remedy. If its own key changes, it needs a new name."""
         for view, query in VIEWS.items():
             if any(f"{{{table}}}" in query for table in self._generator.rekeyed):
                 for table in ("items", "log"):
                     self._oracle.check_final(f"SELECT * FROM {self._name}.{table}")
                 self._oracle.check_own_writes(f"SELECT * FROM {self._name}_{view}")
-                self._require(f"CREATE OR REPLACE MATERIALIZED VIEW {self._definition(view)}")
+                outcome = self._session.until_accepted(f"CREATE OR REPLACE MATERIALIZED VIEW {self._definition(view)}", final=OTHER_KEY)
+                if isinstance(outcome, psycopg.Error):
+                    assert OTHER_KEY in str(outcome), f"{view}: {outcome}"
+                    del self._oracle.queries[f"SELECT * FROM {self._name}_{view}"]
+                    self._create_view(view, suffix="_new")
                 self._oracle.counts["views replaced after a key change"] += 1
 
     def _apply(self, transactions):
+        self._permits.release()
         self._oracle.queries |= {f"SELECT * FROM {self._name}.{name}": f"SELECT * FROM {name}" for name in self._generator.tables}
         for statements in transactions:
             self._oracle.note_state()
@@ -115,7 +128,9 @@ class Playback:
     def _cause(self, incident):
         self.log.append(f"{time.strftime('%T')} -- {incident}")
         if incident.startswith("kill"):
-            self._services.kill(incident.split()[1])
+            server = incident.split()[1]
+            self._services.kill(server, unless_killed_after_s=self._kills_s.get(server, self._exposed_s))
+            self._kills_s[server] = time.monotonic()
         elif incident == "restart task":
             (name,) = (name for name in self._services.worker.request("GET", "/connectors") if self._name in name.lower())
             self._services.worker.request("POST", f"/connectors/{name}/restart?includeTasks=true")

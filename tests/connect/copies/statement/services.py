@@ -1,5 +1,6 @@
 """The servers for `CREATE SOURCE`: the databases, a node with its registry, and a Connect worker and a SQL server that can be killed."""
 
+import math
 import os
 import subprocess
 import sys
@@ -19,6 +20,8 @@ from tests.support.odradek_node import free_port
 
 # The group waits this long for a killed worker.
 WORKER_SETTINGS = {"session.timeout.ms": 6_000, "heartbeat.interval.ms": 1_000, "offset.flush.interval.ms": 60_000}
+# The time that a server gets between two kills.
+RECOVERY_S = 20
 
 
 class MariaDb(DatabaseServer):
@@ -31,11 +34,21 @@ class MariaDb(DatabaseServer):
         return pymysql.connect(host="127.0.0.1", port=self.port, user=self.user, database=database, autocommit=True, ssl_disabled=True)
 
 
+class PlainMySql(MySql):
+    """A source connects for each short query, and both sides would spend more on the TLS handshake than on the query."""
+
+    def _command(self):
+        return [*super()._command(), "--tls-version=", "--skip-auto-generate-certs"]
+
+    def connect(self, database=None):
+        return MariaDb.connect(self, database)
+
+
 def database_server(name):
     """MySQL if ODRADEK_MYSQLD names it, and otherwise MariaDB."""
     if name == "postgres":
         return Postgres()
-    return MySql() if os.environ.get("ODRADEK_MYSQLD") else MariaDb()
+    return PlainMySql() if os.environ.get("ODRADEK_MYSQLD") else MariaDb()
 
 
 class Services:
@@ -85,10 +98,10 @@ class Services:
         self.sql.terminate()
         self.sql.wait()
 
-    def kill(self, server):
-        """Kill the `worker` or the `sql` server, and start it again. Histories share a recent kill, so that the server can recover."""
+    def kill(self, server, *, unless_killed_after_s):
+        """Kill the `worker` or the `sql` server, and start it again. A kill hits all running histories, so they share it."""
         with self._killing:
-            if time.monotonic() - self._killed_s.get(server, -60) < 20:
+            if self._killed_s.get(server, -math.inf) > min(unless_killed_after_s, time.monotonic() - RECOVERY_S):
                 return
             if server == "worker":
                 self.worker.kill()
