@@ -126,6 +126,9 @@ _UNSUPPORTED: Final = (
     optional_integer("rack.aware.assignment.non_overlap_cost", "only rack.aware.assignment.tags is", effect=REFUSED),
     optional_integer("rack.aware.assignment.traffic_cost", "only rack.aware.assignment.tags is", effect=REFUSED),
     string("built.in.metrics.version", "latest", "there is one version", effect=REFUSED),
+    string("default.interactive.query.isolation.level", "READ_UNCOMMITTED", "queries include uncommitted updates", effect=REFUSED),
+    boolean("enable.transactional.statestores", False, "it selects a kind of Java store", effect=REFUSED),
+    long("statestore.uncommitted.max.bytes", 67_108_864, "the limit of uncommitted writes is fixed", effect=REFUSED),
     long("log.summary.interval.ms", 120_000, "No summary is logged.", effect=INERT),
 )
 # This collects every Setting in the module's namespace. A client setting that is imported by name would no longer reach its client.

@@ -44,6 +44,7 @@ _WITHOUT_USE = (
         importance=LOW,
         effect=INERT,
     ),
+    boolean("metadata.cluster.check.enable", True, "The client does not send the ids to check.", importance=LOW, effect=INERT),
     listing("metric.reporters", (), "Java classes.", importance=LOW, effect=INERT),
     integer("metrics.num.samples", 2, "Only for the Java client's metrics.", importance=LOW, effect=INERT),
     string("metrics.recording.level", "INFO", "Only for the Java client's metrics.", importance=LOW, effect=INERT),
