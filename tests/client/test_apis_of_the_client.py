@@ -1,4 +1,4 @@
-"""Our client has everything that a broker of Kafka 4.3 offers to clients, held against the table of APIs."""
+"""Our client has everything that a Kafka broker offers to clients, held against the table of APIs."""
 
 from __future__ import annotations
 
@@ -14,7 +14,6 @@ MESSAGES = "odradek.protocol.messages."
 NOT_ASKED = {
     "AlterConfigs": "IncrementalAlterConfigs has taken its place; Kafka's own client has it no more",
     "DescribeTopicPartitions": "Metadata says the same; `odradek kafka-topics` asks for eligible leaders by itself",
-    "StreamsGroupTopologyDescriptionUpdate": "it is optional, and brokers do not request it by default",
     **dict.fromkeys(
         (
             "InitializeShareGroupState",

@@ -60,6 +60,19 @@ async def assignment_with(member, count):
 
 
 @in_loop
+async def test_static_member_keeps_its_tasks_while_it_restarts(member):
+    static = {"group.instance.id": "worker-1"}
+    async with member() as other:
+        other.acknowledge(await assignment_with(other, 2))
+        async with member(static) as first:
+            other.acknowledge(await assignment_with(other, 1))
+            tasks = (await assignment_with(first, 1)).active
+        async with member(static) as successor:
+            assert (await assignment_with(successor, 1)).active == tasks
+            await successor.commit(OFFSETS)
+
+
+@in_loop
 async def test_task_moves_only_after_its_owner_acknowledges(member):
     async with member() as first:
         first.acknowledge(await assignment_with(first, 2))

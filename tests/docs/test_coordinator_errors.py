@@ -96,6 +96,10 @@ SHOWN_ELSEWHERE: Final = {
         "tests/coordinator/group/streams/test_streams_groups.py",
         "test_malformed_or_oversized_topology_creates_no_group",
     ),
+    "STREAMS_TOPOLOGY_DESCRIPTION_UPDATE_FAILED": (
+        "tests/coordinator/group/streams/test_streams_groups.py",
+        "test_description_is_requested_at_growing_intervals_and_not_after_one_was_too_large",
+    ),
     "OPERATION_NOT_ATTEMPTED": (
         "tests/broker/handlers/test_coordinator_refusals.py",
         "test_partition_that_exists_is_not_attempted_where_another_does_not",

@@ -16,6 +16,7 @@ if TYPE_CHECKING:
     from odradek.client.admin.core.offset_plan import ShiftBy, ToCurrent, ToEarliest, ToGiven, ToLatest, ToOffset, ToTimestamp
     from odradek.client.admin.core.quota_calls import entity
     from odradek.client.admin.core.replica_calls import Replica
+    from odradek.client.admin.core.streams_group_calls import TopologyDescription, TopologyNode
     from odradek.client.admin.core.topic_calls import NewTopic
     from odradek.client.admin.core.transaction_calls import TransactionFilter
     from odradek.client.admin.core.voter_calls import NewVoter
@@ -149,6 +150,8 @@ else:
             "ToTimestamp": "odradek.client.admin.core.offset_plan",
             "TokenSource": "odradek.client.connection.streams",
             "TopicPartition": "odradek.base.identifiers",
+            "TopologyDescription": "odradek.client.admin.core.streams_group_calls",
+            "TopologyNode": "odradek.client.admin.core.streams_group_calls",
             "TransactionAborted": "odradek.client.errors",
             "TransactionFilter": "odradek.client.admin.core.transaction_calls",
             "UnknownBroker": "odradek.client.errors",
@@ -240,6 +243,8 @@ __all__ = [
     "ToTimestamp",
     "TokenSource",
     "TopicPartition",
+    "TopologyDescription",
+    "TopologyNode",
     "TransactionAborted",
     "TransactionFilter",
     "UnknownBroker",

@@ -108,7 +108,7 @@ OPERATIONS: Final[Mapping[ResourceKind, frozenset[AclOperation]]] = {
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Acl:
-    """One ACL. `principal` is a type and a name, such as `User:alice`. `host` is the client's IP address as the broker sees it."""
+    """One ACL. `principal` is a type and a name, such as `User:alice`. `host` is a client's IP address, or a range such as `10.0.0.0/8`."""
 
     resource: ResourceKind
     name: str

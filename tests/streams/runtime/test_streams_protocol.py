@@ -1,9 +1,11 @@
 """Instances with `group.protocol=streams` (KIP-1071) against a node."""
 
+import asyncio
 import re
 
 import pytest
 
+from odradek.cli.main import main
 from odradek.client import NewTopic
 from odradek.streams.assignment.partitions import AssignmentError
 from tests.streams.runtime.conftest import SETTINGS
@@ -18,6 +20,7 @@ FAST = {
     "group.streams.min.heartbeat.interval.ms": "100",
     "group.streams.heartbeat.interval.ms": "100",
     "group.streams.num.standby.replicas": "1",
+    "group.streams.topology.description.plugin.class": "org.apache.kafka.server.streams.InMemoryTopologyDescriptionPlugin",
 }
 
 
@@ -40,6 +43,22 @@ async def test_an_application_migrates_offline_in_both_directions(kafka):
         async with kafka.word_count({"group.protocol": protocol}).start():
             assert await kafka.counts(total) == {"a": total}
             assert (await group_type(kafka)).lower() == protocol
+
+
+@in_loop
+async def test_the_script_prints_the_topology_that_the_application_has_sent(kafka, node, capsys):
+    await kafka.create(1)
+    app = kafka.word_count(STREAMS)
+    command = ["kafka-streams-groups", "--bootstrap-server", f"127.0.0.1:{node.port}", "--describe", "--topology", "--group", kafka.name]
+
+    async def is_printed():
+        capsys.readouterr()
+        return await asyncio.to_thread(main, command) == 0
+
+    async with app.start():
+        await until(is_printed)
+
+    assert capsys.readouterr().out.split() == app.describe().split()
 
 
 @in_loop

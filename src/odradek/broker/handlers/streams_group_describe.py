@@ -16,6 +16,8 @@ from odradek.security.acl import AclOperation, ResourceKind
 if TYPE_CHECKING:
     from odradek.broker.access.permissions import Access
     from odradek.broker.node import Node
+    from odradek.coordinator.group.shard import GroupShard
+    from odradek.coordinator.shard import Moment, Outcome, Ticket
 
 HIDDEN_TOPICS: Final = "The described group uses topics that the client is not authorized to describe."
 
@@ -23,7 +25,7 @@ HIDDEN_TOPICS: Final = "The described group uses topics that the client is not a
 async def handle(node: Node, request: StreamsGroupDescribeRequest, context: RequestContext) -> StreamsGroupDescribeResponse:
     """One description for each group."""
     require_protocol(node, "streams")
-    groups = [await _describe(node, group_id) for group_id in request.group_ids]
+    groups = [await _describe(node, group_id, request) for group_id in request.group_ids]
     if node.access is not None:
         groups = [_as_allowed(node.access, group, context) for group in groups]
     if request.include_authorized_operations:
@@ -44,11 +46,15 @@ def _as_allowed(access: Access, group: DescribedGroup, context: RequestContext) 
     return DescribedGroup(group_id=group.group_id, error_code=ErrorCode.TOPIC_AUTHORIZATION_FAILED, error_message=HIDDEN_TOPICS)
 
 
-async def _describe(node: Node, group_id: str) -> DescribedGroup:
+async def _describe(node: Node, group_id: str, request: StreamsGroupDescribeRequest) -> DescribedGroup:
     if not group_id:
         return DescribedGroup(group_id=group_id, error_code=ErrorCode.INVALID_GROUP_ID)
+
+    def describe(shard: GroupShard, ticket: Ticket, now: Moment) -> Outcome:
+        return shard.of_type(StreamsGroups).describe(ticket, group_id, with_topology_description=request.include_topology_description)
+
     try:
-        response = await node.groups.ask(group_id, lambda shard, ticket, now: shard.of_type(StreamsGroups).describe(ticket, group_id))
+        response = await node.groups.ask(group_id, describe)
     except RequestRefused as refused:
         return DescribedGroup(group_id=group_id, error_code=refused.code)
     return cast(StreamsGroupDescribeResponse, response).groups[0]

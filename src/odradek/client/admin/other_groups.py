@@ -78,10 +78,12 @@ class StreamsGroups:
     def __init__(self, questions: Asking) -> None:
         self._questions = questions
 
-    async def describe(self, group_ids: Collection[str]) -> Outcomes[str, StreamsGroupDescription]:
-        """Describe the groups' topologies and task assignments.
+    async def describe(
+        self, group_ids: Collection[str], *, include_topology_description: bool = False
+    ) -> Outcomes[str, StreamsGroupDescription]:
+        """Describe the groups' topologies and task assignments. `include_topology_description` adds the processors, and needs Kafka 4.4.
 
         >>> groups = (await admin.streams_groups.describe(["totals"])).all()
         """
         group_ids = as_names(group_ids)
-        return await self._questions.each(DescribeStreamsGroups(), group_ids)
+        return await self._questions.each(DescribeStreamsGroups(include_topology_description=include_topology_description), group_ids)

@@ -13,10 +13,11 @@ from copy import copy
 from dataclasses import replace
 from typing import Final, final
 
+from odradek.base.error_codes import ErrorCode
 from odradek.client.consumer.core.group_membership import GroupMembership, log_fields
 from odradek.client.consumer.group_coordinator import GroupCoordinator
-from odradek.client.errors import ClientError
-from odradek.client.membership.core.epoch_state import JOINING, LEAVING, EpochState
+from odradek.client.errors import BrokerError, ClientError
+from odradek.client.membership.core.epoch_state import JOINING, LEAVING, LEAVING_FOR_A_WHILE, EpochState
 from odradek.client.membership.epoch_driver import EpochAdapter, EpochDriver
 from odradek.client.runtime.signals import Signal
 from odradek.client.streams_group.messages import StreamsAssignment, StreamsStatus, StreamsTask, partitions_by_endpoint, task_ids
@@ -25,6 +26,11 @@ from odradek.protocol.messages.streams_group_heartbeat import (
     StreamsGroupHeartbeatRequest,
     StreamsGroupHeartbeatResponse,
     StreamsGroupHeartbeatResponseTaskIds,
+)
+from odradek.protocol.messages.streams_group_topology_description_update import (
+    StreamsGroupTopologyDescriptionUpdateRequest,
+    StreamsGroupTopologyDescriptionUpdateResponse,
+    TopologyDescription,
 )
 
 log = logging.getLogger("odradek.client")
@@ -41,7 +47,13 @@ class StreamsHeartbeats(EpochAdapter[StreamsGroupHeartbeatResponse]):
     response_type = StreamsGroupHeartbeatResponse
     requirement = "the feature streams.version=1, and streams in group.coordinator.rebalance.protocols"
 
-    def __init__(self, coordinator: GroupCoordinator, joining: StreamsGroupHeartbeatRequest, request_timeout_s: float) -> None:
+    def __init__(
+        self,
+        coordinator: GroupCoordinator,
+        joining: StreamsGroupHeartbeatRequest,
+        request_timeout_s: float,
+        description: TopologyDescription | None,
+    ) -> None:
         self.statuses: dict[int, str] = {}
         self.failure: ClientError | None = None
         self.is_shutdown_requested = False
@@ -49,8 +61,9 @@ class StreamsHeartbeats(EpochAdapter[StreamsGroupHeartbeatResponse]):
         self.progress = Signal()
         self._coordinator = coordinator
         self._joining = joining
+        self._description = description
         self._request_timeout_s = request_timeout_s
-        self._state = EpochState(joining.group_id, joining.member_id, None, coordinator.requester.pool.rng)
+        self._state = EpochState(joining.group_id, joining.member_id, joining.instance_id, coordinator.requester.pool.rng)
         self.driver = EpochDriver(coordinator, self._state, self, request_timeout_s)
         self._endpoints_epoch = NO_ENDPOINTS
         # What the coordinator last sent, what the application last acknowledged, and what it last polled.
@@ -137,13 +150,26 @@ class StreamsHeartbeats(EpochAdapter[StreamsGroupHeartbeatResponse]):
         if any(before - now for before, now in zip(self._sent, self._held(), strict=True)):
             # The coordinator has revoked a task that the application never started.
             self.driver.hurry.set()
+        if response.topology_description_required and self._description is not None:
+            await self._send_description(self._description)
+
+    async def _send_description(self, description: TopologyDescription) -> None:
+        """A failure does not affect the membership, and the coordinator requests the description again (KIP-1331)."""
+        request = StreamsGroupTopologyDescriptionUpdateRequest(self._joining.group_id, self._joining.member_id, 0, description)
+        try:
+            response = await self._coordinator.ask(request, StreamsGroupTopologyDescriptionUpdateResponse, self._request_timeout_s)
+            if response.error_code != ErrorCode.NONE:
+                raise BrokerError(response.error_code, response.error_message)
+        except ClientError as error:
+            log.info("the topology description was not stored", extra=log_fields(self._state.identity) | {"reason": str(error)})
 
     def _request(self, epoch: int) -> StreamsGroupHeartbeatRequest:
         request = copy(self._joining) if epoch == JOINING else StreamsGroupHeartbeatRequest(self._joining.group_id, self._joining.member_id)
         request.member_epoch = epoch
         request.endpoint_information_epoch = self._endpoints_epoch
         request.shutdown_application = self.is_shutdown_requested
-        if epoch != LEAVING:
+        request.instance_id = self._joining.instance_id
+        if epoch not in (LEAVING, LEAVING_FOR_A_WHILE):
             request.active_tasks, request.standby_tasks, request.warmup_tasks = map(task_ids, self._held())
         return request
 

@@ -18,6 +18,7 @@ from odradek.base.errors import Misuse
 from odradek.base.identifiers import TopicPartition, random_uuid, uuid_to_text
 from odradek.client.admin.core.current_offsets import FetchOffsetsAsMember
 from odradek.client.admin.core.offset_calls import CommitOffsets
+from odradek.client.admin.core.streams_group_calls import TopologyDescription
 from odradek.client.connection.broker_connection import VERSION, ClientIdentity
 from odradek.client.connection.connector import Connector, TokenSource, connector_for
 from odradek.client.connection.core.address import parse_addresses
@@ -37,7 +38,14 @@ from odradek.client.runtime.abandonment import ClosedWhenAbandoned
 from odradek.client.runtime.client_tasks import ClientTasks
 from odradek.client.runtime.signals import first_of
 from odradek.client.streams_group.heartbeats import StreamsHeartbeats
-from odradek.client.streams_group.messages import StreamsAssignment, StreamsStatus, StreamsSubtopology, key_values, topology_message
+from odradek.client.streams_group.messages import (
+    StreamsAssignment,
+    StreamsStatus,
+    StreamsSubtopology,
+    description_message,
+    key_values,
+    topology_message,
+)
 from odradek.config.client import consumer_settings as setting
 from odradek.config.client.common_settings import BOOTSTRAP_SERVERS, CLIENT_ID, REQUEST_TIMEOUT_MS, SOCKET_CONNECTION_SETUP_TIMEOUT_MS
 from odradek.config.client.load import Given
@@ -51,8 +59,9 @@ _REBALANCED: Final = frozenset({ErrorCode.UNKNOWN_MEMBER_ID, ErrorCode.STALE_MEM
 class StreamsGroupMember(ClosedWhenAbandoned):
     """Call `poll` regularly. When it returns an assignment, commit and stop the tasks that are not in it, and then `acknowledge` it.
 
-    `settings` are those of the caller's `Consumer`. The member uses the connection settings, `group.id`, `client.rack` and
-    `max.poll.interval.ms`. Members with the same `process_id` share a state directory, and never hold the same task.
+    `settings` are those of the caller's `Consumer`. The member uses the connection settings, `group.id`, `client.rack`,
+    `max.poll.interval.ms` and, since Kafka 4.4, `group.instance.id`.
+    Members with the same `process_id` share a state directory, and never hold the same task.
     """
 
     def __init__(
@@ -64,6 +73,7 @@ class StreamsGroupMember(ClosedWhenAbandoned):
         process_id: str,
         endpoint: tuple[str, int] | None = None,
         tags: Mapping[str, str] | None = None,
+        description: TopologyDescription | None = None,
         group_id: str | None = None,
         client_id: str | None = None,
         security_protocol: SecurityProtocol | None = None,
@@ -75,10 +85,11 @@ class StreamsGroupMember(ClosedWhenAbandoned):
         rng: random.Random | None = None,
     ) -> None:
         """`endpoint` is the host and port at which this process serves interactive queries.
+        `description` is sent if the broker requests it.
 
         Raises:
             SettingError: a setting is unknown, or its value is not allowed.
-            Misuse: `group.id` is missing, or `group.instance.id` is set.
+            Misuse: `group.id` is missing.
         """
         values = client_settings(
             setting.CONSUMER_SETTINGS,
@@ -94,8 +105,6 @@ class StreamsGroupMember(ClosedWhenAbandoned):
         group_id = values[setting.GROUP_ID]
         if group_id is None:
             raise Misuse("a streams group member needs the setting group.id")
-        if values[setting.GROUP_INSTANCE_ID] is not None:
-            raise Misuse("streams groups do not support static membership; remove group.instance.id")
         self._timeout_s = values[setting.DEFAULT_API_TIMEOUT_MS] / 1_000
         request_timeout_s = values[REQUEST_TIMEOUT_MS] / 1_000
         # Commits have their own connections, so that they do not delay heartbeats.
@@ -114,6 +123,7 @@ class StreamsGroupMember(ClosedWhenAbandoned):
         joining = StreamsGroupHeartbeatRequest(
             group_id=group_id,
             member_id=uuid_to_text(random_uuid(group_requester.pool.rng)),
+            instance_id=values[setting.GROUP_INSTANCE_ID],
             rack_id=values[setting.CLIENT_RACK] or None,
             rebalance_timeout_ms=values[setting.MAX_POLL_INTERVAL_MS],
             topology=topology_message(subtopologies),
@@ -122,7 +132,8 @@ class StreamsGroupMember(ClosedWhenAbandoned):
             client_tags=key_values(tags or {}),
         )
         self._coordinator = GroupCoordinator(group_requester, group_id, self._timeout_s, lists_brokers=True)
-        heartbeats = self._heartbeats = StreamsHeartbeats(self._coordinator, joining, request_timeout_s)
+        described = None if description is None else description_message(description)
+        heartbeats = self._heartbeats = StreamsHeartbeats(self._coordinator, joining, request_timeout_s, described)
         self._tasks = ClientTasks(lambda _: heartbeats.progress.set())
         self._commit_turn = asyncio.Lock()
         self._is_started = self._is_closed = False
@@ -139,7 +150,7 @@ class StreamsGroupMember(ClosedWhenAbandoned):
         return self
 
     async def close(self, *, timeout_s: float = CLOSE_TIMEOUT_S) -> None:
-        """Leave the group. The caller must have stopped its tasks."""
+        """Leave the group; a static member keeps its tasks until its session expires. The caller must have stopped its tasks."""
         if not self._is_started or self._is_closed:
             return
         self._is_closed = True
@@ -148,7 +159,7 @@ class StreamsGroupMember(ClosedWhenAbandoned):
             await self._tasks.end()
             with suppress(TimeoutError):
                 async with asyncio.timeout(timeout_s):
-                    await self._heartbeats.driver.leave()
+                    await self._heartbeats.driver.leave(is_for_good=False)
         finally:
             for pool in reversed(self._pools):
                 await pool.__aexit__(None, None, None)

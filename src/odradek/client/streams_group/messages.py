@@ -6,16 +6,19 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import IntEnum
 from itertools import groupby
-from typing import final
+from typing import Final, final
 
 from odradek.base.identifiers import TopicPartition
 from odradek.base.java_hashes import in_bucket_order, in_hash_map_order, java_string_hash
+from odradek.client.admin.core.streams_group_calls import NODE_KINDS, TopologyDescription, TopologyNode
 from odradek.protocol.messages import streams_group_heartbeat as heartbeat
+from odradek.protocol.messages import streams_group_topology_description_update as update
 
 # A subtopology id and a partition.
 StreamsTask = tuple[str, int]
 # The partitions that each (host, port) serves.
 PartitionsByEndpoint = Mapping[tuple[str, int], frozenset[TopicPartition]]
+_NODE_TYPES: Final = {kind: node_type for node_type, kind in NODE_KINDS.items()}
 
 
 class StreamsStatus(IntEnum):
@@ -27,6 +30,7 @@ class StreamsStatus(IntEnum):
     MISSING_INTERNAL_TOPICS = 3
     SHUTDOWN_APPLICATION = 4
     ASSIGNMENT_DELAYED = 5
+    MISSING_CLIENT_TAGS = 6
 
 
 @final
@@ -102,6 +106,24 @@ def _topics(topics: Mapping[str, StreamsTopic]) -> list[heartbeat.TopicInfo]:
         heartbeat.TopicInfo(name, topic.partition_count, topic.replication_factor, key_values(topic.configs))
         for name, topic in sorted(topics.items())
     ]
+
+
+def description_message(description: TopologyDescription) -> update.TopologyDescription:
+    return update.TopologyDescription(
+        [update.TopologyDescriptionSubtopology(key, list(map(_node_message, nodes))) for key, nodes in description.subtopologies],
+        [update.TopologyDescriptionGlobalStore(*map(_node_message, nodes)) for nodes in description.global_stores],
+    )
+
+
+def _node_message(node: TopologyNode) -> update.TopologyDescriptionNode:
+    return update.TopologyDescriptionNode(
+        name=node.name,
+        node_type=_NODE_TYPES[node.kind],
+        source_topics=list(node.topics) if node.kind == "source" else [],
+        sink_topic=node.topics[0] if node.kind == "sink" and node.topics else None,
+        stores=list(node.stores),
+        successors=list(node.successors),
+    )
 
 
 def key_values(values: Mapping[str, str]) -> list[heartbeat.KeyValue]:

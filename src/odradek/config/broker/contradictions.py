@@ -25,6 +25,7 @@ from odradek.config.broker.precedence import log_directories, retention_ms, segm
 from odradek.config.broker.remote_store import metadata_topic_settings, store_address
 from odradek.config.broker.roles import check_listeners, check_quorum, is_broker
 from odradek.config.broker.security_settings import AUTHORIZER_CLASS_NAME, STANDARD_AUTHORIZER
+from odradek.config.broker.streams_group_settings import GROUP_STREAMS_TOPOLOGY_DESCRIPTION_PLUGIN_CLASS, IN_MEMORY_DESCRIPTION_PLUGIN
 from odradek.config.setting import Setting
 from odradek.config.settings import Settings
 from odradek.config.value_text import has_duplicates
@@ -222,6 +223,15 @@ def _check_authorizer(settings: Settings) -> None:
         )
 
 
+def _check_description_plugin(settings: Settings) -> None:
+    name = settings[GROUP_STREAMS_TOPOLOGY_DESCRIPTION_PLUGIN_CLASS]
+    if name not in (None, IN_MEMORY_DESCRIPTION_PLUGIN):
+        raise SettingError(
+            f"Invalid value {name} for configuration {GROUP_STREAMS_TOPOLOGY_DESCRIPTION_PLUGIN_CLASS.name}: not supported in this "
+            f"version; only {IN_MEMORY_DESCRIPTION_PLUGIN} is"
+        )
+
+
 def _check_super_users(settings: Settings) -> None:
     for one in settings[SUPER_USERS].split(";"):
         if one.strip() and ":" not in one:
@@ -255,6 +265,7 @@ _CHECKS: tuple[Callable[[Settings], None], ...] = (
     _check_assignment_tags,
     _check_remote_store,
     _check_authorizer,
+    _check_description_plugin,
     _check_super_users,
 )
 

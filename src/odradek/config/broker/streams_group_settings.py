@@ -8,6 +8,7 @@ from odradek.config.validators import Elements
 
 # The only task assignor, as in Apache Kafka.
 STICKY_ASSIGNOR = "sticky"
+IN_MEMORY_DESCRIPTION_PLUGIN = "org.apache.kafka.server.streams.InMemoryTopologyDescriptionPlugin"
 
 GROUP_STREAMS_SESSION_TIMEOUT_MS = integer(
     "group.streams.session.timeout.ms",
@@ -127,7 +128,6 @@ GROUP_STREAMS_RACK_AWARE_ASSIGNMENT_TAGS = listing(
     (),
     "The client tags that members of a streams group should set. A member is told which it lacks; the sticky assignor ignores them.",
     importance=LOW,
-    effect=INERT,
 )
 
 
@@ -135,7 +135,6 @@ GROUP_STREAMS_TASK_OFFSET_INTERVAL_MS = integer(
     "group.streams.task.offset.interval.ms",
     60_000,
     "How often members of a streams group report the changelog offsets of their tasks.",
-    effect=INERT,
     minimum=1,
     internal=True,
 )
@@ -155,7 +154,6 @@ GROUP_STREAMS_ACCEPTABLE_RECOVERY_LAG = long(
     "group.streams.acceptable.recovery.lag",
     10_000,
     "The changelog lag up to which a member of a streams group considers a task caught up.",
-    effect=INERT,
     minimum=0,
     internal=True,
 )
@@ -184,6 +182,5 @@ GROUP_STREAMS_MAX_WARMUP_REPLICAS = integer(
 GROUP_STREAMS_TOPOLOGY_DESCRIPTION_PLUGIN_CLASS = class_name(
     "group.streams.topology.description.plugin.class",
     None,
-    "The Java class that stores the topology descriptions of streams groups.",
-    effect=INERT,
+    f"Set it to {IN_MEMORY_DESCRIPTION_PLUGIN} to keep the topology descriptions of streams groups.",
 )

@@ -28,10 +28,12 @@ from odradek.streams.assignment.partitions import (
 )
 from odradek.streams.assignment.task_id import HostInfo, TaskId
 from odradek.streams.assignment.user_data import WATERMARKS_TAG
+from odradek.streams.runtime.broker_description import description_for_broker
 from odradek.streams.runtime.clients import Clients
 from odradek.streams.runtime.internal_topics import InternalTopics
 from odradek.streams.runtime.membership import ShutdownRequested, TaskAssignment, TaskOwner
 from odradek.streams.settings import NUM_STANDBY_REPLICAS, RACK_AWARE_TAGS, REPLICATION_FACTOR
+from odradek.streams.topology.topology import Topology
 
 log = logging.getLogger("odradek.streams")
 
@@ -44,7 +46,7 @@ _DESCRIBE_INTERVAL_MS: Final = 5_000
 class StreamsMembership:
     """Implements `Membership`. The consumer does not join the group; it is assigned the input partitions of the active tasks."""
 
-    def __init__(self, clients: Clients, admin: AdminClient, topics: InternalTopics, owner: TaskOwner) -> None:
+    def __init__(self, clients: Clients, admin: AdminClient, topics: InternalTopics, owner: TaskOwner, topology: Topology) -> None:
         """Raises AssignmentError if the topology reads a pattern, which streams groups do not support."""
         settings, environment = clients.settings, clients.environment
         if any(one.source_patterns for one in topics.subtopologies):
@@ -56,6 +58,7 @@ class StreamsMembership:
             process_id=str(clients.process_id),
             endpoint=settings.endpoint,
             tags=settings.member_tags,
+            description=description_for_broker(topology),
             connector=environment.connector,
             token=environment.token,
             rng=environment.new_rng(),

@@ -204,9 +204,11 @@ class Worker:
             await self._while_healthy(global_stores.load())
             self._global_warnings = global_stores.missed_rows(watch)
             self._spawn(stack, global_stores.follow_new_partitions())
-        membership = StreamsMembership if self._settings[GROUP_PROTOCOL].lower() == "streams" else ClassicMembership
         topics = InternalTopics(admin, self._subtopologies, self._settings)
-        self._membership = membership(self._clients, admin, topics, self)
+        if self._settings[GROUP_PROTOCOL].lower() == "streams":
+            self._membership = StreamsMembership(self._clients, admin, topics, self, self.topology)
+        else:
+            self._membership = ClassicMembership(self._clients, admin, topics, self)
         stack.push_async_callback(self._membership.close)
         stack.push_async_callback(self._writer.close)
         reader = await self._start_reader(stack, admin, "restore")

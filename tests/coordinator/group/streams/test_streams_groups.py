@@ -7,6 +7,7 @@ import random
 import pytest
 
 from odradek.base.error_codes import ErrorCode
+from odradek.config.broker.streams_group_settings import IN_MEMORY_DESCRIPTION_PLUGIN
 from odradek.config.broker.table import BROKER_SETTINGS
 from odradek.config.settings import Settings
 from odradek.coordinator.group.streams.group import StreamsGroup
@@ -14,7 +15,8 @@ from odradek.coordinator.group.streams.member import NO_TASKS, Tasks
 from odradek.coordinator.group.streams.status import StatusCode
 from odradek.coordinator.group.streams.sticky_assignor import Candidate, assign_sticky
 from odradek.coordinator.group.streams.streams_groups import StreamsGroups, TopicsMissing
-from odradek.protocol.messages.streams_group_heartbeat import CopartitionGroup, StreamsGroupHeartbeatRequestEndpoint
+from odradek.protocol.messages import streams_group_topology_description_update as update
+from odradek.protocol.messages.streams_group_heartbeat import CopartitionGroup, KeyValue, StreamsGroupHeartbeatRequestEndpoint, TaskOffset
 from tests.coordinator.group.shard_scenario import GROUP, ShardScenario
 from tests.support.streams_requests import REBALANCE_TIMEOUT_MS, streams_beat, streams_join, subtopology, tasks_text
 
@@ -34,7 +36,7 @@ class StreamsScenario(ShardScenario):
 
     def send(self, request):
         return self.responses[
-            self.ask(lambda ticket: self.shard.of_type(StreamsGroups).heartbeat(ticket, request, self.caller(0), self.now))
+            self.ask(lambda ticket: self.shard.of_type(StreamsGroups).heartbeat(ticket, request, self.caller(1), self.now))
         ]
 
     def join(self, member_id, topology=STATEFUL, **fields):
@@ -262,3 +264,74 @@ def test_no_task_runs_twice_and_the_group_converges_despite_lost_responses_and_f
 
     assert scenario.group.state_name == "Stable"
     assert [sorted(task for view in views.values() for task in view[role].split()) for role in (1, 2)] == [["0_0", "0_1", "0_2", "0_3"]] * 2
+
+
+@pytest.mark.parametrize("is_reloaded", [False, True])
+def test_static_member_is_replaced_without_a_rebalance_once_it_has_left(is_reloaded):
+    scenario = StreamsScenario()
+    static = {"instance_id": "i", "process_id": "p"}
+    epoch = scenario.join("a", **static).member_epoch
+    assert scenario.join("b", **static).error_code == ErrorCode.UNRELEASED_INSTANCE_ID
+    assert scenario.send(streams_beat(GROUP, "a", -2, instance_id="i")).member_epoch == -2
+    if is_reloaded:
+        scenario.reload()
+
+    joined = scenario.join("b", **static)
+
+    assert (joined.member_epoch, tasks_text(joined.active_tasks), list(scenario.group.members)) == (epoch, "0_0 0_1 0_2 0_3", ["b"])
+    assert scenario.send(streams_beat(GROUP, "a", epoch, instance_id="i")).error_code == ErrorCode.FENCED_INSTANCE_ID
+
+
+def test_static_member_that_does_not_return_is_fenced():
+    scenario = StreamsScenario()
+    scenario.join("a", instance_id="i")
+    scenario.send(streams_beat(GROUP, "a", -2, instance_id="i"))
+    scenario.advance(SESSION_MS)
+    assert scenario.group.is_empty
+
+
+def test_tasks_go_to_the_member_that_reports_their_state():
+    scenario = StreamsScenario({})
+    scenario.join("a")
+    scenario.join("b", task_offsets=[TaskOffset("0", partition, 10) for partition in (0, 2)])
+    scenario.advance(3_000)
+
+    assert tasks_text(scenario.beat("b").active_tasks) == "0_0 0_2"
+
+
+def test_standby_is_promoted_without_a_revocation():
+    scenario = StreamsScenario(IMMEDIATE | {"num.standby.replicas": 1})
+    scenario.join("a")
+    scenario.join("b")
+    demoted = scenario.beat("a")
+    assert (tasks_text(demoted.active_tasks), tasks_text(demoted.standby_tasks)) == ("0_0 0_1", "0_2 0_3")
+    scenario.beat("a", "0_0 0_1", "0_2 0_3")
+    scenario.send(streams_beat(GROUP, "b", -1))
+
+    promoted = scenario.beat("a", "0_0 0_1", "0_2 0_3")
+
+    assert (tasks_text(promoted.active_tasks), promoted.standby_tasks) == ("0_0 0_1 0_2 0_3", [])
+
+
+def test_member_without_a_rack_aware_tag_gets_a_status():
+    scenario = StreamsScenario(IMMEDIATE | {"rack.aware.assignment.tags": "zone"})
+
+    assert statuses(scenario.join("a")) == [StatusCode.MISSING_CLIENT_TAGS]
+    assert statuses(scenario.join("b", client_tags=[KeyValue("zone", "1")])) == []
+
+
+def test_description_is_requested_at_growing_intervals_and_not_after_one_was_too_large():
+    scenario = StreamsScenario(IMMEDIATE | {"topology.description.plugin.class": IN_MEMORY_DESCRIPTION_PLUGIN})
+    assert scenario.join("a").topology_description_required
+
+    def is_requested_after(elapsed_ms):
+        scenario.advance(elapsed_ms)
+        return scenario.beat("a").topology_description_required
+
+    assert [is_requested_after(elapsed_ms) for elapsed_ms in (29_999, 1, 30_000, 30_000)] == [False, True, False, True]
+    nodes = [update.TopologyDescriptionNode(f"{number:01000}", 1) for number in range(1_100)]
+    request = update.StreamsGroupTopologyDescriptionUpdateRequest(GROUP, "a", 0)
+    request.topology_description.subtopologies = [update.TopologyDescriptionSubtopology("0", nodes)]
+    ticket = scenario.ask(lambda ticket: scenario.shard.of_type(StreamsGroups).update_description(ticket, request))
+    assert scenario.code(ticket) == ErrorCode.STREAMS_TOPOLOGY_DESCRIPTION_UPDATE_FAILED
+    assert not any(is_requested_after(40_000) for _ in range(4))

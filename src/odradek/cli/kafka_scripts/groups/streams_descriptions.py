@@ -34,18 +34,20 @@ def _print_state(admin: AdminClient, group: StreamsGroupDescription, *, is_verbo
     widths = {
         "GROUP": 15,
         "COORDINATOR (ID)": 25,
+        "ASSIGNOR": 15,
         "STATE": 25,
         **({"GROUP-EPOCH": 15, "TARGET-ASSIGNMENT-EPOCH": 25} if is_verbose else {}),
     }
     row: Cells = {
         "GROUP": group.group_id,
         "COORDINATOR (ID)": f"{coordinator_address(admin, group.coordinator_id)} ({group.coordinator_id})",
+        "ASSIGNOR": group.assignor or "",
         "STATE": group.state,
         "GROUP-EPOCH": group.epoch,
         "TARGET-ASSIGNMENT-EPOCH": group.assignment_epoch,
         "#MEMBERS": len(group.members),
     }
-    print_table({**widths, "#MEMBERS": 0}, [row], growing=("GROUP", "COORDINATOR (ID)"), is_set_off=False)
+    print_table({**widths, "#MEMBERS": 0}, [row], growing=("GROUP", "COORDINATOR (ID)", "ASSIGNOR"), is_set_off=False)
 
 
 def _print_members(group: StreamsGroupDescription, *, is_verbose: bool) -> None:

@@ -22,6 +22,7 @@ from odradek.cli.kafka_scripts.groups.consumer_groups import SCENARIOS, known
 from odradek.cli.kafka_scripts.groups.group_descriptions import print_table
 from odradek.cli.kafka_scripts.groups.group_reset import Plan, csv_lines, delete_offsets, reset_target, selected_partitions
 from odradek.cli.kafka_scripts.groups.streams_descriptions import describe
+from odradek.cli.kafka_scripts.groups.streams_topology import print_topologies
 from odradek.cli.kafka_scripts.script import FAILED, Script
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.core.group_description import STREAMS
@@ -40,6 +41,7 @@ OPTIONS: Final = OptionTable("""
 --describe  print the lag of groups, or
 --members  their members and tasks, or with --state their state and coordinator
 --offsets  their lag
+--topology  their processors, if the brokers store topology descriptions
 --verbose  print more columns
 
 --delete  delete groups without members
@@ -84,6 +86,8 @@ def run(options: Options) -> int:
                 await typed_groups.print_list(admin, options, STREAMS, states)
                 return 0
             groups = await typed_groups.selected_groups(admin, options, STREAMS)
+            if options.has("topology"):
+                return 0 if await print_topologies(admin, groups) else FAILED
             if action == "describe":
                 await describe(admin, groups, options)
             elif action == "delete":
@@ -104,6 +108,7 @@ def _check(options: Options, action: str) -> None:
     for scope in _SCOPES:
         options.refuse_with(scope, ["list", "describe", "delete"])
     options.refuse_with("input-topic", ["all-input-topics"])
+    options.refuse_with("topology", ["list", "delete", "delete-offsets", "reset-offsets", "members", "offsets", "state"])
     if action == "delete-offsets" or (action == "reset-offsets" and not options.has("from-file")):
         typed_groups.require_one_of(options, action, _SCOPES)
     if options.has("delete-all-internal-topics") and action != "delete" and not options.has("execute"):

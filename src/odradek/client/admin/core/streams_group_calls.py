@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
-from typing import NamedTuple, final
+from typing import Final, NamedTuple, final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.client.connection.core.keyed_call import AT_COORDINATOR, ApiResult, Ask, in_parts
@@ -12,6 +12,9 @@ from odradek.client.connection.core.lookups import CoordinatorKind, CoordinatorL
 from odradek.protocol.message import Message
 from odradek.protocol.messages import streams_group_describe as described
 from odradek.protocol.messages.streams_group_describe import StreamsGroupDescribeRequest, StreamsGroupDescribeResponse
+
+NODE_KINDS: Final = {1: "source", 2: "processor", 3: "sink"}
+_DESCRIPTION_FAILED: Final = 2
 
 
 class Task(NamedTuple):
@@ -48,6 +51,30 @@ class StreamsMember:
     tasks: StreamsTasks
     target_tasks: StreamsTasks
     client_tags: tuple[tuple[str, str], ...] = ()
+    # For each task, the sums of its changelog positions and end offsets that the member last reported.
+    task_offsets: tuple[tuple[Task, int], ...] = ()
+    task_end_offsets: tuple[tuple[Task, int], ...] = ()
+
+
+@final
+@dataclass(frozen=True, slots=True, kw_only=True)
+class TopologyNode:
+    """A `source`, `processor` or `sink`. A sink that chooses the topic for each record has no `topics`."""
+
+    name: str
+    kind: str
+    topics: tuple[str, ...]
+    stores: tuple[str, ...]
+    successors: tuple[str, ...]
+
+
+@final
+@dataclass(frozen=True, slots=True, kw_only=True)
+class TopologyDescription:
+    """The nodes of each subtopology by its id, and the source and the processor of each global store."""
+
+    subtopologies: tuple[tuple[str, tuple[TopologyNode, ...]], ...]
+    global_stores: tuple[tuple[TopologyNode, TopologyNode], ...]
 
 
 @final
@@ -74,18 +101,25 @@ class StreamsGroupDescription:
     topology_epoch: int | None
     subtopologies: tuple[Subtopology, ...]
     members: tuple[StreamsMember, ...]
+    # None before Kafka 4.4.
+    assignor: str | None = None
+    # None unless it was requested and the coordinator has it. `is_description_failed` means that the coordinator could not load it.
+    topology_description: TopologyDescription | None = None
+    is_description_failed: bool = False
 
 
 @final
 class DescribeStreamsGroups:
     """Describes groups of Kafka Streams."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, include_topology_description: bool = False) -> None:
         self.lookup = CoordinatorLookup(CoordinatorKind.GROUP)
+        self._include_topology_description = include_topology_description
 
     def asks(self, keys: Collection[str]) -> Iterator[Ask[str]]:
         for part in in_parts(keys):
-            yield Ask(StreamsGroupDescribeRequest(group_ids=part), StreamsGroupDescribeResponse, part)
+            request = StreamsGroupDescribeRequest(group_ids=part, include_topology_description=self._include_topology_description)
+            yield Ask(request, StreamsGroupDescribeResponse, part)
 
     def read(self, node_id: int, ask: Ask[str], response: Message) -> ApiResult[str, StreamsGroupDescription]:
         assert isinstance(response, StreamsGroupDescribeResponse)
@@ -118,7 +152,31 @@ def _group(node_id: int, group: described.DescribedGroup) -> StreamsGroupDescrip
         topology_epoch=None if topology is None else topology.epoch,
         subtopologies=subtopologies,
         members=tuple(_member(one) for one in group.members),
+        assignor=group.assignor_name,
+        topology_description=None if group.topology_description is None else _description(group.topology_description),
+        is_description_failed=group.topology_description_status == _DESCRIPTION_FAILED,
     )
+
+
+def _description(description: described.TopologyDescription) -> TopologyDescription:
+    return TopologyDescription(
+        subtopologies=tuple((entry.subtopology_id, tuple(map(_node, entry.nodes))) for entry in description.subtopologies),
+        global_stores=tuple((_node(store.source), _node(store.processor)) for store in description.global_stores),
+    )
+
+
+def _node(node: described.TopologyDescriptionNode) -> TopologyNode:
+    return TopologyNode(
+        name=node.name,
+        kind=NODE_KINDS.get(node.node_type, "unknown"),
+        topics=tuple(node.source_topics) if node.sink_topic is None else (node.sink_topic,),
+        stores=tuple(node.stores),
+        successors=tuple(node.successors),
+    )
+
+
+def _offsets(entries: Sequence[described.TaskOffset]) -> tuple[tuple[Task, int], ...]:
+    return tuple((Task(entry.subtopology_id, entry.partition), entry.offset) for entry in entries)
 
 
 def _member(member: described.Member) -> StreamsMember:
@@ -135,6 +193,8 @@ def _member(member: described.Member) -> StreamsMember:
         tasks=_tasks(member.assignment),
         target_tasks=_tasks(member.target_assignment),
         client_tags=tuple((tag.key, tag.value) for tag in member.client_tags),
+        task_offsets=_offsets(member.task_offsets),
+        task_end_offsets=_offsets(member.task_end_offsets),
     )
 
 

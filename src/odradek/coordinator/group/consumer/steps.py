@@ -175,10 +175,11 @@ class ConsumerSteps:
         if self._is_assigned_later(work, now):
             return group.target_epoch, last
         targets = {**group.targets, work.member.member_id: last}
+        # The replacement of a static member has just stored its predecessor's target under its own id.
+        stored = group.targets if work.replaced is None else targets
         assigned = complete(self._assign(group, work.members(), targets, work.topics_by_regex, work.settings))
         for member_id, partitions in assigned.items():
-            # The replacement of a static member has no target under its own id yet, so one is written again.
-            if partitions != group.targets.get(member_id):
+            if partitions != stored.get(member_id):
                 work.records.append(consumer_records.target_assignment(group.group_id, member_id, partitions))
         work.records.append(consumer_records.target_epoch(group.group_id, epoch, now.wall_ms))
         return epoch, assigned.get(work.member.member_id, {})

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
+from odradek.config.broker.streams_group_settings import STICKY_ASSIGNOR
 from odradek.coordinator.group.streams.group import StreamsGroup
 from odradek.coordinator.group.streams.member import StreamsMember, Task, Tasks, by_subtopology
+from odradek.coordinator.group.streams.task_offsets import NO_OFFSETS
 from odradek.coordinator.group.streams.topology import InternalTopic, Topology
 from odradek.protocol.messages import streams_group_describe as described
 
@@ -19,7 +21,8 @@ def describe(group: StreamsGroup) -> described.DescribedGroup:
         group_epoch=group.epoch,
         assignment_epoch=group.target_epoch,
         topology=None if group.topology is None else _topology(group.topology, counts),
-        members=[_member(member, group.target_of(member.member_id)) for member in group.members.values()],
+        members=[_member(group, member) for member in group.members.values()],
+        assignor_name=STICKY_ASSIGNOR,
     )
 
 
@@ -48,8 +51,9 @@ def _topology(topology: Topology, counts: Mapping[str, int]) -> described.Topolo
     return described.Topology(topology.epoch, subtopologies)
 
 
-def _member(member: StreamsMember, target: Tasks) -> described.Member:
+def _member(group: StreamsGroup, member: StreamsMember) -> described.Member:
     metadata = member.metadata
+    offsets = group.task_offsets.get(member.member_id, NO_OFFSETS)
     return described.Member(
         member_id=member.member_id,
         member_epoch=member.epoch,
@@ -61,9 +65,15 @@ def _member(member: StreamsMember, target: Tasks) -> described.Member:
         process_id=metadata.process_id,
         user_endpoint=None if metadata.endpoint is None else described.Endpoint(*metadata.endpoint),
         client_tags=[described.KeyValue(key, value) for key, value in metadata.client_tags.items()],
+        task_offsets=_offsets(offsets.positions),
+        task_end_offsets=_offsets(offsets.end_offsets),
         assignment=_assignment(member.assigned),
-        target_assignment=_assignment(target),
+        target_assignment=_assignment(group.target_of(member.member_id)),
     )
+
+
+def _offsets(offset_by_task: Mapping[Task, int]) -> list[described.TaskOffset]:
+    return [described.TaskOffset(*task, offset) for task, offset in sorted(offset_by_task.items())]
 
 
 def _assignment(tasks: Tasks) -> described.Assignment:

@@ -12,9 +12,9 @@ from odradek.protocol.messages.streams_group_heartbeat import EndpointToPartitio
 
 
 def endpoints_of(
-    group: StreamsGroup, updated: StreamsMember, topology: Topology, configured: ConfiguredTopology
+    group: StreamsGroup, updated: StreamsMember, former_id: str, topology: Topology, configured: ConfiguredTopology
 ) -> list[EndpointToPartitions]:
-    """List the members that have an endpoint. `updated` comes last, and is newer than the group's copy of it."""
+    """List the members that have an endpoint. `updated` comes last, and is newer than the group's member `former_id`."""
 
     def partitions_of(tasks: Iterable[Task]) -> list[TopicPartition]:
         listed = []
@@ -28,11 +28,12 @@ def endpoints_of(
 
     def entry_of(member: StreamsMember, endpoint: tuple[str, int]) -> EndpointToPartitions:
         address = StreamsGroupHeartbeatResponseEndpoint(*endpoint)
-        return EndpointToPartitions(address, partitions_of(member.assigned.active), partitions_of(member.assigned.standby))
+        assigned = member.assigned
+        return EndpointToPartitions(address, partitions_of(assigned.active), partitions_of(assigned.standby | assigned.warmup))
 
     entries = []
     for member_id, member in group.members.items():
-        if member.metadata.endpoint is not None and member_id != updated.member_id:
+        if member.metadata.endpoint is not None and member_id != former_id:
             if member_id not in group.endpoint_by_member:
                 group.endpoint_by_member[member_id] = entry_of(member, member.metadata.endpoint)
             entries.append(group.endpoint_by_member[member_id])

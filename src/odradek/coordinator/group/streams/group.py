@@ -1,9 +1,9 @@
 """The state of a streams group (KIP-1071): its topology, members, target assignment and task holders (`StreamsGroup.java`).
 
-Only `replay` changes the persistent state. The shutdown request, the endpoint epoch and the caches are not persisted, as in Apache Kafka.
+Only `replay` changes the persistent state. The shutdown request, the endpoint epoch, the task offsets and the caches are not persisted.
 
-Invariants: a task is active on at most one member; a process holds a task in at most one role; a member holds a task until it reports that
-it has revoked it.
+Invariants: a task is active on at most one member; at most one member of a process holds a task; a member holds a task until it reports
+that it has revoked it.
 """
 
 from __future__ import annotations
@@ -21,6 +21,7 @@ from odradek.coordinator.group.offsets.committed_offset import CommittedOffset
 from odradek.coordinator.group.streams import records as streams_records
 from odradek.coordinator.group.streams.configured_topology import ConfiguredTopology
 from odradek.coordinator.group.streams.member import NO_TASKS, StreamsMember, Task, Tasks
+from odradek.coordinator.group.streams.task_offsets import TaskOffsets
 from odradek.coordinator.group.streams.topology import Topology
 from odradek.coordinator.record import CoordinatorRecord
 from odradek.protocol.internal_records import group as records
@@ -61,7 +62,10 @@ class StreamsGroup:
         # The topology epoch whose topics were last found complete, or -1.
         self.validated_topology_epoch = NO_EPOCH
         self.assignment_configs: Mapping[str, str] = {}
+        # The topology epochs that a description plugin of Apache Kafka has stored and rejected. They are kept for its next coordinator.
+        self.description_epochs = (NO_EPOCH, NO_EPOCH)
         self.members: dict[str, StreamsMember] = {}
+        self._member_id_by_instance: dict[str, str] = {}
         self.target_epoch = INITIAL_EPOCH
         self.target_timestamp_ms = 0
         self.targets: dict[str, Tasks] = {}
@@ -71,6 +75,7 @@ class StreamsGroup:
         self.shutdown_member_id: str | None = None
         # Bumped when the tasks of a member with an endpoint change, so that every member fetches the endpoints again.
         self.endpoints_epoch = 0
+        self.task_offsets: dict[str, TaskOffsets] = {}
         self.endpoint_by_member: dict[str, EndpointToPartitions] = {}
         self.configured: ConfiguredTopology | None = None
         # The shard's count of metadata updates when `configured` was last checked.
@@ -98,6 +103,10 @@ class StreamsGroup:
     @property
     def is_empty(self) -> bool:
         return not self.members
+
+    def static_member(self, instance_id: str | None) -> StreamsMember | None:
+        member_id = None if instance_id is None else self._member_id_by_instance.get(instance_id)
+        return None if member_id is None else self.members[member_id]
 
     def target_of(self, member_id: str) -> Tasks:
         return self.targets.get(member_id, NO_TASKS)
@@ -184,6 +193,7 @@ class StreamsGroup:
             self.epoch = value.epoch
             self.metadata_hash = value.metadata_hash
             self.validated_topology_epoch = value.validated_topology_epoch
+            self.description_epochs = (value.stored_description_topology_epoch, value.failed_description_topology_epoch)
             self.assignment_configs = {config.key: config.value for config in value.last_assignment_configs or ()}
 
     def _replay_member(self, member_id: str, value: records.StreamsGroupMemberMetadataValue | None) -> None:
@@ -194,6 +204,7 @@ class StreamsGroup:
             return
         self._release(member_id)
         self.members.pop(member_id, None)
+        self.task_offsets.pop(member_id, None)
         if not self.members:
             self.shutdown_member_id = None
 
@@ -207,13 +218,20 @@ class StreamsGroup:
     def _put(self, member: StreamsMember) -> None:
         self._release(member.member_id)
         self.members[member.member_id] = member
+        if member.metadata.instance_id is not None:
+            self._member_id_by_instance[member.metadata.instance_id] = member.member_id
         for task in member.held_tasks():
             self._holders.setdefault(task, set()).add(member.member_id)
 
     def _release(self, member_id: str) -> None:
         self.endpoint_by_member.pop(member_id, None)
         member = self.members.get(member_id)
-        for task in () if member is None else member.held_tasks():
+        if member is None:
+            return
+        instance_id = member.metadata.instance_id
+        if instance_id is not None and self._member_id_by_instance.get(instance_id) == member_id:
+            del self._member_id_by_instance[instance_id]
+        for task in member.held_tasks():
             holders = self._holders[task]
             holders.remove(member_id)
             if not holders:

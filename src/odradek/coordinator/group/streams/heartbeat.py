@@ -7,7 +7,7 @@ manages the deadlines.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Final, final
 
@@ -23,8 +23,10 @@ from odradek.coordinator.group.streams.endpoints import endpoints_of
 from odradek.coordinator.group.streams.group import StreamsGroup
 from odradek.coordinator.group.streams.member import JOIN_EPOCH, NO_TASKS, NO_TIMEOUT, StreamsMember, Tasks, by_subtopology, tasks_of
 from odradek.coordinator.group.streams.reconciliation import reconcile
+from odradek.coordinator.group.streams.static_members import affects_assignment, current_static_member, successor_of
 from odradek.coordinator.group.streams.status import StatusCode
 from odradek.coordinator.group.streams.sticky_assignor import Candidate, assign_sticky
+from odradek.coordinator.group.streams.task_offsets import NO_OFFSETS
 from odradek.coordinator.group.streams.topology import Topology
 from odradek.coordinator.record import CoordinatorRecord
 from odradek.protocol.messages.streams_group_heartbeat import (
@@ -35,6 +37,8 @@ from odradek.protocol.messages.streams_group_heartbeat import (
 )
 
 STANDBY_REPLICAS: Final = "num.standby.replicas"
+RACK_AWARE_TAGS: Final = "rack.aware.assignment.tags"
+MISSING_CLIENT_TAGS_SINCE_VERSION: Final = 1
 
 
 @final
@@ -45,22 +49,34 @@ class Heartbeat:
         self._group = group
         self._request = request
         self._configs = configs
+        self._api_version = caller.api_version
         self._statuses: list[Status] = []
         self._owned = _owned_tasks(request)
         self.records: list[CoordinatorRecord] = []
+        # The id under which the group knows the member. It differs from the request's if a static member is being replaced.
+        self.former_id = request.member_id
         # The member before and after the request.
         self.before = self._known_member()
         self.member = _updated(self.before, request, caller)
         if self.member.metadata != self.before.metadata:
             self.records.append(streams_records.member_metadata(group.group_id, self.member))
         self.topology = self._agreed_topology()
+        self._offsets = group.task_offsets.get(request.member_id, NO_OFFSETS)
 
     def _known_member(self) -> StreamsMember:
         """Fence a wrong epoch. The previous epoch is accepted (the response was lost) if the member owns only assigned tasks."""
         member_id, received = self._request.member_id, self._request.member_epoch
+        instance_id = self._request.instance_id
         member = self._group.members.get(member_id)
         if received == JOIN_EPOCH:
-            return member or StreamsMember(member_id=member_id)
+            former = self._group.static_member(instance_id)
+            if former is None:
+                return member or StreamsMember(member_id=member_id)
+            self.former_id = former.member_id
+            successor, self.records = successor_of(self._group, former, member_id)
+            return successor
+        if instance_id is not None:
+            member = current_static_member(self._group, member_id, instance_id)
         if member is None:
             raise RequestRefused(ErrorCode.UNKNOWN_MEMBER_ID, f"Member {member_id} is not a member of group {self._group.group_id}.")
         is_retry = received == member.previous_epoch and self._owned is not None and not self._owned - member.assigned
@@ -95,17 +111,20 @@ class Heartbeat:
         if configured.is_ready and self._owned is not None:
             # After a topic was recreated with fewer partitions, a member still lists tasks that no longer exist until it has revoked them.
             _check_tasks(self._owned - self.member.assigned - self.member.pending_revocation, configured.task_counts)
+        self._offsets = self._offsets.updated_by(self._request)
         epoch = self._group_epoch(configured)
-        target_epoch, target = group.target_epoch, group.target_of(self.member.member_id)
+        target_epoch, target = group.target_epoch, group.target_of(self.former_id)
         if is_initial_delay_active:
             self._report(StatusCode.ASSIGNMENT_DELAYED, "Assignment delayed due to the configured initial rebalance delay.")
             target = NO_TASKS
         elif epoch > target_epoch and group.is_assigned_within(self._configs[config.STREAMS_ASSIGNMENT_INTERVAL_MS], now_ms):
             self._report(StatusCode.ASSIGNMENT_DELAYED, "Assignment delayed due to the configured assignment interval.")
         elif epoch > target_epoch:
-            members = {**group.members, self.member.member_id: self.member}
-            targets = compute_targets(group, members, self.topology, configured, self._configs[config.STREAMS_NUM_STANDBY_REPLICAS])
-            self.records += target_records(group, targets, epoch, now_ms)
+            others = [candidate for candidate in candidates_of(group) if candidate.member_id != self.former_id]
+            own = Candidate(self.member.member_id, self.member.metadata.process_id, self.member.assigned, self._offsets.positions)
+            targets = compute_targets([*others, own], self.topology, configured, self._configs[config.STREAMS_NUM_STANDBY_REPLICAS])
+            previous = {**group.targets, own.member_id: target} if self.former_id in group.targets else group.targets
+            self.records += target_records(group.group_id, previous, targets, epoch, now_ms)
             target_epoch, target = epoch, targets[self.member.member_id]
         reconciled = reconcile(self.member, target_epoch, target, self._owned, group.holders_of)
         if reconciled is not self.member and reconciled != self.member:
@@ -116,32 +135,44 @@ class Heartbeat:
         group = self._group
         validated = self.topology.epoch if configured.is_ready else NO_EPOCH
         assignment_configs = {STANDBY_REPLICAS: str(self._configs[config.STREAMS_NUM_STANDBY_REPLICAS])}
+        if tags := self._configs[config.STREAMS_RACK_AWARE_ASSIGNMENT_TAGS]:
+            assignment_configs[RACK_AWARE_TAGS] = ",".join(tags)
+        before, after = self.before.metadata, self.member.metadata
+        has_member_changed = before != after if self._request.instance_id is None else affects_assignment(before, after)
         if (
-            self.member.metadata == self.before.metadata
+            not has_member_changed
             and configured.metadata_hash == group.metadata_hash
             and validated == group.validated_topology_epoch
             and assignment_configs == group.assignment_configs
         ):
             return group.epoch
+        epoch = group.epoch + 1
         self.records.append(
-            streams_records.group_epoch(group.group_id, group.epoch + 1, configured.metadata_hash, validated, assignment_configs)
+            streams_records.group_epoch(
+                group.group_id, epoch, configured.metadata_hash, validated, assignment_configs, group.description_epochs
+            )
         )
-        return group.epoch + 1
+        return epoch
 
     def respond(self, configured: ConfiguredTopology, interval_ms: int) -> StreamsGroupHeartbeatResponse:
-        """Build the response, and update the group's shutdown request and endpoint epoch."""
+        """Build the response, and update the group's shutdown request, endpoint epoch and task offsets."""
         group, member, request = self._group, self.member, self._request
         response = StreamsGroupHeartbeatResponse(member_id=member.member_id, member_epoch=member.epoch, heartbeat_interval_ms=interval_ms)
-        is_new_assignment = request.member_epoch == JOIN_EPOCH or member.assigned != self.before.assigned
-        if is_new_assignment or self._has_missed_assignment():
+        response.task_offset_interval_ms = self._configs[config.STREAMS_TASK_OFFSET_INTERVAL_MS]
+        response.acceptable_recovery_lag = self._configs[config.STREAMS_ACCEPTABLE_RECOVERY_LAG]
+        if self._offsets is not NO_OFFSETS:
+            group.task_offsets[member.member_id] = self._offsets
+        has_new_tasks = member.assigned != self.before.assigned
+        if request.member_epoch == JOIN_EPOCH or has_new_tasks or self._has_missed_assignment():
             response.active_tasks, response.standby_tasks, response.warmup_tasks = (
                 [StreamsGroupHeartbeatResponseTaskIds(*entry) for entry in by_subtopology(tasks)]
                 for tasks in (member.assigned.active, member.assigned.standby, member.assigned.warmup)
             )
-        if is_new_assignment and member.metadata.endpoint is not None:
+        endpoint = member.metadata.endpoint
+        if endpoint != self.before.metadata.endpoint or (has_new_tasks and endpoint is not None):
             group.endpoints_epoch += 1
         if group.endpoints_epoch != request.endpoint_information_epoch:
-            response.partitions_by_user_endpoint = endpoints_of(group, member, self.topology, configured)
+            response.partitions_by_user_endpoint = endpoints_of(group, member, self.former_id, self.topology, configured)
         # A group without a topology is new. Replaying the records creates it again, with endpoint epoch 0.
         response.endpoint_information_epoch = 0 if group.topology is None else group.endpoints_epoch
         if configured.problem is not None:
@@ -154,8 +185,18 @@ class Heartbeat:
                 f"Streams group member {group.shutdown_member_id} encountered a fatal error and requested a shutdown for the entire "
                 "application.",
             )
+        self._report_missing_tags()
         response.status = self._statuses
         return response
+
+    def _report_missing_tags(self) -> None:
+        missing = [tag for tag in self._configs[config.STREAMS_RACK_AWARE_ASSIGNMENT_TAGS] if tag not in self.member.metadata.client_tags]
+        if missing and self._api_version >= MISSING_CLIENT_TAGS_SINCE_VERSION:
+            self._report(
+                StatusCode.MISSING_CLIENT_TAGS,
+                f"Missing required client tags for rack-aware standby assignment: [{', '.join(missing)}]. "
+                "Configure them via 'client.tag.<tagKey>' in your Streams config.",
+            )
 
     def _has_missed_assignment(self) -> bool:
         """Whether the member reports other tasks than it was sent, and the response that carried them may have been lost.
@@ -171,25 +212,35 @@ class Heartbeat:
         self._statuses.append(Status(int(code), detail))
 
 
+def candidates_of(group: StreamsGroup) -> list[Candidate]:
+    """The group's members, as the assignor sees them."""
+    candidates = []
+    for member_id, member in group.members.items():
+        offsets = group.task_offsets.get(member_id, NO_OFFSETS)
+        candidates.append(Candidate(member_id, member.metadata.process_id, member.assigned, offsets.positions))
+    return candidates
+
+
 def compute_targets(
-    group: StreamsGroup, members: Mapping[str, StreamsMember], topology: Topology, configured: ConfiguredTopology, standby_count: int
+    candidates: Sequence[Candidate], topology: Topology, configured: ConfiguredTopology, standby_count: int
 ) -> dict[str, Tasks]:
-    """Return a new target for each of `members`. All targets are empty while topics are missing or wrong."""
+    """Return a new target for each candidate. All targets are empty while topics are missing or wrong."""
     if not configured.is_ready:
-        return dict.fromkeys(members, NO_TASKS)
-    candidates = [Candidate(member_id, member.metadata.process_id, group.target_of(member_id)) for member_id, member in members.items()]
+        return {candidate.member_id: NO_TASKS for candidate in candidates}
     stateful = {key for key, subtopology in topology.subtopologies.items() if subtopology.state_changelog_topics}
     return assign_sticky(candidates, configured.task_counts, stateful, standby_count)
 
 
-def target_records(group: StreamsGroup, targets: Mapping[str, Tasks], epoch: int, now_ms: int) -> list[CoordinatorRecord]:
+def target_records(
+    group_id: str, previous: Mapping[str, Tasks], targets: Mapping[str, Tasks], epoch: int, now_ms: int
+) -> list[CoordinatorRecord]:
     """Return the records of the targets that changed, followed by the target epoch."""
     changed = [
-        streams_records.target_assignment(group.group_id, member_id, target)
+        streams_records.target_assignment(group_id, member_id, target)
         for member_id, target in targets.items()
-        if target != group.targets.get(member_id)
+        if target != previous.get(member_id)
     ]
-    return [*changed, streams_records.target_epoch(group.group_id, epoch, now_ms)]
+    return [*changed, streams_records.target_epoch(group_id, epoch, now_ms)]
 
 
 def _owned_tasks(request: StreamsGroupHeartbeatRequest) -> Tasks | None:
@@ -202,15 +253,18 @@ def _updated(member: StreamsMember, request: StreamsGroupHeartbeatRequest, calle
     """Apply the request to the member's metadata. Clients send only changed fields; null or -1 means unchanged."""
     old = member.metadata
     endpoint = request.user_endpoint
+    # A member that joins sends its endpoint if it has one.
+    unchanged_endpoint = None if request.member_epoch == JOIN_EPOCH else old.endpoint
     metadata = replace(
         old,
+        instance_id=old.instance_id if request.instance_id is None else request.instance_id,
         rack_id=old.rack_id if request.rack_id is None else request.rack_id,
         client_id=caller.client_id,
         client_host=caller.client_host,
         rebalance_timeout_ms=old.rebalance_timeout_ms if request.rebalance_timeout_ms == NO_TIMEOUT else request.rebalance_timeout_ms,
         topology_epoch=old.topology_epoch if request.topology is None else request.topology.epoch,
         process_id=old.process_id if request.process_id is None else request.process_id,
-        endpoint=old.endpoint if endpoint is None else (endpoint.host, endpoint.port),
+        endpoint=unchanged_endpoint if endpoint is None else (endpoint.host, endpoint.port),
         client_tags=old.client_tags if request.client_tags is None else {tag.key: tag.value for tag in request.client_tags},
     )
     return member if metadata == old else replace(member, metadata=metadata)

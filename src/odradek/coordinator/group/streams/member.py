@@ -78,7 +78,7 @@ class MemberState(IntEnum):
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MemberMetadata:
-    """What a member reports about itself. Any change bumps the group epoch."""
+    """What a member reports about itself. Any change bumps the group epoch, unless the member is static."""
 
     instance_id: str | None = None
     rack_id: str | None = None

@@ -1,8 +1,11 @@
 """Moves a member one step towards its target assignment (`CurrentAssignmentBuilder.java`).
 
 A member first revokes the tasks that are not in its target. It then moves to the target epoch and receives each task as soon as the task
-is released. An active task is released when no member has it as active. No task is released while the member's own process holds it in any
-role, because the threads of a process share one state directory.
+is released. An active task is released when no member has it as active. No task is released while another member of its process holds it in
+any role, because the threads of a process share one state directory.
+
+A task that only changes its role on the same member keeps its state: a demoted task becomes a standby while it is revoked as active, and a
+standby keeps running until it is promoted.
 """
 
 from __future__ import annotations
@@ -40,8 +43,13 @@ def reconcile(member: StreamsMember, target_epoch: int, target: Tasks, owned: Ta
             )
         epoch = target_epoch
 
-    kept = member.assigned & target
-    revoked = member.assigned - target
+    assigned = member.assigned
+    wanted = target - assigned
+    released = _released(wanted, member, holders_of)
+    awaiting_promotion = Tasks(standby=assigned.standby & target.active, warmup=assigned.warmup & target.active)
+    converted = Tasks(standby=released.standby & assigned.in_any_role(), warmup=released.warmup & assigned.standby)
+    kept = (assigned & target) | awaiting_promotion | converted
+    revoked = assigned - kept - Tasks(standby=converted.warmup, warmup=converted.standby)
     if revoked and (owned is None or owned & revoked):
         return replace(
             member,
@@ -50,30 +58,33 @@ def reconcile(member: StreamsMember, target_epoch: int, target: Tasks, owned: Ta
             previous_epoch=member.epoch,
             assigned=kept,
             pending_revocation=revoked,
-            assignment_epochs={task: member.assignment_epochs[task] for task in member.assigned.active},
+            assignment_epochs={task: member.assignment_epochs[task] for task in assigned.active},
         )
-    wanted = target - kept
-    released = _released(wanted, member.metadata.process_id, holders_of)
     return replace(
         member,
         state=MemberState.STABLE if released == wanted else MemberState.UNRELEASED_TASKS,
         epoch=target_epoch,
         previous_epoch=member.epoch,
-        assigned=kept | released,
+        assigned=(kept - Tasks(standby=released.active, warmup=released.active)) | released,
         pending_revocation=NO_TASKS,
         assignment_epochs={task: member.assignment_epochs[task] for task in kept.active} | dict.fromkeys(released.active, target_epoch),
     )
 
 
-def _released(wanted: Tasks, process_id: str, holders_of: HoldersOf) -> Tasks:
-    def is_outside_process(task: Task) -> bool:
-        return all(holder.metadata.process_id != process_id for holder in holders_of(task))
+def _released(wanted: Tasks, member: StreamsMember, holders_of: HoldersOf) -> Tasks:
+    own_tasks = member.assigned.in_any_role()
+
+    def is_free_in_process(task: Task) -> bool:
+        return task in own_tasks or all(holder.metadata.process_id != member.metadata.process_id for holder in holders_of(task))
 
     def can_be_active(task: Task) -> bool:
-        return is_outside_process(task) and all(task not in holder.assignment_epochs for holder in holders_of(task))
+        return is_free_in_process(task) and all(task not in holder.assignment_epochs for holder in holders_of(task))
+
+    def can_warm_up(task: Task) -> bool:
+        return is_free_in_process(task) and task not in member.assigned.active
 
     return Tasks(
         frozenset(filter(can_be_active, wanted.active)),
-        frozenset(filter(is_outside_process, wanted.standby)),
-        frozenset(filter(is_outside_process, wanted.warmup)),
+        frozenset(filter(is_free_in_process, wanted.standby)),
+        frozenset(filter(can_warm_up, wanted.warmup)),
     )

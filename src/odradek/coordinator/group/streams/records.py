@@ -1,4 +1,4 @@
-"""Writes and reads streams group records in the format of Kafka 4.3 (`StreamsCoordinatorRecordHelpers.java`)."""
+"""Writes and reads streams group records in Kafka's format (`StreamsCoordinatorRecordHelpers.java`)."""
 
 from __future__ import annotations
 
@@ -22,10 +22,15 @@ _CurrentTaskIds = records.StreamsGroupCurrentMemberAssignmentValueTaskIds
 
 
 def group_epoch(
-    group_id: str, epoch: int, metadata_hash: int, validated_topology_epoch: int, assignment_configs: Mapping[str, str]
+    group_id: str,
+    epoch: int,
+    metadata_hash: int,
+    validated_topology_epoch: int,
+    assignment_configs: Mapping[str, str],
+    description_epochs: tuple[int, int],
 ) -> CoordinatorRecord:
     configs = [records.LastAssignmentConfig(key, value) for key, value in sorted(assignment_configs.items())]
-    value = records.StreamsGroupMetadataValue(epoch, metadata_hash, validated_topology_epoch, configs)
+    value = records.StreamsGroupMetadataValue(epoch, metadata_hash, validated_topology_epoch, configs, *description_epochs)
     return MessageRecord(records.StreamsGroupMetadataKey(group_id), value)
 
 

@@ -14,7 +14,7 @@ SUBTOPOLOGIES_MAX: Final = 1_000
 
 
 def check_request(request: StreamsGroupHeartbeatRequest) -> None:
-    """Reject a malformed request, or one that uses a part of KIP-1071 that Kafka 4.3 does not support.
+    """Reject a malformed request, or one that uses a part of KIP-1071 that Apache Kafka does not support.
 
     Raises:
         RequestRefused: INVALID_REQUEST or STREAMS_INVALID_TOPOLOGY.
@@ -23,6 +23,7 @@ def check_request(request: StreamsGroupHeartbeatRequest) -> None:
     epoch = request.member_epoch
     _require(bool(request.member_id.strip()), "MemberId can't be empty.")
     _require(bool(request.group_id.strip()), "GroupId can't be empty.")
+    _require(request.instance_id is None or bool(request.instance_id.strip()), "InstanceId can't be empty.")
     _require(request.rack_id is None or bool(request.rack_id.strip()), "RackId can't be empty.")
     tasks_by_role = {"Active": request.active_tasks, "Standby": request.standby_tasks, "Warmup": request.warmup_tasks}
     if epoch == JOIN_EPOCH:
@@ -32,17 +33,13 @@ def check_request(request: StreamsGroupHeartbeatRequest) -> None:
         if request.topology is None:
             raise RequestRefused(ErrorCode.INVALID_REQUEST, "Topology must be non-null when (re-)joining.")
         _check_topology(request.topology)
-    _require(epoch != STATIC_LEAVE_EPOCH, "InstanceId can't be null.")
-    _require(epoch > STATIC_LEAVE_EPOCH, f"MemberEpoch is {epoch}, but must be greater than or equal to -2.")
+    _require(epoch != STATIC_LEAVE_EPOCH or request.instance_id is not None, "InstanceId can't be null.")
+    _require(epoch >= STATIC_LEAVE_EPOCH, f"MemberEpoch is {epoch}, but must be greater than or equal to -2.")
     _require(len({tasks is None for tasks in tasks_by_role.values()}) == 1, "If one task-type is non-null, all must be non-null.")
     _require(epoch == JOIN_EPOCH or request.topology is None, "Topology can only be provided when (re-)joining.")
 
 
 def _check_features(request: StreamsGroupHeartbeatRequest) -> None:
-    _require(request.instance_id is None, "Static membership is not yet supported.")
-    _require(request.task_offsets is None, "TaskOffsets are not supported yet.")
-    _require(request.task_end_offsets is None, "TaskEndOffsets are not supported yet.")
-    _require(not request.warmup_tasks, "WarmupTasks are not supported yet.")
     if request.topology is not None:
         has_regex = any(one.source_topic_regex for one in request.topology.subtopologies)
         _require(not has_regex, "Regular expressions for source topics are not supported yet.")

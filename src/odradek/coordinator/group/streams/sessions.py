@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import final
 
+from odradek.coordinator.group.assignment_interval import NEVER_ASSIGNED
 from odradek.coordinator.group.shard_parts import ShardParts
 from odradek.coordinator.group.streams import records as streams_records
 from odradek.coordinator.group.streams.group import StreamsGroup
@@ -42,10 +43,15 @@ class StreamsSessions:
     def remove(self, group: StreamsGroup, member_id: str) -> Outcome:
         """Remove a member and bump the group epoch."""
         self.forget(group.group_id, member_id)
+        epoch = group.epoch + 1
         bump = streams_records.group_epoch(
-            group.group_id, group.epoch + 1, group.metadata_hash, group.validated_topology_epoch, group.assignment_configs
+            group.group_id, epoch, group.metadata_hash, group.validated_topology_epoch, group.assignment_configs, group.description_epochs
         )
-        return Outcome([*streams_records.member_tombstones(group.group_id, member_id), bump])
+        records = [*streams_records.member_tombstones(group.group_id, member_id), bump]
+        if len(group.members) == 1:
+            # An empty group is fully assigned, and the assignment interval does not delay its next member.
+            records.append(streams_records.target_epoch(group.group_id, epoch, NEVER_ASSIGNED))
+        return Outcome(records)
 
     def _fence(self, group_id: str, member_id: str, revoking_in_epoch: int | None = None) -> Outcome:
         group = self._groups.get(group_id)

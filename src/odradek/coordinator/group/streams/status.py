@@ -12,3 +12,5 @@ class StatusCode(IntEnum):
     MISSING_INTERNAL_TOPICS = 3
     SHUTDOWN_APPLICATION = 4
     ASSIGNMENT_DELAYED = 5
+    # Clients of StreamsGroupHeartbeat version 0 fail on this code.
+    MISSING_CLIENT_TAGS = 6

@@ -1,7 +1,7 @@
 """The `sticky` task assignor of streams groups (`StickyTaskAssignor.java`).
 
-An active task stays with its previous owner, or else moves to a member that has its standby, as long as that member is below its quota.
-The remaining tasks go to the least loaded member of the least loaded process. Standby tasks are placed the same way.
+An active task stays with its previous owner, or else moves to a member that has its standby or reports its state, as long as that member
+is below its quota. The remaining tasks go to the least loaded member of the least loaded process. Standby tasks are placed the same way.
 
 Invariants: every task has exactly one active owner, and no process has a task twice. A stateful task has fewer standbys than configured
 only if there are too few processes.
@@ -12,17 +12,19 @@ from __future__ import annotations
 import heapq
 from collections.abc import Iterable, Mapping, Sequence, Set
 from itertools import count
+from types import MappingProxyType
 from typing import NamedTuple, final
 
 from odradek.coordinator.group.streams.member import Task, Tasks
 
 
 class Candidate(NamedTuple):
-    """A member and its previous target assignment."""
+    """A member, the tasks that are assigned to it now, and the changelog positions that it has reported."""
 
     member_id: str
     process_id: str
     previous: Tasks
+    positions: Mapping[Task, int] = MappingProxyType({})
 
 
 def assign_sticky(
@@ -128,13 +130,18 @@ class _Assignment:
         self._previous_standbys: dict[Task, list[_Member]] = {}
         self._active_quota = _Quota(active_count, len(candidates))
         self._total_quota = _Quota(active_count + standby_count, len(candidates))
+        ranked: list[tuple[tuple[bool, int], Task, _Member]] = []
         for candidate in candidates:
             member = _Member(candidate.member_id, self._processes.setdefault(candidate.process_id, _Process()))
             member.process.members.append(member)
             self.members.append(member)
             self._previous_active.update(dict.fromkeys(candidate.previous.active, member))
-            for task in candidate.previous.standby:
-                self._previous_standbys.setdefault(task, []).append(member)
+            for task in candidate.previous.standby | candidate.positions.keys():
+                rank = (task not in candidate.previous.standby, -candidate.positions.get(task, 0))
+                ranked.append((rank, task, member))
+        # Standbys precede members that only have a task's state, and the most advanced of each kind comes first.
+        for _, task, member in sorted(ranked, key=lambda entry: entry[0]):
+            self._previous_standbys.setdefault(task, []).append(member)
 
     def assign_active(self, tasks: Iterable[Task]) -> None:
         # Ordering by partition makes a member keep the same partitions of every subtopology.

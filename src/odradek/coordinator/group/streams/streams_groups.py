@@ -6,15 +6,17 @@ with members cannot be converted in either direction.
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from typing import final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused
-from odradek.config.broker.streams_group_settings import GROUP_STREAMS_MAX_SIZE
+from odradek.config.broker.streams_group_settings import GROUP_STREAMS_MAX_SIZE, GROUP_STREAMS_TOPOLOGY_DESCRIPTION_PLUGIN_CLASS
 from odradek.config.group import settings as config
 from odradek.coordinator.group.caller import Caller
 from odradek.coordinator.group.classic.group import ClassicGroup
+from odradek.coordinator.group.consumer.group import NO_EPOCH
 from odradek.coordinator.group.consumer.heartbeat_interval import SETTLING_MEMBERS_PER_MS
 from odradek.coordinator.group.consumer.subscription_hash import subscription_hash
 from odradek.coordinator.group.group import Group
@@ -22,19 +24,26 @@ from odradek.coordinator.group.shard_parts import ShardParts
 from odradek.coordinator.group.streams.configured_topology import ConfiguredTopology, configure
 from odradek.coordinator.group.streams.describe import describe
 from odradek.coordinator.group.streams.group import StreamsGroup, TopicCreation
-from odradek.coordinator.group.streams.heartbeat import Heartbeat, compute_targets, target_records
-from odradek.coordinator.group.streams.member import JOIN_EPOCH, LEAVE_EPOCH, MemberState
-from odradek.coordinator.group.streams.records import StreamsKey
+from odradek.coordinator.group.streams.heartbeat import Heartbeat, candidates_of, compute_targets, target_records
+from odradek.coordinator.group.streams.member import JOIN_EPOCH, LEAVE_EPOCH, STATIC_LEAVE_EPOCH, MemberState
+from odradek.coordinator.group.streams.records import StreamsKey, current_assignment
 from odradek.coordinator.group.streams.request_checks import check_request
 from odradek.coordinator.group.streams.sessions import StreamsSessions
+from odradek.coordinator.group.streams.static_members import current_static_member, on_leave
 from odradek.coordinator.group.streams.status import StatusCode
 from odradek.coordinator.group.streams.topology import InternalTopic, Topology
+from odradek.coordinator.group.streams.topology_description import DescriptionStatus, StoredDescription
 from odradek.coordinator.shard import Moment, Outcome, Payload, Ticket
 from odradek.metadata.delta import MetadataDelta
+from odradek.protocol.field_versions import STREAMS_GROUP_HEARTBEAT_TOPOLOGY_DESCRIPTION_REQUIRED_SINCE
 from odradek.protocol.internal_records.group import StreamsGroupMetadataKey
 from odradek.protocol.message import Message
 from odradek.protocol.messages.streams_group_describe import DescribedGroup, StreamsGroupDescribeResponse
 from odradek.protocol.messages.streams_group_heartbeat import StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse
+from odradek.protocol.messages.streams_group_topology_description_update import (
+    StreamsGroupTopologyDescriptionUpdateRequest,
+    StreamsGroupTopologyDescriptionUpdateResponse,
+)
 
 TOO_LARGE = "The group's topology or assignment exceeds max.message.bytes of __consumer_offsets."
 
@@ -63,6 +72,8 @@ class StreamsGroups:
         self._sessions = StreamsSessions(parts)
         # A group checks its topics on the first heartbeat after a metadata update.
         self._updates_count = 0
+        # By group id, because a group's first heartbeat precedes the group.
+        self._descriptions: defaultdict[str, StoredDescription] = defaultdict(StoredDescription)
 
     # Requests
 
@@ -70,34 +81,57 @@ class StreamsGroups:
         """Respond with a StreamsGroupHeartbeatResponse, or with a `Payload` of `TopicsMissing`."""
         try:
             check_request(request)
-            if request.member_epoch == LEAVE_EPOCH:
+            if request.member_epoch in (LEAVE_EPOCH, STATIC_LEAVE_EPOCH):
                 return self._leave(ticket, request)
             return self._join_or_stay(ticket, request, caller, now)
         except RequestRefused as refused:
             return Outcome.respond(ticket, StreamsGroupHeartbeatResponse(error_code=refused.code, error_message=refused.message))
 
-    def describe(self, ticket: Ticket, group_id: str) -> Outcome:
+    def describe(self, ticket: Ticket, group_id: str, *, with_topology_description: bool = False) -> Outcome:
         try:
             described = describe(self._existing(group_id, f"Group {group_id} not found."))
         except RequestRefused as refused:
             described = DescribedGroup(group_id=group_id, error_code=refused.code, error_message=refused.message)
+        else:
+            if with_topology_description:
+                described.topology_description = self._descriptions[group_id].topology
+                is_stored = described.topology_description is not None
+                described.topology_description_status = DescriptionStatus.AVAILABLE if is_stored else DescriptionStatus.NOT_STORED
         return Outcome.respond(ticket, StreamsGroupDescribeResponse(groups=[described]))
+
+    def update_description(self, ticket: Ticket, request: StreamsGroupTopologyDescriptionUpdateRequest) -> Outcome:
+        try:
+            group = self._existing(request.group_id, f"Group {request.group_id} not found.")
+            _require_member(group, request.member_id)
+            epoch = NO_EPOCH if group.topology is None else group.topology.epoch
+            if request.topology_epoch != epoch:
+                message = f"Topology epoch {request.topology_epoch} does not match the group's current topology epoch {epoch}."
+                raise RequestRefused(ErrorCode.INVALID_REQUEST, message)
+            self._descriptions[request.group_id].store(request)
+        except RequestRefused as refused:
+            return Outcome.refusal(ticket, refused.code, refused.message)
+        return Outcome.respond(ticket, StreamsGroupTopologyDescriptionUpdateResponse())
 
     def _leave(self, ticket: Ticket, request: StreamsGroupHeartbeatRequest) -> Outcome:
         group = self._existing(request.group_id, f"Group {request.group_id} not found.")
         # A member that was fenced can still request the shutdown. An empty group would never clear the request.
         if request.shutdown_application and group.shutdown_member_id is None and group.members:
             group.shutdown_member_id = request.member_id
-        if request.member_id not in group.members:
-            raise RequestRefused(ErrorCode.UNKNOWN_MEMBER_ID, f"Member {request.member_id} is not a member of group {group.group_id}.")
-        outcome = self._sessions.remove(group, request.member_id)
-        outcome.responses.append((ticket, StreamsGroupHeartbeatResponse(member_id=request.member_id, member_epoch=LEAVE_EPOCH)))
+        if request.instance_id is None:
+            _require_member(group, request.member_id)
+        else:
+            current_static_member(group, request.member_id, request.instance_id)
+        if request.member_epoch == STATIC_LEAVE_EPOCH:
+            outcome = Outcome([current_assignment(group.group_id, on_leave(group.members[request.member_id]))])
+        else:
+            outcome = self._sessions.remove(group, request.member_id)
+        outcome.responses.append((ticket, StreamsGroupHeartbeatResponse(member_id=request.member_id, member_epoch=request.member_epoch)))
         return outcome
 
     def _join_or_stay(self, ticket: Ticket, request: StreamsGroupHeartbeatRequest, caller: Caller, now: Moment) -> Outcome:
         group_id = request.group_id
         if request.member_epoch == JOIN_EPOCH:
-            group = self._group_to_join(group_id, request.member_id)
+            group = self._group_to_join(group_id, request.member_id, request.instance_id)
         else:
             group = self._existing(group_id, f"Streams group {group_id} not found.")
         configs = self._parts.configs_of(group_id)
@@ -113,16 +147,27 @@ class StreamsGroups:
         if new_delay_ms:
             self._parts.deadlines.set(_delay_of(group_id), now.monotonic_ms + new_delay_ms, lambda late: self._end_delay(group_id, late))
         member = heartbeat.member
+        if heartbeat.former_id != member.member_id:
+            self._sessions.forget(group_id, heartbeat.former_id)
         self._sessions.keep_alive(group_id, member.member_id, configs[config.STREAMS_SESSION_TIMEOUT_MS], now)
         if (member.state, member.epoch) != (heartbeat.before.state, heartbeat.before.epoch):
             self._sessions.watch_revocation(group_id, member, now)
         usual_ms = configs[config.STREAMS_HEARTBEAT_INTERVAL_MS]
         response = heartbeat.respond(configured, self._interval_ms(group, heartbeat, configured, usual_ms, now))
+        if self._may_request_description(heartbeat, caller):
+            response.topology_description_required = self._descriptions[group_id].take_request(now.monotonic_ms)
         missing = configured.missing_topics
         return Outcome(
             records + heartbeat.records,
             [(ticket, Payload(TopicsMissing(response, missing, group.topic_creation, usual_ms)) if missing else response)],
             if_too_large=lambda _: Outcome.refusal(ticket, ErrorCode.UNKNOWN_SERVER_ERROR, TOO_LARGE),
+        )
+
+    def _may_request_description(self, heartbeat: Heartbeat, caller: Caller) -> bool:
+        return (
+            self._parts.settings().broker[GROUP_STREAMS_TOPOLOGY_DESCRIPTION_PLUGIN_CLASS] is not None
+            and caller.api_version >= STREAMS_GROUP_HEARTBEAT_TOPOLOGY_DESCRIPTION_REQUIRED_SINCE
+            and heartbeat.member.metadata.topology_epoch >= heartbeat.topology.epoch
         )
 
     def _existing(self, group_id: str, if_missing: str) -> StreamsGroup:
@@ -131,7 +176,7 @@ class StreamsGroups:
             raise RequestRefused(ErrorCode.GROUP_ID_NOT_FOUND, if_missing if group is None else f"Group {group_id} is not a streams group.")
         return group
 
-    def _group_to_join(self, group_id: str, member_id: str) -> StreamsGroup:
+    def _group_to_join(self, group_id: str, member_id: str, instance_id: str | None) -> StreamsGroup:
         """Return the group, or a temporary one that the records of this heartbeat will create."""
         found, settings = self._parts.groups.get(group_id), self._parts.settings()
         if found is None and len(self._parts.groups) >= settings.groups_max:
@@ -140,7 +185,7 @@ class StreamsGroups:
             return StreamsGroup(group_id)
         group = self._existing(group_id, "")
         members_max = settings.broker[GROUP_STREAMS_MAX_SIZE]
-        if len(group.members) >= members_max and member_id not in group.members:
+        if len(group.members) >= members_max and member_id not in group.members and group.static_member(instance_id) is None:
             raise RequestRefused(
                 ErrorCode.GROUP_MAX_SIZE_REACHED, f"The streams group has reached its maximum capacity of {members_max} members."
             )
@@ -183,8 +228,8 @@ class StreamsGroups:
             or group.is_assigned_within(configs[config.STREAMS_ASSIGNMENT_INTERVAL_MS], now.wall_ms)
         ):
             return Outcome()
-        targets = compute_targets(group, group.members, group.topology, group.configured, configs[config.STREAMS_NUM_STANDBY_REPLICAS])
-        return Outcome(target_records(group, targets, group.epoch, now.wall_ms))
+        targets = compute_targets(candidates_of(group), group.topology, group.configured, configs[config.STREAMS_NUM_STANDBY_REPLICAS])
+        return Outcome(target_records(group_id, group.targets, targets, group.epoch, now.wall_ms))
 
     # The `GroupType` interface
 
@@ -217,8 +262,14 @@ class StreamsGroups:
     def forget(self, group: Group) -> None:
         if isinstance(group, StreamsGroup):
             self._parts.deadlines.cancel(_delay_of(group.group_id))
+            self._descriptions.pop(group.group_id, None)
             for member_id in group.members:
                 self._sessions.forget(group.group_id, member_id)
+
+
+def _require_member(group: StreamsGroup, member_id: str) -> None:
+    if member_id not in group.members:
+        raise RequestRefused(ErrorCode.UNKNOWN_MEMBER_ID, f"Member {member_id} is not a member of group {group.group_id}.")
 
 
 def _delay_of(group_id: str) -> tuple[str, str]:
