@@ -23,7 +23,7 @@ from pathlib import Path
 from typing import Final
 
 from benchmarks.brokers.candidates import Broker, OdradekCandidate
-from benchmarks.brokers.connect_workers import JAVA, OWN, Mirror, Worker
+from benchmarks.brokers.connect_workers import CONNECT_VERSION, JAVA, OWN, Mirror, Worker
 from benchmarks.brokers.odradek_install import CHECKOUT, NotMeasurable
 from benchmarks.brokers.session import Effort, Session
 from benchmarks.report.table import spread_text
@@ -194,7 +194,7 @@ def main() -> int:
             if options.only is None:
                 ratios = [own / other for own, other in zip(found[OWN], found[JAVA], strict=True)]
                 lines[row.title] = _line(row, found, ratios)
-    print("\n".join(["| Workload | Odradek | Apache Kafka | Ratio |", "|---|--:|--:|--:|", *lines.values()]))
+    print("\n".join([f"| Workload | Odradek | Apache Kafka {CONNECT_VERSION} | Ratio |", "|---|--:|--:|--:|", *lines.values()]))
     return 0
 
 

@@ -31,6 +31,8 @@ JAVA_OPTIONS: Final = (
 )  # fmt: skip
 _SINK: Final = CHECKOUT / "benchmarks" / "load" / "BulkSink.java"
 _MORE: Final = ("connect-file", "connect-mirror", "connect-mirror-client")
+# The Java worker runs the last release for which all of these are available.
+CONNECT_VERSION: Final = "4.3.1"
 
 
 def java_classes() -> str:
@@ -39,10 +41,9 @@ def java_classes() -> str:
     Raises:
         NotMeasurable: Java or Maven is missing.
     """
-    if reason := reference_kafka.missing_reason():
+    if reason := reference_kafka.missing_reason(CONNECT_VERSION):
         raise NotMeasurable(reason)
-    version = reference_kafka.KAFKA_VERSION
-    made = maven_jars([f"org.apache.kafka:{name}:{version}" for name in _MORE], is_transitive=False)
+    made = maven_jars([f"org.apache.kafka:{name}:{CONNECT_VERSION}" for name in _MORE], is_transitive=False)
     return f"{made}/*:{reference_kafka.compiled_classes(_SINK)}"
 
 
@@ -87,7 +88,9 @@ class Worker(_Process):
             command = [sys.executable, "-m", "odradek.cli.main", "connect", "run", "-b", bootstrap, "--config", str(file)]
         else:
             main = "org.apache.kafka.connect.cli.ConnectStandalone"
-            command = reference_kafka.java_command(JAVA_OPTIONS, "ERROR", main, [str(file)], classes=Path(java_classes()))
+            command = reference_kafka.java_command(
+                JAVA_OPTIONS, "ERROR", main, [str(file)], classes=Path(java_classes()), release=CONNECT_VERSION
+            )
         super().__init__(command, directory, f"worker-{port}")
         self._await(directory)
 
@@ -128,5 +131,7 @@ class Mirror(_Process):
             command = [sys.executable, "-m", "odradek.cli.main", "mirror", "run", str(file)]
         else:
             main = "org.apache.kafka.connect.mirror.MirrorMaker"
-            command = reference_kafka.java_command(JAVA_OPTIONS, "ERROR", main, [str(file)], classes=Path(java_classes()))
+            command = reference_kafka.java_command(
+                JAVA_OPTIONS, "ERROR", main, [str(file)], classes=Path(java_classes()), release=CONNECT_VERSION
+            )
         super().__init__(command, directory, f"mirror-{topic}-{product.split()[0]}")

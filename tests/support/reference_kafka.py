@@ -1,6 +1,6 @@
 """Apache Kafka itself, from Maven Central, as a checker for tests: never a dependency of the product.
 
-Holds three things: where the jars of one fixed version lie (a cache of our own, filled once by Maven), how one of its command line
+Holds three things: where the jars of a release lie (a cache of our own, filled once by Maven), how one of its command line
 tools, or a programme of ours on top of them, is run by class name, and how one combined node (broker and controller, a quorum of one) is
 formatted, started and stopped.
 
@@ -25,21 +25,19 @@ from functools import cache
 from pathlib import Path
 from typing import Final
 
+from odradek.base.kafka_version import KAFKA_VERSION
 from tests.support.odradek_node import free_port
 from tests.support.setup_retries import should_retry_start
 
-KAFKA_VERSION: Final = "4.3.1"
+# The release from which clusters upgrade. Tests of mixed clusters also run with it.
+PREVIOUS_KAFKA_VERSION: Final = "4.3.1"
 JAVA_VERSION_MIN: Final = 17
 START_ATTEMPTS_MAX: Final = 3
 START_SECONDS_MAX: Final = 90
 TOOL_SECONDS_MAX: Final = 90
 
-_ARTIFACTS: Final = (
-    ("org.apache.kafka", "kafka_2.13", KAFKA_VERSION),
-    ("org.apache.kafka", "kafka-tools", KAFKA_VERSION),
-    ("org.apache.kafka", "kafka-streams", KAFKA_VERSION),
-    ("org.apache.logging.log4j", "log4j-slf4j-impl", "2.25.3"),
-)
+_KAFKA_ARTIFACTS: Final = ("kafka_2.13", "kafka-tools", "kafka-streams")
+_LOG_ARTIFACT: Final = ("org.apache.logging.log4j", "log4j-slf4j-impl", "2.25.3")
 
 # As large as all the rest: our streams keep their state in memory.
 _LEFT_OUT: Final = (("org.rocksdb", "rocksdbjni"),)
@@ -77,7 +75,7 @@ class ToolOutcome:
 
 
 @cache
-def missing_reason() -> str | None:
+def missing_reason(release: str = KAFKA_VERSION) -> str | None:
     """Why there is no Apache Kafka on this machine, or None where there is one."""
     if shutil.which("java") is None:
         return "there is no java on the path"
@@ -87,37 +85,37 @@ def missing_reason() -> str | None:
     # Debian's Maven brings a runtime alone; our own classes, which run the tools, need a compiler once.
     if shutil.which("javac") is None and not (_cache_directory() / "classes").exists():
         return "there is no javac on the path: a development kit is needed, not only a runtime"
-    if _libraries_marker().exists():
+    if _libraries_marker(release).exists():
         return None
     if shutil.which("mvn") is None:
         return "there is no mvn on the path to bring the jars of Apache Kafka"
     try:
-        fetch()
+        fetch(release)
     except ReferenceFailure as failure:
         return str(failure)
     return None
 
 
-def fetch() -> None:
+def fetch(release: str = KAFKA_VERSION) -> None:
     """Bring the jars into the cache, once. Safe when several processes do it at one time: the last rename wins.
 
     Raises:
         ReferenceFailure: Maven could not bring them.
     """
-    if _libraries_marker().exists():
+    if _libraries_marker(release).exists():
         return
-    home = _cache_directory()
+    home = _cache_directory(release)
     home.mkdir(parents=True, exist_ok=True)
     (home / "log4j2.properties").write_text(_LOG_CONFIGURATION)
     with tempfile.TemporaryDirectory(dir=home) as work:
-        Path(work, "pom.xml").write_text(_project_text())
+        Path(work, "pom.xml").write_text(_project_text(release))
         command = ["mvn", "-q", "-B", "dependency:copy-dependencies", f"-DoutputDirectory={work}/jars"]
         done = subprocess.run(command, cwd=work, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False)
         if done.returncode != 0:
-            raise ReferenceFailure(f"Maven could not bring Apache Kafka {KAFKA_VERSION}: {done.stdout[-2000:]}{done.stderr[-2000:]}")
-        if not _libraries().exists():
-            os.replace(Path(work, "jars"), _libraries())
-    _libraries_marker().touch()
+            raise ReferenceFailure(f"Maven could not bring Apache Kafka {release}: {done.stdout[-2000:]}{done.stderr[-2000:]}")
+        if not _libraries(release).exists():
+            os.replace(Path(work, "jars"), _libraries(release))
+    _libraries_marker(release).touch()
 
 
 def run_tool(
@@ -321,17 +319,23 @@ def archive_classes() -> None:
 
 
 def java_command(
-    options: Sequence[str], level: str, class_name: str, arguments: Sequence[str], *, classes: Path | None = None
+    options: Sequence[str],
+    level: str,
+    class_name: str,
+    arguments: Sequence[str],
+    *,
+    classes: Path | None = None,
+    release: str = KAFKA_VERSION,
 ) -> list[str]:
     """The command that runs a class of Apache Kafka, or one in the directory `classes`, and logs from `level` on to standard error.
 
     Raises:
         ReferenceFailure: there is no Apache Kafka.
     """
-    fetch()
-    home = _cache_directory()
+    fetch(release)
+    home = _cache_directory(release)
     logging = [f"-Dreference.log.level={level}", f"-Dlog4j2.configurationFile={home / 'log4j2.properties'}"]
-    path = f"{_libraries()}/*" if classes is None else f"{_libraries()}/*:{classes}"
+    path = f"{_libraries(release)}/*" if classes is None else f"{_libraries(release)}/*:{classes}"
     return ["java", *options, "-Djava.awt.headless=true", *logging, "-cp", path, class_name, *arguments]
 
 
@@ -359,14 +363,15 @@ def compiled_classes(source: Path) -> Path:
     return classes
 
 
-def _project_text() -> str:
+def _project_text(release: str) -> str:
+    artifacts = [*(("org.apache.kafka", name, release) for name in _KAFKA_ARTIFACTS), _LOG_ARTIFACT]
     exclusions = "".join(
         f"<exclusion><groupId>{group}</groupId><artifactId>{artifact}</artifactId></exclusion>" for group, artifact in _LEFT_OUT
     )
     dependencies = "".join(
         f"<dependency><groupId>{group}</groupId><artifactId>{artifact}</artifactId><version>{version}</version>"
         f"<exclusions>{exclusions}</exclusions></dependency>"
-        for group, artifact, version in _ARTIFACTS
+        for group, artifact, version in artifacts
     )
     return (
         "<project><modelVersion>4.0.0</modelVersion><groupId>odradek.tests</groupId><artifactId>reference</artifactId>"
@@ -380,18 +385,18 @@ def _java_version() -> int:
     return int(found.group(1)) if found else 0
 
 
-def _cache_directory() -> Path:
-    return Path.home() / ".cache" / "odradek" / "apache-kafka" / KAFKA_VERSION
+def _cache_directory(release: str = KAFKA_VERSION) -> Path:
+    return Path.home() / ".cache" / "odradek" / "apache-kafka" / release
 
 
-def _libraries() -> Path:
+def _libraries(release: str = KAFKA_VERSION) -> Path:
     # A list of other artifacts is another directory, so that an older cache is not taken for a whole one.
-    return _cache_directory() / f"jars-{hashlib.sha256(_project_text().encode()).hexdigest()[:8]}"
+    return _cache_directory(release) / f"jars-{hashlib.sha256(_project_text(release).encode()).hexdigest()[:8]}"
 
 
 def _class_archive() -> Path:
     return _libraries().with_suffix(".jsa")
 
 
-def _libraries_marker() -> Path:
-    return _libraries().with_suffix(".complete")
+def _libraries_marker(release: str) -> Path:
+    return _libraries(release).with_suffix(".complete")

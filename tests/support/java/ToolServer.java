@@ -22,7 +22,7 @@ import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CopyOnWriteArrayList;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.common.serialization.StringDeserializer;
-import org.apache.kafka.common.utils.Exit;
+import org.apache.kafka.common.utils.internals.Exit;
 import org.apache.kafka.tools.VerifiableConsumer;
 
 /**
@@ -130,7 +130,8 @@ public final class ToolServer {
         StringDeserializer text = new StringDeserializer();
         KafkaConsumer<String, String> consumer = new KafkaConsumer<>(settings, text, text);
         PrintStream events = new PrintStream(new EventLines(id), true, StandardCharsets.UTF_8);
-        VerifiableConsumer verifiable = new VerifiableConsumer(consumer, events, question.get("topic").asText(), -1, false, false, true);
+        String topic = question.get("topic").asText();
+        VerifiableConsumer verifiable = new VerifiableConsumer(consumer, events, topic, -1, false, false, true, 30_000);
         CONSUMERS.put(id, verifiable);
         verifiable.run();
         say(id, JSON.createObjectNode().put("ended", true));

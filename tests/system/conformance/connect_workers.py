@@ -16,7 +16,7 @@ from typing import Any, Final
 
 import httpx
 
-from benchmarks.brokers.connect_workers import java_classes
+from benchmarks.brokers.connect_workers import CONNECT_VERSION, java_classes
 from tests.support.odradek_node import free_port
 from tests.support.polling import Deadline
 from tests.support.reference_kafka import java_command, short_run
@@ -55,7 +55,7 @@ def java_worker(bootstrap: str, directory: Path, settings: Mapping[str, str]) ->
     file = directory / "java-worker.properties"
     file.write_text("".join(f"{name}={value}\n" for name, value in given.items()))
     main = "org.apache.kafka.connect.cli.ConnectDistributed"
-    command = java_command(short_run("-Xmx512m"), "ERROR", main, [str(file)], classes=Path(java_classes()))
+    command = java_command(short_run("-Xmx512m"), "ERROR", main, [str(file)], classes=Path(java_classes()), release=CONNECT_VERSION)
     with (directory / "java-worker.log").open("wb") as log, Popen(command, stdin=DEVNULL, stdout=log, stderr=log) as process:
         try:
             deadline = Deadline()

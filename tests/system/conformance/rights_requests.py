@@ -70,6 +70,7 @@ from odradek.protocol.messages.list_partition_reassignments import ListPartition
 from odradek.protocol.messages.list_transactions import ListTransactionsRequest
 from odradek.protocol.messages.sync_group import SyncGroupRequest
 from odradek.protocol.messages.unregister_broker import UnregisterBrokerRequest
+from odradek.protocol.messages.unregister_controller import UnregisterControllerRequest
 from odradek.protocol.messages.update_features import UpdateFeaturesRequest
 from odradek.records.builder import encode_batch
 from odradek.records.record import Record
@@ -249,4 +250,5 @@ def _cluster() -> Iterator[Asked]:
     yield Asked(ListPartitionReassignmentsRequest(TIMEOUT_MS), 0)
     yield Asked(UpdateFeaturesRequest(TIMEOUT_MS, validate_only=True), 1)
     yield Asked(UnregisterBrokerRequest(NO_BROKER), 0)
+    yield Asked(UnregisterControllerRequest(NO_BROKER), 0)
     yield Asked(GetTelemetrySubscriptionsRequest(Uuid(b"\x09" * 16)), 0)

@@ -1,6 +1,6 @@
 """The same batches are compacted to the same files: which records stay, in which segments, and what stands in their indexes.
 
-`compacted_files.txt` holds what Apache Kafka 4.3.1 left behind; `--record-reference` refreshes it. Where the moment of the cleaning is in a
+`compacted_files.txt` holds what Apache Kafka left behind; `--record-reference` refreshes it. Where the moment of the cleaning is in a
 batch, as the time at which its tombstones may go, the batch is described instead of its bytes being compared.
 """
 

@@ -1,6 +1,6 @@
 """The same conversations with Apache Kafka and with Odradek, frame by frame.
 
-`differential/transcripts/` holds the responses of Apache Kafka 4.3.1, one file a script in the notation of differential/outcome.py, and for
+`differential/transcripts/` holds the responses of Apache Kafka, one file a script in the notation of differential/outcome.py, and for
 the scripts of `differential/coordinator_logs` every batch and record that it wrote. `--record-reference` refreshes them. So the comparison
 needs no Java, and where Java is, Kafka is held to its own record. Where Odradek writes something else on purpose, FINDINGS.md says why, and
 a second record what: `<script>.odradek.txt`.

@@ -17,8 +17,7 @@ from tests.system.conformance.eventually import assert_eventually
 
 _EXPECTED_FILE: Final = Path(__file__).with_name("expected_errors.txt")
 _HEAD: Final = (
-    "# client case: the error as Apache Kafka 4.3.1 gives it to this client. "
-    "`pytest tests/system/conformance --record-reference` refreshes it.\n"
+    "# client case: the error as Apache Kafka gives it to this client. `pytest tests/system/conformance --record-reference` refreshes it.\n"
 )
 _ONE: Final = [Message(key=None, value=b"one")]
 

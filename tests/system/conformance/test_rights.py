@@ -1,6 +1,6 @@
 """Every API, asked by clients with different rights: our node refuses, leaves out and allows what Apache Kafka does.
 
-The file beside this one has what Apache Kafka 4.3 answered: for each request, by asker, the error codes and the names that a response
+The file beside this one has what Apache Kafka answered: for each request, by asker, the error codes and the names that a response
 shows. Clients are told apart by the address from which they come, so that no password is needed; the node's own is 127.0.0.1.
 """
 

@@ -1,7 +1,7 @@
 """The same batches under the same settings leave the same files, byte for byte: where segments begin, what stands in their indexes, and
 which of them retention and DeleteRecords have taken away.
 
-`segment_files.txt` holds the names, sizes and checksums that Apache Kafka 4.3.1 left behind; `--record-reference` refreshes it.
+`segment_files.txt` holds the names, sizes and checksums that Apache Kafka left behind; `--record-reference` refreshes it.
 """
 
 import random

@@ -76,6 +76,7 @@ class Cluster:
             "share.coordinator.state.topic.min.isr": 1,
             "group.initial.rebalance.delay.ms": 0,
             "group.streams.initial.rebalance.delay.ms": 0,
+            "group.streams.topology.description.plugin.class": "org.apache.kafka.server.streams.InMemoryTopologyDescriptionPlugin",
             "group.share.record.lock.duration.ms": LONG_MS,
             "group.share.max.record.lock.duration.ms": LONG_MS,
         }

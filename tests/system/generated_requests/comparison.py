@@ -14,7 +14,7 @@ from tests.system.generated_requests.steps.configs import BROKER, DELETE, SET
 
 STEPS_PER_ROUND = 25
 INTERNAL_TOPICS = ("__consumer_offsets", "__transaction_state", "__share_group_state")
-FEATURES = {"group.version": 1, "share.version": 1, "streams.version": 1, "transaction.version": 2}
+FEATURES = {"group.version": 1, "share.version": 2, "streams.version": 1, "transaction.version": 2}
 CLUSTER_CONFIGS = {"message.max.bytes": "1000", "compression.type": "gzip", "log.message.timestamp.before.max.ms": "172800000"}
 # A seed's event is the one at the seed modulo their number.
 EVENTS = ("stop", "features", "kill", "configs")
@@ -97,7 +97,11 @@ class Comparison:
         event = EVENTS[seed % len(EVENTS)]
         if event == "features":
             updates = [
-                {"feature": name, "max_version_level": level if is_undone else level - 1, "upgrade_type": 1 if is_undone else 2}
+                {
+                    "feature": name,
+                    "max_version_level": level if is_undone else self._lower_level(name, seed),
+                    "upgrade_type": 1 if is_undone else 2,
+                }
                 for name, level in FEATURES.items()
             ]
             await self._operator.send("UpdateFeatures", {"feature_updates": updates}, version=2)
@@ -114,6 +118,12 @@ class Comparison:
             await self._on_both(lambda cluster: cluster.start(node))
         await self._on_both(Cluster.wait_until_stable)
         return "broker started" if is_undone else "broker killed" if event == "kill" else "broker stopped"
+
+    @staticmethod
+    def _lower_level(name, seed):
+        """Share groups are disabled in every other event, and otherwise only lose their DLQ."""
+        is_disabled = name == "share.version" and seed // len(EVENTS) % 2 == 0
+        return 0 if is_disabled else FEATURES[name] - 1
 
     async def _clean_up(self, cluster):
         metadata = await cluster.admin.call("Metadata", {"topics": None})

@@ -103,6 +103,10 @@ class Sequence:
         self.situations.add(event)
         self.history.append(("Event", event, None, None))
 
+    @property
+    def has_lost_broker(self):
+        return not self.situations.isdisjoint({"broker stopped", "broker killed"})
+
     def close(self):
         for client in self.clients:
             client.close()

@@ -12,7 +12,7 @@ from confluent_kafka.admin import AdminClient
 
 from tests.support.odradek_node import free_port
 from tests.support.polling import Deadline
-from tests.support.reference_kafka import java_command, short_run
+from tests.support.reference_kafka import KAFKA_VERSION, PREVIOUS_KAFKA_VERSION, java_command, short_run
 from tests.system.conformance.clients.client import Refused
 from tests.system.conformance.clients.librdkafka import Librdkafka
 from tests.system.integration.node_process import NodeProcess
@@ -23,8 +23,14 @@ PATIENCE_S: Final = 90
 class KafkaProcess(NodeProcess):
     """As `NodeProcess`, with Apache Kafka in place of Odradek."""
 
+    release = KAFKA_VERSION
+
     def _start_command(self, properties: Path) -> list[str]:
-        return java_command(short_run("-Xms256m", "-Xmx512m"), "INFO", "kafka.Kafka", [str(properties)])
+        return java_command(short_run("-Xms256m", "-Xmx512m"), "INFO", "kafka.Kafka", [str(properties)], release=self.release)
+
+
+class PreviousKafkaProcess(KafkaProcess):
+    release = PREVIOUS_KAFKA_VERSION
 
 
 class MixedCluster:
@@ -55,6 +61,8 @@ class MixedCluster:
                 "listener.security.protocol.map": "CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT",
             }
             options = ("--standalone" if node_id == 1 else "--no-initial-controllers",) if is_dynamic else ()
+            if PreviousKafkaProcess in kinds.values():
+                options += ("--release-version", PREVIOUS_KAFKA_VERSION.rpartition(".")[0])
             self.nodes[node_id] = kind(directory / f"node-{node_id}", quorum | own | dict(settings or {}), format_options=options)
 
     def __enter__(self) -> MixedCluster:

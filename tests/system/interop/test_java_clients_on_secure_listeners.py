@@ -13,7 +13,7 @@ from tests.support.node_in_process import NodeInProcess
 
 LISTENERS = ("SASL_SSL", "SSL")
 ACLS, TOKENS, TOPICS = (f"org.apache.kafka.tools.{name}Command" for name in ("Acl", "DelegationToken", "Topic"))
-CONFIGS = "kafka.admin.ConfigCommand"
+CONFIGS = "org.apache.kafka.tools.ConfigCommand"
 
 
 def java_properties(path: Path, **settings: str) -> str:

@@ -11,6 +11,8 @@ import pytest
 from odradek.base.identifiers import uuid_to_text
 from odradek.cli.main import main
 from odradek.cli.problems import ExitCode
+from odradek.metadata.record_codec import decode_metadata_records
+from odradek.raft.batches import read_batches
 from odradek.storage.directories.meta_properties import read_meta_properties
 from odradek.storage.files.filesystem import RealFileSystem
 from tests.support import tool_server
@@ -18,7 +20,7 @@ from tests.support.reference_kafka import ToolOutcome, missing_reason
 from tests.system.conformance.clients.client import Beginning, Message
 from tests.system.conformance.clients.librdkafka import Librdkafka
 from tests.system.integration.node_process import NodeProcess
-from tests.system.interop.mixed_cluster import KafkaProcess, MixedCluster
+from tests.system.interop.mixed_cluster import KafkaProcess, MixedCluster, PreviousKafkaProcess
 
 SCENARIO_SECONDS_MAX: Final = 500
 # So little that there is a snapshot when a node comes back with an empty disk.
@@ -33,7 +35,15 @@ def _kafka_is_here() -> None:
 
 
 @pytest.mark.timeout(SCENARIO_SECONDS_MAX)
-@pytest.mark.parametrize(("lost", "others"), [(KafkaProcess, NodeProcess), (NodeProcess, KafkaProcess)], ids=["kafka", "odradek"])
+@pytest.mark.parametrize(
+    ("lost", "others"),
+    [
+        pytest.param(KafkaProcess, NodeProcess, id="kafka"),
+        pytest.param(NodeProcess, KafkaProcess, id="odradek"),
+        pytest.param(PreviousKafkaProcess, NodeProcess, id="previous-kafka", marks=pytest.mark.sampled(one_in=5)),
+        pytest.param(NodeProcess, PreviousKafkaProcess, id="odradek-among-previous-kafka", marks=pytest.mark.sampled(one_in=5)),
+    ],
+)
 def test_lost_node_of_one_kind_is_replaced_in_a_quorum_of_the_other(
     lost: type[NodeProcess], others: type[NodeProcess], tmp_path: Path
 ) -> None:
@@ -92,18 +102,35 @@ def test_quorum_goes_from_one_kind_to_the_other_by_both_tools(first: type[NodePr
         cluster.create_topic("after")
         cluster.wait_until(lambda: odradek_quorum(cluster, "remove-voter", "3") == ExitCode.DONE, "node 3 votes no more")
 
+        # One kind writes the UnregisterControllerRecord, and a node of the other kind replays it and registers again.
+        registrations_count = controller_records(cluster.nodes[2]).count("RegisterControllerRecord")
+        run_until_done(cluster, "ClusterTool", "unregister-controller", "--id", "1", is_subcommand=True)
+        cluster.wait_until(
+            lambda: (
+                controller_records(cluster.nodes[1])[registrations_count:] == ["UnregisterControllerRecord", "RegisterControllerRecord"]
+            ),
+            "node 1 registers again",
+        )
+
+
+def controller_records(node: NodeProcess) -> list[str]:
+    data = (node.data / "__cluster_metadata-0" / f"{0:020}.log").read_bytes()
+    names = (record.NAME for batch in read_batches(data) for record in decode_metadata_records(batch.values))
+    return [name for name in names if name.endswith("egisterControllerRecord")]
+
 
 def odradek_quorum(cluster: MixedCluster, *words: str) -> int:
     """The exit code of `odradek quorum`."""
     return main(["quorum", *words, "-b", cluster.addresses[2], "--yes"])
 
 
-def run_until_done(cluster: MixedCluster, tool: str, *arguments: str) -> str:
+def run_until_done(cluster: MixedCluster, tool: str, *arguments: str, is_subcommand: bool = False) -> str:
     """What one of Kafka's tools says, as soon as the quorum has a leader that can do it."""
     outcomes: list[ToolOutcome] = []
 
     def is_done() -> bool:
-        asked = ["--bootstrap-server", cluster.addresses[2], *arguments]
+        bootstrap = ["--bootstrap-server", cluster.addresses[2]]
+        asked = [*arguments, *bootstrap] if is_subcommand else [*bootstrap, *arguments]
         outcomes.append(tool_server.shared().run(f"org.apache.kafka.tools.{tool}", asked))
         return outcomes[-1].exit_code == 0
 

@@ -1,4 +1,4 @@
-"""The rolling replacement of docs/migration.md: Odradek takes over three Apache Kafka nodes on their directories, and hands them back."""
+"""Rolling changes under load: the replacement of Apache Kafka and back (docs/migration.md), and an upgrade (docs/upgrade.md)."""
 
 from __future__ import annotations
 
@@ -11,13 +11,17 @@ import pytest
 from confluent_kafka import Consumer, KafkaException, Producer
 
 from odradek.base.identifiers import TopicPartition
-from tests.support.reference_kafka import java_command, missing_reason, short_run
+from odradek.broker.quorum.stopped_node import read_stored_metadata
+from odradek.cli.main import main
+from odradek.storage.files.filesystem import RealFileSystem
+from tests.support.reference_kafka import KAFKA_VERSION, PREVIOUS_KAFKA_VERSION, java_command, missing_reason, short_run
 from tests.system.integration.account import verdict_on
 from tests.system.integration.load import PRODUCER_KINDS, Load
-from tests.system.integration.node_process import CLUSTER_ID, NodeProcess
+from tests.system.integration.node_process import CLUSTER_ID, SOURCES, NodeProcess
 from tests.system.integration.reading import read_everything
 from tests.system.interop.mixed_cluster import PATIENCE_S, MixedCluster
 
+LAST_RELEASE = "66cf36cc"
 SETTINGS = {"min.insync.replicas": "2", "offsets.topic.num.partitions": "3", "transaction.state.log.num.partitions": "3"}
 TOPICS = ("load", "transactions", "__consumer_offsets", "__transaction_state")
 
@@ -26,14 +30,15 @@ class ReplaceableNode(NodeProcess):
     """A node that Apache Kafka formats and that either product runs."""
 
     is_kafka = True
+    release = KAFKA_VERSION
 
     def format(self):
         arguments = ["format", "-t", CLUSTER_ID, "-c", str(self.properties)]
-        subprocess.run(java_command(short_run("-Xmx256m"), "WARN", "kafka.tools.StorageTool", arguments), check=True)
+        subprocess.run(java_command(short_run("-Xmx256m"), "WARN", "kafka.tools.StorageTool", arguments, release=self.release), check=True)
 
     def _start_command(self, properties):
         if self.is_kafka:
-            return java_command(short_run("-Xms256m", "-Xmx512m"), "INFO", "kafka.Kafka", [str(properties)])
+            return java_command(short_run("-Xms256m", "-Xmx512m"), "INFO", "kafka.Kafka", [str(properties)], release=self.release)
         return super()._start_command(properties)
 
     def replace(self):
@@ -50,6 +55,25 @@ class ReplaceableNode(NodeProcess):
         report = json.loads(subprocess.run(command, check=False, capture_output=True, env=self._environment).stdout)
         assert report["problems"]
         assert [problem for problem in report["problems"] if "cannot listen on port" not in problem] == []
+
+
+class PreviousReplaceableNode(ReplaceableNode):
+    release = PREVIOUS_KAFKA_VERSION
+
+
+class UpgradedNode(NodeProcess):
+    """A node that the last release formats and that either release runs. That release's source is next to the node's directory."""
+
+    is_upgraded = False
+
+    @property
+    def _environment(self):
+        return super()._environment | ({} if self.is_upgraded else {"PYTHONPATH": str(self.data.parents[1] / "src")})
+
+    def replace(self):
+        self.stop()
+        self.is_upgraded = not self.is_upgraded
+        self.start()
 
 
 class Transactions(threading.Thread):
@@ -85,49 +109,109 @@ class Transactions(threading.Thread):
         return True
 
 
-@pytest.mark.sampled(one_in=4)
 @pytest.mark.timeout(900)
-def test_nodes_are_replaced_by_odradek_and_back_under_load(tmp_path: Path) -> None:
-    if reason := missing_reason():
+@pytest.mark.parametrize(
+    "kind",
+    [
+        pytest.param(ReplaceableNode, id="kafka", marks=pytest.mark.sampled(one_in=5)),
+        pytest.param(PreviousReplaceableNode, id="previous-kafka", marks=pytest.mark.sampled(one_in=5)),
+    ],
+)
+def test_nodes_are_replaced_by_odradek_and_back_under_load(kind, tmp_path: Path) -> None:
+    if reason := missing_reason(kind.release):
         pytest.skip(reason)
-    with MixedCluster(tmp_path, dict.fromkeys((1, 2, 3), ReplaceableNode), SETTINGS) as cluster:
+    with MixedCluster(tmp_path, dict.fromkeys((1, 2, 3), kind), SETTINGS) as cluster:
         for node in cluster.nodes.values():
             node.wait_for("Kafka Server started")
-        cluster.create_topic("load")
-        cluster.create_topic("transactions")
-        partitions = [TopicPartition("load", index) for index in range(3)]
-        load = Load(cluster.bootstrap, partitions, seed=1, kinds=PRODUCER_KINDS[:2], rest_seconds=0.3)
-        transactions = Transactions(cluster.bootstrap)
-        consumer = Consumer({"bootstrap.servers": cluster.bootstrap, "group.id": "reader", "auto.offset.reset": "earliest", "log_level": 0})
-        consumer.subscribe(["transactions"])
-        consumed = {index: [] for index in range(3)}
+        change_under_load(cluster, [node.replace for node in cluster.nodes.values()] * 2)
 
-        def has_consumed(count):
-            for message in consumer.consume(1000, 0.2):
-                if message.error() is None:
-                    consumed[message.partition()].append(int(message.value()))
-            return all(len(numbers) >= count for numbers in consumed.values())
 
-        load.start()
-        transactions.start()
-        try:
-            cluster.wait_until(lambda: has_consumed(3), "the first transactions are read")
-            for node in [*cluster.nodes.values()] * 2:
-                node.replace()
-                for topic in TOPICS:
-                    cluster.wait_until_in_sync(topic, 3)
-                assert load.wait_for_each(20, PATIENCE_S)
-                wanted = len(transactions.committed) + 3
-                cluster.wait_until(lambda wanted=wanted: has_consumed(wanted), "transactions continue")
-            load.settle()
-        finally:
-            load.abandon()
-            transactions.is_stopping.set()
-            transactions.join(PATIENCE_S)
-        cluster.wait_until(lambda: has_consumed(len(transactions.committed)), "all transactions are read")
-        consumer.close()
+@pytest.mark.sampled(one_in=5)
+@pytest.mark.timeout(900)
+def test_last_release_is_upgraded_under_load_and_keeps_its_levels_until_they_are_raised(tmp_path: Path, capsys) -> None:
+    """Node 4 is retired before the upgrade, and leaves its controller registration behind."""
+    archive = subprocess.run(["git", "archive", LAST_RELEASE, "src"], cwd=SOURCES.parent, capture_output=True, check=False)
+    if archive.returncode != 0:
+        pytest.skip("the checkout lacks the commit of the last release")
+    subprocess.run(["tar", "-x", "-C", tmp_path], input=archive.stdout, check=True)
+    settings = SETTINGS | {"broker.session.timeout.ms": "6000"}
+    with MixedCluster(tmp_path, dict.fromkeys((1, 2, 3, 4), UpgradedNode), settings, is_dynamic=True) as cluster:
+        cluster.wait_until_registered()
 
-        verdict = verdict_on(load.accounts, read_everything(cluster.bootstrap, partitions))
-        print(f"{verdict.acknowledged} records and {len(transactions.committed)} transactions")
-        assert (verdict.faults, verdict.doubled) == ([], 0)
-        assert list(consumed.values()) == [transactions.committed] * 3
+        def run(*words):
+            capsys.readouterr()
+            return main([*words, "-b", cluster.addresses[1]])
+
+        def levels():
+            assert run("feature", "list", "-o", "json") == 0
+            level_by_name = {row["feature"]: row["level"] for row in map(json.loads, capsys.readouterr().out.splitlines())}
+            return level_by_name["metadata.version"], level_by_name["share.version"]
+
+        def can_raise_levels():
+            return run("feature", "set", "metadata.version=33", "share.version=2", "--yes") == 0
+
+        def check_levels_are_kept():
+            assert not can_raise_levels()
+            assert levels() == (30, 1)
+
+        def raise_levels():
+            assert levels() == (30, 1)
+            cluster.wait_until(can_raise_levels, "the departed controller is ignored")
+            cluster.wait_until(lambda: levels() == (33, 2), "node 1 has the new levels")
+
+        for node_id in (2, 3):
+            cluster.wait_until(
+                lambda node_id=node_id: run("quorum", "add-voter", str(node_id), cluster.controllers[node_id], "--yes") == 0, "a new voter"
+            )
+        cluster.nodes.pop(4).stop()
+        del cluster.addresses[4]
+        cluster.wait_until(lambda: run("broker", "remove", "4", "--yes") == 0, "node 4 is removed")
+        first, second, third = cluster.nodes.values()
+        # The second node is upgraded, downgraded and upgraded again.
+        upgrades = [first.replace, second.replace, second.replace, check_levels_are_kept, second.replace, third.replace]
+        change_under_load(cluster, [*upgrades, raise_levels])
+
+        third.stop()
+        assert sorted(read_stored_metadata(RealFileSystem(), str(third.data)).image.cluster.controllers) == [1, 2, 3]
+
+
+def change_under_load(cluster, changes):
+    """Call each of `changes`, and check that no record or transaction is lost or duplicated."""
+    cluster.create_topic("load")
+    cluster.create_topic("transactions")
+    partitions = [TopicPartition("load", index) for index in range(3)]
+    load = Load(cluster.bootstrap, partitions, seed=1, kinds=PRODUCER_KINDS[:2], rest_seconds=0.3)
+    transactions = Transactions(cluster.bootstrap)
+    consumer = Consumer({"bootstrap.servers": cluster.bootstrap, "group.id": "reader", "auto.offset.reset": "earliest", "log_level": 0})
+    consumer.subscribe(["transactions"])
+    consumed = {index: [] for index in range(3)}
+
+    def has_consumed(count):
+        for message in consumer.consume(1000, 0.2):
+            if message.error() is None:
+                consumed[message.partition()].append(int(message.value()))
+        return all(len(numbers) >= count for numbers in consumed.values())
+
+    load.start()
+    transactions.start()
+    try:
+        cluster.wait_until(lambda: has_consumed(3), "the first transactions are read")
+        for change in changes:
+            change()
+            for topic in TOPICS:
+                cluster.wait_until_in_sync(topic, 3)
+            assert load.wait_for_each(20, PATIENCE_S)
+            wanted = len(transactions.committed) + 3
+            cluster.wait_until(lambda wanted=wanted: has_consumed(wanted), "transactions continue")
+        load.settle()
+    finally:
+        load.abandon()
+        transactions.is_stopping.set()
+        transactions.join(PATIENCE_S)
+    cluster.wait_until(lambda: has_consumed(len(transactions.committed)), "all transactions are read")
+    consumer.close()
+
+    verdict = verdict_on(load.accounts, read_everything(cluster.bootstrap, partitions))
+    print(f"{verdict.acknowledged} records and {len(transactions.committed)} transactions")
+    assert (verdict.faults, verdict.doubled) == ([], 0)
+    assert list(consumed.values()) == [transactions.committed] * 3

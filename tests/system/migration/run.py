@@ -1,6 +1,6 @@
 """Runs the ZooKeeper procedure of docs/reference/migration.md on real clusters: `python -m tests.system.migration.run`.
 
-Each run migrates three brokers machine by machine, rolls back, and migrates again. Odradek and then Apache Kafka 4.3 start from the result,
+Each run migrates three brokers machine by machine, rolls back, and migrates again. Odradek and then Apache Kafka start from the result,
 and must show the same records, offsets, settings and permissions. A run takes a few minutes.
 """
 
@@ -166,7 +166,7 @@ def prove(cluster: ZooKeeperCluster, record_to: Path | None) -> None:
     cluster.start(lambda node_id: java_command(short_run("-Xms256m", "-Xmx512m"), "INFO", "kafka.Kafka", [new_file(node_id)]), "kafka")
     check_same(cluster, state, records, is_kraft=True)
     clients.check_new_clients(cluster)
-    print("Apache Kafka 4.3 serves the same cluster", flush=True)
+    print("Apache Kafka serves the same cluster", flush=True)
 
 
 def main() -> None:

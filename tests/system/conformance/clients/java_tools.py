@@ -30,7 +30,7 @@ from tests.system.conformance.clients.client import (
 )
 
 TOPIC_COMMAND: Final = "org.apache.kafka.tools.TopicCommand"
-CONFIG_COMMAND: Final = "kafka.admin.ConfigCommand"
+CONFIG_COMMAND: Final = "org.apache.kafka.tools.ConfigCommand"
 CONSOLE_PRODUCER: Final = "org.apache.kafka.tools.ConsoleProducer"
 CONSOLE_CONSUMER: Final = "org.apache.kafka.tools.consumer.ConsoleConsumer"
 GET_OFFSETS: Final = "org.apache.kafka.tools.GetOffsetShell"

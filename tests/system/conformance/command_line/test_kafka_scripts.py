@@ -1,4 +1,4 @@
-"""`odradek kafka-topics` and its like print what the scripts of Apache Kafka 4.3.1 print, and end with the same exit codes.
+"""`odradek kafka-topics` and its like print what the scripts of Apache Kafka print, and end with the same exit codes.
 
 `kafka_scripts/transcripts/` has command lines and what Kafka's own tools print on a broker of Apache Kafka; `--record-reference` runs them
 there again and writes it down. What ours print on purpose otherwise stands beside it. `with_apache_kafka/` has what Odradek does not serve

@@ -1,6 +1,6 @@
 """The same command lines of Apache Kafka's tools against both nodes, and what they print.
 
-`tool_scenarios/transcripts/` holds what the tools print of Apache Kafka 4.3.1, one file a scenario; `--record-reference` refreshes them.
+`tool_scenarios/transcripts/` holds what the tools print of Apache Kafka, one file a scenario; `--record-reference` refreshes them.
 Against Apache Kafka itself they have to print it again.
 """
 

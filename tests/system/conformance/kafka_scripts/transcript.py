@@ -36,7 +36,9 @@ EMPTY_LINE: Final = "\\n"
 DIRECTIVES: Final = ("file ", "log", "member ", "leave")
 
 _DAY_MS: Final = 86_400_000
-_LOG_LINE: Final = re.compile(r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d,\d+ |\s+at \w|Caused by: |\s+\.\.\. \d+ more|\[\d{4}-\d\d-\d\d ")
+_LOG_LINE: Final = re.compile(
+    r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d,\d+ |\s+at \w|(Caused by|\s+Suppressed): |\s+\.\.\. \d+ more|\[\d{4}-\d\d-\d\d "
+)
 _EXCEPTION: Final = re.compile(r"(?:Exception in thread .*?)?[a-z]\w*(?:\.\w+)*\.[A-Z][\w$]*(?:Exception|Error)\b")
 # What the JVM of the tools says when a tool ends itself within its own `try`.
 _TOOL_SERVER: Final = ("null", "ToolServer$Ended")

@@ -16,7 +16,7 @@ from tests.support.reference_kafka import ToolOutcome
 from tests.support.tool_server import ToolServer
 
 TOOLS: Final[Mapping[str, str]] = {
-    "configs": "kafka.admin.ConfigCommand",
+    "configs": "org.apache.kafka.tools.ConfigCommand",
     "console-consumer": "org.apache.kafka.tools.consumer.ConsoleConsumer",
     "consumer-groups": "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand",
     "features": "org.apache.kafka.tools.FeatureCommand",

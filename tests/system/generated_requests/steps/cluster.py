@@ -1,5 +1,6 @@
 """Queries about the cluster, its topics and its features."""
 
+from tests.system.generated_requests.clusters import CLUSTER_ID
 from tests.system.generated_requests.sequence import GROUP, TRANSACTION, Generator, step
 
 FEATURES = ("group.version", "share.version", "streams.version", "transaction.version", "eligible.leader.replicas.version", "unknown")
@@ -33,7 +34,14 @@ class ClusterQueries(Generator):
 
     @step(2)
     async def api_versions(self):
-        await self.query("ApiVersions", {"client_software_name": self.mostly("test", "", "a b"), "client_software_version": "1.0"})
+        software = {"client_software_name": self.mostly("test", "", "a b"), "client_software_version": "1.0"}
+        expected = {"cluster_id": self.pick(None, CLUSTER_ID, CLUSTER_ID, "other", ""), "node_id": self.pick(-1, 1, 1, 2, -2)}
+        await self.query("ApiVersions", software | expected, version=self.version("ApiVersions", self.pick(0, 5)))
+
+    @step(1)
+    async def unregister_controller(self):
+        """Only ids that are not registered, because the two clusters have different active controllers."""
+        await self.query("UnregisterController", {"controller_id": self.pick(0, 9, -1)})
 
     @step(2)
     async def describe_log_directories(self):
@@ -52,7 +60,7 @@ class ClusterQueries(Generator):
         """Version 0 cannot validate only, so it gets a level that is out of range."""
         version = self.version("UpdateFeatures")
         updates = [
-            {"feature": name, "max_version_level": self.pick(0, 1, 1, 2, -1) if version else 9, "upgrade_type": self.pick(1, 2, 3)}
+            {"feature": name, "max_version_level": self.pick(0, 1, 1, 2, 3, -1) if version else 9, "upgrade_type": self.pick(1, 2, 3)}
             for name in self.some(FEATURES)
         ]
         await self.query("UpdateFeatures", {"feature_updates": updates, "validate_only": True}, version=version)

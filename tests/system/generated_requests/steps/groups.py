@@ -41,6 +41,9 @@ class GroupRequests(Generator):
     async def describe_with(self, api, group_ids=None):
         field = "groups" if api == "DescribeGroups" else "group_ids"
         request = {field: group_ids or [self.sequence.group], "include_authorized_operations": self.chance(0.3)}
+        if api == "StreamsGroupDescribe":
+            # Kafka loses the descriptions with its coordinator and never requests them again.
+            request["include_topology_description"] = self.chance(0.5) and not self.sequence.has_lost_broker
         is_shared = api == "ShareGroupDescribe" and "several share members" in self.sequence.situations
         return await self.query(api, request, await self.sequence.coordinator(), view=without_share_placement if is_shared else None)
 
@@ -68,7 +71,9 @@ class Groups(GroupRequests):
             for generator in self.sequence.generators.values():
                 if hasattr(generator, "leave_all"):
                     await generator.leave_all()
-        await self.send("DeleteGroups", {"groups_names": [self.group_id()] * self.mostly(1, 2)}, await self.node())
+        response = await self.send("DeleteGroups", {"groups_names": [self.group_id()] * self.mostly(1, 2)}, await self.node())
+        if not response.results[0].error_code:
+            self.sequence.situations.add("group deleted")
 
 
 def _is_simple_group(kafka, _):

@@ -9,6 +9,9 @@ ANY = 1
 TOPIC, GROUP, CLUSTER, TRANSACTIONAL_ID, DELEGATION_TOKEN, USER_RESOURCE = range(2, 8)
 MATCH, LITERAL, PREFIXED = 2, 3, 4
 DENY, ALLOW = 2, 3
+LOOPBACK_RANGES = ("127.0.0.0/8", "127.0.0.1/32", "127.0.0.9/24", "127.000.0.0/31", "0.0.0.0/0")
+OTHER_RANGES = ("10.0.0.0/8", "127.0.0.2/31", "2001:db8::/32", "::/0")
+MALFORMED_RANGES = ("10.0.0.0/33", "10.0.0/8", "10.0.0.256/8", "10.0.0.0/", "/8", "10.0.0.0/255.0.0.0", "host/8", "::1/129", "::g/8")
 ANY_ACL = {
     **dict.fromkeys(("resource_type_filter", "pattern_type_filter", "operation", "permission_type"), ANY),
     **dict.fromkeys(("resource_name_filter", "principal_filter", "host_filter")),
@@ -28,7 +31,7 @@ class Acls(Generator):
         narrow = {
             "resource_type_filter": self.pick(TOPIC, GROUP, CLUSTER),
             "resource_name_filter": self._name(),
-            "host_filter": self.pick("*", "127.0.0.1"),
+            "host_filter": self.pick("*", "127.0.0.1", LOOPBACK_RANGES[0]),
             "operation": self.pick(2, 3, 4),
             "permission_type": self.pick(DENY, ALLOW),
         }
@@ -43,7 +46,7 @@ class Acls(Generator):
                 "resource_name": self._name(),
                 "resource_pattern_type": self.pick(LITERAL, PREFIXED),
                 "principal": self.mostly(f"User:{self.sequence.name}", "nobody", ""),
-                "host": self.pick("*", "127.0.0.1"),
+                "host": self.mostly(self.pick("*", "127.0.0.1", *LOOPBACK_RANGES, *OTHER_RANGES), "", *MALFORMED_RANGES),
                 "operation": self.mostly(self.pick(2, 3, 4), *range(5, 16)),
                 "permission_type": self.pick(DENY, ALLOW),
             }
@@ -77,9 +80,11 @@ class Permissions(Generator):
         grants = [(kind, prefix, it, ALLOW) for kind in (TOPIC, GROUP, TRANSACTIONAL_ID) for it in limited.get(kind, [AclOperation.ALL])]
         if limited and self.chance(0.3):
             grants.append((TOPIC, topic, self.pick(AclOperation.ALL, AclOperation.READ, AclOperation.DESCRIBE), DENY))
-        common = {"resource_pattern_type": PREFIXED, "principal": f"User:{USER}", "host": "*"}
+        common = {"resource_pattern_type": PREFIXED, "principal": f"User:{USER}"}
         creations = [
-            {"resource_type": kind, "resource_name": name, "operation": operation, "permission_type": permission} | common
+            {"resource_type": kind, "resource_name": name, "operation": operation, "permission_type": permission}
+            | common
+            | {"host": self.mostly(self.pick("*", *LOOPBACK_RANGES), *OTHER_RANGES)}
             for kind, name, operation, permission in grants
         ]
         self.sequence.listener = "PLAINTEXT"

@@ -3,13 +3,14 @@
 from tests.system.generated_requests.clusters import LONG_MS
 from tests.system.generated_requests.sequence import step
 from tests.system.generated_requests.steps.configs import GROUP, set_config
-from tests.system.generated_requests.steps.heartbeats import HeartbeatGroups
+from tests.system.generated_requests.steps.heartbeats import LEAVE_TEMPORARILY, HeartbeatGroups
 from tests.system.generated_requests.steps.topics import without_placement
 
 MISSING_INTERNAL_TOPICS = 3
-# Kafka's assignor breaks ties in hash order. These ids have the same Java hash, which leaves them in the order of their members.
-PROCESS_IDS = {"a": "Aa", "b": "BB", "c": "BB"}
+# Kafka's assignor breaks ties in hash order. The Java hashes of these ids are in the order of their members.
+PROCESS_IDS = {"a": "0", "b": "1", "c": "1"}
 NO_TASKS = {"active_tasks": [], "standby_tasks": [], "warmup_tasks": []}
+SOURCE, PROCESSOR, SINK = 1, 2, 3
 
 
 class StreamsGroups(HeartbeatGroups):
@@ -31,6 +32,7 @@ class StreamsGroups(HeartbeatGroups):
             self._subtopologies.append({"subtopology_id": "1", "repartition_source_topics": [repartition]})
             self._internal.append({"name": f"{name}-repartition"})
         self._has_kept_epoch = {}
+        self._instance_ids = {member_id: f"i-{member_id}" for member_id in self.member_ids if self.chance(0.3)}
         self._has_endpoints = self.chance(0.3)
         if self._has_endpoints:
             self.sequence.situations.add("user endpoints")
@@ -40,12 +42,21 @@ class StreamsGroups(HeartbeatGroups):
             "rebalance_timeout_ms": LONG_MS,
             "topology": {"epoch": self.mostly(1, 0, 2) if self.epochs else 1, "subtopologies": self._subtopologies},
             "process_id": PROCESS_IDS[member_id],
+            **(self._task_offsets() if self.chance(0.2) else {}),
             "user_endpoint": {"host": member_id, "port": 80}
             if self._has_endpoints and self.owned.get("a", {}).get("active_tasks")
             else None,
         }
 
+    def _task_offsets(self):
+        """Random offsets, because Kafka breaks ties between equal ones in hash order."""
+        tasks = self.mostly(self.some([("0", 0), ("0", 1), ("1", 0), ("9", 5)], 3), [], [("0", 0)] * 2)
+        offsets = [{"subtopology_id": key, "partition": index, "offset": self.sequence.random.randrange(10**6)} for key, index in tasks]
+        return dict.fromkeys(self.some(("task_offsets", "task_end_offsets")), offsets)
+
     def changed_fields(self):
+        if self.chance(0.3):
+            return self._task_offsets()
         tags = {"client_tags": [{"key": "zone", "value": self.pick("1", "2")}]}
         return self.mostly(self.pick(tags, {"rack_id": "r"}, {"endpoint_information_epoch": 1}, NO_TASKS), {"shutdown_application": True})
 
@@ -53,17 +64,18 @@ class StreamsGroups(HeartbeatGroups):
         sources = ({"source_topics": ["__consumer_offsets"]}, {"source_topics": ["a b"]}, {"source_topic_regex": ["a.*"]})
         return (
             {"member_id": ""},
-            {"instance_id": "i"},
+            {"instance_id": ""},
+            {"member_epoch": LEAVE_TEMPORARILY, "topology": None, "instance_id": self.pick(None, "unknown")},
             {"rebalance_timeout_ms": -1},
             {"topology": None},
             {"standby_tasks": None},
             {"active_tasks": [{"subtopology_id": "0", "partitions": [0]}]},
-            {"task_offsets": []},
             {"topology": {"subtopologies": [{"subtopology_id": "0"} | self.pick(*sources)]}},
         )
 
     async def call(self, request, situations=()):
         member_id = request["member_id"]
+        request = {"instance_id": self.mostly(self._instance_ids.get(member_id), None, "i-a")} | request
         epoch = self.epochs.get(member_id)
         has_other_tasks = "active_tasks" in request and request | self.owned.get(member_id, {}) != request
         # The current epoch proves that the member has its tasks, unless they can have changed within that epoch.
@@ -71,8 +83,6 @@ class StreamsGroups(HeartbeatGroups):
             situations = [*situations, "response possibly lost"]
         if request["member_epoch"] > 0 and "active_tasks" in request and not has_other_tasks:
             situations = [*situations, "valid tasks reported"]
-        if len({len(self.sequence.partitions_of(name)) for name in self._subtopologies[0]["source_topics"]}) > 1:
-            situations = [*situations, "unequal source topics"]
         if not self.epochs:
             situations = [*situations, "first member"]
         if {"b", "c"} <= {member_id, *self.epochs}:
@@ -93,3 +103,30 @@ class StreamsGroups(HeartbeatGroups):
     @step(1)
     async def change_standby_replicas(self):
         await set_config(self.sequence, GROUP, self.sequence.group, "streams.num.standby.replicas", self.pick("0", "1", "1", "2"))
+
+    @step(0.5)
+    async def change_rack_aware_tags(self):
+        await set_config(self.sequence, GROUP, self.sequence.group, "streams.rack.aware.assignment.tags", self.pick("zone", "zone,row", ""))
+
+    @step(1.5)
+    async def leave_temporarily(self):
+        """The member rejoins with its own id, or another member takes over the instance id."""
+        await self.call({"member_id": self.pick(*self._instance_ids or self.member_ids), "member_epoch": LEAVE_TEMPORARILY})
+
+    @step(1.5)
+    async def update_description(self):
+        def node(name, node_type, *successors):
+            fields = {"source_topics": ["t", "s", "t"], "stores": ["store"], "sink_topic": self.pick("out", None)}
+            return {"name": name, "node_type": self.mostly(node_type, 0, SINK, 4), "successors": list(successors)} | fields
+
+        description = {
+            "subtopologies": [{"subtopology_id": "0", "nodes": [node("in", SOURCE, "map"), node("map", PROCESSOR, "é"), node("é", SINK)]}],
+            "global_stores": [{"source": node("table", SOURCE, "load"), "processor": node("load", PROCESSOR)}] * self.pick(0, 1),
+        }
+        request = {
+            "group_id": self.mostly(self.group_id(), ""),
+            "member_id": self.mostly(self.pick(*self.member_ids), ""),
+            "topology_epoch": self.mostly(1, 0, 2),
+            "topology_description": description,
+        }
+        await self.send("StreamsGroupTopologyDescriptionUpdate", request, await self.node())

@@ -78,6 +78,7 @@ class Transactions(PartitionRequests):
         batch = random_batch(self.sequence) | {"producer_id": self._producer, "producer_epoch": epoch, "base_sequence": first}
         request = produce_request(self.sequence, name, {index: [batch | {"is_transactional": True}]}) | {"transactional_id": self._id}
         situations = ["next sequence after a rejected batch"] * (key[:2] in self._rejected and first == self._next_sequence[key] > 0)
+        situations += ["no producer id"] * (self._producer == -1)
         if errors_in(await self.send("Produce", request, node, self._version("Produce"), situations=situations)):
             self._rejected.add(key[:2])
         else:
@@ -88,8 +89,9 @@ class Transactions(PartitionRequests):
         group, name = {"group_id": self.sequence.group}, self.sequence.topic()
         if not self._is_second_protocol and self.chance(0.85):
             await self._call("AddOffsetsToTxn", self._any_identity() | group)
-        member = dict(zip(("member_id", "generation_id", "group_instance_id"), random_member(self.sequence), strict=True))
-        request = self._identity() | group | member | {"topics": [{"name": name, "partitions": random_offsets(self.sequence, name)}]}
+        member = dict(zip(("member_id", "generation_id_or_member_epoch", "group_instance_id"), random_member(self.sequence), strict=True))
+        topic = {"name": name, "topic_id": self.sequence.topic_id(name), "partitions": random_offsets(self.sequence, name)}
+        request = self._identity() | group | member | {"topics": [topic]}
         await self.send("TxnOffsetCommit", request, await self.sequence.coordinator(), self._version("TxnOffsetCommit"))
 
     @step(5)

@@ -157,7 +157,7 @@ def _added(options: Options) -> Mapping[str, str]:
         pairs = [re.split(rf"\s*=\s*{_OUTSIDE}", one) for one in re.split(rf",{_OUTSIDE}", text)]
         if any(len(pair) != 2 for pair in pairs):
             raise OptionMistake(
-                'requirement failed: Invalid entity config: all configs to be added must be in the format "key=val" or  "key=[val1,val2]" '
+                'Invalid entity config: all configs to be added must be in the format "key=val" or  "key=[val1,val2]" '
                 "to group values which contain commas."
             )
         added |= {name.strip(): re.sub(r"[\[\]]", "", value).strip() for name, value in pairs}

@@ -16,7 +16,7 @@ IPS: Final = "ips"
 CLIENT_METRICS: Final = "client-metrics"
 GROUPS: Final = "groups"
 # In the order in which Kafka lists them.
-TYPES: Final = (TOPICS, CLIENTS, USERS, BROKERS, IPS, CLIENT_METRICS, GROUPS, LOGGERS)
+TYPES: Final = (LOGGERS, TOPICS, CLIENTS, USERS, BROKERS, IPS, CLIENT_METRICS, GROUPS)
 # The name of the default entity.
 DEFAULT: Final = ""
 

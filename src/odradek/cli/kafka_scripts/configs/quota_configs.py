@@ -86,11 +86,11 @@ async def alter_quotas(cluster: ClusterAccess, entities: Entities, added: Mappin
 def _unexpected(entities: Entities, what: str, unknown: Sequence[str], *, is_user: bool) -> str:
     if entities.first_type == IPS:
         return (
-            f"Only connection quota configs can be {what} for 'ips' using --bootstrap-server. Unexpected config names: {','.join(unknown)}"
+            f"Only connection quota configs can be {what} for 'ips' using --bootstrap-server. Unexpected config names: {', '.join(unknown)}"
         )
     which = "quota and SCRAM credential configs" if is_user else "quota configs"
     whom = USERS if is_user else CLIENTS
-    return f"Only {which} can be {what} for '{whom}' using --bootstrap-server. Unexpected config names: Set({', '.join(unknown)})"
+    return f"Only {which} can be {what} for '{whom}' using --bootstrap-server. Unexpected config names: {','.join(unknown)}"
 
 
 def _number(name: str, value: str) -> float:

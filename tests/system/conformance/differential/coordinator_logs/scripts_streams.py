@@ -98,15 +98,14 @@ def streams_group_with_standbys(scenario: Scenario) -> None:
         endpoint = StreamsGroupHeartbeatRequestEndpoint(f"host-{member}", 8080)
         client.ask(f"Join of {member}", streams_join(group, f"member-{member}", topology, user_endpoint=endpoint), 0)
     client.ask("Heartbeat of a", streams_beat(group, "member-a", 2), 0)
-    client.ask("Heartbeat of a after revoking", streams_beat(group, "member-a", 2, "0_0"), 0)
+    client.ask("Heartbeat of a after revoking", streams_beat(group, "member-a", 2, "0_0", "0_1"), 0)
     client.ask("Heartbeat of a", streams_beat(group, "member-a", 3), 0)
     client.ask("Heartbeat of b", streams_beat(group, "member-b", 3), 0)
-    client.ask("Heartbeat of a that knows the endpoints", streams_beat(group, "member-a", 3, endpoint_information_epoch=4), 0)
+    client.ask("Heartbeat of a that knows the endpoints", streams_beat(group, "member-a", 3, endpoint_information_epoch=3), 0)
     _describe(scenario)
     client.ask("Leave of a", streams_beat(group, "member-a", LEAVE), 0)
     client.ask("Heartbeat of b", streams_beat(group, "member-b", 3), 0)
-    client.ask("Heartbeat of b after revoking the standby", streams_beat(group, "member-b", 3, "0_1"), 0)
-    client.ask("Heartbeat of b", streams_beat(group, "member-b", 4), 0)
+    client.ask("Heartbeat of b after its standby became active", streams_beat(group, "member-b", 4, "0_0 0_1"), 0)
     client.ask("Leave of b", streams_beat(group, "member-b", LEAVE), 0)
 
 
@@ -166,15 +165,13 @@ def streams_heartbeats_are_rejected(scenario: Scenario) -> None:
     client.ask("Join without a group id", streams_join("", "member-a", topology), 0)
     client.ask("Join with a regular expression", streams_join(group, "member-a", [with_regex]), 0)
     for field, value in (
-        ("instance_id", "i"),
+        ("instance_id", ""),
         ("rack_id", ""),
         ("rebalance_timeout_ms", -1),
         ("topology", None),
         ("active_tasks", owned),
         ("standby_tasks", None),
         ("warmup_tasks", owned),
-        ("task_offsets", []),
-        ("task_end_offsets", []),
     ):
         client.ask(f"Join with a bad {field}", streams_join(group, "member-a", topology, **{field: value}), 0)
     joined = streams_join(group, "member-a", topology)
