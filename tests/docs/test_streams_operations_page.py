@@ -16,7 +16,9 @@ PAGE = Path(__file__).resolve().parents[2] / "docs" / "reference" / "streams-ope
 def settings_rows():
     for setting in STREAMS_SETTINGS.values():
         if setting.effect not in (INERT, REFUSED):
-            default = "" if setting.default in (None, "", ()) else f"`{str(setting.default).replace('False', 'false')}`"
+            default = (
+                "" if setting.default in (None, "", ()) else f"`{str(setting.default).replace('False', 'false').replace('True', 'true')}`"
+            )
             yield f"| `{setting.name}` | {default} | {setting.doc} |"
 
 

@@ -52,6 +52,11 @@ NUM_STREAM_THREADS = integer("num.stream.threads", 1, "The number of worker proc
 GROUP_PROTOCOL = string(
     "group.protocol", "classic", "The rebalance protocol: classic or streams.", validator=OneOfAnyCase(("classic", "streams"))
 )
+TOPOLOGY_DESCRIPTION_PUSH = boolean(
+    "topology.description.push.enabled",
+    True,
+    "Whether a member of a streams group sends its topology's description if the broker requests it.",
+)
 POLL_MS = long("poll.ms", 100, "How long an idle worker waits for records before it checks its timers.", minimum=1)
 MAX_TASK_IDLE_MS = long("max.task.idle.ms", 0, "How long a task waits for an empty input; -1 ignores even its lag.", minimum=-1)
 BUFFERED_RECORDS = integer("buffered.records.per.partition", 1_000, "A partition with more waiting records is paused.", minimum=1)

@@ -62,6 +62,17 @@ async def test_the_script_prints_the_topology_that_the_application_has_sent(kafk
 
 
 @in_loop
+async def test_the_application_sends_no_topology_if_the_push_is_disabled(kafka, node):
+    await kafka.create(1)
+    await kafka.write(["a"])
+    command = ["kafka-streams-groups", "--bootstrap-server", f"127.0.0.1:{node.port}", "--describe", "--topology", "--group", kafka.name]
+
+    async with kafka.word_count(STREAMS | {"topology.description.push.enabled": False}).start():
+        assert await kafka.counts(1) == {"a": 1}
+        assert await asyncio.to_thread(main, command) != 0
+
+
+@in_loop
 async def test_a_second_instance_gets_tasks_and_standbys_and_takes_over(kafka):
     await kafka.create(2)
     await kafka.write(["a b c d"])

@@ -32,7 +32,7 @@ from odradek.streams.runtime.broker_description import description_for_broker
 from odradek.streams.runtime.clients import Clients
 from odradek.streams.runtime.internal_topics import InternalTopics
 from odradek.streams.runtime.membership import ShutdownRequested, TaskAssignment, TaskOwner
-from odradek.streams.settings import NUM_STANDBY_REPLICAS, RACK_AWARE_TAGS, REPLICATION_FACTOR
+from odradek.streams.settings import NUM_STANDBY_REPLICAS, RACK_AWARE_TAGS, REPLICATION_FACTOR, TOPOLOGY_DESCRIPTION_PUSH
 from odradek.streams.topology.topology import Topology
 
 log = logging.getLogger("odradek.streams")
@@ -58,7 +58,7 @@ class StreamsMembership:
             process_id=str(clients.process_id),
             endpoint=settings.endpoint,
             tags=settings.member_tags,
-            description=description_for_broker(topology),
+            description=description_for_broker(topology) if settings[TOPOLOGY_DESCRIPTION_PUSH] else None,
             connector=environment.connector,
             token=environment.token,
             rng=environment.new_rng(),
