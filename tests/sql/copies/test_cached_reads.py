@@ -1,10 +1,12 @@
 """Reused plans and copies change no answer, and show nothing to a user without the ACL."""
 
+import random
 from decimal import Decimal
 
 import psycopg
 import pytest
 
+from odradek.sql.copies import table_copy
 from odradek.testing import Kafka
 from tests.access.cluster import acl, secured_cluster
 from tests.access.sql_service import add_service_user, sql_service
@@ -23,6 +25,22 @@ def test_reads_of_views_equal_ordinary_reads_throughout_a_history():
 
 def test_copy_of_a_captured_table_equals_a_new_read_throughout_a_history():
     captured_comparison.compare_history(random_seed())
+
+
+def test_closed_copy_leaves_no_replaced_file_that_is_still_referenced(tmp_path, monkeypatch):
+    monkeypatch.setattr(table_copy, "FILE_BYTES_MIN", 0)
+    with Kafka(BROKER_SETTINGS) as kafka:
+        history = captured_comparison.History(kafka, random.Random(0), tmp_path)
+        history.compare()
+        replaced_files = [block.content for block in history.copies.of(history.source)._follower.writer.snapshot.blocks]
+        history.write([(key, history.event(key)) for key in captured_comparison.KEYS])
+        history.compare()
+        assert {file.path.exists() for file in replaced_files} == {True}
+        history.copies.close()
+        assert {file.path.exists() for file in replaced_files} == {False}
+        history.start()
+        history.compare_without_rebuild()
+        history.copies.close()
 
 
 def test_plans_of_scans_follow_parameters_settings_and_definitions(tmp_path):

@@ -200,8 +200,12 @@ class CopyDirectory:
     def adopt(self, files: Collection[BlockFile]) -> None:
         """Take the files of the stored checkpoint, and delete those that an earlier process wrote after it."""
         self._listed = files
+        self.remove_unlisted()
+
+    def remove_unlisted(self) -> None:
+        """Delete the files that the checkpoint does not list, even if something still refers to them. Call `adopt` first."""
         with suppress(OSError):
-            for path in set(self.path.iterdir()) - {self.path / CHECKPOINT, *(file.path for file in files)}:
+            for path in set(self.path.iterdir()) - {self.path / CHECKPOINT, *(file.path for file in self._listed)}:
                 path.unlink()
 
     def remove_checkpoint(self) -> None:

@@ -243,12 +243,14 @@ class TableCopy:
         """This waits for the current reader."""
         with self._lock:
             self._is_closed = True
-            if keeps_files:
+            if not keeps_files:
+                shutil.rmtree(self._directory.path, ignore_errors=True)
+            elif self._is_loaded:
                 # The previous checkpoint stays valid.
                 with suppress(SqlError):
                     self._save()
-            else:
-                shutil.rmtree(self._directory.path, ignore_errors=True)
+                # The traceback of a failed query can still refer to files with rows that were deleted since.
+                self._directory.remove_unlisted()
             self._directory.close()
             self._follower = self.published = None
 
