@@ -7,9 +7,10 @@ its processes, and neither time includes the source. The subscriber computes eac
 """
 
 import argparse
+import random
 import statistics
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
 from typing import Final
@@ -24,6 +25,7 @@ from tests.support.database_server import DatabaseServer
 BACKLOG_TRANSACTIONS: Final = 10_000
 STEADY_RATE: Final = 200
 DELAY_SAMPLES: Final = 31
+LOOKUP_COUNT: Final = 20_000
 MYSQL_PAYMENTS: Final = """
     CREATE TABLE payments (
         id bigint PRIMARY KEY, aid int NOT NULL, method varchar(20) NOT NULL, amount decimal(12, 2) NOT NULL, made datetime(3),
@@ -84,6 +86,19 @@ class Comparison:
             self._subscriber.connection.execute(f"CREATE MATERIALIZED VIEW {view} AS {VIEWS[view].format(source='')}")
             self._follower.wait_for_rows(f"SELECT * FROM {view}", expected)
 
+    def lookups(self, name: str, query: str, keys: Sequence[int]) -> None:
+        """The first thousand lookups are not measured. The subscriber's view has no index, but only a few rows."""
+        own_query, peer_query = query.format(source="shop."), query.format(source="")
+
+        def look_up(count: int) -> None:
+            for key in random.Random(count).choices(keys, k=count):
+                own_rows = self._follower.connection.execute(own_query, [key], prepare=True).fetchall()
+                assert own_rows == self._subscriber.connection.execute(peer_query, [key], prepare=True).fetchall()
+
+        look_up(1_000)
+        with self._phase(f"{LOOKUP_COUNT:,} lookups by key in {name}"):
+            look_up(LOOKUP_COUNT)
+
     def backlog(self, name: str, write: Callable[[], object]) -> None:
         self._subscriber.connection.execute("ALTER SUBSCRIPTION peer DISABLE")
         with self._follower.paused():
@@ -132,6 +147,9 @@ def compare_postgresql(command: str, scale: int) -> None:
         comparison.view("A view of a join", "spending")
         comparison.view("A view of an aggregate", "balances")
         comparison.disk("Disk with both views")
+        accounts = range(1, scale * ACCOUNTS_PER_BRANCH + 1)
+        comparison.lookups("a table", "SELECT bid, abalance FROM {source}pgbench_accounts WHERE aid = %s", accounts)
+        comparison.lookups("a view", "SELECT accounts, balance FROM balances WHERE bid = %s", range(1, scale + 1))
         transactions = partial(source.pgbench, "--no-vacuum", "--protocol=prepared", f"--transactions={BACKLOG_TRANSACTIONS}")
         comparison.backlog(f"A backlog of {BACKLOG_TRANSACTIONS:,} transactions", transactions)
         update = partial(source.connection.execute, "UPDATE payments SET amount = amount * 2 WHERE method = 'method 1'")
