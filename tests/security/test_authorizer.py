@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from odradek.base.errors import Misuse
 from odradek.security.acl import Acl, AclOperation, PatternType, Permission, ResourceKind
 from odradek.security.authorizer import Authorizer, Reason, Verdict, super_users_of
-from odradek.security.host import host_text
+from odradek.security.host import host_text, network_of
 from tests.security.authorizer_table import OPERATIONS, TABLE, with_our_answers
 
 HOST: Final = "10.0.0.1"
@@ -157,6 +157,20 @@ def test_address_is_written_as_java_prints_it(address: str, text: str) -> None:
 def test_address_is_refused_when_it_is_a_name() -> None:
     with pytest.raises(Misuse, match="'localhost' is not an IP address"):
         host_text("localhost")
+
+
+@pytest.mark.parametrize("spelling", ["[::1]/128", "::00001/+64", "[::1%1]/0008", "::0.0.0.01/128"])
+def test_every_spelling_of_a_range_that_kafka_stores_is_enforced(spelling: str) -> None:
+    authorizer = Authorizer([reading("a", host=spelling)])
+
+    verdicts = [authorizer.verdict("User:x", host_text(host), AclOperation.READ, ResourceKind.TOPIC, "a") for host in ("::1", "fe80::1")]
+
+    assert [verdict.is_allowed for verdict in verdicts] == [True, False]
+
+
+@pytest.mark.parametrize("spelling", ["::ffff:127.0.0.0/104", "[::1/64", "10.0.0.0/008", "10.0.0.0/+8", "::1/129"])
+def test_range_that_kafka_rejects_is_invalid(spelling: str) -> None:
+    assert network_of(spelling) is None
 
 
 def test_cidr_range_applies_until_its_last_acl_is_removed() -> None:

@@ -2,9 +2,16 @@
 
 from __future__ import annotations
 
+import re
 from ipaddress import IPv4Network, IPv6Address, IPv6Network, ip_address, ip_network
+from typing import Final
 
 from odradek.base.errors import Misuse
+
+_IPV4_RANGE: Final = re.compile(r"(?P<address>[0-9]{1,3}(?:\.[0-9]{1,3}){3})/(?P<length>[0-9]{1,2})")
+# The address may be in brackets, and have a zone, which does not affect the range. Java parses the length as any integer.
+_IPV6_RANGE: Final = re.compile(r"(\[)?(?P<address>[0-9a-fA-F.]*:[0-9a-fA-F:.]+)(?:%[^/\]]+)?(?(1)\])/(?P<length>[+-]?\d+)")
+_LEADING_ZEROS: Final = re.compile(r"\b0+(?=[0-9a-fA-F])")
 
 
 def host_text(address: str) -> str:
@@ -39,17 +46,20 @@ def host_pattern_text(pattern: str) -> str:
 
 
 def network_of(pattern: str) -> IPv4Network | IPv6Network | None:
-    """Parse a CIDR range, or return None. As in Kafka, bits after the prefix are ignored, and an IPv4 number may have leading zeros."""
-    address, _, prefix_length = pattern.partition("/")
-    if not (pattern.isascii() and prefix_length.isdecimal() and len(prefix_length) <= 3):
+    """Parse a CIDR range, or return None. It accepts the spellings that Kafka does, because both enforce the same stored ACLs.
+
+    Bits after the prefix are ignored. An IPv4-mapped range is invalid, because its clients have IPv4 addresses and would never match.
+    """
+    found = _IPV4_RANGE.fullmatch(pattern) or _IPV6_RANGE.fullmatch(pattern)
+    if found is None:
         return None
-    numbers = address.split(".")
-    if all(number.isdecimal() and len(number) <= 3 for number in numbers):
-        address = ".".join(str(int(number)) for number in numbers)
     try:
-        return ip_network(f"{address}/{prefix_length}", strict=False)
+        address = ip_address(_LEADING_ZEROS.sub("", found["address"]))
+        network = ip_network((address, int(found["length"])), strict=False)
     except ValueError:
         return None
+    is_mapped = isinstance(address, IPv6Address) and address.ipv4_mapped is not None
+    return None if is_mapped else network
 
 
 def range_of(host: str) -> IPv4Network | IPv6Network | None:
