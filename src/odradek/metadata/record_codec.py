@@ -161,7 +161,10 @@ def decode_metadata_record(data: bytes) -> MetadataRecord:
         version, position = read_unsigned_varint(data, position)
         record_type = _TYPE_BY_KEY.get(record_type_key)
         if frame_version != FRAME_VERSION or record_type is None:
-            raise CorruptRecords(f"a metadata record has an unknown frame version {frame_version} or type {record_type_key}")
+            raise CorruptRecords(
+                f"a metadata record has an unknown frame version {frame_version} or type {record_type_key}; "
+                "if a newer release wrote it, start that release"
+            )
         if not record_type.VERSION_MIN <= version <= record_type.VERSION_MAX:
             raise CorruptRecords(f"a {record_type.NAME} has version {version}; this release reads up to {record_type.VERSION_MAX}")
         record, _ = record_type.decode(data, position, version)

@@ -11,6 +11,7 @@ from odradek.cli.problems import CommandFailed
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.consumer.core.reading_plan import OffsetRange, ReadingPlan
 from odradek.client.consumer.partition_reader import PartitionReader
+from odradek.client.errors import BrokerError
 from odradek.protocol.internal_records.storage import RemoteLogSegmentMetadataUpdateRecord
 from odradek.records.batch import decode_records, iterate_batches
 from odradek.storage.tiered.metadata_codec import REMOTE_LOG_METADATA_TOPIC, decode_remote_record, identity_of
@@ -47,10 +48,15 @@ async def read_remote_logs(admin: AdminClient, timeout_s: float) -> RemoteLogs:
         ClientError: the topic cannot be read.
     """
     topic = (await admin.describe_topics([REMOTE_LOG_METADATA_TOPIC])).topics[REMOTE_LOG_METADATA_TOPIC]
+    if topic.error_code == ErrorCode.TOPIC_AUTHORIZATION_FAILED:
+        raise BrokerError(topic.error_code, f"topic {REMOTE_LOG_METADATA_TOPIC}")
     if topic.error_code != ErrorCode.NONE:
         raise CommandFailed(
-            "no topic of this cluster has remote storage",
-            help_line="brokers need remote.log.storage.system.enable=true, and a topic remote.storage.enable=true",
+            f"this cluster has no remote storage so far, because the topic {REMOTE_LOG_METADATA_TOPIC} does not exist",
+            help_line=(
+                "brokers need remote.log.storage.system.enable=true, and a topic remote.storage.enable=true; "
+                "with fewer than three brokers, also lower rlmm.config.remote.log.metadata.topic.replication.factor"
+            ),
         )
     reader = PartitionReader(admin.requester, timeout_s)
     ends = await reader.ends([TopicPartition(REMOTE_LOG_METADATA_TOPIC, index) for index in topic.partitions])
