@@ -69,6 +69,16 @@ def test_a_text_column_has_what_the_database_prints(shop):
 
 
 @only_postgres
+def test_a_default_of_nan_or_infinity_does_not_block_its_table(shop):
+    shop.sql("CREATE TABLE t (id int PRIMARY KEY, a float8 NOT NULL DEFAULT 'Infinity')", "INSERT INTO t VALUES (1, 1.5)")
+    shop.start()
+    shop.settled()
+    shop.sql("ALTER TABLE t ADD b real DEFAULT 'NaN', ADD c float8 NOT NULL DEFAULT '-Infinity'")
+    shop.sql("UPDATE t SET b = 2", "INSERT INTO t (id, b) VALUES (2, NULL)")
+    assert shop.topic_rows(shop.settled()["t"]) == Counter(shop.sql("SELECT * FROM t"))
+
+
+@only_postgres
 def test_a_read_only_role_follows_an_existing_publication_and_leaves_it(shop):
     user, scope = f"reader{shop.name}", SourceScope(publication="Theirs")
     shop.sql(f"CREATE ROLE {user} LOGIN REPLICATION", f"ALTER ROLE {user} SET default_transaction_read_only = on")

@@ -5,6 +5,7 @@ Connect cannot express unions of several types or recursive records, so such val
 
 from __future__ import annotations
 
+import math
 from dataclasses import replace
 from typing import Any, Final
 
@@ -54,9 +55,16 @@ def _json_default(schema: Schema) -> Any:
     return (writer_of(schema, PayloadRules()) or (lambda value: value))(schema.default)
 
 
+def _field_default(schema: Schema) -> Any:
+    """Avro has no notation for a default of NaN or infinity, so only `connect.default` has those."""
+    if isinstance(schema.default, float) and not math.isfinite(schema.default):
+        return None
+    return _json_default(schema)
+
+
 def _present_type(schema: Schema, name: str) -> Type:
     if schema.type == "struct":
-        fields = [model.Field(one.name, _type_of(one.schema, f"{name}_{one.name}"), _json_default(one.schema)) for one in schema.fields]
+        fields = [model.Field(one.name, _type_of(one.schema, f"{name}_{one.name}"), _field_default(one.schema)) for one in schema.fields]
         own = {"connect.version": schema.version, "connect.doc": schema.doc, "connect.name": schema.name}
         return Type("struct", fields=fields, name=name, properties=own)
     if schema.items is not None:
