@@ -4,6 +4,8 @@ import random
 
 import pytest
 
+from odradek.sql.errors import FormatError
+from odradek.sql.formats.codecs import Formats
 from odradek.sql.views.large_entries import PIECE_BYTES, LargeEntries, restore
 from odradek.sql.views.operators.base import chunks
 from odradek.sql.views.record_limits import DEFAULT_BYTES_MAX
@@ -52,6 +54,32 @@ def test_oversized_result_row_is_omitted_with_a_warning_until_it_is_gone(query, 
     for text in (LARGE, LARGE + "y"):
         view.send("a", 1, {"k": 1, "t": text})
         assert (rows_after_restarts(view), view.warnings()) == ([("b", 2)], [WARNING])
+    view.send("a", 1, correction)
+    assert (rows_after_restarts(view), view.warnings()) == ([("b", 2), *corrected], [])
+
+
+@pytest.mark.parametrize("query", ["SELECT t, id FROM a", "SELECT t, MIN(id) FROM a GROUP BY t", "SELECT t, k FROM a"])
+@pytest.mark.parametrize(("correction", "corrected"), [(None, []), ({"k": 1, "t": "c"}, [("c", 1)])])
+def test_row_that_cannot_be_serialized_has_a_warning_until_it_is_gone(query, correction, corrected, monkeypatch):
+    open_writer = Formats.writer
+
+    def open_choosy_writer(*arguments):
+        write = open_writer(*arguments)
+
+        def write_unless_odd(row):
+            if "odd" in row:
+                raise FormatError("the format has no such value")
+            return write(row)
+
+        return write_unless_odd
+
+    monkeypatch.setattr(Formats, "writer", open_choosy_writer)
+    view = RunningView(query)
+    view.send("a", 1, {"k": 1, "t": "odd"})
+    view.send("a", 2, {"k": 2, "t": "b"})
+    while view.step(count=7, restarts=True):
+        pass
+    assert view.warnings() == ["Changes that cannot be serialized and are missing from the view's topic: 1"]
     view.send("a", 1, correction)
     assert (rows_after_restarts(view), view.warnings()) == ([("b", 2), *corrected], [])
 

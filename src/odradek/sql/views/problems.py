@@ -61,7 +61,7 @@ _REMEDIES: Final = {
     OVERSIZED: f"{_RECOVERS} If you raise max.message.bytes instead, create the view again.",
     OVERSIZED_IN_WINDOW: _RECOVERS,
     OVER_LIMIT: _RECOVERS,
-    UNWRITABLE: "Correct the cause, and create the view again.",
+    UNWRITABLE: f"{_RECOVERS} If the cause is not in the rows, correct it and create the view again.",
     SKIPPED: "Then create the view again.",
 }
 _SEE_LOG: Final = "The processing log has the details."
@@ -187,10 +187,6 @@ class Problems:
         if self._unreadable_keys and (name := _key_name(self._step_id, key)) in self._unreadable_keys:
             self._unreadable_keys.remove(name)
             self.count(UNREADABLE, -self._counts.pop(name))
-
-    def report(self, name: str, failure: ProcessingFailure) -> None:
-        self.count(name, 1)
-        self.log(failure)
 
     def log(self, failure: ProcessingFailure) -> None:
         self._log(failure._replace(step=self._step_id))

@@ -12,7 +12,7 @@ from odradek.sql.types.sql_types import Row
 from odradek.sql.views.encoding import pack
 from odradek.sql.views.exchange import View
 from odradek.sql.views.problems import UNWRITABLE, Problems
-from odradek.sql.views.record_limits import OversizedRows
+from odradek.sql.views.record_limits import OmittedRows, OversizedRows
 from odradek.sql.views.state import TaskSection, ViewState
 from odradek.streams.processors.node import NodeContext
 
@@ -27,6 +27,7 @@ class Publisher:
         self._step_id = plan.steps[-1].id
         self._problems = Problems(node.context, view.log, self._step_id)
         self._oversized = OversizedRows(state.section(0, TaskSection.OVERSIZED_ROWS), self._problems, view.limits.result)
+        self._unwritable = OmittedRows(state.section(0, TaskSection.UNWRITABLE_ROWS), self._problems, UNWRITABLE)
         self._write_key = formats.writer(sink.key_format, sink.schema.keys, sink.topic, True)
         # The value repeats the key columns, so that a consumer needs the key only to identify the row.
         self._write_value = formats.writer(sink.value_format, plan.columns, sink.topic, False)
@@ -36,11 +37,15 @@ class Publisher:
         """A row that cannot be written becomes a deletion, so that no outdated row remains."""
         self._view.counts[self._step_id] += 1
         key_bytes = value_bytes = None
+        is_unwritable = False
         try:
             key_bytes = self._write_key(key)
             value_bytes = None if values is None else self._write_value(self._selected(key + values))
         except FormatError as error:
-            self._problems.report(UNWRITABLE, ProcessingFailure("serialization", error.message, causes_of(error)))
+            # If the key of a deletion cannot be written, the topic never had its row.
+            is_unwritable = values is not None
+            self._problems.log(ProcessingFailure("serialization", error.message, causes_of(error)))
+        self._unwritable.update(key, is_omitted=is_unwritable)
         # The topic and the store's changelog have different formats.
         key_size = max(len(key_bytes or b""), len(pack(key)))
         row_size = 0 if values is None else key_size + max(len(value_bytes or b""), len(pack(values)))

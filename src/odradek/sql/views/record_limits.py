@@ -1,4 +1,4 @@
-"""The sizes that a view's records may have, and the rows of its result that exceed them."""
+"""The sizes that a view's records may have, and the rows that are missing from its result."""
 
 from __future__ import annotations
 
@@ -30,24 +30,36 @@ class RecordLimits:
 
 
 @final
-class OversizedRows:
-    """Remembers the keys of the omitted rows, so that the warning ends with the last of them."""
+class OmittedRows:
+    """Remembers the keys of the rows that a problem keeps out of the result, so that its warning ends with the last of them."""
 
-    def __init__(self, keys: Section, problems: Problems, bytes_max: int) -> None:
-        self._keys, self._problems, self._bytes_max = keys, problems, bytes_max
+    def __init__(self, keys: Section, problems: Problems, problem_name: str) -> None:
+        self._keys, self._problems, self._problem_name = keys, problems, problem_name
         self._may_have_keys = bool(keys.synced().scan(keys.prefix, keys.prefix + END, 1))
+
+    def update(self, key: Row, *, is_omitted: bool) -> bool:
+        """Call this for each change of the result. Return whether the row is newly omitted."""
+        if not (is_omitted or self._may_have_keys):
+            return False
+        self._may_have_keys = True
+        entry = self._keys.prefix + blake2b(pack(key), digest_size=16).digest()
+        was_omitted = self._keys.get(entry) is not None
+        if is_omitted != was_omitted:
+            self._keys.writes[entry] = b"1" if is_omitted else None
+            self._problems.count(self._problem_name, 1 if is_omitted else -1)
+        return is_omitted and not was_omitted
+
+
+@final
+class OversizedRows:
+    def __init__(self, keys: Section, problems: Problems, bytes_max: int) -> None:
+        self._omitted = OmittedRows(keys, problems, OVERSIZED)
+        self._problems, self._bytes_max = problems, bytes_max
 
     def omits(self, key: Row, size_bytes: int) -> bool:
         """Call this for each change of the result. A deletion has the size 0."""
         is_oversized = size_bytes > self._bytes_max
-        if not (is_oversized or self._may_have_keys):
-            return False
-        self._may_have_keys = True
-        entry = self._keys.prefix + blake2b(pack(key), digest_size=16).digest()
-        if is_oversized != (self._keys.get(entry) is not None):
-            self._keys.writes[entry] = b"1" if is_oversized else None
-            self._problems.count(OVERSIZED, 1 if is_oversized else -1)
-            if is_oversized:
-                message = f"The row with the key {_KEYS.repr(list(key))} takes {size_bytes:,} bytes, but the limit is {self._bytes_max:,}."
-                self._problems.log(ProcessingFailure("serialization", message, ()))
+        if self._omitted.update(key, is_omitted=is_oversized):
+            message = f"The row with the key {_KEYS.repr(list(key))} takes {size_bytes:,} bytes, but the limit is {self._bytes_max:,}."
+            self._problems.log(ProcessingFailure("serialization", message, ()))
         return is_oversized

@@ -34,6 +34,7 @@ class TaskSection(IntEnum):
     GATE = 16
     HELD_ROWS = 17
     LOADS = 18
+    UNWRITABLE_ROWS = 19
 
 
 @final
