@@ -134,7 +134,7 @@ class TableCopy:
             try:
                 return use(self._pass(topic, access, started_ms, reports_unreadable))
             except DamagedCopy as error:
-                self._discard(error.message)
+                self._discard(error.message, logging.WARNING)
             return use(self._pass(topic, access, started_ms, reports_unreadable))
 
     def _pass(self, topic: TableTopic, access: TopicAccess, started_ms: int, reports_unreadable: bool) -> TableSnapshot:
@@ -213,8 +213,8 @@ class TableCopy:
             follower.rewind(starts)
         self._follower = follower
 
-    def _discard(self, reason: str) -> None:
-        log.info("the copy of a table is rebuilt", extra={"table": self.source.name, "reason": reason})
+    def _discard(self, reason: str, level: int = logging.INFO) -> None:
+        log.log(level, "the copy of a table is rebuilt", extra={"table": self.source.name, "reason": reason})
         self._follower = self.published = None
         self._directory.remove_checkpoint()
 

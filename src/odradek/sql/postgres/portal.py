@@ -6,7 +6,7 @@ import struct
 from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
-from typing import Final, final
+from typing import Any, Final, final
 
 from odradek.sql.dialect import Dialect
 from odradek.sql.postgres import messages
@@ -111,6 +111,18 @@ def values_encoder(columns: Sequence[Column], dialect: Dialect, formats: Sequenc
         try:
             return [None if value is None else encode_value(value) for encode_value, value in zip(encoders, row, strict=True)]
         except (OverflowError, struct.error):
-            raise PostgresError(DATA_EXCEPTION, "a value is out of range for its PostgreSQL type", hint="Cast it to STRING.") from None
+            raise _out_of_range(columns, encoders, row) from None
 
     return encode
+
+
+def _out_of_range(columns: Sequence[Column], encoders: Sequence[Callable[[Any], bytes]], row: Row) -> PostgresError:
+    names = []
+    for column, encode_value, value in zip(columns, encoders, row, strict=True):
+        try:
+            if value is not None:
+                encode_value(value)
+        except (OverflowError, struct.error):
+            names.append(column.name)
+    hint = "Cast it to STRING. For a year outside 1 to 9999, omit the row, or list the column in its source's TEXT COLUMNS."
+    return PostgresError(DATA_EXCEPTION, f"a value is out of range for its PostgreSQL type, in {', '.join(names)}", hint=hint)
