@@ -14,6 +14,7 @@ from odradek.client import NewTopic, TopicPartition
 from odradek.client.blocking import Admin, Producer
 from odradek.sql import SqlError, Tombstone, connect
 from odradek.sql.engine.view_progress import ViewProgress
+from odradek.sql.engine.writer import Writer
 from tests.support.polling import eventually
 from tests.support.sql_server import FAST, sql_server
 
@@ -309,3 +310,25 @@ def test_show_views_measures_all_views_concurrently(broker, service, topic, tmp_
         monkeypatch.setattr(ViewProgress, "measure", measure)
 
         assert [row[3] for row in sql.execute("SHOW VIEWS")] == ["2", "2"]
+
+
+def test_dropped_view_is_not_read_as_a_topic_before_that_is_deleted(sql, server, monkeypatch):
+    delete_topic, outcomes = Writer.delete_topic, []
+
+    def read_view():
+        with connect(server.url) as reader:
+            try:
+                return list(reader.execute("SELECT * FROM dropping"))
+            except SqlError as error:
+                return str(error)
+
+    async def read_and_delete(writer, topic, subjects):
+        outcomes.append(await asyncio.to_thread(read_view))
+        await delete_topic(writer, topic, subjects)
+
+    sql.execute("CREATE MATERIALIZED VIEW dropping WITH (KAFKA_TOPIC='DROPPING') AS SELECT g, SUM(n) AS total FROM t GROUP BY g")
+    sql.execute("REFRESH MATERIALIZED VIEW dropping")
+    monkeypatch.setattr(Writer, "delete_topic", read_and_delete)
+    sql.execute("DROP MATERIALIZED VIEW dropping")
+    (outcome,) = outcomes
+    assert "does not exist" in outcome

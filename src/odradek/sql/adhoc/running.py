@@ -60,7 +60,7 @@ HELD_BYTES: Final = 16 << 20
 class TopicGuard:
     """Limits a query to the topics of its user. This class allows all of them."""
 
-    def sees_topic(self, topic: str) -> bool:
+    def offers_topic(self, topic: str) -> bool:
         return True
 
     async def read(self, topic: str) -> None:
@@ -127,7 +127,7 @@ def infer_stream(
     run = Run()
     bridge = LoopBridge(loop, run)
     topics = Topics(admin, bridge, run)
-    if (topic := _find_topic(name, list(filter(guard.sees_topic, topics.names())), None)) is None:
+    if (topic := _find_topic(name, list(filter(guard.offers_topic, topics.names())), None)) is None:
         return None
     bridge.call(guard.read(topic))
     return TopicSource(topic, topics, formats, run).as_stream()
@@ -302,7 +302,7 @@ class _RunningQuery:
 
     @cached_property
     def _topic_names(self) -> list[str]:
-        return list(filter(self._context.guard.sees_topic, self._topics.names()))
+        return list(filter(self._context.guard.offers_topic, self._topics.names()))
 
     def _source(self, reference: SourceRef) -> Source:
         """Find a declared source with exactly this name, then a topic as it was written, then either in another case."""

@@ -81,6 +81,11 @@ class Permissions(TopicGuard):
     def sees_topic(self, topic: str) -> bool:
         return allows(self.caller, AclOperation.DESCRIBE, topic)
 
+    def offers_topic(self, topic: str) -> bool:
+        """Whether a query can name it as an undeclared topic. The list is a copy, because a query's thread calls this."""
+        is_dropped = any(topic in topics for topics in list(self._services.dropped_topics.values()))
+        return not is_dropped and self.sees_topic(topic)
+
     def denial(self, operation: str, resource: str, name: str | None, what: str, hint: str | None = None) -> Forbidden:
         return Forbidden(f"{self.caller.denial(operation, resource, name, what).message}.", hint=hint)
 
@@ -155,8 +160,8 @@ class Reads(TopicGuard):
         self.permissions = permissions
         self.topics: set[str] = set()
 
-    def sees_topic(self, topic: str) -> bool:
-        return self.permissions.sees_topic(topic)
+    def offers_topic(self, topic: str) -> bool:
+        return self.permissions.offers_topic(topic)
 
     async def read(self, topic: str) -> None:
         if topic not in self.topics:

@@ -103,6 +103,8 @@ class Services:
         # The owner and the status of each recent command.
         self.statuses: dict[str, tuple[str | None, dict[str, Any]]] = {}
         self.recent_ids: deque[str] = deque(maxlen=_RECENT_MAX)
+        # By the id of a statement that this server is running, the topics that it is about to delete.
+        self.dropped_topics: dict[str, frozenset[str]] = {}
         self._next_offset = 0
 
     def formats_of(self, caller: Caller, application_id: str | None = None) -> Formats:

@@ -8,8 +8,8 @@ from __future__ import annotations
 import asyncio
 import random
 import uuid
-from collections.abc import Callable, Sequence
-from contextlib import AbstractAsyncContextManager, AsyncExitStack, nullcontext
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, contextmanager, nullcontext
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import TYPE_CHECKING, Final, TypeAlias, final
@@ -217,7 +217,7 @@ class Writer:
         if caller.is_admin and any(owner != caller.principal for owner in owners):
             # The owner and its ACLs may have been created just now.
             await services.access.refresh()
-        with as_sql_errors():
+        with as_sql_errors(), self._hiding_dropped_topics(changes):
             async with AsyncExitStack() as stack:
                 async with interruptible():
                     await stack.enter_async_context(self._lock)
@@ -229,6 +229,15 @@ class Writer:
         deleted = {topic for command in commands if command is not None for topic in command.delete_topics}
         results[-1].warnings.extend(await sink_warnings(services.cluster, deleted, changes[0].settings, changes[0].permissions))
         return results
+
+    @contextmanager
+    def _hiding_dropped_topics(self, changes: Sequence[Change]) -> Iterator[None]:
+        """`_attempt` notes the topics before it commits. Until they are deleted, a query would read them as undeclared topics."""
+        try:
+            yield
+        finally:
+            for change in changes:
+                self._services.dropped_topics.pop(change.id, None)
 
     async def delete_topic(self, topic: str, subjects: Sequence[str]) -> None:
         """Delete the topic of a dropped source, unless a later statement has declared a source over it. Raises SqlError."""
@@ -286,6 +295,9 @@ class Writer:
             if number == append.number:
                 return results
             attempts.append(results)
+            for change, written in zip(changes, results, strict=True):
+                if written.offset is not None and written.outcome.command is not None:
+                    services.dropped_topics[change.id] = frozenset(written.outcome.command.delete_topics)
             await append.commit()
         await services.commands.reached(number)
         return results
