@@ -214,7 +214,7 @@ def test_unknown_version_of_api_versions_gets_the_versions_there_are(node: NodeI
     response = client.receive(ApiVersionsResponse, 0)
 
     assert response.error_code == ErrorCode.UNSUPPORTED_VERSION
-    assert [(row.api_key, row.min_version, row.max_version) for row in response.api_keys] == [(18, 0, 4)]
+    assert [(row.api_key, row.min_version, row.max_version) for row in response.api_keys] == [(18, 0, 5)]
     assert client.request(ApiVersionsRequest("a", "1"), ApiVersionsResponse, 3).error_code == ErrorCode.NONE
     client.close()
 

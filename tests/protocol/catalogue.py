@@ -24,6 +24,8 @@ from tools.schema_notation import Field, Schema
 ELEMENTS_MAX = 3
 INTEGER_BITS = {"int8": 8, "int16": 16, "int32": 32, "int64": 64}
 
+FIRST_CODE_UNKNOWN_TO_KIO = ErrorCode.GROUP_DELETION_FAILED
+
 
 class Buildable(Protocol):
     """A generated class as a test sees it: made from keywords."""
@@ -94,7 +96,7 @@ def _scalar(kind: str) -> st.SearchStrategy[object]:
 def _tame_scalar(field: Field) -> st.SearchStrategy[object]:
     """Values that implementations with narrower types than the wire's can hold: known errors, durations and times that are sensible."""
     if field.name.endswith("ErrorCode") and field.type == "int16":
-        return st.sampled_from([int(code) for code in ErrorCode])
+        return st.sampled_from([int(code) for code in ErrorCode if code < FIRST_CODE_UNKNOWN_TO_KIO])
     if "int" in field.element_type and field.name.endswith(("Ms", "Timestamp")):
         return st.integers(0, 10**9)
     return _scalar(field.element_type)
