@@ -66,7 +66,9 @@ class Configs(Generator):
         is_query |= any(config["value"] == " 7 " for config in configs)
         # If min.insync.replicas changes, Kafka never elects a leader for an offline partition again.
         is_query |= any(it.leader_id < 0 for it in self.sequence.partitions_of(resource["resource_name"]))
-        await self.send(api, {"resources": resources, "validate_only": is_query}, is_query=is_query)
+        has_repeated_policy = any((config["name"], config["value"]) == ("log.cleanup.policy", "delete,delete") for config in configs)
+        situations = ["repeated policy"] if has_repeated_policy else []
+        await self.send(api, {"resources": resources, "validate_only": is_query}, situations=situations, is_query=is_query)
         if not is_query:
             await self._describe(resource, [config["name"] for config in configs])
 

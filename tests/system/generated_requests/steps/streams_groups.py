@@ -1,5 +1,7 @@
 """Streams groups (KIP-1071) with three members in two processes, whose assignments are compared exactly."""
 
+import time
+
 from tests.system.generated_requests.clusters import LONG_MS
 from tests.system.generated_requests.sequence import step
 from tests.system.generated_requests.steps.configs import GROUP, set_config
@@ -11,6 +13,8 @@ MISSING_INTERNAL_TOPICS = 3
 PROCESS_IDS = {"a": "0", "b": "1", "c": "1"}
 NO_TASKS = {"active_tasks": [], "standby_tasks": [], "warmup_tasks": []}
 SOURCE, PROCESSOR, SINK = 1, 2, 3
+# Kafka requests a topology description again after 30 seconds, give or take a fifth.
+DESCRIPTION_PAUSE_S_MIN = 24
 
 
 class StreamsGroups(HeartbeatGroups):
@@ -32,6 +36,7 @@ class StreamsGroups(HeartbeatGroups):
             self._subtopologies.append({"subtopology_id": "1", "repartition_source_topics": [repartition]})
             self._internal.append({"name": f"{name}-repartition"})
         self._has_kept_epoch = {}
+        self._first_request_s = None
         self._instance_ids = {member_id: f"i-{member_id}" for member_id in self.member_ids if self.chance(0.3)}
         self._has_endpoints = self.chance(0.3)
         if self._has_endpoints:
@@ -87,7 +92,15 @@ class StreamsGroups(HeartbeatGroups):
             situations = [*situations, "first member"]
         if {"b", "c"} <= {member_id, *self.epochs}:
             self.sequence.situations.add("two members in one process")
-        response = await super().call(request, situations=situations)
+        sent_s = time.monotonic()
+
+        def all_situations(*_):
+            has_waited = self._first_request_s is not None and time.monotonic() - self._first_request_s >= DESCRIPTION_PAUSE_S_MIN
+            return [*situations, "description pause may be over"] if has_waited else situations
+
+        response = await super().call(request, situations=all_situations)
+        if self._first_request_s is None and response.get("topology_description_required"):
+            self._first_request_s = sent_s
         if not response.error_code:
             self._has_kept_epoch[member_id] = response.member_epoch == epoch
 
