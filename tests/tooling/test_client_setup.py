@@ -11,4 +11,6 @@ def test_client_setup_needs_only_the_standard_library():
     imports = re.findall(r"from tests\S+ import [\w, ]+", (PROJECT / "tests/system/conformance/setup").read_text())
     assert imports
 
-    subprocess.run([sys.executable, "-E", "-S", "-c", "\n".join(imports)], cwd=PROJECT, check=True)
+    # The script puts the sources on the path, because they have the Kafka version.
+    program = "\n".join(["import sys", "sys.path.insert(0, 'src')", *imports])
+    subprocess.run([sys.executable, "-E", "-S", "-c", program], cwd=PROJECT, check=True)
