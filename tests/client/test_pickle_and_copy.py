@@ -42,6 +42,7 @@ ARGUMENTS = {
     r"(Iterable|Sequence|Collection)\[int\]": [1, 2],
     r"Literal\[.create.*": "create",
     r"tuple\[(str|PlannedChange), \.\.\.\]": (),
+    r"tuple\[tuple\[.*TopologyNode.*": (),
     r"frozenset\[str\]": frozenset({"orders"}),
     r"Mapping\[TopicPartition, BrokerError\]": {PARTITION: BrokerError(ErrorCode.NOT_LEADER_OR_FOLLOWER)},
     r"Mapping\[.*": {"name": "text"},

@@ -30,7 +30,7 @@ def test_api_that_is_not_advertised_has_no_version() -> None:
     assert BrokerVersions([]).greatest_common(OffsetFetchRequest) is None
 
 
-@pytest.mark.parametrize(("announced", "expected"), [([ApiVersion(18, 0, 2)], 2), ([ApiVersion(18, 0, 9)], 4), ([], 0)])
+@pytest.mark.parametrize(("announced", "expected"), [([ApiVersion(18, 0, 2)], 2), ([ApiVersion(18, 0, 9)], 5), ([], 0)])
 def test_api_versions_is_retried_in_a_version_that_the_broker_knows(announced: list[ApiVersion], expected: int) -> None:
     """KIP-511: a broker answers an unknown version in version 0, with what it knows."""
     assert version_to_ask_again(ApiVersionsResponse(error_code=35, api_keys=announced)) == expected
