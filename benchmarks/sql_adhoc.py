@@ -26,8 +26,8 @@ from odradek.client import Admin
 from odradek.client import Producer as AsyncProducer
 from odradek.client.blocking import Producer
 from odradek.sql.adhoc.column_cache import ColumnCache
-from odradek.sql.adhoc.running import QueryContext, run_query
 from odradek.sql.duck.jobs import idle_process_ids
+from odradek.sql.reads.running import QueryContext, run_query
 from odradek.sql.syntax.queries import Query
 from odradek.sql.testing.engine import MemoryEngine
 

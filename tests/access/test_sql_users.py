@@ -8,10 +8,10 @@ import pytest
 from confluent_kafka import Producer
 
 from odradek.base.errors import OdradekError
-from odradek.sql.engine.peers import KEY_HEADER, PEER_HEADER
-from odradek.sql.engine.settings import SqlSettings
 from odradek.sql.errors import SqlError
 from odradek.sql.functions import limits
+from odradek.sql.running.peers import KEY_HEADER, PEER_HEADER
+from odradek.sql.server.settings import SqlSettings
 from odradek.web.access import kafka_access
 from odradek.web.login import password_hash
 from tests.access.cluster import acl, login, secured_cluster, token

@@ -12,11 +12,11 @@ from odradek.connect.data.record import ConnectRecord
 from odradek.connect.plugin.harness import SinkRun
 from odradek.connect.plugin.settings import settings_from
 from odradek.records.record import Record
-from odradek.sql.adhoc.declared_source import DeclaredSource
 from odradek.sql.adhoc.run import Run
 from odradek.sql.copies.space import CopySpace
 from odradek.sql.errors import IncompleteChange
 from odradek.sql.formats.codecs import Formats
+from odradek.sql.reads.declared_source import DeclaredSource
 from odradek.sql.views.problems import total_counts, warnings_of
 from odradek.sql.views.sources import declared
 from odradek.streams.runtime.offset_metadata import encode_offset_metadata

@@ -17,8 +17,8 @@ from odradek.cli.main import main
 from odradek.sql import SqlError, connect
 from odradek.sql.client.connection import Connection
 from odradek.sql.client.result import Result
-from odradek.sql.engine.settings import SqlSettings
 from odradek.sql.results import Answer
+from odradek.sql.server.settings import SqlSettings
 from odradek.sql.shell.prompt import Names, run_prompt
 from odradek.sql.shell.runner import ScriptFailed, ScriptRunner
 from odradek.sql.types.schema import Column

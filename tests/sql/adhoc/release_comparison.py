@@ -14,8 +14,8 @@ import subprocess
 import sys
 
 from odradek.client import Admin
-from odradek.sql.adhoc.running import QueryContext, run_query
 from odradek.sql.errors import SqlError
+from odradek.sql.reads.running import QueryContext, run_query
 from odradek.sql.testing.engine import MemoryEngine
 
 VALUES = {

@@ -18,7 +18,7 @@ from odradek.sql.errors import SqlError
 from odradek.sql.formats.codecs import Formats
 from odradek.sql.formats.registry import MemoryRegistry
 from odradek.sql.formats.spec import format_spec
-from odradek.sql.planner.source_rows import record_reader
+from odradek.sql.rows.source_rows import record_reader
 from odradek.sql.testing.engine import MemoryEngine
 
 LONGS = [0, -1, 63, 64, -8193, 2**56, 2**63 - 1, -(2**63)]

@@ -5,13 +5,13 @@ import asyncio
 import pytest
 
 from odradek.client import Producer
-from odradek.sql.adhoc.running import run_query
 from odradek.sql.adhoc.topics import Topics
 from odradek.sql.catalog.catalog import Catalog
 from odradek.sql.catalog.model import Source
 from odradek.sql.errors import SqlError
 from odradek.sql.formats.spec import format_spec
 from odradek.sql.postgres.parameter_values import decode_parameter
+from odradek.sql.reads.running import run_query
 from odradek.sql.syntax.parameters import bind
 from odradek.sql.syntax.parser import parse_statement
 from odradek.sql.types.schema import Column, Schema

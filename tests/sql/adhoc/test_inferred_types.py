@@ -7,10 +7,11 @@ from decimal import Decimal
 import pytest
 
 import odradek.sql
-from odradek.sql.adhoc import raw_records, running, topics
+from odradek.sql.adhoc import raw_records, topics
 from odradek.sql.adhoc.json_columns import INFERENCE
 from odradek.sql.adhoc.json_tally import Tally
 from odradek.sql.errors import SqlError
+from odradek.sql.reads import running
 
 
 @pytest.fixture(scope="module", autouse=True)

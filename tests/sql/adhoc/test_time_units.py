@@ -9,9 +9,9 @@ import pytest
 from odradek.schema.parsed_schema import SchemaType
 from odradek.serde import Schema
 from odradek.sql.catalog.catalog import Catalog
+from odradek.sql.ddl.commands import plan_command
 from odradek.sql.errors import SqlError
-from odradek.sql.planner.commands import plan_command
-from odradek.sql.planner.source_rows import timestamp_converter
+from odradek.sql.rows.source_rows import timestamp_converter
 from odradek.sql.testing.engine import MemoryEngine
 from tests.values.test_evolution import Topic, field, logical, record
 

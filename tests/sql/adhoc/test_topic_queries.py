@@ -7,9 +7,9 @@ import threading
 import pytest
 
 from odradek.client import Producer
-from odradek.sql.adhoc.running import run_query
 from odradek.sql.errors import LimitExceeded, SqlError
 from odradek.sql.formats.spec import format_spec
+from odradek.sql.reads.running import run_query
 from odradek.sql.syntax.parser import parse_statement
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import BIGINT, STRING

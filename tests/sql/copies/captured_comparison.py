@@ -19,7 +19,6 @@ import pytest
 from odradek.client import TopicPartition
 from odradek.client.admin.admin_client import wall_clock_ms
 from odradek.client.blocking import Admin, Producer
-from odradek.sql.adhoc.declared_source import StateScan
 from odradek.sql.adhoc.run import QueryCancelled
 from odradek.sql.catalog.catalog import Catalog
 from odradek.sql.catalog.model import Upstream
@@ -27,9 +26,10 @@ from odradek.sql.copies import blocks, table_copy
 from odradek.sql.copies.block_files import FileBudget
 from odradek.sql.copies.table_copies import TableCopies
 from odradek.sql.copies.table_layout import key_layout
-from odradek.sql.engine.index_reads import choose_index
 from odradek.sql.errors import SqlError
-from odradek.sql.planner.change_rows import ChangeRows
+from odradek.sql.reads.declared_source import StateScan
+from odradek.sql.reads.index_reads import choose_index
+from odradek.sql.rows.change_rows import ChangeRows
 from odradek.streams.settings import StreamsSettings
 from odradek.testing import Kafka
 from tests.sql.adhoc.conftest import Cluster

@@ -17,9 +17,9 @@ import pytest
 from odradek import client
 from odradek.base.error_codes import ErrorCode
 from odradek.sql.copies import column_copy
-from odradek.sql.engine.tables import Tables
 from odradek.sql.postgres import column_rows
 from odradek.sql.postgres.messages import message, sized, string
+from odradek.sql.reads.tables import Tables
 from odradek.sql.results import Rows
 from odradek.streams.query import store_follower
 from odradek.testing import Kafka

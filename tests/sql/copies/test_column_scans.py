@@ -11,11 +11,11 @@ from odradek.sql.catalog.model import Source, ViewInfo
 from odradek.sql.copies.column_copy import ColumnCopy
 from odradek.sql.copies.space import CopySpace
 from odradek.sql.dialect import Dialect
-from odradek.sql.engine.column_scans import ColumnScan
-from odradek.sql.engine.projection import Projection
 from odradek.sql.errors import SqlError
 from odradek.sql.formats.spec import FormatSpec
 from odradek.sql.functions.registry import Functions
+from odradek.sql.reads.column_scans import ColumnScan
+from odradek.sql.reads.projection import Projection
 from odradek.sql.syntax.parser import parse_statement
 from odradek.sql.types import sql_types as t
 from odradek.sql.types.schema import Column, Schema

@@ -15,10 +15,10 @@ from odradek.changes.missing_values import MissingValue
 from odradek.client import Admin
 from odradek.client.blocking import Producer
 from odradek.sql.copies import block_files, table_copy
-from odradek.sql.engine import copy_keeper, services
-from odradek.sql.engine.cluster import Cluster
-from odradek.sql.engine.settings import OWN_WRITES
 from odradek.sql.formats.registry import MemoryRegistry
+from odradek.sql.server import copy_keeper, services
+from odradek.sql.server.cluster import Cluster
+from odradek.sql.server.settings import OWN_WRITES
 from tests.access.cluster import acl, secured_cluster
 from tests.access.sql_service import add_service_user, sql_service
 from tests.sql.copies.avro_events import Events

@@ -27,8 +27,8 @@ from odradek.sql.duck.storage import storage_of
 from odradek.sql.formats.codecs import Formats
 from odradek.sql.formats.registry import MemoryRegistry
 from odradek.sql.formats.spec import MISSING_VALUES, FormatSpec
-from odradek.sql.planner.change_rows import ChangeRows
-from odradek.sql.planner.source_rows import source_columns
+from odradek.sql.rows.change_rows import ChangeRows
+from odradek.sql.rows.source_rows import source_columns
 from odradek.sql.types import sql_types as t
 from odradek.sql.types.schema import Column, Schema
 from tests.sampling import random_seed

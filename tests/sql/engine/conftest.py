@@ -3,7 +3,7 @@ import uuid
 import pytest
 
 from odradek.sql.client import remote
-from odradek.sql.engine import tables
+from odradek.sql.reads import tables
 from odradek.testing import Kafka
 from tests.support.sql_server import BROKER_SETTINGS
 

@@ -7,7 +7,7 @@ import sys
 import pytest
 
 from odradek.sql import SqlError, connect
-from odradek.sql.engine import sink_warnings
+from odradek.sql.server import sink_warnings
 from tests.support.polling import eventually
 
 

@@ -9,9 +9,10 @@ import httpx
 import pytest
 
 from odradek.sql import SqlError, connect
-from odradek.sql.engine import peers, tables
-from odradek.sql.engine.settings import SqlSettings
 from odradek.sql.json_values import decode, value_from_json
+from odradek.sql.reads import tables
+from odradek.sql.running import peers
+from odradek.sql.server.settings import SqlSettings
 from odradek.sql.shell.prompt import _history
 from odradek.sql.syntax.parser import parse_statement
 from odradek.sql.types.sql_types import DATE, DOUBLE, INTEGER, TIME, ArrayType, DecimalType, Field, MapType, StructType

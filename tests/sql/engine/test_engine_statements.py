@@ -12,7 +12,7 @@ from odradek.base.errors import StartRefused
 from odradek.client import ClientError
 from odradek.client.blocking import Producer
 from odradek.sql import SqlError, Tombstone, connect
-from odradek.sql.engine.runner import build_query
+from odradek.sql.running.runner import build_query
 from odradek.streams.settings import StreamsSettings
 from odradek.testing import Kafka
 from odradek.testing.asking import ask

@@ -1,7 +1,7 @@
 """A persistent query's failure is still reported when the processing log no longer shows it."""
 
 from odradek.sql import connect
-from odradek.sql.engine import processing_log
+from odradek.sql.server import processing_log
 from tests.support.polling import eventually
 from tests.support.sql_server import sql_server
 

@@ -5,7 +5,7 @@ import sys
 
 PROGRAM = """
 import asyncio, gc, weakref
-from odradek.sql.engine import garbage_collection
+from odradek.sql.running import garbage_collection
 
 class Task:
     def __init__(self):

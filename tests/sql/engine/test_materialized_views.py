@@ -13,8 +13,8 @@ import pytest
 from odradek.client import NewTopic, TopicPartition
 from odradek.client.blocking import Admin, Producer
 from odradek.sql import SqlError, Tombstone, connect
-from odradek.sql.engine.view_progress import ViewProgress
-from odradek.sql.engine.writer import Writer
+from odradek.sql.running.view_progress import ViewProgress
+from odradek.sql.server.writer import Writer
 from tests.support.polling import eventually
 from tests.support.sql_server import FAST, sql_server
 
@@ -204,7 +204,7 @@ def test_a_view_warns_when_only_its_source_offsets_were_changed(broker, service,
 
 
 def test_a_follower_of_a_debezium_table_warns_of_new_partitions(server, broker, topic, monkeypatch):
-    monkeypatch.setattr("odradek.sql.engine.following.PARTITIONS_CHECK_S", 0)
+    monkeypatch.setattr("odradek.sql.reads.following.PARTITIONS_CHECK_S", 0)
     with connect(server.url) as sql, Admin(broker.bootstrap) as admin, Producer(broker.bootstrap) as producer:
         sql.execute(
             f"CREATE TABLE t (id INT PRIMARY KEY, n INT) WITH (KAFKA_TOPIC='{topic}', PARTITIONS=1, FORMAT='JSON', ENVELOPE='DEBEZIUM')"

@@ -6,16 +6,16 @@ import pytest
 
 from odradek.client import ConsumerRecord
 from odradek.sql.catalog.catalog import Catalog
-from odradek.sql.engine.push import LocalTopology
-from odradek.sql.engine.settings import SqlSettings
+from odradek.sql.ddl.commands import plan_command
 from odradek.sql.formats.codecs import Formats
 from odradek.sql.formats.registry import MemoryRegistry
 from odradek.sql.functions.registry import Functions
-from odradek.sql.planner.commands import plan_command
 from odradek.sql.planner.environment import Environment, TopicInfo
 from odradek.sql.planner.insert_values import insert_records
 from odradek.sql.planner.queries import plan_push
 from odradek.sql.planner.topology import build
+from odradek.sql.reads.push import LocalTopology
+from odradek.sql.server.settings import SqlSettings
 from odradek.sql.syntax.parser import parse_statement
 
 

@@ -5,7 +5,7 @@ from unittest.mock import Mock
 import pytest
 
 from odradek.sql import connect
-from odradek.sql.engine import persistent
+from odradek.sql.running import persistent
 from tests.support.polling import eventually
 from tests.support.sql_server import sql_server
 

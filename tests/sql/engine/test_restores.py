@@ -5,7 +5,7 @@ import pytest
 from confluent_kafka import Producer
 
 from odradek.sql import SqlError, connect
-from odradek.sql.engine.state import CommandRecord
+from odradek.sql.server.state import CommandRecord
 from odradek.testing import Kafka
 from tests.support.backups import back_up, copy_back
 from tests.support.polling import eventually

@@ -6,11 +6,11 @@ import msgspec
 import pytest
 
 from odradek.sql import connect
-from odradek.sql.engine import writer
+from odradek.sql.ddl import view_commands
 from odradek.sql.engine.engine import Engine
-from odradek.sql.engine.settings import SqlSettings
-from odradek.sql.planner import view_commands
 from odradek.sql.planner.environment import VIEW_PLAN
+from odradek.sql.server import writer
+from odradek.sql.server.settings import SqlSettings
 from odradek.sql.syntax.parser import parse
 from tests.sql.engine.test_materialized_views import TOTALS, produce
 from tests.support.sql_server import FAST

@@ -6,7 +6,7 @@ from functools import partial
 
 import psycopg
 
-from odradek.sql.engine import pull, tables
+from odradek.sql.reads import pull, tables
 from odradek.streams.stores import indexed
 from tests.sampling import random_seed
 from tests.sql.engine.test_materialized_views import server, sql, topic  # noqa: F401

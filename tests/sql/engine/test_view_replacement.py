@@ -11,9 +11,9 @@ import pytest
 from odradek.client import TopicPartition
 from odradek.client.blocking import Admin
 from odradek.sql import SqlError, connect
-from odradek.sql.engine.replacement import Replacement
-from odradek.sql.engine.topic_difference import TopicDifference
-from odradek.sql.engine.view_progress import ViewProgress
+from odradek.sql.running.replacement import Replacement
+from odradek.sql.running.topic_difference import TopicDifference
+from odradek.sql.running.view_progress import ViewProgress
 from tests.sql.engine.test_materialized_views import TOTALS, refreshed, server, sql, topic, warnings  # noqa: F401
 from tests.support.polling import eventually
 from tests.support.sql_server import sql_server

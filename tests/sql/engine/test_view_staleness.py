@@ -7,7 +7,7 @@ import pytest
 
 from odradek.base.clock import ManualClock
 from odradek.client import OffsetAndMetadata, TopicPartition
-from odradek.sql.engine.view_progress import ViewProgress
+from odradek.sql.running.view_progress import ViewProgress
 from tests.simulator.machine.virtual_loop import run_in_virtual_time
 
 SOURCE, CHANGES = TopicPartition("orders", 0), TopicPartition("view-changes-repartition", 0)

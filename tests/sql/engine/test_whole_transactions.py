@@ -14,7 +14,7 @@ from odradek.client import TopicPartition
 from odradek.client.blocking import Admin, Producer
 from odradek.sql import SqlError, connect
 from odradek.sql.copies.view_copy import ViewCopy
-from odradek.sql.engine import tables
+from odradek.sql.reads import tables
 from odradek.sql.views.publisher import Publisher
 from odradek.sql.views.transactions import gate
 from tests.support.polling import eventually, wait_until

@@ -14,7 +14,7 @@ from collections import defaultdict
 
 import duckdb
 
-from odradek.sql.planner.source_rows import key_reader
+from odradek.sql.rows.source_rows import key_reader
 from tests.sql.planner.broker_runs import run_on_broker
 from tests.sql.planner.generated_cases import generate
 

@@ -5,8 +5,8 @@ import tempfile
 from pathlib import Path
 
 from odradek.client import NewTopic, TopicPartition
-from odradek.sql.engine.settings import SqlSettings
 from odradek.sql.planner.topology import build
+from odradek.sql.server.settings import SqlSettings
 from tests.simulator.clients.programs import Machine
 from tests.simulator.cluster_simulation import ClusterPlan, cluster_scene
 from tests.simulator.machine.world import World

@@ -2,7 +2,7 @@
 
 import pytest
 
-from odradek.sql.planner.commands import plan_command
+from odradek.sql.ddl.commands import plan_command
 from odradek.sql.testing.engine import MemoryEngine
 from tests.sql.planner.batch_comparison import differences
 

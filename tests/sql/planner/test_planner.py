@@ -5,10 +5,10 @@ from dataclasses import replace
 
 import pytest
 
+from odradek.sql.ddl.commands import plan_command
 from odradek.sql.errors import LimitExceeded, SqlError
 from odradek.sql.formats.codecs import Formats
 from odradek.sql.formats.registry import MemoryRegistry
-from odradek.sql.planner.commands import plan_command
 from odradek.sql.planner.queries import plan_push
 from odradek.sql.planner.topology import build
 from odradek.sql.testing.engine import MemoryEngine

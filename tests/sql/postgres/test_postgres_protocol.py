@@ -17,13 +17,13 @@ import pytest
 
 from odradek.security.self_signed import issued, new_authority
 from odradek.sql.catalog.catalog import Catalog
-from odradek.sql.engine.permissions import Permissions
-from odradek.sql.engine.settings import SqlSettings
 from odradek.sql.engine.transaction import Transaction
 from odradek.sql.errors import SqlError
 from odradek.sql.postgres.messages import message, sized, string
 from odradek.sql.postgres.server import serving_postgres
 from odradek.sql.results import Rows
+from odradek.sql.server.permissions import Permissions
+from odradek.sql.server.settings import SqlSettings
 from odradek.sql.syntax.parser import parse_statement
 from odradek.sql.syntax.statements import QueryStatement
 from odradek.sql.types.schema import Column

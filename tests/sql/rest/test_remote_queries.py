@@ -9,7 +9,7 @@ import pytest
 
 from odradek.client.blocking import Producer
 from odradek.sql import SqlError, connect
-from odradek.sql.engine import tables
+from odradek.sql.reads import tables
 from odradek.testing import Kafka
 from tests.support.polling import eventually
 from tests.support.sql_server import BROKER_SETTINGS, sql_server
@@ -31,7 +31,7 @@ def server(tmp_path_factory):
 
 
 def test_result_arrives_as_arrow(server, monkeypatch):
-    monkeypatch.delattr("odradek.sql.adhoc.running.rows_of")
+    monkeypatch.delattr("odradek.sql.reads.running.rows_of")
     with connect(server.url) as sql:
         assert list(sql.execute(TYPED).dicts()) == TYPED_ROWS
         monkeypatch.setattr("odradek.sql.duck.storage.rows_of", None)
@@ -58,7 +58,7 @@ def test_progress_precedes_the_first_row_and_an_interrupt_frees_the_server(serve
 
 
 def test_rows_and_errors_can_follow_progress(server, monkeypatch):
-    monkeypatch.setattr("odradek.sql.adhoc.running.PROGRESS_INTERVAL_S", 0)
+    monkeypatch.setattr("odradek.sql.reads.running.PROGRESS_INTERVAL_S", 0)
     with connect(server.url) as sql:
         assert sql.execute("SELECT MAX(n) FROM numbers").fetchall() == [(4999,)]
         with pytest.raises(SqlError, match="'MISSING' cannot be resolved"):

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from odradek.changes.catalog import TableStatus
 from odradek.sql import SqlError, connect
-from odradek.sql.engine import client_queries
+from odradek.sql.reads import client_queries
 from odradek.sql.sources import database_sources
 from odradek.testing import Kafka
 from tests.registry.registry_server import RegistryServer

@@ -13,7 +13,8 @@ from odradek.client.admin.admin_client import wall_clock_ms
 from odradek.client.history.source_barrier import READING
 from odradek.client.history.source_groups.heartbeats import Heartbeat, write_heartbeat
 from odradek.sql import SqlError
-from odradek.sql.sources import database_reads, fresh_reads, freshness, source_catalogs, source_health
+from odradek.sql.reads import database_reads, fresh_reads
+from odradek.sql.sources import source_catalogs, source_health
 from tests.sql.sources.scripted_connect import table
 from tests.sql.sources.test_source_statements import COLUMNS
 from tests.sql.sources.test_source_statements import platform as platform
@@ -26,7 +27,7 @@ pytestmark = pytest.mark.timeout(300)
 @pytest.fixture
 def clock(monkeypatch, platform, shop):
     clock = SimpleNamespace(ms=wall_clock_ms())
-    for module in (database_reads, freshness, source_catalogs, source_health):
+    for module in (database_reads, source_catalogs, source_health):
         monkeypatch.setattr(module, "wall_clock_ms", lambda: clock.ms)
     monkeypatch.setattr(platform.worker, "has_heartbeats", False)
     shop.create(clauses="WITH (STALENESS_LIMIT = '10 SECONDS')")

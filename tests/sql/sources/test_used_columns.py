@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from odradek.sql.sources.used_columns import used_columns
+from odradek.sql.reads.used_columns import used_columns
 from odradek.sql.syntax.parser import parse_statement
 from tests.sql.syntax.test_database_source_parser import DIALECTS
 

@@ -11,7 +11,6 @@ import pytest
 from odradek.changes.column_types import connect_type
 from odradek.schema.parsed_schema import SchemaType
 from odradek.serde.registered_schema import Schema
-from odradek.sql.adhoc.running import run_query
 from odradek.sql.dialect import Dialect
 from odradek.sql.errors import FormatError
 from odradek.sql.formats.change_columns import ColumnRules
@@ -20,6 +19,7 @@ from odradek.sql.formats.registry import MemoryRegistry
 from odradek.sql.formats.spec import FormatSpec
 from odradek.sql.functions.registry import Functions
 from odradek.sql.functions.standard.text_forms import formatter
+from odradek.sql.reads.running import run_query
 from odradek.sql.syntax.parser import parse_statement
 from odradek.sql.testing.engine import MemoryEngine
 from odradek.sql.types import sql_types as t

@@ -3,7 +3,7 @@
 import re
 
 from odradek.sql.catalog.model import WindowInfo
-from odradek.sql.planner.declarations import declared_schema
+from odradek.sql.ddl.declarations import declared_schema
 from odradek.sql.planner.serdes import FormatSerde
 from odradek.sql.syntax.parser import parse_statement
 from odradek.streams.serdes.windowed import SessionWindowedSerde, TimeWindowedSerde

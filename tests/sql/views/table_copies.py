@@ -5,7 +5,7 @@ from odradek.sql.copies.table_layout import TableLayout, captured_names
 from odradek.sql.copies.table_snapshot import Progress, TableSnapshot
 from odradek.sql.copies.table_writer import TableWriter
 from odradek.sql.formats.codecs import Formats
-from odradek.sql.views.copied_rows import table_contents
+from odradek.sql.sources.copied_rows import table_contents
 
 
 def answer(request, partitions):

@@ -9,7 +9,7 @@ from decimal import Decimal
 import pytest
 
 from odradek.client import partition_of_key
-from odradek.sql.views import copied_rows
+from odradek.sql.sources import copied_rows
 from odradek.sql.views.encoding import pack, unpack
 from odradek.sql.views.operators.change_table import ChangeTable
 from odradek.sql.views.plan import AggregateStep, TableStep

@@ -3,7 +3,7 @@
 import random
 from unittest.mock import patch
 
-from odradek.sql.planner.change_rows import ChangeRows
+from odradek.sql.rows.change_rows import ChangeRows
 from odradek.sql.views import shared_decoding
 from odradek.sql.views.shared_decoding import DecodedRecords, Decoding
 from odradek.streams.testing.driver import TopicRecord

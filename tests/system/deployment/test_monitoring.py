@@ -15,7 +15,7 @@ from odradek.broker.metrics import disks
 from odradek.cli.main import main
 from odradek.client.services.health import BROKERS, READY, STALLED
 from odradek.mirror.metrics import REWOUND
-from odradek.sql.sources.freshness import SOURCE_STALENESS, STALENESS_LIMIT, VIEW_STALENESS
+from odradek.sql.running.freshness import SOURCE_STALENESS, STALENESS_LIMIT, VIEW_STALENESS
 from tests.support.odradek_node import free_port
 from tests.support.polling import eventually
 from tests.system.deployment.containers import REPOSITORY

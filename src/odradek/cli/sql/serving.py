@@ -15,9 +15,9 @@ from odradek.cli.common.service_options import access_settings, context_certific
 from odradek.cli.problems import ExitCode
 from odradek.cli.sql.dependencies import dependencies_of
 from odradek.cli.sql.engine_options import PORT_DEFAULT, context_connect, context_registry, engine_settings, read_settings
-from odradek.sql.engine.garbage_collection import tuned_garbage_collector
-from odradek.sql.engine.settings import ADVERTISED_LISTENER, LISTENERS, SERVICE_ID, SqlSettings
 from odradek.sql.rest.serving import ServerOptions, access_client, serving_sql
+from odradek.sql.running.garbage_collection import tuned_garbage_collector
+from odradek.sql.server.settings import ADVERTISED_LISTENER, LISTENERS, SERVICE_ID, SqlSettings
 from odradek.streams.assignment.task_id import HostInfo
 from odradek.supervisor.address_table import psql_url
 from odradek.supervisor.announcement import ServerReport

@@ -1,5 +1,5 @@
 """Ordinary SQL over topics, streams and tables. A query reads up to the current end of its sources and then finishes.
 
-`running` is the entry point. `queries` writes the bound tree of a SELECT in DuckDB's SQL, and DuckDB plans and executes that. The
+`queries` writes the bound tree of a SELECT in DuckDB's SQL, and DuckDB plans and executes that. The
 translation has only generated names, encoded literals and fixed function names, so a statement cannot reach DuckDB's other features.
 """

@@ -20,7 +20,7 @@ from odradek.sql.catalog.model import Source
 from odradek.sql.duck.storage import storage_of
 from odradek.sql.errors import FormatError
 from odradek.sql.formats.codecs import Formats
-from odradek.sql.planner.source_rows import key_reader, record_reader, source_columns
+from odradek.sql.rows.source_rows import key_reader, record_reader, source_columns
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import STRING, Row
 

@@ -18,7 +18,7 @@ from odradek.sql.expressions.checker import check_predicate, check_value, type_o
 from odradek.sql.expressions.scope import Scope
 from odradek.sql.expressions.typed import Typed
 from odradek.sql.functions.registry import Functions
-from odradek.sql.planner.source_rows import query_columns
+from odradek.sql.rows.source_rows import query_columns
 from odradek.sql.syntax.expressions import ColumnRef, Dereference, Expression, walk
 from odradek.sql.syntax.queries import AllColumns, Select, SelectExpression
 from odradek.sql.types.schema import Column

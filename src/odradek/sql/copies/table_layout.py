@@ -19,8 +19,8 @@ from odradek.sql.copies.arrays import numbers_of, repeated
 from odradek.sql.copies.blocks import KEY, TIMESTAMP
 from odradek.sql.duck.storage import storage_of
 from odradek.sql.functions.java_numbers import EXACT
-from odradek.sql.planner.change_rows import missing_values
-from odradek.sql.planner.source_rows import source_columns
+from odradek.sql.rows.change_rows import missing_values
+from odradek.sql.rows.source_rows import source_columns
 from odradek.sql.types.sql_types import BYTES, JSONB, NUMERIC, STRING, Row
 from odradek.sql.views.encoding import END, are_plain, normalized, pack
 from odradek.sql.views.indexes import IndexLayout, key_index_columns

@@ -25,7 +25,7 @@ from odradek.sql.copies.table_layout import HAS_ROW, PARTITION, POSITION, TAG, T
 from odradek.sql.errors import IncompleteChange
 from odradek.sql.faults import IncompleteResult
 from odradek.sql.formats.codecs import Formats
-from odradek.sql.planner.change_rows import ChangeRows, declared_copy, unfit_text
+from odradek.sql.rows.change_rows import ChangeRows, declared_copy, unfit_text
 from odradek.sql.types.sql_types import Row
 
 # Ascending, disjoint ranges of stored keys, without their ends.

@@ -27,8 +27,8 @@ from odradek.sql.copies.table_layout import CHANGE_TYPES, OFFSET, PARTITION, POS
 from odradek.sql.copies.table_snapshot import Progress, TableSnapshot
 from odradek.sql.errors import FormatError, SqlError
 from odradek.sql.formats.codecs import Formats
-from odradek.sql.planner.change_rows import ChangeRows
-from odradek.sql.planner.source_rows import source_columns
+from odradek.sql.rows.change_rows import ChangeRows
+from odradek.sql.rows.source_rows import source_columns
 from odradek.sql.types.sql_types import Row
 
 # Each commit searches the blocks that may have its keys, so a load in random key order needs large ones.

@@ -1,1 +1,1 @@
-"""Runs statements on a Kafka cluster: the command topic, persistent queries, and queries that answer a client."""
+"""Starts a SQL server, and runs each client's statements and transactions."""

@@ -8,10 +8,10 @@ from typing import Final
 
 from odradek.security.acl import AclOperation
 from odradek.sql.answers import Entity
-from odradek.sql.engine.cluster import Cluster
-from odradek.sql.engine.errors import AssertionFailed
-from odradek.sql.engine.permissions import Permissions
-from odradek.sql.engine.settings import ASSERT_SCHEMA_MS, ASSERT_TOPIC_MS, SqlSettings
+from odradek.sql.server.cluster import Cluster
+from odradek.sql.server.errors import AssertionFailed
+from odradek.sql.server.permissions import Permissions
+from odradek.sql.server.settings import ASSERT_SCHEMA_MS, ASSERT_TOPIC_MS, SqlSettings
 from odradek.sql.syntax.statements import AssertSchema, AssertTopic
 
 _RETRY_S: Final = 0.1

@@ -9,15 +9,15 @@ from dataclasses import replace
 from typing import Final, NamedTuple, final
 
 from odradek.client import NewTopic
-from odradek.sql.engine.cluster import as_sql_errors
-from odradek.sql.engine.errors import NotRepeatable, Unavailable
-from odradek.sql.engine.permissions import Draft, Permissions
-from odradek.sql.engine.services import Services
-from odradek.sql.engine.state import Outcome, State
-from odradek.sql.engine.writer import TRIAL_NUMBERS, Change, Writer, plan_change
+from odradek.sql.ddl.command import Command
 from odradek.sql.errors import LimitExceeded, SqlError
-from odradek.sql.planner.command import Command
 from odradek.sql.planner.environment import TopicInfo
+from odradek.sql.server.cluster import as_sql_errors
+from odradek.sql.server.errors import NotRepeatable, Unavailable
+from odradek.sql.server.permissions import Draft, Permissions
+from odradek.sql.server.services import Services
+from odradek.sql.server.state import Outcome, State
+from odradek.sql.server.writer import TRIAL_NUMBERS, Change, Writer, plan_change
 from odradek.sql.syntax import statements as s
 
 DEFINITIONS_MAX: Final = 200

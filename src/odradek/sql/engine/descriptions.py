@@ -12,22 +12,22 @@ from odradek.security.acl import AclOperation, ResourceKind
 from odradek.sql.answers import Entity
 from odradek.sql.catalog.model import Source
 from odradek.sql.catalog.plan import QueryPlan
-from odradek.sql.engine.client_queries import ClientQueries
-from odradek.sql.engine.connectors import Connectors
-from odradek.sql.engine.open_queries import OpenQuery
-from odradek.sql.engine.peers import Peers
-from odradek.sql.engine.permissions import Permissions, Reads
-from odradek.sql.engine.persistent import PersistentQueries
-from odradek.sql.engine.runner import Running
-from odradek.sql.engine.services import Services
-from odradek.sql.engine.settings import HIDDEN_TOPICS, SqlSettings, is_overridable
-from odradek.sql.engine.state import Deployment, find_deployment
-from odradek.sql.engine.view_progress import ViewProgress
+from odradek.sql.ddl.commands import plan_command
+from odradek.sql.ddl.view_query import ViewQueryPlan
 from odradek.sql.errors import SqlError, nearest
 from odradek.sql.json_values import field_json, type_json
-from odradek.sql.planner.commands import plan_command
-from odradek.sql.planner.view_query import ViewQueryPlan
-from odradek.sql.sources.freshness import view_staleness_s
+from odradek.sql.reads.client_queries import ClientQueries
+from odradek.sql.running.freshness import view_staleness_s
+from odradek.sql.running.peers import Peers
+from odradek.sql.running.persistent import PersistentQueries
+from odradek.sql.running.runner import Running
+from odradek.sql.running.view_progress import ViewProgress
+from odradek.sql.server.connectors import Connectors
+from odradek.sql.server.open_queries import OpenQuery
+from odradek.sql.server.permissions import Permissions, Reads
+from odradek.sql.server.services import Services
+from odradek.sql.server.settings import HIDDEN_TOPICS, SqlSettings, is_overridable
+from odradek.sql.server.state import Deployment, find_deployment
 from odradek.sql.syntax.formatting import format_statement
 from odradek.sql.syntax.statements import CreateAsSelect, CreateView, Describe, Explain, InsertSelect, QueryStatement, Show
 from odradek.streams.assignment.task_id import HostInfo

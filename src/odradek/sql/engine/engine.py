@@ -22,22 +22,22 @@ from odradek.client.services.core.progress import PartPositions
 from odradek.client.services.health import ServiceHealth
 from odradek.security.acl import AclOperation
 from odradek.sql.adhoc.column_cache import EXPIRY_INTERVAL_S
+from odradek.sql.ddl.commands import COMMAND_STATEMENTS
 from odradek.sql.dialect import Dialect
 from odradek.sql.duck.jobs import close_spare_workers
-from odradek.sql.engine.client_queries import ClientQueries
-from odradek.sql.engine.cluster import as_sql_errors
-from odradek.sql.engine.peer_keys import PeerKeys
-from odradek.sql.engine.peers import Peers
-from odradek.sql.engine.permissions import Permissions
-from odradek.sql.engine.persistent import PersistentQueries
-from odradek.sql.engine.services import Services
 from odradek.sql.engine.session import EngineSession, Parts
-from odradek.sql.engine.settings import LOG_CREATES_STREAM, LOG_CREATES_TOPIC, QUERIES_FILE, READ_ONLY_TOPICS, SqlSettings
-from odradek.sql.engine.state import Outcome
-from odradek.sql.engine.tables import Tables
-from odradek.sql.engine.writer import Change, Writer, perform, plan_change
 from odradek.sql.errors import SqlError
-from odradek.sql.planner.commands import COMMAND_STATEMENTS
+from odradek.sql.reads.client_queries import ClientQueries
+from odradek.sql.reads.tables import Tables
+from odradek.sql.running.peer_keys import PeerKeys
+from odradek.sql.running.peers import Peers
+from odradek.sql.running.persistent import PersistentQueries
+from odradek.sql.server.cluster import as_sql_errors
+from odradek.sql.server.permissions import Permissions
+from odradek.sql.server.services import Services
+from odradek.sql.server.settings import LOG_CREATES_STREAM, LOG_CREATES_TOPIC, QUERIES_FILE, READ_ONLY_TOPICS, SqlSettings
+from odradek.sql.server.state import Outcome
+from odradek.sql.server.writer import Change, Writer, perform, plan_change
 from odradek.sql.sources.source_catalogs import SourceCatalogs
 from odradek.sql.syntax.parser import parse, parse_statement
 from odradek.sql.syntax.statements import ControlQuery, Define, DropSource, SetProperty

@@ -17,20 +17,27 @@ from odradek.sql.binder.names import matching
 from odradek.sql.catalog.catalog import Catalog
 from odradek.sql.catalog.databases import DatabaseSource
 from odradek.sql.catalog.model import Source
+from odradek.sql.ddl.commands import COMMAND_STATEMENTS
+from odradek.sql.ddl.database_sources import DATABASE_STATEMENTS, is_database_statement
 from odradek.sql.engine.assertions import assert_schema, assert_topic
-from odradek.sql.engine.bound_lookups import BoundLookup
-from odradek.sql.engine.client_queries import ClientQueries
-from odradek.sql.engine.cluster import as_sql_errors
-from odradek.sql.engine.connectors import Connectors
 from odradek.sql.engine.definitions import Definitions
 from odradek.sql.engine.descriptions import Descriptions
-from odradek.sql.engine.errors import Forbidden
-from odradek.sql.engine.following import with_weight
-from odradek.sql.engine.peers import Peers
-from odradek.sql.engine.permissions import Permissions, Reads, check_login
-from odradek.sql.engine.persistent import PersistentQueries
-from odradek.sql.engine.services import Services
-from odradek.sql.engine.settings import (
+from odradek.sql.engine.transaction import Transaction
+from odradek.sql.errors import SqlError
+from odradek.sql.planner.environment import TopicInfo
+from odradek.sql.planner.insert_values import InsertRecord, insert_records, writable_source
+from odradek.sql.reads.bound_lookups import BoundLookup
+from odradek.sql.reads.client_queries import ClientQueries
+from odradek.sql.reads.following import with_weight
+from odradek.sql.results import Answer, Rows
+from odradek.sql.running.peers import Peers
+from odradek.sql.running.persistent import PersistentQueries
+from odradek.sql.server.cluster import as_sql_errors
+from odradek.sql.server.connectors import Connectors
+from odradek.sql.server.errors import Forbidden
+from odradek.sql.server.permissions import Permissions, Reads, check_login
+from odradek.sql.server.services import Services
+from odradek.sql.server.settings import (
     ALLOW_INCOMPLETE,
     DIALECT,
     HIDDEN_TOPICS,
@@ -41,16 +48,9 @@ from odradek.sql.engine.settings import (
     SqlSettings,
     normalized,
 )
-from odradek.sql.engine.state import Outcome, State, find_deployment
-from odradek.sql.engine.transaction import Transaction
-from odradek.sql.engine.visibility import visible_types
-from odradek.sql.engine.writer import TRIAL_NUMBERS, Change, Interruptible, Writer, check_writable, plan_change
-from odradek.sql.errors import SqlError
-from odradek.sql.planner.commands import COMMAND_STATEMENTS
-from odradek.sql.planner.database_sources import DATABASE_STATEMENTS, is_database_statement
-from odradek.sql.planner.environment import TopicInfo
-from odradek.sql.planner.insert_values import InsertRecord, insert_records, writable_source
-from odradek.sql.results import Answer, Rows
+from odradek.sql.server.state import Outcome, State, find_deployment
+from odradek.sql.server.visibility import visible_types
+from odradek.sql.server.writer import TRIAL_NUMBERS, Change, Interruptible, Writer, check_writable, plan_change
 from odradek.sql.sources.database_sources import DatabaseSources
 from odradek.sql.sources.database_status import DatabaseStatus
 from odradek.sql.sources.source_catalogs import SourceCatalogs

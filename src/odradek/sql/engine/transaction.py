@@ -18,15 +18,15 @@ import msgspec
 from odradek.base.identifiers import LATEST_TIMESTAMP
 from odradek.client import BufferFull, ClientError, Delivery, Producer, TopicPartition
 from odradek.security.acl import AclOperation
-from odradek.sql.engine.cluster import as_sql_errors
 from odradek.sql.engine.definitions import Definitions
-from odradek.sql.engine.errors import NotRepeatable
-from odradek.sql.engine.permissions import Permissions, check_login
-from odradek.sql.engine.persistent import PersistentQueries
-from odradek.sql.engine.services import Services
-from odradek.sql.engine.writer import Writer
 from odradek.sql.errors import LimitExceeded, SqlError
 from odradek.sql.planner.insert_values import InsertRecord
+from odradek.sql.running.persistent import PersistentQueries
+from odradek.sql.server.cluster import as_sql_errors
+from odradek.sql.server.errors import NotRepeatable
+from odradek.sql.server.permissions import Permissions, check_login
+from odradek.sql.server.services import Services
+from odradek.sql.server.writer import Writer
 
 STAGED_BYTES_MAX: Final = 1 << 30
 _MEMORY_BYTES: Final = 1 << 20

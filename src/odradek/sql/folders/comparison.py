@@ -8,13 +8,13 @@ from typing import Final
 
 from odradek.sql.catalog.model import Source
 from odradek.sql.catalog.plan import Read
+from odradek.sql.ddl.commands import plan_command
+from odradek.sql.ddl.view_sources import ViewSources
 from odradek.sql.dialect import KSQLDB
-from odradek.sql.engine.settings import SERVICE_ID, SqlSettings
 from odradek.sql.folders.definitions import Definition, without_spelling
 from odradek.sql.folders.trial import Trial
-from odradek.sql.planner.commands import plan_command
 from odradek.sql.planner.environment import Facts
-from odradek.sql.planner.view_sources import ViewSources
+from odradek.sql.server.settings import SERVICE_ID, SqlSettings
 from odradek.sql.syntax import statements as s
 from odradek.sql.syntax.parameters import nodes_of
 from odradek.sql.syntax.queries import AllColumns, SourceRef

@@ -9,12 +9,12 @@ from dataclasses import dataclass, field, replace
 from typing import Final, NamedTuple, TypeAlias, TypeVar
 
 from odradek.sql.catalog.references import map_references
+from odradek.sql.ddl.view_query import view_plan_of
 from odradek.sql.dialect import KSQLDB, Dialect
-from odradek.sql.engine.errors import Forbidden, Unavailable
-from odradek.sql.engine.settings import LOG_STREAM, OWNER, SqlSettings, normalized
-from odradek.sql.engine.state import CommandRecord, State
 from odradek.sql.errors import LimitExceeded, SqlError
-from odradek.sql.planner.view_query import view_plan_of
+from odradek.sql.server.errors import Forbidden, Unavailable
+from odradek.sql.server.settings import LOG_STREAM, OWNER, SqlSettings, normalized
+from odradek.sql.server.state import CommandRecord, State
 from odradek.sql.syntax import statements as s
 from odradek.sql.syntax.cursor import MAX_NESTING
 from odradek.sql.syntax.formatting import format_properties, format_query, format_statement, quoted_if_needed

@@ -7,15 +7,15 @@ from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
 
+from odradek.sql.ddl.view_query import view_plan_of
 from odradek.sql.dialect import KSQLDB
-from odradek.sql.engine.settings import OWNER, SERVICE_ID, SqlSettings
 from odradek.sql.errors import SqlError
 from odradek.sql.folders.comparison import DEFAULT_SETTINGS, TOPIC_PROPERTIES, difference, unstated_properties
 from odradek.sql.folders.database_sources import connector_notes
 from odradek.sql.folders.definitions import QUERY_STATE, Defining, Definition, Key, Piece, read_catalog, text_of
 from odradek.sql.folders.messages import Export
 from odradek.sql.folders.trial import Trial
-from odradek.sql.planner.view_query import view_plan_of
+from odradek.sql.server.settings import OWNER, SERVICE_ID, SqlSettings
 from odradek.sql.syntax import statements as s
 from odradek.sql.syntax.expressions import Literal
 from odradek.sql.syntax.formatting import format_statement, string_literal

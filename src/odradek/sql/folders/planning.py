@@ -10,10 +10,10 @@ from typing import Final, final
 from odradek.security.acl import AclOperation
 from odradek.sql.catalog.catalog import PersistentQuery
 from odradek.sql.catalog.references import map_references
-from odradek.sql.engine.errors import Forbidden, Unavailable
-from odradek.sql.engine.ownership import OwnerLacksAcl
-from odradek.sql.engine.settings import OWNER
-from odradek.sql.engine.state import transition
+from odradek.sql.ddl.commands import plan_command
+from odradek.sql.ddl.replacing import check_input
+from odradek.sql.ddl.topics import topic_to_create
+from odradek.sql.ddl.view_query import view_plan_of
 from odradek.sql.errors import SqlError
 from odradek.sql.folders.comparison import OFFSET_RESET, difference
 from odradek.sql.folders.database_sources import connector_owner, note_deletion, plan_source
@@ -31,12 +31,12 @@ from odradek.sql.folders.definitions import (
 )
 from odradek.sql.folders.messages import FolderPlan, Step
 from odradek.sql.folders.trial import Trial
-from odradek.sql.planner.commands import plan_command
 from odradek.sql.planner.environment import Facts
 from odradek.sql.planner.properties import WithClause
-from odradek.sql.planner.replacing import check_input
-from odradek.sql.planner.topics import topic_to_create
-from odradek.sql.planner.view_query import view_plan_of
+from odradek.sql.server.errors import Forbidden, Unavailable
+from odradek.sql.server.ownership import OwnerLacksAcl
+from odradek.sql.server.settings import OWNER
+from odradek.sql.server.state import transition
 from odradek.sql.syntax import statements as s
 from odradek.sql.syntax.expressions import Literal
 from odradek.sql.syntax.formatting import quoted_if_needed, string_literal

@@ -16,13 +16,7 @@ from odradek.security.acl import AclOperation
 from odradek.serde.registered_schema import RegisteredSchema, Schema
 from odradek.sql.binder.names import matching
 from odradek.sql.catalog.model import Source
-from odradek.sql.engine.cluster import as_sql_errors
-from odradek.sql.engine.permissions import Permissions
-from odradek.sql.engine.private_registry import PrivateRegistry
-from odradek.sql.engine.services import Services
-from odradek.sql.engine.settings import INTERNAL_PREFIX, SqlSettings
-from odradek.sql.engine.state import State
-from odradek.sql.engine.writer import TRIAL_NUMBERS, Change, plan_change
+from odradek.sql.ddl.command import Command
 from odradek.sql.errors import SqlError
 from odradek.sql.folders.definitions import text_of
 from odradek.sql.folders.messages import Folder, Footprint
@@ -30,8 +24,14 @@ from odradek.sql.formats.codecs import Formats
 from odradek.sql.formats.registered_formats import FORMAT_NAMES
 from odradek.sql.formats.registry import SchemaRegistry
 from odradek.sql.formats.spec import FormatSpec
-from odradek.sql.planner.command import Command
 from odradek.sql.planner.environment import Environment, TopicHistory, TopicInfo
+from odradek.sql.reads.private_registry import PrivateRegistry
+from odradek.sql.server.cluster import as_sql_errors
+from odradek.sql.server.permissions import Permissions
+from odradek.sql.server.services import Services
+from odradek.sql.server.settings import INTERNAL_PREFIX, SqlSettings
+from odradek.sql.server.state import State
+from odradek.sql.server.writer import TRIAL_NUMBERS, Change, plan_change
 from odradek.sql.syntax.statements import Statement
 from odradek.sql.types import schema as sql_schema
 from odradek.sql.types.sql_types import HEADERS_TYPE

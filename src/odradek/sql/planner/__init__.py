@@ -1,1 +1,1 @@
-"""Turns statements into commands and plans, and plans into `odradek.streams` topologies."""
+"""Plans streaming queries, and turns the plans into `odradek.streams` topologies."""

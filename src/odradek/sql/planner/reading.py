@@ -12,7 +12,7 @@ from odradek.sql.planner.flow import Assembly, Flow, StreamFlow, TableFlow, tupl
 from odradek.sql.planner.preloading import preloaded_tables
 from odradek.sql.planner.processing_log import ProcessingFailure, causes_of
 from odradek.sql.planner.serdes import FormatSerde, key_serde
-from odradek.sql.planner.source_rows import header_reader, timestamp_converter
+from odradek.sql.rows.source_rows import header_reader, timestamp_converter
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import Row
 from odradek.streams import RecordMetadata, Stream

@@ -17,8 +17,8 @@ from odradek.sql.planner.processing_log import ProcessingFailure, causes_of
 from odradek.sql.planner.realignment import Realignment
 from odradek.sql.planner.republishing import republished
 from odradek.sql.planner.serdes import FormatSerde, key_serde
-from odradek.sql.planner.source_rows import key_reader, timestamp_converter
 from odradek.sql.planner.steps import StepBuilder
+from odradek.sql.rows.source_rows import key_reader, timestamp_converter
 from odradek.sql.syntax.expressions import ColumnRef
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import Row

@@ -11,13 +11,11 @@ from functools import partial
 from typing import Final, TypeVar, final
 
 from odradek.sql.catalog.databases import DatabaseSource
-from odradek.sql.engine.bound_lookups import BoundLookup
+from odradek.sql.ddl.table_types import check_insertable
 from odradek.sql.engine.session import EngineSession
 from odradek.sql.engine.transaction import UncommittedRows
-from odradek.sql.engine.writer import Interruptible
 from odradek.sql.errors import SqlError
 from odradek.sql.expressions.standard_casts import UntypedParameter
-from odradek.sql.planner.table_types import check_insertable
 from odradek.sql.postgres import commands, messages
 from odradek.sql.postgres.catalog import query_catalog
 from odradek.sql.postgres.catalog_functions import Identity
@@ -57,7 +55,9 @@ from odradek.sql.postgres.settings import REPORTED, STANDARD_DATABASE, Settings
 from odradek.sql.postgres.tables import PlainTables
 from odradek.sql.postgres.temporary_views import TemporaryViews
 from odradek.sql.postgres.transactions import Transactions
+from odradek.sql.reads.bound_lookups import BoundLookup
 from odradek.sql.results import Answer, Rows
+from odradek.sql.server.writer import Interruptible
 from odradek.sql.syntax import statements
 from odradek.sql.syntax.expressions import Expression, FunctionCall, Literal
 from odradek.sql.syntax.parameters import StatementT, bind, nodes_of, with_fixed_calls, with_fixed_clock

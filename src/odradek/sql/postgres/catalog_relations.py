@@ -12,10 +12,10 @@ from odradek.sql.catalog.model import PSEUDO_NAMES, Source
 from odradek.sql.dialect import Dialect
 from odradek.sql.engine.session import EngineSession
 from odradek.sql.errors import SqlError
-from odradek.sql.planner.source_rows import query_columns
 from odradek.sql.postgres.catalog_tables import Index, Relation
 from odradek.sql.postgres.result_values import column_name
 from odradek.sql.postgres.temporary_views import TemporaryView
+from odradek.sql.rows.source_rows import query_columns
 from odradek.sql.syntax.queries import AllColumns, Select, SourceRef
 from odradek.sql.syntax.statements import QueryStatement
 from odradek.sql.types.schema import Column

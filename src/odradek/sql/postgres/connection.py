@@ -18,8 +18,6 @@ import pyarrow as pa
 from odradek.base.errors import OdradekError
 from odradek.sql.adhoc.sources import UnknownSource
 from odradek.sql.codegen.compiler import EvaluationError
-from odradek.sql.engine.errors import Forbidden, Interrupted, NotRepeatable, Unauthenticated, Unavailable
-from odradek.sql.engine.permissions import check_login
 from odradek.sql.errors import LimitExceeded, SqlError, SqlSyntaxError
 from odradek.sql.planner.insert_values import NullKey
 from odradek.sql.postgres import commands, messages
@@ -33,6 +31,8 @@ from odradek.sql.postgres.portal import Portal, Prepared, check_as_described, ea
 from odradek.sql.postgres.result_values import column_name
 from odradek.sql.postgres.reused_plans import ReusedPlans
 from odradek.sql.results import Tombstone
+from odradek.sql.server.errors import Forbidden, Interrupted, NotRepeatable, Unauthenticated, Unavailable
+from odradek.sql.server.permissions import check_login
 from odradek.sql.sqlstates import sqlstate_of
 from odradek.sql.syntax.parser import StatementText, split_statements
 from odradek.sql.types.sql_types import Row

@@ -15,7 +15,6 @@ from dataclasses import dataclass, replace
 from itertools import count
 from typing import Final, final
 
-from odradek.sql.engine.bound_lookups import BoundLookup, Slot
 from odradek.sql.errors import SqlError
 from odradek.sql.postgres import messages
 from odradek.sql.postgres.backend import Backend
@@ -24,6 +23,7 @@ from odradek.sql.postgres.messages import Body, PostgresError, message
 from odradek.sql.postgres.portal import Portal, Prepared, each_format, row_description, values_encoder
 from odradek.sql.postgres.request_shapes import LITERAL, REQUEST_BYTES_MAX, Request, split_request
 from odradek.sql.postgres.slot_values import Reader, literal_reader, parameter_reader
+from odradek.sql.reads.bound_lookups import BoundLookup, Slot
 from odradek.sql.results import Rows
 from odradek.sql.syntax.tokens import StatementText
 from odradek.sql.types.sql_types import Row

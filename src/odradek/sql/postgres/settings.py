@@ -11,9 +11,9 @@ from typing import Final, NamedTuple, final
 
 from odradek.sql.dialect import DATE_ORDER_SETTING, DIALECT_SETTING, TIME_ZONE_SETTING, Dialect, zone_named
 from odradek.sql.engine.session import EngineSession
-from odradek.sql.engine.settings import DATE_ORDER, TIME_ZONE
 from odradek.sql.functions.standard import intervals, timestamps
 from odradek.sql.postgres.messages import INVALID_VALUE, UNKNOWN_OBJECT, PostgresError
+from odradek.sql.server.settings import DATE_ORDER, TIME_ZONE
 
 # The release whose catalog and protocol the server imitates. Clients choose their catalog queries by it.
 SERVER_VERSION: Final = "15.0"

@@ -13,8 +13,8 @@ from typing import Any, Final, TypeAlias
 from uuid import UUID
 
 from odradek.changes.source_types import parse_source_type
-from odradek.sql.engine.bound_lookups import Slot
 from odradek.sql.postgres.result_values import EPOCH, EPOCH_DAYS, SCALAR_TYPES
+from odradek.sql.reads.bound_lookups import Slot
 from odradek.sql.types.sql_types import BIGINT, DATE, INTEGER, STRING, SqlType
 
 Reader: TypeAlias = Callable[[bytes], Any]

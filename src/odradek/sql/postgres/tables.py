@@ -12,10 +12,10 @@ from dataclasses import replace
 from typing import Final, final
 
 from odradek.sql.catalog.model import CREATE_PLAIN_TABLE, Source
+from odradek.sql.ddl.table_inputs import inputs_comment
+from odradek.sql.ddl.table_types import types_comment
 from odradek.sql.engine.session import EngineSession
 from odradek.sql.errors import SqlError
-from odradek.sql.planner.table_inputs import inputs_comment
-from odradek.sql.planner.table_types import types_comment
 from odradek.sql.postgres.commands import stored_name
 from odradek.sql.postgres.definitions import SessionDefinitions
 from odradek.sql.postgres.messages import DUPLICATE_TABLE, NOT_SUPPORTED, UNKNOWN_COLUMN, PostgresError

@@ -18,14 +18,8 @@ from odradek.base.prometheus import CONTENT_TYPE, at_hand, exposition
 from odradek.client import ClientError
 from odradek.client.services.core.usage import USAGE_PATH
 from odradek.config.value_text import given_text
-from odradek.sql.engine.cluster import as_sql_errors
 from odradek.sql.engine.engine import Engine
-from odradek.sql.engine.peers import TableRead
 from odradek.sql.engine.session import EngineSession, status_entity
-from odradek.sql.engine.settings import CATCH_UP_MS, IDLE_TIMEOUT_S, SERVICE_ID, is_overridable
-from odradek.sql.engine.usage import sql_usage
-from odradek.sql.engine.visibility import sees_query
-from odradek.sql.engine.visible_commits import await_local_commits
 from odradek.sql.errors import SqlError
 from odradek.sql.folders.export import export_folder
 from odradek.sql.folders.messages import Folder
@@ -38,6 +32,12 @@ from odradek.sql.rest.inserts import insert_stream
 from odradek.sql.rest.progress import Progress
 from odradek.sql.rest.row_streams import row_object, stream_rows
 from odradek.sql.results import ARROW_BATCHES, EARLY_PROGRESS, FEATURES_HEADER, Answer, Rows
+from odradek.sql.running.peers import TableRead
+from odradek.sql.running.visible_commits import await_local_commits
+from odradek.sql.server.cluster import as_sql_errors
+from odradek.sql.server.settings import CATCH_UP_MS, IDLE_TIMEOUT_S, SERVICE_ID, is_overridable
+from odradek.sql.server.usage import sql_usage
+from odradek.sql.server.visibility import sees_query
 from odradek.sql.syntax.statements import Print, QueryStatement
 from odradek.sql.syntax.tokens import StatementText
 from odradek.web.access.caller import Need

@@ -5,9 +5,9 @@ from __future__ import annotations
 import logging
 from typing import Any, Final
 
-from odradek.sql.engine import errors
 from odradek.sql.engine.session import StatementFailed
 from odradek.sql.errors import SqlError
+from odradek.sql.server import errors
 from odradek.sql.syntax.secrets import masked
 from odradek.web.refusal import HttpRefusal
 

@@ -9,15 +9,15 @@ from typing import Any
 import msgspec
 
 from odradek.sql.catalog.model import ROWTIME, Source
-from odradek.sql.engine.cluster import as_sql_errors
 from odradek.sql.engine.engine import Engine
-from odradek.sql.engine.settings import normalized
 from odradek.sql.errors import SqlError, nearest
 from odradek.sql.json_values import decode, encode, value_from_json
 from odradek.sql.planner.environment import Environment
 from odradek.sql.planner.insert_values import InsertRecord, row_encoder, writable_source
 from odradek.sql.rest.exchange import DELIMITED, JSON, Exchange, decoded
 from odradek.sql.rest.http_errors import HTTP2_ONLY, error_json, refusal
+from odradek.sql.server.cluster import as_sql_errors
+from odradek.sql.server.settings import normalized
 from odradek.sql.syntax.statements import InsertValues
 from odradek.web.limits import BODY_BYTES_MAX
 from odradek.web.refusal import HttpRefusal

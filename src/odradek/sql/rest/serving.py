@@ -20,8 +20,9 @@ from odradek.config.value_text import given_text
 from odradek.net.loopback import is_loopback
 from odradek.net.renewing_tls import RenewingContext
 from odradek.sql.engine.engine import Engine
-from odradek.sql.engine.peers import Peers
-from odradek.sql.engine.settings import (
+from odradek.sql.rest.application import Application
+from odradek.sql.running.peers import Peers
+from odradek.sql.server.settings import (
     ACCESS_VALIDATOR,
     ALLOWED_HEADERS,
     ALLOWED_METHODS,
@@ -31,7 +32,6 @@ from odradek.sql.engine.settings import (
     USER_PERCENT_MAX,
     SqlSettings,
 )
-from odradek.sql.rest.application import Application
 from odradek.streams.assignment.task_id import HostInfo
 from odradek.web.access.access import Access
 from odradek.web.access.file_access import FileAccess

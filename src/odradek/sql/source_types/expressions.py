@@ -9,8 +9,8 @@ from typing import Final, NamedTuple, final
 from odradek.changes.source_types import GEOMETRIES
 from odradek.sql.functions.registry import Functions
 from odradek.sql.functions.signatures import Generic, ParameterType
+from odradek.sql.functions.source.behaviors import behavior_of
 from odradek.sql.source_types import operands as rules
-from odradek.sql.source_types.behaviors import behavior_of
 from odradek.sql.source_types.event_forms import as_condition, own_operator
 from odradek.sql.source_types.locales import in_collation, is_text_literal, makes_text, operand_collation, with_default_collation
 from odradek.sql.source_types.operands import Value, unsupported

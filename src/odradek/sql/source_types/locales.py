@@ -11,7 +11,7 @@ from odradek.changes.source_types import SourceType, sorts_by_code_point
 from odradek.sql.errors import SqlError
 from odradek.sql.functions.registry import Functions
 from odradek.sql.functions.signatures import Generic, ParameterType
-from odradek.sql.source_types.letter_case import case_rules
+from odradek.sql.functions.source.letter_case import case_rules
 from odradek.sql.source_types.operands import Value, as_array, call, is_null, merged_collation
 from odradek.sql.syntax.expressions import Arithmetic, Case, Cast, Expression, FunctionCall, Literal
 from odradek.sql.syntax.queries import AnalyticCall

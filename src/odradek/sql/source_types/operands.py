@@ -12,9 +12,9 @@ from typing import Final, NamedTuple
 from odradek.changes.source_types import GEOMETRIES, SourceType, sorts_by_code_point
 from odradek.sql.dialect import COLLATIONS_SETTING
 from odradek.sql.errors import SqlError
+from odradek.sql.functions.source.behaviors import UNPRINTABLE, Behavior, Convert, behavior_of, unchanged
+from odradek.sql.functions.source.letter_case import case_locale
 from odradek.sql.functions.standard.source_values import PREFIX
-from odradek.sql.source_types.behaviors import UNPRINTABLE, Behavior, Convert, behavior_of, unchanged
-from odradek.sql.source_types.letter_case import case_locale
 from odradek.sql.syntax.expressions import Cast, ColumnRef, Expression, FunctionCall, Literal, walk
 from odradek.sql.types.sql_types import DOUBLE, INTEGER, STRING, ArrayType, SqlType, unfolded
 

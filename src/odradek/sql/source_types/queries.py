@@ -17,7 +17,7 @@ from odradek.sql.catalog.model import PSEUDO_NAMES, Source
 from odradek.sql.dialect import COLLATIONS_SETTING
 from odradek.sql.errors import SqlError, nearest
 from odradek.sql.functions.registry import Functions
-from odradek.sql.planner.source_rows import query_columns
+from odradek.sql.rows.source_rows import query_columns
 from odradek.sql.source_types import operands as rules
 from odradek.sql.source_types.expressions import Subquery
 from odradek.sql.source_types.locales import is_text_literal, with_default_collation

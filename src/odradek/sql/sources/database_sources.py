@@ -15,14 +15,14 @@ from typing import Final, final
 from odradek.changes.catalog import TableStatus
 from odradek.security.acl import AclOperation
 from odradek.sql.catalog.databases import DatabaseSource, SourceChange
-from odradek.sql.engine.cluster import NO_REGISTRY
-from odradek.sql.engine.errors import Unavailable
-from odradek.sql.engine.services import Services
-from odradek.sql.engine.state import Outcome
-from odradek.sql.engine.visibility import allows
-from odradek.sql.engine.writer import TRIAL_NUMBERS, Change, Interruptible, Writer, Written, check_writable, plan_change
+from odradek.sql.ddl.database_sources import is_check_only
 from odradek.sql.errors import SqlError
-from odradek.sql.planner.database_sources import is_check_only
+from odradek.sql.server.cluster import NO_REGISTRY
+from odradek.sql.server.errors import Unavailable
+from odradek.sql.server.services import Services
+from odradek.sql.server.state import Outcome
+from odradek.sql.server.visibility import allows
+from odradek.sql.server.writer import TRIAL_NUMBERS, Change, Interruptible, Writer, Written, check_writable, plan_change
 from odradek.sql.sources.source_catalogs import SourceCatalogs, write_source_change
 from odradek.sql.sources.source_connector import Prerequisites, SourceConnector, changes_password
 from odradek.sql.syntax.parser import parse_statement

@@ -11,14 +11,13 @@ from odradek.changes.catalog import CatalogTable, TableStatus
 from odradek.config.redaction import HIDDEN
 from odradek.sql.answers import Entity
 from odradek.sql.catalog.databases import DatabaseSource
-from odradek.sql.engine.connectors import Connectors
-from odradek.sql.engine.errors import ConnectFailed
-from odradek.sql.engine.permissions import Permissions
-from odradek.sql.engine.settings import SqlSettings
+from odradek.sql.ddl.database_sources import find_database
 from odradek.sql.errors import SqlError
-from odradek.sql.planner.database_sources import find_database
-from odradek.sql.sources.freshness import staleness_s
-from odradek.sql.sources.source_catalogs import SourceCatalogs
+from odradek.sql.server.connectors import Connectors
+from odradek.sql.server.errors import ConnectFailed
+from odradek.sql.server.permissions import Permissions
+from odradek.sql.server.settings import SqlSettings
+from odradek.sql.sources.source_catalogs import SourceCatalogs, staleness_s
 from odradek.web.access.caller import principal_of
 
 _LISTED_COLUMNS_MAX: Final = 5

@@ -25,10 +25,10 @@ from odradek.client.admin.admin_client import wall_clock_ms
 from odradek.client.history.source_groups.reports import GroupReports
 from odradek.client.services.state_topics import StateTopics
 from odradek.sql.catalog.databases import DatabaseSource, SourceChange
-from odradek.sql.engine.command_log import is_fenced
-from odradek.sql.engine.errors import Unavailable
-from odradek.sql.engine.services import Services
-from odradek.sql.engine.state import DATABASE_RECORD_VERSION, CommandRecord, replay
+from odradek.sql.server.command_log import is_fenced
+from odradek.sql.server.errors import Unavailable
+from odradek.sql.server.services import Services
+from odradek.sql.server.state import DATABASE_RECORD_VERSION, CommandRecord, replay
 from odradek.sql.sources.table_definitions import next_change, table_version
 
 log = logging.getLogger("odradek.sql")
@@ -46,6 +46,10 @@ DENIED_RETRY_S: Final = 300.0
 _SILENCE_MS: Final = 5_000
 _HEARTBEAT_POLL_S: Final = 2.0
 _READING: Final[dict[str, object]] = {"isolation.level": "read_committed", "allow.auto.create.topics": "false"}
+
+
+def staleness_s(complete_ms: int | None) -> float | None:
+    return None if complete_ms is None else round(max(wall_clock_ms() - complete_ms, 0) / 1_000, 1)
 
 
 @final

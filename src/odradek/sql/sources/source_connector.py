@@ -10,11 +10,11 @@ from typing import Any, Final, NamedTuple, final
 from odradek.changes.source_config import CATALOG_DEFAULTS, with_lifelong_settings
 from odradek.config.redaction import HIDDEN, secrets_of
 from odradek.sql.catalog.databases import DatabaseSource
-from odradek.sql.engine.connectors import Connectors
-from odradek.sql.engine.errors import ConnectFailed, Unavailable
-from odradek.sql.engine.permissions import Permissions
-from odradek.sql.engine.settings import SqlSettings
 from odradek.sql.errors import SqlError
+from odradek.sql.server.connectors import Connectors
+from odradek.sql.server.errors import ConnectFailed, Unavailable
+from odradek.sql.server.permissions import Permissions
+from odradek.sql.server.settings import SqlSettings
 from odradek.sql.sources.database_status import connector_state
 from odradek.sql.syntax.statements import CreateDatabaseSource
 

@@ -10,8 +10,8 @@ from odradek.changes.readability import Action, Reader, SourceReport, Subject, T
 from odradek.client.admin.admin_client import wall_clock_ms
 from odradek.client.history.source_watch import SourceReports
 from odradek.sql.catalog.model import Source, Upstream
-from odradek.sql.engine.cluster import Cluster
 from odradek.sql.faults import INCOMPLETE, Finding
+from odradek.sql.server.cluster import Cluster
 from odradek.sql.sources.source_catalogs import DENIED_RETRY_S, LOOKUP_S_MAX, SourceCatalogs
 
 _AGE_S_MAX: Final = 1.0

@@ -16,10 +16,10 @@ from odradek.serde.formats.codec import open_codec
 from odradek.serde.registered_schema import Schema
 from odradek.sql.catalog.catalog import Catalog
 from odradek.sql.catalog.databases import ColumnDefinition, DatabaseSource, SourceChange, TableDefinition
+from odradek.sql.ddl.database_tables import unused_former_tables
 from odradek.sql.errors import SqlError
 from odradek.sql.formats.adaptation import declarable
 from odradek.sql.formats.schema_types import standard_type_of
-from odradek.sql.planner.database_tables import unused_former_tables
 from odradek.sql.types.sql_types import STRING, DecimalType, SqlType, StructType
 
 # A command must fit in a record of 1 MiB.

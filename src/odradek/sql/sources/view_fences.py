@@ -10,7 +10,7 @@ from odradek.base.backoff import Backoff
 from odradek.changes.readability import is_in_commit_order
 from odradek.client import ClientError, TopicPartition
 from odradek.client.history.source_groups.status import has_unsettled_topic
-from odradek.sql.engine.cluster import Cluster
+from odradek.sql.server.cluster import Cluster
 from odradek.sql.sources.source_catalogs import SourceCatalogs
 from odradek.sql.views.exchange import TOPIC
 from odradek.sql.views.plan import ReadStep, ViewPlan

@@ -13,9 +13,9 @@ from odradek.base.errors import OdradekError
 from odradek.client import TopicPartition
 from odradek.client.consumer.newest_records import newest_records
 from odradek.sql.catalog.model import Source
-from odradek.sql.engine.services import Services
 from odradek.sql.errors import SqlError
-from odradek.sql.planner.source_rows import source_columns
+from odradek.sql.rows.source_rows import source_columns
+from odradek.sql.server.services import Services
 from odradek.sql.sources.source_catalogs import SourceCatalogs
 from odradek.sql.views.bulk_start import CopyRequest
 from odradek.sql.views.exchange import View
@@ -114,7 +114,7 @@ class ViewStarts:
 
     async def _answer(self, request: CopyRequest) -> None:
         # Only a server with copies needs Arrow.
-        from odradek.sql.views.copied_rows import table_contents
+        from odradek.sql.sources.copied_rows import table_contents
 
         if request.is_cancelled:
             return

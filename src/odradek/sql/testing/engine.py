@@ -13,20 +13,20 @@ from typing import Any, Final
 from odradek.client import Header
 from odradek.sql.catalog.catalog import Catalog, PersistentQuery
 from odradek.sql.catalog.model import Source
+from odradek.sql.ddl.commands import COMMAND_STATEMENTS, plan_command
+from odradek.sql.ddl.replacing import switched
+from odradek.sql.ddl.view_query import ViewQueryPlan, view_plan_of
 from odradek.sql.dialect import Dialect
 from odradek.sql.errors import FormatError, LimitExceeded, SqlError
 from odradek.sql.formats.codecs import Formats
 from odradek.sql.formats.registry import MemoryRegistry
 from odradek.sql.functions.registry import Functions
-from odradek.sql.planner.change_rows import ChangeRows
-from odradek.sql.planner.commands import COMMAND_STATEMENTS, plan_command
 from odradek.sql.planner.environment import Environment, TopicInfo
 from odradek.sql.planner.insert_values import insert_records
 from odradek.sql.planner.processing_log import ProcessingFailure
-from odradek.sql.planner.replacing import switched
-from odradek.sql.planner.source_rows import key_reader, record_reader, source_columns
 from odradek.sql.planner.topology import RunnableQuery, build
-from odradek.sql.planner.view_query import ViewQueryPlan, view_plan_of
+from odradek.sql.rows.change_rows import ChangeRows
+from odradek.sql.rows.source_rows import key_reader, record_reader, source_columns
 from odradek.sql.syntax.parser import StatementText, parse_statement, split_statements
 from odradek.sql.syntax.statements import ControlQuery, CreateSource, Define, InsertValues, RefreshView, SetProperty, Statement
 from odradek.sql.types.sql_types import Row

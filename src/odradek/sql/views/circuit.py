@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from functools import partial
 from typing import Final, final
 
-from odradek.sql.planner.change_rows import declared_copy
+from odradek.sql.rows.change_rows import declared_copy
 from odradek.sql.views.bulk_start import SKIPPED_INPUT, Skipped
 from odradek.sql.views.encoding import unpack
 from odradek.sql.views.exchange import Exchange, View, assembled

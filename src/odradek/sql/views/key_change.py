@@ -10,7 +10,7 @@ from odradek.changes.key_changes import new_key_of
 from odradek.sql.catalog.model import Source
 from odradek.sql.errors import FormatError, IncompleteChange
 from odradek.sql.formats.codecs import Formats
-from odradek.sql.planner.change_rows import ChangeRows
+from odradek.sql.rows.change_rows import ChangeRows
 from odradek.streams.records import RawRecord
 
 

@@ -10,8 +10,8 @@ from typing import Final, final
 from odradek.changes.differences import Cause, Difference, most_serious
 from odradek.sql.expressions.text_order import NumericTextWarning
 from odradek.sql.faults import INCOMPLETE, Finding
-from odradek.sql.planner.change_rows import copy_warnings
 from odradek.sql.planner.processing_log import ProcessingFailure, row_error_handler
+from odradek.sql.rows.change_rows import copy_warnings
 from odradek.sql.sqlstates import CONDITION_NAMES, DATA_EXCEPTION, sqlstate_of, sqlstate_of_text
 from odradek.sql.types.sql_types import Row
 from odradek.streams.context import TaskContext

@@ -11,10 +11,10 @@ from odradek.changes.key_changes import new_key_of
 from odradek.sql.adhoc.run import picker
 from odradek.sql.catalog.model import Source
 from odradek.sql.errors import FormatError
-from odradek.sql.planner.change_rows import ChangeRows
 from odradek.sql.planner.environment import is_true
 from odradek.sql.planner.processing_log import ProcessingFailure, causes_of
-from odradek.sql.planner.source_rows import source_columns
+from odradek.sql.rows.change_rows import ChangeRows
+from odradek.sql.rows.source_rows import source_columns
 from odradek.sql.types.sql_types import Row
 from odradek.sql.views.encoding import Change, key_getter, pack
 from odradek.sql.views.exchange import Exchange, View

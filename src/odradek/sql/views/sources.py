@@ -11,7 +11,7 @@ from odradek.client import Header
 from odradek.sql.adhoc.run import picker
 from odradek.sql.catalog.model import PSEUDO_NAMES, WINDOW_COLUMNS, Source
 from odradek.sql.formats.codecs import Formats
-from odradek.sql.planner.source_rows import key_reader, record_reader, source_columns, topic_reader
+from odradek.sql.rows.source_rows import key_reader, record_reader, source_columns, topic_reader
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import DecimalType, Row
 from odradek.streams.records import RawRecord

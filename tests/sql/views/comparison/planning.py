@@ -4,13 +4,13 @@ import re
 
 from odradek.sql.catalog.catalog import Catalog
 from odradek.sql.catalog.model import Source
-from odradek.sql.engine.settings import VIEW_SETTINGS, SqlSettings
+from odradek.sql.ddl.commands import plan_command
 from odradek.sql.formats.codecs import Formats
 from odradek.sql.formats.spec import FormatSpec
 from odradek.sql.functions.registry import Functions
-from odradek.sql.planner.commands import plan_command
 from odradek.sql.planner.environment import Environment, TopicInfo
-from odradek.sql.planner.source_rows import record_reader, source_columns
+from odradek.sql.rows.source_rows import record_reader, source_columns
+from odradek.sql.server.settings import VIEW_SETTINGS, SqlSettings
 from odradek.sql.syntax.parser import parse_statement, parse_type
 from odradek.sql.types.schema import Column, Schema
 from odradek.sql.views.problems import total_counts, warnings_of

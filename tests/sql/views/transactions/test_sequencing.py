@@ -9,7 +9,8 @@ import pytest
 from odradek.changes.channels import FILL_MARK, REPAIR_HEADER, UNSETTLED_HEADER
 from odradek.changes.transactions import unsettled_text
 from odradek.client import Header, TopicPartition
-from odradek.sql.views import copied_rows, scheduling
+from odradek.sql.sources import copied_rows
+from odradek.sql.views import scheduling
 from odradek.sql.views.transactions import gate, queues, sequencer
 from tests.sampling import random_seed
 from tests.sql.views.transactions import workload

@@ -9,8 +9,8 @@ import pytest
 from odradek.client import Admin, TopicPartition
 from odradek.client.blocking import Producer
 from odradek.sql.catalog.model import Upstream
-from odradek.sql.engine.cluster import Cluster
-from odradek.sql.engine.settings import SqlSettings
+from odradek.sql.server.cluster import Cluster
+from odradek.sql.server.settings import SqlSettings
 from odradek.sql.sources.view_starts import ViewStarts
 from odradek.sql.views.bulk_start import BulkStart
 from odradek.sql.views.plan import TransactionLog

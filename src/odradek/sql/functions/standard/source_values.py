@@ -12,9 +12,9 @@ from typing import Any, Final
 
 from odradek.base.java.numbers import shortest_float32, to_float32
 from odradek.changes.source_types import parse_source_type
+from odradek.sql.functions.source import letter_case
+from odradek.sql.functions.source.behaviors import Convert, behavior_of, minor_units
 from odradek.sql.functions.standard.library import define
-from odradek.sql.source_types import letter_case
-from odradek.sql.source_types.behaviors import Convert, behavior_of, minor_units
 from odradek.sql.syntax.expressions import COLLATE_C
 
 # Every dialect has the functions with this prefix.

@@ -1,0 +1,46 @@
+"""Finds the topic that a name in a query means, among those that its user may read."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+
+from odradek.client.admin.admin_client import AdminClient
+from odradek.sql.adhoc.loop_bridge import LoopBridge
+from odradek.sql.adhoc.run import Run
+from odradek.sql.adhoc.topic_source import TopicSource
+from odradek.sql.adhoc.topics import Topics
+from odradek.sql.binder.names import matching
+from odradek.sql.catalog import model
+from odradek.sql.errors import Position, SqlError
+from odradek.sql.formats.codecs import Formats
+
+
+class TopicGuard:
+    """Limits a query to the topics of its user. This class allows all of them."""
+
+    def offers_topic(self, topic: str) -> bool:
+        return True
+
+    async def read(self, topic: str) -> None:
+        """Raises SqlError unless the user may read the topic."""
+
+
+def infer_stream(
+    name: str, admin: AdminClient, formats: Formats, loop: asyncio.AbstractEventLoop, guard: TopicGuard
+) -> model.Source | None:
+    """Return a stream with the columns of a topic's sample, or None if there is no such topic. Call this outside the loop's thread."""
+    run = Run()
+    bridge = LoopBridge(loop, run)
+    topics = Topics(admin, bridge, run)
+    if (topic := find_topic(name, list(filter(guard.offers_topic, topics.names())), None)) is None:
+        return None
+    bridge.call(guard.read(topic))
+    return TopicSource(topic, topics, formats, run).as_stream()
+
+
+def find_topic(written: str, names: Sequence[str], position: Position | None) -> str | None:
+    if len(topics := matching(written, names)) > 1:
+        choices = " or ".join(f"`{topic}`" for topic in topics)
+        raise SqlError(f"The topic name '{written}' is ambiguous.", position, f"Write {choices}.")
+    return next(iter(topics), None)

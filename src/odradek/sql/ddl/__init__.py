@@ -1,0 +1,1 @@
+"""Turns a statement that changes the catalog into a command."""

@@ -1,0 +1,144 @@
+"""Declares the tables of a database source, and finds the views that a migration has outdated."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
+
+from odradek.changes.source_types import parse_source_type, split_database_collation
+from odradek.sql.catalog.catalog import Catalog, PersistentQuery
+from odradek.sql.catalog.databases import ColumnDefinition, DatabaseSource, SourceChange, TableDefinition
+from odradek.sql.catalog.model import Source, Upstream
+from odradek.sql.catalog.plan import Read
+from odradek.sql.ddl.change_notices import with_source_types
+from odradek.sql.ddl.declarations import check_column_names
+from odradek.sql.ddl.view_query import ViewQueryPlan
+from odradek.sql.errors import SqlError
+from odradek.sql.formats.spec import DESCRIBED, MISSING_VALUES, FormatSpec
+from odradek.sql.planner.environment import inferred_column
+from odradek.sql.types.schema import Column, Schema
+from odradek.sql.types.sql_types import BIGINT, INTEGER, DecimalType, SqlType
+from odradek.sql.views.plan import ReadStep
+
+
+def changed_catalog(catalog: Catalog, change: SourceChange) -> Catalog:
+    if change.is_final:
+        return replace(catalog, databases={name: database for name, database in catalog.databases.items() if name != change.source})
+    database = catalog.databases[change.source]
+    tables = {collection: table for collection, table in database.tables.items() if collection not in change.removed}
+    return with_tables(catalog, database, tables | {table.collection: table for table in change.changed})
+
+
+def with_tables(catalog: Catalog, database: DatabaseSource, tables: Mapping[str, TableDefinition]) -> Catalog:
+    """Make these the tables of a source. One that is gone or unusable stays while views depend on it, and reading it is an error."""
+    previous = {table.upstream.collection: table for table in catalog.tables_of(database.name) if table.upstream}
+    known = catalog.databases[database.name]
+    sources = {name: source for name, source in catalog.sources.items() if source.database != database.name}
+    needed = {parent for parents in catalog.parents.values() for parent in parents}
+    needed |= {name for query in catalog.queries.values() for name in (*query.sources, *query.parents)}
+    problems = {}
+    # An existing table keeps its name if a new one would have it too.
+    for collection in dict.fromkeys([*previous, *sorted(tables)]):
+        old, definition = previous.get(collection), tables.get(collection)
+        if definition is None:
+            problem = f"the table {collection} was dropped or renamed in the database"
+        elif old and old.upstream and not old.upstream.problem and definition is known.tables.get(collection):
+            is_same = old.staleness_limit_ms == database.staleness_limit_ms
+            sources[old.name] = old if is_same else replace(old, staleness_limit_ms=database.staleness_limit_ms)
+            continue
+        else:
+            try:
+                table = _declared(database, definition)
+                if table.name in sources:
+                    raise SqlError(f"another table has the name {table.name}")
+                sources[table.name] = table
+                continue
+            except SqlError as error:
+                problem = problems[collection] = error.message.rstrip(".")
+        if old and old.upstream and old.name in needed:
+            sources[old.name] = replace(old, upstream=replace(old.upstream, problem=problem))
+    topics = database.table_topics | {table.topic for table in tables.values()}
+    return replace(catalog, sources=sources).with_database(replace(database, tables=tables, problems=problems, table_topics=topics))
+
+
+def _declared(database: DatabaseSource, table: TableDefinition) -> Source:
+    if table.problem is not None:
+        raise SqlError(table.problem)
+    schema = Schema(tuple(map(_column, table.columns)))
+    check_column_names(schema.columns)
+    children = tuple(database.table_name(*child) for child in table.children)
+    missing = tuple((column.field.upper(), column.problem) for column in table.columns if column.problem)
+    properties = {DESCRIBED: "true"}
+    if table.missing_values:
+        properties[MISSING_VALUES] = json.dumps({field.upper(): text for field, text in table.missing_values.items()})
+    source = Source(
+        database.table_name(table.schema, table.table),
+        "TABLE",
+        schema,
+        table.topic,
+        FormatSpec("AVRO", is_debezium=True),
+        FormatSpec("AVRO", properties, is_debezium=True),
+        is_read_only=True,
+        staleness_limit_ms=database.staleness_limit_ms,
+        has_source_order=True,
+        upstream=Upstream(database.name, table.collection, children=children, missing_columns=missing),
+    )
+    return with_source_types(source, table.source_types)
+
+
+def _column(column: ColumnDefinition) -> Column:
+    return inferred_column(column.field.upper(), column.type, "key" if column.is_key else "value", column.name)
+
+
+def unused_former_tables(catalog: Catalog, database: DatabaseSource) -> list[Source]:
+    """The tables that are gone from the database, and whose last view has been dropped since."""
+    former = [table for table in catalog.tables_of(database.name) if table.upstream and table.upstream.problem]
+    return [table for table in former if not catalog.dependents(table.name) and not catalog.readers(table.name)]
+
+
+def outdated_columns(query: PersistentQuery, catalog: Catalog) -> Iterator[str]:
+    """Describe each column that a view uses, and that the database has dropped, renamed or retyped since the view was planned."""
+    if not isinstance(query.plan, ViewQueryPlan):
+        return
+    planned_tables = {step.source.name: step.source for step in query.plan.root.walk() if isinstance(step, Read)}
+    for step in query.plan.view.steps:
+        if not isinstance(step, ReadStep) or step.source.name not in planned_tables or step.source.name not in catalog.sources:
+            continue
+        planned, current = planned_tables[step.source.name], catalog.sources[step.source.name]
+        if planned.upstream is None or current.upstream is None:
+            continue
+        if planned.upstream.children != current.upstream.children:
+            yield f"other tables inherit from {current.name} now"
+        if {key.name for key in planned.schema.keys} != {key.name for key in current.schema.keys}:
+            yield f"the primary key of {current.name} has changed"
+            continue
+        for old in filter(None, (planned.schema.column(column.name) for column in step.columns)):
+            if (new := current.schema.column(old.name)) is None:
+                yield f"the column {old.standard_name} of {current.name} was dropped or renamed"
+            elif old.name in dict(current.upstream.missing_columns):
+                yield f"the column {old.standard_name} of {current.name} is no longer captured"
+            elif current.value_format.missing_values.get(old.name) not in (None, planned.value_format.missing_values.get(old.name)):
+                yield f"the column {old.standard_name} of {current.name} was added again with a default"
+            elif not _is_same_or_wider(old.type, new.type):
+                yield f"the column {old.standard_name} of {current.name} has changed from {old.type} to {new.type}"
+            elif not _has_same_rules(old.source_type, new.source_type):
+                shown = split_database_collation(new.source_type)[0] or str(new.type).lower()
+                yield f"the column {old.standard_name} of {current.name} has changed to the type {shown}"
+
+
+def _is_same_or_wider(old: SqlType, new: SqlType) -> bool:
+    """A view reports the values that do not fit its type, so it can continue with another range of the same numbers."""
+    if isinstance(old, DecimalType) and isinstance(new, DecimalType):
+        return old.scale == new.scale
+    return old == new or {old, new} == {INTEGER, BIGINT}
+
+
+def _has_same_rules(old: str | None, new: str | None) -> bool:
+    """A new label of an enum changes nothing for the existing ones. The order of a set depends on the positions of its members."""
+    old, new = split_database_collation(old)[0], split_database_collation(new)[0]
+    if old is None or new is None:
+        return old == new
+    before, after = parse_source_type(old), parse_source_type(new)
+    kept = after.labels[: len(before.labels)] if before.name == "mysql set" else [label for label in after.labels if label in before.labels]
+    return before == after._replace(labels=tuple(kept))

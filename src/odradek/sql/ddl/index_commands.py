@@ -1,0 +1,68 @@
+"""Plans CREATE INDEX and DROP INDEX. Each server then builds the index from the rows that it stores."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from itertools import count
+from typing import Final
+
+from odradek.sql.binder.names import matching
+from odradek.sql.catalog.catalog import Catalog, Index
+from odradek.sql.catalog.model import Source
+from odradek.sql.ddl.command import Command, command_id
+from odradek.sql.errors import LimitExceeded, SqlError, nearest
+from odradek.sql.syntax.statements import CreateIndex, DropIndex
+from odradek.sql.views.indexes import is_indexable
+
+INDEXES_PER_VIEW_MAX: Final = 16
+
+
+def create_index(statement: CreateIndex, catalog: Catalog) -> Command:
+    if (noun := catalog.noun(statement.view)) not in (None, "materialized view"):
+        hint = "Create a materialized view that selects from it, and index that."
+        raise SqlError(f"Cannot index the {noun} {statement.view}: only a materialized view can have an index.", hint=hint)
+    view = catalog.source(statement.view, statement.position)
+    columns = tuple(dict.fromkeys(_column(name, view) for name in statement.columns))
+    unnamed = Index("", view.name, columns, statement.is_unique)
+    index = replace(unnamed, name=statement.name or _default_name(unnamed, catalog))
+    identifier = command_id("index", index.name, "create")
+    if (existing := catalog.indexes.get(index.name)) is not None:
+        message = f"The index {index.name} already exists."
+        if existing != index and not statement.if_not_exists:
+            raise SqlError(message, statement.position, "Drop it first, or choose another name.")
+        return Command(catalog, identifier, message, message)
+    if index.is_unique and not {one.name for one in view.schema.keys} <= set(columns):
+        message = f"A view cannot reject rows, so a unique index must include the key of {view.name}."
+        raise SqlError(message, statement.position, f"Omit UNIQUE. DESCRIBE {view.name} shows the key, if it has one.")
+    if len(catalog.indexes_of(view.name)) >= INDEXES_PER_VIEW_MAX:
+        raise LimitExceeded(f"A view can have at most {INDEXES_PER_VIEW_MAX} indexes.", hint="SHOW INDEXES lists them.")
+    return Command(
+        replace(catalog, indexes={**catalog.indexes, index.name: index}), identifier, f"Created index {index.name}", indexed=view.name
+    )
+
+
+def drop_index(statement: DropIndex, catalog: Catalog) -> Command:
+    name, identifier = statement.name, command_id("index", statement.name, "drop")
+    if name not in catalog.indexes:
+        message = f"The index {name} does not exist."
+        if not statement.if_exists:
+            raise SqlError(message, statement.position, nearest(name, catalog.indexes))
+        return Command(catalog, identifier, message, message)
+    others = {other: index for other, index in catalog.indexes.items() if other != name}
+    return Command(replace(catalog, indexes=others), identifier, f"Dropped index {name}")
+
+
+def _column(name: str, view: Source) -> str:
+    types = {one.name: one.type for one in view.visible_columns}
+    if len(found := matching(name, types)) != 1:
+        raise SqlError(f"The view {view.name} has no column {name}.", hint=nearest(name, types))
+    if not is_indexable(types[found[0]]):
+        hint = "Select a number, text or time from it in the view, and index that column."
+        raise SqlError(f"Cannot index the column {name} of type {types[found[0]]}.", hint=hint)
+    return found[0]
+
+
+def _default_name(index: Index, catalog: Catalog) -> str:
+    """PostgreSQL's name. An equal index keeps it, so that a file can be applied again."""
+    names = (f"{index.view}_{'_'.join(index.columns)}_IDX{number or ''}".upper() for number in count())
+    return next(name for name in names if catalog.indexes.get(name) in (None, replace(index, name=name)))

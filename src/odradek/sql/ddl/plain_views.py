@@ -1,0 +1,62 @@
+"""Plans CREATE VIEW. A plain view is a stored query, and has no topic and no state."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Final
+
+from odradek.sql.catalog.catalog import Catalog, PlainView
+from odradek.sql.ddl.command import Command, command_id
+from odradek.sql.ddl.time_literals import texts_with_offsets, with_texts
+from odradek.sql.ddl.view_sources import ViewSources
+from odradek.sql.errors import SqlError
+from odradek.sql.planner.environment import Facts
+from odradek.sql.syntax.parser import parse_type
+from odradek.sql.syntax.queries import Query
+from odradek.sql.syntax.statements import CreatePlainView
+from odradek.sql.types.schema import Column
+from odradek.sql.types.sql_types import backquoted
+from odradek.sql.views.planning import result_columns
+
+_COLUMNS: Final = "plan/columns"
+_TEXTS: Final = "plan/literals"
+
+
+def create_plain_view(statement: CreatePlainView, catalog: Catalog, facts: Facts) -> Command:
+    name, identifier = statement.name, command_id("view", statement.name, "create")
+    sources = ViewSources(catalog, facts)
+
+    def check(query: Query) -> tuple[Column, ...]:
+        return result_columns(sources.expand(query), sources.find, facts.functions)
+
+    if _COLUMNS not in facts.recorded:
+        texts = facts.recorded[_TEXTS] = texts_with_offsets(statement.query, check, facts.dialect)
+        facts.recorded[_COLUMNS] = [[one.name, str(one.type), one.label] for one in check(with_texts(statement.query, texts))]
+    query = sources.pin(with_texts(statement.query, facts.recorded.get(_TEXTS, {})))
+    columns = tuple(Column(column, parse_type(text), label=label) for column, text, label in facts.recorded[_COLUMNS])
+    view = PlainView(name, query, columns, tuple(sorted(sources.topics)), facts.dialect)
+    if (old := catalog.plain_views.get(name)) is not None:
+        is_same = not old.problem and old.query == view.query and old.dialect.is_standard == view.dialect.is_standard
+        # With OR REPLACE, `*` gets the columns that the sources have now.
+        if is_same and not facts.is_replay and (old.columns == columns or not statement.or_replace):
+            message = f"View {backquoted(name)} is unchanged."
+            return Command(catalog, identifier, message, message)
+        if not statement.or_replace:
+            raise SqlError(f"The view {name} already exists.", statement.position, "Use CREATE OR REPLACE VIEW.")
+        catalog.check_acyclic(name, sources.names)
+        if not facts.is_replay:
+            _check_dependents(old, view, catalog)
+    parents = {**catalog.parents, name: tuple(sorted(sources.names))}
+    return Command(replace(catalog, plain_views={**catalog.plain_views, name: view}, parents=parents), identifier, f"Created view {name}")
+
+
+def _check_dependents(old: PlainView, new: PlainView, catalog: Catalog) -> None:
+    dependents = catalog.downstream(old.name)
+    hint = "Create it under another name, and replace the views that read it. Or use DROP VIEW ... CASCADE."
+    if materialized := [name for name in dependents if name not in catalog.plain_views]:
+        message = f"Cannot replace the view {old.name}: the state of {', '.join(materialized)} was computed with its current query."
+        raise SqlError(message, hint=hint)
+    if dependents and new.dialect.is_standard != old.dialect.is_standard:
+        raise SqlError(f"The view {old.name} must keep its dialect, because {', '.join(dependents)} reads it.", hint=hint)
+    if dependents and new.columns[: len(old.columns)] != old.columns:
+        raise SqlError(f"The view {old.name} can only gain columns at its end, because {', '.join(dependents)} reads it.", hint=hint)

@@ -1,0 +1,64 @@
+"""Lets a table of CREATE TABLE AS keep the source types of its query's columns. A comment in its stored statement lists them."""
+
+from __future__ import annotations
+
+import json
+import re
+from dataclasses import replace
+from itertools import chain, repeat
+from typing import Final
+
+import msgspec
+
+from odradek.changes.source_types import parse_source_type, split_database_collation
+from odradek.sql.catalog.catalog import Catalog
+from odradek.sql.catalog.model import CREATE_PLAIN_TABLE, Source
+from odradek.sql.ddl.view_sources import ViewSources
+from odradek.sql.errors import SqlError
+from odradek.sql.planner.environment import Environment, Facts
+from odradek.sql.source_types.queries import adapt_query
+from odradek.sql.syntax.queries import Query
+from odradek.sql.types.schema import Schema
+
+_COMMENT: Final = re.compile(re.escape(CREATE_PLAIN_TABLE) + r"(?: /\*[^*]*\*/)? /\* source types ([^*]*) \*/")
+# The source would store any text of these types unchanged.
+_FREE_TEXT: Final = ("text", "nondeterministic text", "citext", "mysql text")
+
+
+def types_comment(query: Query, catalog: Catalog, environment: Environment) -> str:
+    """Return the text that follows CREATE_PLAIN_TABLE and at most one other comment. Raises SqlError."""
+    facts = Facts(environment)
+    sources = ViewSources(catalog, facts)
+    expanded = sources.expand(query)
+    sources.pin(expanded)
+    declared = [catalog.sources[name] for name in sources.names if name in catalog.sources]
+    if not any(column.source_type for source in declared for column in source.schema.columns):
+        return ""
+    types = adapt_query(expanded, sources.find, facts.functions).types
+    # The label of an enum could end the comment.
+    text = json.dumps(list(types)).replace("*", r"\u002a")
+    return f" /* source types {text} */" if any(types) else ""
+
+
+def with_stored_types(source: Source) -> Source:
+    """Mark the columns that the comment lists. Raises SqlError."""
+    found = _COMMENT.match(source.statement)
+    if found is None:
+        return source
+    try:
+        types = msgspec.json.decode(found[1], type=list[str | None])
+    except msgspec.DecodeError as error:
+        raise SqlError(f"The comment with the source types of {source.name} is invalid: {error}.") from None
+    pairs = zip(source.schema.columns, chain(types, repeat(None)), strict=False)
+    return replace(source, schema=Schema(tuple(replace(column, source_type=source_type) for column, source_type in pairs)))
+
+
+def check_insertable(source: Source | None) -> None:
+    """Raises SqlError for a table with a source type whose values only its database can validate and normalize."""
+    if source is None or not source.is_plain_table:
+        return
+    for column in source.schema.columns:
+        source_type, _ = split_database_collation(column.source_type)
+        if source_type is not None and parse_source_type(source_type).name not in _FREE_TEXT:
+            message = f"Rows cannot be added to this table, because its column {column.standard_name} has a type of a source database."
+            raise SqlError(message, hint="Cast the column to a standard type, such as text, in CREATE TABLE AS.")

@@ -1,0 +1,228 @@
+"""Plans CREATE MATERIALIZED VIEW: finds its sources, and defines its table and its topic. `sql.views` plans the query itself."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, replace
+from typing import Any
+
+from odradek.sql.catalog.catalog import Catalog, PersistentQuery
+from odradek.sql.catalog.model import PSEUDO_NAMES, Source, ViewInfo
+from odradek.sql.catalog.plan import Shape, Step
+from odradek.sql.ddl.command import Command, NewTopic, command_id, id_part
+from odradek.sql.ddl.database_tables import outdated_columns
+from odradek.sql.ddl.declarations import check_column_names
+from odradek.sql.ddl.replacing import check_input, inherited_sink
+from odradek.sql.ddl.topics import topic_to_create
+from odradek.sql.ddl.view_query import ViewQueryPlan, view_plan_of
+from odradek.sql.ddl.view_sources import ViewSources
+from odradek.sql.dialect import Dialect
+from odradek.sql.errors import SqlError
+from odradek.sql.formats.codecs import QUOTES_DOCUMENTS
+from odradek.sql.formats.spec import FormatSpec
+from odradek.sql.planner.environment import VIEW_PLAN, Facts, TopicInfo
+from odradek.sql.planner.properties import VIEW_PROPERTIES, WithClause, part_name
+from odradek.sql.planner.queries import plan_source_table
+from odradek.sql.syntax.formatting import format_query
+from odradek.sql.syntax.queries import Query
+from odradek.sql.syntax.statements import CreateView
+from odradek.sql.types.schema import Column
+from odradek.sql.types.sql_types import backquoted, is_standard_only
+from odradek.sql.views.plan import ReadStep, TransactionLog, ViewPlan
+from odradek.sql.views.planning import plan_view
+from odradek.sql.views.stored_plan import dump_plan, load_plan
+from odradek.sql.views.transactions.discovery import find_transaction_log
+
+
+@dataclass(frozen=True, eq=False)
+class _Maintain(Step):
+    """Stands for all steps of a view. Its inputs read the declared sources."""
+
+    reads: tuple[Step, ...]
+
+    @property
+    def inputs(self) -> tuple[Step, ...]:
+        return self.reads
+
+
+def create_view(statement: CreateView, text: str, catalog: Catalog, facts: Facts, number: int) -> Command:
+    name, identifier = statement.name, command_id("table", statement.name, "create")
+    if (existing := catalog.sources.get(name)) is not None:
+        message = f"Cannot add materialized view {backquoted(name)}: A {existing.noun} with the same name already exists."
+        if statement.if_not_exists:
+            return Command(catalog, identifier, message, message)
+        if existing.view and statement.or_replace:
+            return _replace_view(statement, text, catalog, facts, number)
+        if existing.view and _is_same(statement, catalog.materializing(name), catalog, facts):
+            return _unchanged(name, catalog)
+        raise SqlError(message, statement.position, "Use CREATE OR REPLACE to change it." if existing.view else None)
+    query, topic = _view_query(statement, text, catalog, facts, number)
+    plan = view_plan_of(query)
+    catalog, message = catalog.with_source(plan.sink, query.parents), f"Created materialized view {name}"
+    return Command(catalog, identifier, message, create_topic=topic, start=query, created=plan.sink, notices=plan.view.notices)
+
+
+def _replace_view(statement: CreateView, text: str, catalog: Catalog, facts: Facts, number: int) -> Command:
+    """Start a replacement, in place of a pending one. The catalog keeps the old view until the engine switches."""
+    name, identifier, pending = statement.name, command_id("table", statement.name, "create"), catalog.replacement(statement.name)
+    # A replay must not depend on this release's comparison.
+    is_new = VIEW_PLAN in facts.recorded
+    if not is_new and _is_same(statement, pending or catalog.materializing(name), catalog, facts):
+        return _unchanged(name, catalog)
+    stop = () if pending is None else (pending.id,)
+    catalog = catalog if pending is None else catalog.without_query(pending.id)
+    if not is_new and (facts.is_replay or _is_same(statement, catalog.materializing(name), catalog, facts)):
+        return Command(catalog, identifier, f"Cancelled the replacement of materialized view {name}", stop=stop)
+    query, topic = _view_query(statement, text, catalog, facts, number)
+    plan = view_plan_of(query)
+    if topic is not None:
+        raise SqlError(f"The view's topic {topic.name} was deleted.", hint="Drop the view and create it again.")
+    if not facts.is_replay:
+        catalog.check_acyclic(name, query.parents)
+        check_input(query, catalog, plan.histories)
+    message = f"Replacing materialized view {name}. REFRESH MATERIALIZED VIEW {name} waits for the switch; TERMINATE {query.id} cancels it."
+    start = replace(query, kind="REPLACEMENT")
+    # The old query is hidden from a user who may only read the view.
+    previous = {one for old in catalog.writers(name) for one in view_plan_of(old).statement.properties}
+    omitted = [one for one in ("CONSISTENCY", "RETENTION") if one in previous and one not in statement.properties]
+    omitted = [name for name in omitted if name != "CONSISTENCY" or not plan.view.transactions]
+    notices = (*plan.view.notices, *(f"The view loses its {one}, because this statement does not set it." for one in omitted))
+    return Command(catalog, identifier, message, start=start, stop=stop, created=plan.sink, notices=notices)
+
+
+def _is_same(statement: CreateView, query: PersistentQuery | None, catalog: Catalog, facts: Facts) -> bool:
+    """Spacing and the case of keywords do not count, but the dialect, the time zone and what each name means do."""
+    if query is None or Dialect.of(query.settings) != facts.dialect:
+        return False
+    if any(outdated_columns(query, catalog)):
+        return False
+    known = view_plan_of(query).statement
+    return known.properties == statement.properties and known.query == ViewSources(catalog, facts).pin(statement.query)
+
+
+def _unchanged(name: str, catalog: Catalog) -> Command:
+    message = f"Materialized view {backquoted(name)} is unchanged."
+    return Command(catalog, "", message, message)
+
+
+def _view_query(statement: CreateView, text: str, catalog: Catalog, facts: Facts, number: int) -> tuple[PersistentQuery, NewTopic | None]:
+    """Return the query that maintains the view, and its topic if that does not exist."""
+    clause, name = WithClause(statement.properties, VIEW_PROPERTIES), statement.name
+    if VIEW_PLAN not in facts.recorded:
+        facts.recorded[VIEW_PLAN] = _new_plan(statement, clause, catalog, facts)
+    view = load_plan(facts.recorded[VIEW_PLAN])
+    if source_types := facts.recorded[VIEW_PLAN].get("source_types"):
+        view = replace(view, columns=tuple(replace(column, source_type=source_types.get(column.name)) for column in view.columns))
+    sources = [catalog.source(one) for one in facts.recorded[VIEW_PLAN]["sources"]]
+    named = ViewSources(catalog, facts)
+    pinned = replace(statement, query=named.pin(statement.query), or_replace=False, if_not_exists=False)
+    # An earlier release could drop a source that only an unused CTE names.
+    parents = tuple(sorted(named.names & {*catalog.plain_views, *(one.name for one in sources)}))
+    sink = _placed(_sink(statement, view, clause, text, facts), view, clause, catalog, number)
+    layout = facts.topic(sink.topic) or TopicInfo(1, max((facts.existing_topic(one).replicas for one in view.topics), default=-1))
+    topic = topic_to_create(sink, clause, facts, layout)
+    if view.transactions and (topic or layout).partitions > 1:
+        hint = "PARTITIONS cannot change, so create another view." if name in catalog.sources else "Its sources can have any number."
+        raise SqlError("A view with CONSISTENCY = 'TRANSACTION' must have one partition.", hint=hint)
+    shape = Shape(sink.schema.values, sink.schema.keys, sink.key_format, None, True)
+    root = _Maintain("View", shape, tuple(plan_source_table(one).root for one in sources))
+    topic_ids = facts.topic_ids([one.topic for one in sources if one.kind == "TABLE"])
+    plan = ViewQueryPlan(
+        root,
+        view.columns,
+        view=view,
+        sink=sink,
+        partitions=(topic or layout).partitions,
+        topic_ids=topic_ids,
+        histories=facts.topic_histories(view.topics),
+        is_forced=clause.choice("FORCE", ("TRUE", "FALSE")) == "TRUE",
+        statement=pinned,
+        source_names=tuple(one.name for one in sources),
+    )
+    return PersistentQuery(f"VIEW_{id_part(name)}_{number}", "VIEW", text, plan.sources, name, plan, parents=parents), topic
+
+
+def _placed(sink: Source, view: ViewPlan, clause: WithClause, catalog: Catalog, number: int) -> Source:
+    """Decide the view's topic. A renamed view keeps its topic, so the next view with its former name needs another."""
+    renamed_topics = {one.topic for one in catalog.sources.values() if one.view and one.view.is_renamed}
+    if (old := catalog.sources.get(sink.name)) is not None:
+        sink = inherited_sink(old, sink, clause)
+    elif "KAFKA_TOPIC" not in clause and sink.topic in renamed_topics:
+        sink = replace(sink, topic=f"{sink.topic}_{number}")
+    if old is not None and sink.topic in view.topics:
+        raise SqlError(f"The view {sink.name} cannot read its own topic, because it would depend on itself.")
+    declared_topics = {source.topic for source in catalog.sources.values() if not source.is_detached}
+    if old is None and (sink.topic in view.topics or sink.topic in declared_topics):
+        raise SqlError(f"A view needs its own topic, but {sink.topic} is in use.", hint="Choose another name, or set KAFKA_TOPIC.")
+    return sink
+
+
+def _new_plan(statement: CreateView, clause: WithClause, catalog: Catalog, facts: Facts) -> dict[str, Any]:
+    """Return the stored plan, with the names of the declared sources. A replay does not call this."""
+    sources = ViewSources(catalog, facts)
+    kept_key = [one.name for one in old.schema.keys] if (old := catalog.sources.get(statement.name)) else []
+    view = plan_view(
+        sources.expand(statement.query), sources.find, facts.functions, retention_ms=clause.duration_ms("RETENTION"), kept_key=kept_key
+    )
+    reads = [step for step in view.steps if isinstance(step, ReadStep)]
+    for step in reads:
+        step.source.definition.check_captured([column.name for column in step.columns])
+    default = _default_consistency(reads, old, clause, facts)
+    view = replace(view, transactions=_transaction_log(view, clause, facts, default))
+    stored = dump_plan(view) | {"sources": list(sources.declared)}
+    if source_types := {column.name: column.source_type for column in view.columns if column.source_type}:
+        stored["source_types"] = source_types
+    return stored
+
+
+def _default_consistency(reads: Sequence[ReadStep], old: Source | None, clause: WithClause, facts: Facts) -> str:
+    """A view of one database source shows whole transactions, unless it has several partitions."""
+    databases = {step.source.definition.database for step in reads}
+    if len(databases) != 1 or None in databases:
+        return "EVENTUAL"
+    existing = None if old is None else facts.topic(old.topic)
+    partitions = existing.partitions if existing else clause.integer("PARTITIONS", 1) or 1
+    return "TRANSACTION" if partitions == 1 else "EVENTUAL"
+
+
+def _transaction_log(view: ViewPlan, clause: WithClause, facts: Facts, default: str) -> TransactionLog | None:
+    stated = clause.choice("CONSISTENCY", ("EVENTUAL", "TRANSACTION"))
+    if (stated or default) == "TRANSACTION":
+        try:
+            return find_transaction_log(view, clause.text("TRANSACTION_TOPIC"), facts)
+        except SqlError as error:
+            if stated is None:
+                error.hint = "A view of a source shows whole transactions, unless you add WITH (CONSISTENCY = 'EVENTUAL') before AS."
+            raise
+    if "TRANSACTION_TOPIC" in clause:
+        raise clause.error("TRANSACTION_TOPIC", "TRANSACTION_TOPIC applies only with CONSISTENCY = 'TRANSACTION'.")
+    return None
+
+
+def _sink(statement: CreateView, view: ViewPlan, clause: WithClause, text: str, facts: Facts) -> Source:
+    def spec(columns: Sequence[Column], is_key: bool) -> FormatSpec:
+        """These formats keep NULL. A key is always a record, because its only column can be NULL too."""
+        name = clause.choice("FORMAT" if "FORMAT" in clause else f"{part_name(is_key)}_FORMAT", ("JSON", "AVRO", "JSON_SR")) or "JSON"
+        quoting = {QUOTES_DOCUMENTS: "true"} if name == "JSON" and any(is_standard_only(one.type) for one in columns) else {}
+        found = FormatSpec(name, {**clause.format_properties(name, is_key, statement.name), **quoting})
+        facts.formats.validate(found, columns, is_key)
+        return found
+
+    check_column_names(view.schema.columns, PSEUDO_NAMES)
+    topic = clause.text("KAFKA_TOPIC") or (facts.setting("ksql.output.topic.name.prefix") or "") + statement.name
+    sink = Source(statement.name, "TABLE", view.schema, topic, spec(view.schema.keys, True), spec(view.columns, False), statement=text)
+    return replace(sink, is_read_only=True, is_derived=True, view=ViewInfo(format_query(statement.query), view.columns))
+
+
+@contextmanager
+def suggesting_view(query: Query, catalog: Catalog, facts: Facts) -> Iterator[None]:
+    """If the block rejects a streaming query that a view supports, add that to the error's hint."""
+    try:
+        yield
+    except SqlError as error:
+        with suppress(SqlError):
+            if query.emit != "FINAL" and not facts.is_replay:
+                plan_view(replace(query, emit=None), ViewSources(catalog, facts).find, facts.functions)
+                error.hint = " ".join(filter(None, [error.hint, "CREATE MATERIALIZED VIEW can keep this query's result up to date."]))
+        raise

@@ -1,0 +1,74 @@
+"""Finds what the query of a plain or materialized view reads. Names resolve in the same order as in an ad hoc query."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from odradek.sql.adhoc.sources import UnknownSource
+from odradek.sql.binder.names import matching
+from odradek.sql.catalog.catalog import Catalog
+from odradek.sql.catalog.model import PSEUDO_NAMES, Source
+from odradek.sql.catalog.references import expand_views, map_references, pinned, plain_view_name, star_columns
+from odradek.sql.ddl.declarations import check_column_names
+from odradek.sql.planner.environment import Facts
+from odradek.sql.rows.source_rows import query_columns
+from odradek.sql.syntax.queries import Query, SourceRef
+from odradek.sql.views.sources import ViewSource, declared, with_wide_decimals
+
+
+class ViewSources:
+    """`declared` collects the sources that `find` has returned. `names` and `topics` collect what `pin` has seen."""
+
+    def __init__(self, catalog: Catalog, facts: Facts) -> None:
+        self.declared: dict[str, Source] = {}
+        self.names: set[str] = set()
+        self.topics: set[str] = set()
+        self._catalog, self._facts = catalog, facts
+
+    def expand(self, query: Query) -> Query:
+        return expand_views(query, self._catalog, self._facts.dialect, self._is_topic)
+
+    def pin(self, query: Query) -> Query:
+        """Fix what each name means. An unknown name stays, and is an error if the query uses it."""
+        return map_references(query, self._pinned)
+
+    def find(self, reference: SourceRef) -> ViewSource:
+        source, is_declared = self._resolve(reference)
+        if not is_declared:
+            check_column_names(source.schema.columns, PSEUDO_NAMES)
+            return replace(declared(source, hidden=PSEUDO_NAMES | {"ROWHEADERS"}), is_declared=False)
+        self.declared[source.name] = source
+        source = with_wide_decimals(source)
+        row_id = [one for one in source.schema.keys if one not in source.visible_columns]
+        return declared(source, (*query_columns(source), *row_id), PSEUDO_NAMES | {one.name for one in row_id})
+
+    def _is_topic(self, name: str) -> bool:
+        return self._facts.inferred_stream(name) is not None
+
+    def _pinned(self, reference: SourceRef) -> SourceRef:
+        if (name := plain_view_name(reference, self._catalog, self._is_topic)) is None:
+            try:
+                source, is_declared = self._resolve(reference)
+            except UnknownSource:
+                return reference
+            self.topics.add(source.topic)
+            if not is_declared:
+                return pinned(reference, source.topic, is_topic=True)
+            name = source.name
+        self.names.add(name)
+        return replace(pinned(reference, name), columns=star_columns(name, self._catalog))
+
+    def _resolve(self, reference: SourceRef) -> tuple[Source, bool]:
+        """Return the source, and whether it is declared."""
+        name, written = reference.name, reference.written or reference.name
+        known = {} if reference.is_topic else self._catalog.sources
+        if reference.schema and reference.full_name in known:
+            return known[reference.full_name], True
+        if reference.schema:
+            name = written = f"{reference.schema}.{written}"
+        stream = None if name in known else self._facts.inferred_stream(written)
+        if stream is not None and not self._catalog.is_view_topic(stream.topic, name):
+            return stream, False
+        if len(names := matching(name, known)) != 1:
+            raise UnknownSource(f"{name} does not exist.", reference.position, self._catalog.suggestion(name))
+        return known[names[0]], True

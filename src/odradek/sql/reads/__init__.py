@@ -1,0 +1,1 @@
+"""Answers a client's SELECT or PRINT."""

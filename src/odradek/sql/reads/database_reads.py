@@ -1,0 +1,338 @@
+"""Lets a query read the tables of a database source only while they equal the database's, directly or through views.
+
+The connector announces a snapshot or a repair in its catalog before it writes the first such event. A query waits for their end, and
+fails if another has started by the time it has read its rows. It also fails if a column that it may use has changed meanwhile.
+A fill, which follows an added, dropped or renamed column, concerns only the reads that may use that column.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from itertools import zip_longest
+from typing import Final, NamedTuple, TypeAlias, final
+
+from odradek.changes.catalog import ROW_KEY, CatalogTable, TableStatus
+from odradek.changes.readability import Action, Reader, Subject, TableReport, Verdict, action_of, decide, table_condition
+from odradek.client.admin.admin_client import wall_clock_ms
+from odradek.sql.binder.names import matching
+from odradek.sql.catalog.databases import DatabaseSource
+from odradek.sql.catalog.model import Source
+from odradek.sql.ddl.database_tables import outdated_columns
+from odradek.sql.ddl.view_query import view_plan_of
+from odradek.sql.errors import SqlError
+from odradek.sql.faults import INCOMPLETE, Finding
+from odradek.sql.reads.used_columns import combined, used_columns
+from odradek.sql.running.persistent import PersistentQueries
+from odradek.sql.server.permissions import Permissions
+from odradek.sql.server.services import Services
+from odradek.sql.server.settings import ALLOW_INCOMPLETE, SqlSettings
+from odradek.sql.server.visibility import reads_all
+from odradek.sql.sources.database_status import snapshot_percent
+from odradek.sql.sources.source_catalogs import SourceCatalog, SourceCatalogs
+from odradek.sql.sources.view_fences import read_columns
+from odradek.sql.syntax.parameters import nodes_of
+from odradek.sql.syntax.queries import Query, SourceRef
+from odradek.web.access.caller import Caller
+
+_POLL_S: Final = 0.05
+_HIDDEN: Final = "A table that feeds the result differs from its database. The owner of the view can see why."
+_ACTIVITIES: Final = {
+    TableStatus.SNAPSHOTTING: "its snapshot has not finished",
+    TableStatus.CATCHING_UP: "its source is catching up after a restart",
+    TableStatus.REPAIRING: "it is being read again, as after a migration",
+}
+
+# For each table, the end offsets with which it last became ready, or None if it is not ready.
+_Readiness: TypeAlias = dict[str, tuple[int, ...] | None]
+
+
+class _Input(NamedTuple):
+    table: Source
+    collection: str
+    database: DatabaseSource
+    # The upper-case names of the columns that are read, or None for all.
+    used: frozenset[str] | None = None
+
+
+class _Lineage(NamedTuple):
+    """The tables that feed one relation, and for each view on the way that a migration has outdated, its topics and the fault."""
+
+    inputs: list[_Input]
+    outdated: list[tuple[tuple[str, ...], str]]
+
+
+@final
+class DatabaseReads:
+    """The methods raise SqlError and ClientError."""
+
+    def __init__(self, services: Services, queries: PersistentQueries, catalogs: SourceCatalogs) -> None:
+        self._services, self._queries, self._catalogs = services, queries, catalogs
+        self._state = services.state
+        self._lineages: dict[str, _Lineage] = {}
+        # By a view's topic, the readiness of its tables when it last caught up.
+        self._caught_up: dict[str, _Readiness] = {}
+
+    async def prepare(self, query: Query, permissions: Permissions, settings: SqlSettings) -> None:
+        """Call this before planning. It declares the latest columns, and waits up to the staleness limit for the tables to be ready."""
+        if not self._services.state.catalog.databases:
+            return
+        written = {node.full_name for node in nodes_of(query) if isinstance(node, SourceRef)}
+        names = self._declared(written, permissions)
+        databases = self._databases(written, names)
+        if not databases:
+            return
+        # A lookup in a view relies on the records that have arrived, so that it needs no request.
+        sources = self._services.state.catalog.sources
+        reads_tables = not names or any("." in name for name in written) or any(sources[name].upstream for name in names)
+        deadline_s = self._services.loop.time() + min(database.staleness_limit_ms for database in databases) / 1_000
+        while True:
+            for catalog in map(self._catalogs.of, databases):
+                if reads_tables or not catalog.is_listed:
+                    await catalog.catch_up()
+                await catalog.declare_tables()
+            names = self._declared(written, permissions)
+            inputs = self._read_inputs(names, query)
+            is_settling = any(action_of(self.verdicts(table)) is Action.WAIT for table in inputs)
+            if not is_settling or settings[ALLOW_INCOMPLETE] or self._services.loop.time() > deadline_s:
+                break
+            await asyncio.sleep(_POLL_S)
+        self._check_declarable(written, permissions)
+        for name in () if is_settling else names:
+            await self._await_view(name, 0 if settings[ALLOW_INCOMPLETE] else deadline_s)
+
+    def inputs(self, query: Query, permissions: Permissions) -> tuple[list[str], list[DatabaseSource]]:
+        """The tables, streams and materialized views that a query names, and the database sources that feed it."""
+        written = {node.full_name for node in nodes_of(query) if isinstance(node, SourceRef)}
+        names = self._declared(written, permissions)
+        return names, self._databases(written, names)
+
+    def _read_inputs(self, names: Sequence[str], query: Query | None) -> list[_Input]:
+        """Each table behind a read, with the columns that its views and the query itself use."""
+        found: dict[str, _Input] = {}
+        of_query, plain_views = None, self._services.state.catalog.plain_views
+        for name in names:
+            for table in self.lineage(name).inputs:
+                used = table.used
+                if table.table.name == name:
+                    if of_query is None:
+                        of_query = {} if query is None else used_columns(query, plain_views, self._table_columns)
+                    used = of_query.get(name.upper())
+                known = found.get(table.table.name)
+                if known is not None:
+                    used = combined(used, known.used)
+                found[table.table.name] = table._replace(used=used)
+        return list(found.values())
+
+    def _table_columns(self, name: str) -> tuple[str, ...] | None:
+        """Those of a source's table, which no CTE can hide because its name has a schema."""
+        sources = self._services.state.catalog.sources
+        tables = [sources[match] for match in matching(name, sources)]
+        if len(tables) != 1 or tables[0].upstream is None:
+            return None
+        return tuple(column.name.upper() for column in tables[0].schema.columns)
+
+    def _declared(self, written: set[str], permissions: Permissions) -> list[str]:
+        catalog = permissions.visible().catalog
+        names = {name for name in written if catalog.noun(name)}
+        for name in written - names:
+            names.update(matching(name, [*catalog.sources, *catalog.plain_views]))
+        return [name for name in catalog.underlying(names) if name in self._services.state.catalog.sources]
+
+    def _databases(self, written: set[str], names: Sequence[str]) -> list[DatabaseSource]:
+        """A name can also be that of a table which is not declared yet."""
+        used = {table.database.name for name in names for table in self.lineage(name).inputs}
+        candidates = (database for database in self._services.state.catalog.databases.values() if not database.is_dropping)
+        return [database for database in candidates if database.name in used or any(map(database.may_have_table, written))]
+
+    def _check_declarable(self, written: set[str], permissions: Permissions) -> None:
+        catalog = self._services.state.catalog
+        missing = {name.upper() for name in written if name not in catalog.sources}
+        for database in catalog.databases.values():
+            for collection, problem in database.problems.items():
+                table = database.tables[collection]
+                name = database.table_name(table.schema, table.table)
+                if name.upper() in missing and reads_all(permissions.caller, [table.topic]):
+                    error = SqlError(f"The table {name} cannot be read: {problem}.")
+                    error.sqlstate = INCOMPLETE
+                    raise error
+
+    async def _await_view(self, name: str, deadline_s: float) -> None:
+        """After a repair, a view is right once it has read the repair's events."""
+        source = self._services.state.catalog.sources.get(name)
+        if source is None or source.view is None or not self.is_catching_up(name):
+            return
+        readiness = self.readiness(self.lineage(name).inputs)
+        if None in readiness.values() or self.lineage(name).outdated:
+            # The read has a fault anyway.
+            return
+        self._queries.demand([name])
+        with suppress(TimeoutError):
+            async with asyncio.timeout_at(max(deadline_s, self._services.loop.time() + 1)):
+                await self._queries.catch_up([name])
+            runners = [self._queries.runners.get(deployment.query.id) for deployment in self._queries.upstream([name])]
+            if all(runner is not None and runner.is_active for runner in runners):
+                self._caught_up[source.topic] = readiness
+
+    def is_catching_up(self, name: str) -> bool:
+        source, inputs = self._services.state.catalog.sources.get(name), self.lineage(name).inputs
+        return bool(source and source.view and inputs and self._caught_up.get(source.topic) != self.readiness(inputs))
+
+    def lineage(self, name: str) -> _Lineage:
+        if self._state is not self._services.state:
+            self._state, self._lineages = self._services.state, {}
+            topics = {source.topic for source in self._state.catalog.sources.values()}
+            self._caught_up = {topic: readiness for topic, readiness in self._caught_up.items() if topic in topics}
+        if name not in self._lineages:
+            self._lineages[name] = self._new_lineage(name)
+        return self._lineages[name]
+
+    def _new_lineage(self, name: str) -> _Lineage:
+        catalog = self._state.catalog
+        queries = [deployment.query for deployment in self._queries.upstream([name]) if deployment.query.kind == "VIEW"]
+        names = dict.fromkeys([name, *(read for query in queries for read in query.sources)])
+        tables = [catalog.sources[read] for read in names if read in catalog.sources]
+        inputs = []
+        for table in tables:
+            if table.upstream is not None:
+                used = frozenset(column for query in queries for column in read_columns(view_plan_of(query).view, table.topic))
+                inputs.append(
+                    _Input(table, table.upstream.collection, catalog.databases[table.upstream.database], used if queries else None)
+                )
+        outdated = []
+        for query in queries:
+            for cause in dict.fromkeys(outdated_columns(query, catalog)):
+                remedy = f"Drop it and create it again or, if its key stays the same, run CREATE OR REPLACE MATERIALIZED VIEW {query.sink}."
+                outdated.append((query.plan.topics, f"The view {query.sink} no longer follows its database: {cause}. {remedy}"))
+        return _Lineage(inputs, outdated)
+
+    def catalog_of(self, table: _Input) -> SourceCatalog:
+        return self._catalogs.of(table.database)
+
+    def described(self, table: _Input) -> CatalogTable | None:
+        return self.catalog_of(table).table(table.collection)
+
+    def verdicts(self, table: _Input) -> list[Verdict]:
+        described = self.described(table)
+        report = TableReport(table.table.topic, table_condition(described, table.used), _explanation(table, described))
+        return decide(report, self.catalog_of(table).report, Reader(table.database.staleness_limit_ms), wall_clock_ms())
+
+    def readiness(self, inputs: Sequence[_Input]) -> _Readiness:
+        found: _Readiness = {}
+        for table in inputs:
+            described = self.described(table)
+            found[table.table.name] = None if described is None else described.offsets_for(table.used)
+        return found
+
+    async def with_recreated_topics(self, inputs: Sequence[_Input]) -> list[_Input]:
+        """The ready tables whose topic is not the one that their source has filled."""
+        if not inputs:
+            return []
+        topic_ids = await self._services.cluster.topic_ids(table.table.topic for table in inputs)
+        recreated = []
+        for table in inputs:
+            described = self.described(table)
+            if described is None or described.offsets_for(table.used) is None or not described.topic_id:
+                continue
+            if topic_ids.get(described.topic, described.topic_id) != described.topic_id:
+                recreated.append(table)
+        return recreated
+
+    def evidence(self, name: str) -> list[object]:
+        """What the findings about a view derive from, other than the SQL catalog."""
+        return [(self.catalog_of(table).problem, self.described(table)) for table in self.lineage(name).inputs]
+
+    def watch(self, names: Sequence[str], caller: Caller, query: Query | None) -> TableWatch | None:
+        """Call this when a read starts. Returns None if it does not depend on a database source."""
+        if not self._services.state.catalog.databases:
+            return None
+        fed = [name for name in dict.fromkeys(names) if self.lineage(name).inputs]
+        return TableWatch(self, fed, self._read_inputs(fed, query), caller) if fed else None
+
+
+@final
+class TableWatch:
+    """Compares the tables of one read with their state at its start."""
+
+    def __init__(self, reads: DatabaseReads, names: Sequence[str], inputs: Sequence[_Input], caller: Caller) -> None:
+        self._reads, self._names, self._inputs, self._caller = reads, names, inputs, caller
+        self._at_start = reads.readiness(self._inputs)
+        self._behind = [name for name in names if reads.is_catching_up(name)]
+
+    async def findings(self, *, is_push: bool) -> list[Finding]:
+        """A push query continues through a repair, whose changes it receives. Raises ClientError."""
+        read_directly = [table for table in self._inputs if table.table.name in self._names]
+        for catalog in {self._reads.catalog_of(table) for table in read_directly}:
+            await catalog.catch_up()
+        # A view notices this itself.
+        recreated = await self._reads.with_recreated_topics(read_directly)
+        found = []
+        for topics, text, is_temporary in self._faults(recreated):
+            is_shown = reads_all(self._caller, topics)
+            found.append(Finding(text if is_shown else _HIDDEN, None if is_push and is_temporary else INCOMPLETE))
+        if not found and not is_push:
+            remedy = "has not caught up since its tables were last read in full. Run REFRESH MATERIALIZED VIEW"
+            found = [Finding(f"The view {name} {remedy} {name}.", INCOMPLETE) for name in self._behind]
+        return found
+
+    def _faults(self, recreated: Sequence[_Input]) -> Iterator[tuple[Sequence[str], str, bool]]:
+        """Yield the topics that each fault reveals, its text, and whether it ends without an operator."""
+        lineages = [self._reads.lineage(name) for name in self._names]
+        for lineage in lineages:
+            yield from ((topics, text, False) for topics, text in lineage.outdated)
+        current = {table.table.name: table.table for lineage in lineages for table in lineage.inputs}
+        for table in self._inputs:
+            name, topics, described = table.table.name, [table.table.topic], self._reads.described(table)
+            status = f"DESCRIBE SOURCE {table.database.name} shows its state."
+            upstream = current[name].upstream if name in current else None
+            # `source_health` reports the staleness.
+            verdicts = [verdict for verdict in self._reads.verdicts(table) if verdict.subject is Subject.TABLE]
+            if upstream is not None and upstream.problem:
+                yield topics, f"{name} cannot be read: {upstream.problem}. Replace or drop the views that use it.", False
+            elif problem := self._reads.catalog_of(table).problem:
+                yield topics, f"The state of {name} is unknown: {problem}.", False
+            elif verdicts or described is None:
+                yield from ((topics, verdict.text, verdict.action is Action.WAIT) for verdict in verdicts)
+            elif table in recreated:
+                yield topics, f"{name} is not complete: its topic was recreated, and its source has yet to fill it again. {status}", True
+            elif described.offsets_for(table.used) != self._at_start[name]:
+                yield topics, f"{name} was read again during this query, as after a migration. Run the query again.", True
+            elif name in self._names and _uses_any(table, _changed_columns(table, described)):
+                yield topics, f"The columns of {name} have changed during this query. Run the query again.", True
+
+
+def _uses_any(table: _Input, columns: set[str]) -> bool:
+    return bool(columns) if table.used is None else not table.used.isdisjoint(columns)
+
+
+def _explanation(table: _Input, described: CatalogTable | None) -> str:
+    """Why the table is not ready, if so."""
+    name = table.table.name
+    status = f"DESCRIBE SOURCE {table.database.name} shows its state."
+    if described is None:
+        return f"The state of {name} is unknown, because its source has not listed it. {status}"
+    if described.status is TableStatus.READY:
+        return ""
+    if described.is_settling:
+        percent = snapshot_percent([described])
+        progress = "" if percent is None else f" ({percent}%)"
+        return f"{name} is not complete yet: {_ACTIVITIES[described.status]}{progress}. {status}"
+    return f"{name} differs from its database: {(described.problem or 'the table was dropped').rstrip('.;')}."
+
+
+def _changed_columns(table: _Input, described: CatalogTable) -> set[str]:
+    """The upper-case names of the columns that were added, dropped, renamed or moved.
+
+    Adding a nullable column needs no repair, so `SELECT *` could return later rows without it.
+    """
+    declared = table.database.tables.get(table.collection)
+    if declared is None:
+        return set()
+    before = [(column.name, column.field) for column in declared.columns if column.field != ROW_KEY]
+    after = [(column.name, column.field) for column in described.columns]
+    changed: set[str] = set()
+    for (old_name, old_field), (new_name, new_field) in zip_longest(before, after, fillvalue=("", "")):
+        if old_name != new_name:
+            changed.update(name.upper() for name in (old_name, old_field, new_name, new_field))
+    return changed

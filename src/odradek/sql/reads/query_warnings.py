@@ -1,0 +1,217 @@
+"""Collects why the results of persistent queries may be incomplete, for everything that shows or describes those results."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Collection, Sequence
+from contextlib import suppress
+from typing import Final, final
+
+from odradek.changes.readability import Action, Verdict, action_of
+from odradek.client import ClientError
+from odradek.sql.faults import INCOMPLETE, Finding
+from odradek.sql.running.persistent import PersistentQueries
+from odradek.sql.server.processing_log import is_failed_expression, is_failure
+from odradek.sql.server.services import Services
+from odradek.sql.server.state import Deployment
+from odradek.sql.server.visibility import reads_all, sees_query
+from odradek.sql.sources.source_health import Origin, SourceHealth, finding_of
+from odradek.sql.sqlstates import sqlstate_of_text
+from odradek.web.access.caller import Caller
+
+# Warnings that need a request or a snapshot of the tasks can be this old, so that they cost a lookup by key nothing.
+_AGE_S_MAX: Final = 1.0
+# How long a read waits for a view that is over its staleness limit.
+_STALE_WAIT_S: Final = 10.0
+_HIDDEN: Final = "The result may be incomplete or outdated: a query that feeds it {}. Its owner sees the reason in SHOW QUERIES."
+_HIDDEN_SOURCE: Final = "The result may be incomplete or outdated: a topic that feeds it is behind its database. Ask the owner of the view."
+_PAUSED: Final = "the view is paused, so its rows may be outdated."
+
+
+@final
+class QueryWarnings:
+    def __init__(self, services: Services, queries: PersistentQueries) -> None:
+        self._services = services
+        self._queries = queries
+        self._now_s = asyncio.get_running_loop().time
+        self._state = services.state
+        self._feeders: dict[str, list[str]] = {}
+        self._origins: dict[str, list[Origin]] = {}
+        self._due_s: dict[str, float] = {}
+        self._health = SourceHealth(services.cluster, queries.catalogs)
+
+    async def refresh(self, sources: Sequence[str], *, force: bool = False) -> None:
+        """Call this before `of_sources` and `faults`."""
+        for query_id in self._feeding(sources):
+            if force or self._now_s() >= self._due_s.get(query_id, 0):
+                self._due_s[query_id] = self._now_s() + _AGE_S_MAX
+                await self.of_query(query_id)
+
+    async def await_stale_views(self, sources: Sequence[str]) -> None:
+        """Check a view that seems too stale again. Its last check may only be old, as after an outage of its source."""
+        if not self._services.state.catalog.databases:
+            return
+        await self._health.refresh([origin for origin in self._origins_of(sources) if origin.upstream is not None])
+        if action_of(self._view_verdicts(sources)) is Action.WAIT:
+            with suppress(ClientError, TimeoutError):
+                async with asyncio.timeout(_STALE_WAIT_S):
+                    await self._queries.catch_up(sources)
+
+    def _view_verdicts(self, sources: Sequence[str]) -> list[Verdict]:
+        verdicts: list[Verdict] = []
+        if not self._services.state.catalog.databases:
+            return verdicts
+        for runner in map(self._queries.runners.get, self._feeding(sources)):
+            if runner is None or runner.view is None:
+                continue
+            view = runner.view
+            name = f"The view {view.name}" if view.name in sources else "A view that feeds the result"
+            for origin in self._origins_of((view.name,)):
+                complete_ms = None if origin.upstream is None else view.has_commits_until_ms(origin.upstream.database)
+                if complete_ms is not None:
+                    verdicts += self._health.view_verdicts(origin, name, complete_ms)
+        return verdicts
+
+    def evidence(self, source: str) -> list[object] | None:
+        """What the findings about a source derive from, other than the catalog. None if a read has to wait for some of it."""
+        found: list[object] = [self._health.findings(origin) for origin in self._origins_of((source,))]
+        found += self._view_verdicts((source,))
+        for query_id in self._feeding((source,)):
+            runner, due_s = self._queries.runners.get(query_id), self._due_s.get(query_id, 0)
+            if runner is None or runner.running is None or runner.has_failed or runner.denial or runner.warnings or self._now_s() >= due_s:
+                return None
+            found += (due_s, runner.running.instance, self._services.processing_log.examples(query_id))
+            if runner.view is not None:
+                counts = {}
+                for worker in runner.running.instance.loop_workers():
+                    counts.update(worker.offset_values())
+                if not runner.view.is_local(counts):
+                    return None
+                found.append(counts)
+        return found
+
+    def staleness_limit_ms(self, sources: Sequence[str]) -> int | None:
+        """The shortest limit of the tables behind these sources."""
+        return min(
+            (origin.staleness_limit_ms for origin in self._origins_of(sources) if origin.staleness_limit_ms is not None), default=None
+        )
+
+    async def of_origins(self, sources: Sequence[str], topics: Collection[str], caller: Caller, *, force: bool = False) -> list[Finding]:
+        """What the connectors behind these sources report. `topics` may add some that are read without a declaration."""
+        origins = self._origins_of(sources)
+        if topics:
+            declared = {self._state.catalog.sources[name].topic for name in sources if name in self._state.catalog.sources}
+            origins = [*origins, *(Origin(topic) for topic in topics if topic not in declared)]
+        await self._health.refresh(origins, force=force)
+        found = []
+        for origin in origins:
+            for finding in self._health.findings(origin):
+                is_hidden = caller.has_acls and not reads_all(caller, [origin.topic])
+                found.append(finding._replace(text=_HIDDEN_SOURCE) if is_hidden else finding)
+        found += map(finding_of, self._view_verdicts(sources))
+        return list(dict.fromkeys(found))
+
+    async def captured_without_barrier(self, sources: Sequence[str], topics: Collection[str]) -> list[str]:
+        """The topics behind a query that are known to have a database's changes, other than the tables of database sources."""
+        catalog = self._services.state.catalog
+        names = [*sources, *(read for deployment in self._queries.upstream(sources) for read in deployment.query.sources)]
+        inputs = [catalog.sources[name] for name in names if name in catalog.sources]
+        by_hand = [source for source in inputs if not (source.upstream or source.is_derived or source.view)]
+        if captured := [source.topic for source in by_hand if source.value_format.is_debezium]:
+            return captured
+        undeclared = {*topics, *(topic for deployment in self._queries.upstream(sources) for topic in deployment.query.plan.topics)}
+        undeclared -= {source.topic for source in inputs}
+        undeclared -= {database.transaction_topic for database in catalog.databases.values()}
+        origins = [Origin(topic) for topic in sorted(undeclared.union(source.topic for source in by_hand))]
+        await self._health.refresh(origins)
+        of_databases = {topic for database in catalog.databases.values() for topic in database.table_topics}
+        return [origin.topic for origin in origins if origin.topic in of_databases or self._health.has_source(origin)]
+
+    async def faults(self, sources: Sequence[str], caller: Caller) -> list[Finding]:
+        """The faults of all queries that feed these sources, directly or not."""
+        found = []
+        for query_id in self._feeding(sources):
+            if (runner := self._queries.runners.get(query_id)) is None:
+                continue
+            faults = await runner.faults()
+            # A view counts its failures, so that they can end. Any other query has lost those rows for good.
+            if faults or runner.view is None:
+                for example in filter(is_failure, self._services.processing_log.examples(query_id)):
+                    faults.append(Finding(example, INCOMPLETE if runner.view else sqlstate_of_text(example) or INCOMPLETE))
+            if faults and not _sees_details(caller, runner.deployment):
+                found.append(Finding(_HIDDEN.format("has errors"), INCOMPLETE))
+            else:
+                found += [fault._replace(text=f"{query_id}: {fault.text}") for fault in faults]
+        return found
+
+    async def of_query(self, query_id: str) -> list[str]:
+        await self._services.processing_log.read_recent()
+        if (runner := self._queries.runners.get(query_id)) is not None:
+            await runner.update_warnings()
+        return self._known(query_id)
+
+    def of_sources(self, sources: Sequence[str], caller: Caller) -> list[str]:
+        """The warnings and errors of all queries that feed these sources, directly or not."""
+        found = []
+        for query_id in self._feeding(sources):
+            runner, own = self._queries.runners.get(query_id), [f"{query_id}: {one}" for one in self._known(query_id)]
+            if runner is not None and runner.has_failed:
+                own.insert(0, f"The result may be outdated: {query_id} failed: {runner.errors[-1]['errorMessage']}")
+            if own and caller.has_acls:
+                deployment = self._state.deployments[query_id]
+                is_visible = sees_query(caller, deployment)
+                if not _sees_details(caller, deployment):
+                    hidden = _HIDDEN.format("has warnings" if runner and runner.is_active else "is not running")
+                    own = [f"{query_id}: {runner.denial}" if is_visible and runner and runner.denial else hidden]
+            found += own
+        return found
+
+    def _known(self, query_id: str) -> list[str]:
+        state = self._services.state
+        deployment = state.deployments.get(query_id)
+        if deployment is None or (replacement := state.replacements.get(deployment.query.sink)) is None:
+            return self._of_runner(query_id)
+        problem = self._queries.replacement_problem(replacement)
+        if deployment is replacement:
+            return [f"the replacement cannot finish: {problem}"] if problem else []
+        progress = "cannot finish. SHOW VIEWS has the reason" if problem else "has not caught up yet"
+        return [f"these are the rows of the view's previous query, because its replacement {progress}.", *self._of_runner(query_id)]
+
+    def _of_runner(self, query_id: str) -> list[str]:
+        runner = self._queries.runners.get(query_id)
+        if runner is not None and runner.denial is not None:
+            return [runner.denial]
+        if runner is not None and runner.view is not None:
+            # A view counts its failures itself, so their examples end when the rows are corrected.
+            examples = self._services.processing_log.examples(query_id, with_failures=bool(runner.view.problems))
+            if not runner.view.has_failed_expressions:
+                examples = [one for one in examples if not is_failed_expression(one)]
+            return [_PAUSED] * (runner.status == "PAUSED") + runner.warnings + examples
+        return [*(() if runner is None else runner.warnings), *self._services.processing_log.examples(query_id)]
+
+    def _follow_state(self) -> None:
+        if self._state is not self._services.state:
+            self._state, self._feeders, self._origins, self._due_s = self._services.state, {}, {}, {}
+
+    def _origins_of(self, sources: Sequence[str]) -> list[Origin]:
+        self._follow_state()
+        declared = self._state.catalog.sources
+        for name in sources:
+            if name in declared and name not in self._origins:
+                names = [name, *(read for deployment in self._queries.upstream([name]) for read in deployment.query.sources)]
+                inputs = [declared[read] for read in names if read in declared]
+                self._origins[name] = [Origin.of(source) for source in inputs if not (source.is_derived or source.view)]
+        return [origin for name in sources for origin in self._origins.get(name, ())]
+
+    def _feeding(self, sources: Sequence[str]) -> list[str]:
+        self._follow_state()
+        if len(sources) != 1:
+            return [one.query.id for one in self._queries.upstream(sources)]
+        if sources[0] not in self._feeders:
+            self._feeders[sources[0]] = [one.query.id for one in self._queries.upstream(sources)]
+        return self._feeders[sources[0]]
+
+
+def _sees_details(caller: Caller, deployment: Deployment) -> bool:
+    """Warnings and errors quote the records of the query's sources."""
+    return not caller.has_acls or (sees_query(caller, deployment) and reads_all(caller, deployment.query.plan.topics))

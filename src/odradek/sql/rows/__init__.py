@@ -1,0 +1,1 @@
+"""Decodes the records of a stream or table, and change events, into rows."""

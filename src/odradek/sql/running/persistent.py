@@ -1,0 +1,382 @@
+"""Keeps the running persistent queries equal to the replayed state, and removes what terminated queries leave behind."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import shutil
+from collections.abc import Collection, Coroutine, Iterable
+from contextlib import suppress
+from functools import partial
+from typing import Any, Final, TypeVar, final
+
+from odradek.base.error_codes import ErrorCode
+from odradek.base.errors import OdradekError
+from odradek.sql.errors import SqlError
+from odradek.sql.planner.preloading import awaited_tables
+from odradek.sql.running.freshness import Freshness
+from odradek.sql.running.garbage_collection import collect_garbage
+from odradek.sql.running.index_builder import build_indexes
+from odradek.sql.running.peers import Peers
+from odradek.sql.running.replacement import Replacement
+from odradek.sql.running.runner import QueryRunner
+from odradek.sql.running.visible_commits import await_visible_commits
+from odradek.sql.server.cluster import ignoring
+from odradek.sql.server.permissions import Permissions
+from odradek.sql.server.services import Services
+from odradek.sql.server.state import Deployment
+from odradek.sql.sources.source_catalogs import SourceCatalogs
+from odradek.streams.runtime.state_directory import application_directory
+from odradek.streams.runtime.status import State as InstanceState
+from odradek.streams.runtime.worker import Worker
+from odradek.streams.settings import StreamsSettings
+
+log = logging.getLogger("odradek.sql")
+
+T = TypeVar("T")
+
+_INTERNAL_SUFFIXES: Final = ("-changelog", "-repartition", "-subscription-registration-topic", "-subscription-response-topic")
+# The other servers must leave a terminated query's group before its topics go. A dead member expires after `session.timeout.ms`.
+_CLEANUP_S: Final = 120.0
+_POLL_S: Final = 0.05
+# A long wait, such as that for a backfill, polls after this share of its time so far.
+_POLL_SHARE: Final = 0.05
+_URGENT_POLLS_S: Final = (0.005,) * 6 + (0.01,) * 6 + (0.02,) * 6
+_COLLECTION_DELAY_S: Final = 5.0
+_INDEX_CHECK_S: Final = 1.0
+# How often a server checks that a view keeps up, and how often it polls during that check.
+_VIEW_CHECK_S: Final = 10.0
+_VIEW_POLL_S: Final = 0.5
+# A wait for other queries starts again after this time, because they may have been paused, replaced or terminated.
+_PRELOAD_ROUND_S: Final = 30.0
+
+
+@final
+class PersistentQueries:
+    """A server runs all queries. An embedded engine, which has no `peers`, runs those that `demand` names unless `runs_all` is set."""
+
+    def __init__(self, services: Services, catalogs: SourceCatalogs, peers: Peers | None, *, runs_all: bool) -> None:
+        self.runners: dict[str, QueryRunner] = {}
+        self.freshness = Freshness(services, catalogs, self.runners)
+        self._services = services
+        self.catalogs = catalogs
+        self._peers = peers
+        self._endpoint = None if peers is None else peers.endpoint
+        self._runs_all = runs_all
+        self._replacements: dict[str, tuple[Replacement, asyncio.Task[None]]] = {}
+        # When each replacement stopped for its switch. It had just caught up, so its next runner has no backfill.
+        self._switch_starts_s: dict[str, float] = {}
+        self._demanded: set[str] = set()
+        self._is_open = False
+        self._cleaned: set[str] = set()
+        self._collection: asyncio.TimerHandle | None = None
+        # The latest task of each application id. It starts with waiting for its predecessor.
+        self._tasks: dict[str, asyncio.Task[None]] = {}
+
+    async def start(self) -> None:
+        """Call this after the first replay, so that queries that were terminated long ago do not run."""
+        services = self._services
+        self._cleaned = set(services.state.retired)
+        if services.state.retired and self._endpoint is not None:
+            names = [*await services.cluster.topic_names(), *(one.group_id for one in await services.cluster.admin.list_groups())]
+            self._cleaned = {
+                one for one in self._cleaned if not any(name.startswith(one) for name in names) and not self._directory(one).exists()
+            }
+        self._is_open = True
+        self.reconcile()
+
+    async def close(self) -> None:
+        """Stop the queries. The next start of a server resumes an unfinished cleanup."""
+        self._is_open = False
+        for application_id, task in self._tasks.items():
+            if application_id in self._cleaned and self._endpoint is not None:
+                task.cancel()
+        for runner in self.runners.values():
+            runner.stop()
+        self._reconcile_replacements(())
+        await asyncio.gather(*self._tasks.values(), return_exceptions=True)
+        self.runners.clear()
+        if self._collection is not None:
+            self._collection.cancel()
+
+    def reconcile(self) -> None:
+        if not self._is_open:
+            return
+        state = self._services.state
+        is_healthy = self._services.failure is None
+        wanted = {name: one for name, one in state.deployments.items() if is_healthy and (self._runs_all or name in self._demanded)}
+        self._reconcile_replacements([name for name, one in wanted.items() if one.phase != "LIVE"])
+        starts_s, now_s = self._switch_starts_s, asyncio.get_running_loop().time()
+        switching = [name for name, one in wanted.items() if one.phase == "SWITCHING" and (name in self.runners or name in starts_s)]
+        self._switch_starts_s = {name: starts_s.get(name, now_s) for name in switching}
+        wanted = {name: one for name, one in wanted.items() if state.phase_of(one.query.sink) != "SWITCHING"}
+        for name, runner in list(self.runners.items()):
+            old, new = runner.deployment, wanted.get(name)
+            if new is None or new.record is not old.record or new.is_repartitioned != old.is_repartitioned:
+                self.runners.pop(name).stop()
+            elif new.query is not old.query:
+                runner.follow_rename(new)
+        for name, deployment in wanted.items():
+            if name not in self.runners:
+                runner = QueryRunner(self._services, self.catalogs, deployment, self._endpoint, partial(self._is_paused, name))
+                self.runners[name] = runner
+                if runner.view is not None:
+                    runner.view.inputs_complete_ms = partial(self.freshness.of_inputs, runner)
+                if runner.view is not None and deployment.phase == "LIVE" and name in starts_s:
+                    runner.view.note_complete(starts_s[name])
+                self._spawn(deployment.application_id, self._run(runner))
+        for application_id in state.retired.keys() - self._cleaned:
+            self._cleaned.add(application_id)
+            self._spawn(application_id, self._clean_up(application_id))
+
+    def _reconcile_replacements(self, query_ids: Collection[str]) -> None:
+        for query_id in self._replacements.keys() - query_ids:
+            self._replacements.pop(query_id)[1].cancel()
+        for query_id in query_ids - self._replacements.keys():
+            replacement, task_name = Replacement(self._services, self, query_id), f"replacement {query_id}"
+            self._spawn(task_name, replacement.run())
+            self._replacements[query_id] = replacement, self._tasks[task_name]
+
+    def replacement_problem(self, replacement: Deployment) -> str | None:
+        """Why a replacement makes no progress."""
+        query_id = replacement.query.id
+        if (runner := self.runners.get(query_id)) is not None and not runner.is_active:
+            return str(runner.errors[-1]["errorMessage"]) if runner.status == "ERROR" else "it is paused."
+        return (self._replacements[query_id][0].failure if query_id in self._replacements else None) or replacement.switch_failure
+
+    async def _await_replacements(self, view: str, permissions: Permissions) -> None:
+        """Wait for the replacements of a view and of those that feed it. Only a failure of its own is an error."""
+        while True:
+            pending = self._services.state.replacements
+            if (own := pending.get(view)) is not None and (problem := self.replacement_problem(own)):
+                if not await permissions.may_read(own.query.plan.topics):
+                    problem = "its owner sees the reason in SHOW VIEWS."
+                hint = f"The view keeps its previous query. TERMINATE {own.query.id} cancels the replacement."
+                raise SqlError(f"The replacement of {view} cannot finish: {problem}", hint=hint)
+            feeding = [pending[one.query.sink] for one in self.upstream([view]) if one.query.sink in pending]
+            if all(map(self.replacement_problem, feeding)):
+                return
+            self.demand([view])
+            await asyncio.sleep(_POLL_S)
+
+    async def check_owners(self) -> None:
+        for runner in list(self.runners.values()):
+            runner.check_owner()
+        # Cached results must not be written long after a revocation.
+        await asyncio.gather(*(one.call_unless_busy(Worker.request_commit) for one in self.runners.values() if one.denial is not None))
+
+    async def _run(self, runner: QueryRunner) -> None:
+        watching = asyncio.create_task(self._watch_view(runner), name=f"sql progress of {runner.deployment.query.id}")
+        indexing = asyncio.create_task(self._watch_indexes(runner), name=f"sql indexes of {runner.deployment.query.id}")
+        try:
+            await runner.run(partial(self._await_preloaded, runner))
+        finally:
+            watching.cancel()
+            indexing.cancel()
+            await asyncio.wait([watching, indexing])
+
+    async def _watch_indexes(self, runner: QueryRunner) -> None:
+        """A task can arrive without its indexes at any time."""
+        while runner.view is not None:
+            await self._build_indexes(runner)
+            await asyncio.sleep(_INDEX_CHECK_S)
+
+    async def _build_indexes(self, runner: QueryRunner) -> None:
+        # A store that has failed also fails its task, which reports that.
+        with suppress(OdradekError):
+            await build_indexes(runner, lambda: self._services.state.catalog)
+
+    async def indexed(self, view: str, timeout_s: float) -> None:
+        """Wait until this server's tasks of a view have their indexes, or for `timeout_s`."""
+        if (query := self._services.state.catalog.materializing(view)) and (runner := self.runners.get(query.id)):
+            with suppress(TimeoutError):
+                await asyncio.wait_for(self._build_indexes(runner), timeout_s)
+
+    async def _watch_view(self, runner: QueryRunner) -> None:
+        """Keep a view's progress current. Its backfill ends only after those of the views that it reads."""
+        while (view := runner.view) is not None:
+            feeders = (self.runners.get(one.query.id) for one in self.upstream(runner.deployment.query.sources))
+            if not any(one and one.view and one.view.is_backfilling for one in feeders):
+                with suppress(OdradekError, TimeoutError):
+                    await view.catch_up(lambda: asyncio.sleep(_VIEW_POLL_S if runner.is_active else _VIEW_CHECK_S, True))
+            await self.freshness.await_next_check(view, _VIEW_POLL_S if view.is_backfilling else _VIEW_CHECK_S)
+
+    def _is_paused(self, query_id: str) -> bool:
+        deployment = self._services.state.deployments.get(query_id)
+        return deployment is None or deployment.is_paused
+
+    def _spawn(self, application_id: str, work: Coroutine[Any, Any, None]) -> None:
+        previous = self._tasks.get(application_id)
+
+        async def after_previous() -> None:
+            try:
+                if previous is not None:
+                    await previous
+                await work
+            finally:
+                work.close()
+                if self._tasks.get(application_id) is asyncio.current_task():
+                    del self._tasks[application_id]
+
+        self._tasks[application_id] = asyncio.create_task(after_previous(), name=f"sql {application_id}")
+
+    def upstream(self, sources: Iterable[str]) -> list[Deployment]:
+        """The queries that feed these sources, directly or not, with each one after those that feed it."""
+        state = self._services.state
+        found: dict[str, Deployment] = {}
+        visited: set[str] = set()
+
+        def visit(name: str) -> None:
+            if name in visited:
+                return
+            visited.add(name)
+            for query in (*state.catalog.writers(name), *filter(None, [state.catalog.materializing(name)])):
+                for source in query.sources:
+                    visit(source)
+                found.setdefault(query.id, state.deployments[query.id])
+
+        for name in sources:
+            visit(name)
+        return list(found.values())
+
+    def demand(self, sources: Iterable[str]) -> None:
+        """Start the queries that feed these sources."""
+        if not self._runs_all:
+            feeding, pending = self.upstream(sources), self._services.state.replacements
+            for replacement in [pending[one.query.sink] for one in feeding if one.query.sink in pending]:
+                feeding += [replacement, *self.upstream(replacement.query.sources)]
+            self._demanded.update(one.query.id for one in feeding)
+            self.reconcile()
+
+    async def catch_up(self, sources: Iterable[str], *, is_urgent: bool = False) -> None:
+        """Wait until the queries that feed these sources have committed the records that exist now. Paused queries are skipped.
+
+        With `is_urgent`, the first polls follow each other quickly, and views commit early for them.
+        """
+        for deployment in self.upstream(sources):
+            runner = self.runners.get(deployment.query.id)
+            if runner is not None and not deployment.is_paused:
+                await self._catch_up(runner, is_urgent=is_urgent)
+
+    async def refresh(self, view: str, permissions: Permissions) -> None:
+        """Like `catch_up`, but raise SqlError if a query cannot catch up. A failed one is retried, as its cause may be gone."""
+        self.demand([view])
+        await self._await_replacements(view, permissions)
+        started_s = asyncio.get_running_loop().time()
+        for query in (one.query for one in self.upstream([view])):
+            runner = self.runners.get(query.id)
+            while runner is not None and await runner.recover(started_s):
+                await self._catch_up(runner)
+                if runner.is_active:
+                    break
+            if runner is None or not runner.is_active:
+                if not await permissions.may_read([topic for _, topic in runner.deployment.needs] if runner else query.plan.topics):
+                    raise SqlError(
+                        f"The view {view} cannot catch up, because a query that feeds it is not running.",
+                        hint="Its owner sees the reason in SHOW QUERIES.",
+                    )
+                reason = f"failed: {runner.errors[-1]['errorMessage']}" if runner and runner.status == "ERROR" else "is paused or stopped."
+                raise SqlError(f"The view {view} cannot catch up, because {query.id} {reason}")
+
+    async def _await_preloaded(self, runner: QueryRunner) -> None:
+        """Wait for the queries that write a query's preloaded tables, unless it feeds them itself."""
+        query = runner.deployment.query
+        tables = awaited_tables(query.plan)
+        while tables and all(one.query.id != query.id for one in self.upstream(tables)):
+            with suppress(TimeoutError):
+                await asyncio.wait_for(self.catch_up(tables), _PRELOAD_ROUND_S)
+                return
+            runner.warnings = [f"the query starts when the queries that write {', '.join(tables)} have caught up (PRELOAD)."]
+
+    async def _catch_up(self, runner: QueryRunner, *, is_urgent: bool = False) -> None:
+        cluster, deployment = self._services.cluster, runner.deployment
+        quick_delays_s = list(_URGENT_POLLS_S) if is_urgent else []
+        clock = asyncio.get_running_loop().time
+        started_s = clock()
+
+        async def pause() -> bool:
+            # A view commits often anyway, and more commits would slow its backfill.
+            if runner.running is not None and (runner.view is None or quick_delays_s):
+                await runner.running.instance.call(Worker.request_commit)
+            delay_s = min(max(_POLL_SHARE * (clock() - started_s), _POLL_S), _VIEW_POLL_S)
+            await asyncio.sleep(quick_delays_s.pop(0) if quick_delays_s else delay_s)
+            return runner.is_active
+
+        if runner.awaits_key:
+            await runner.recover(asyncio.get_running_loop().time())
+        while runner.is_active and not (
+            runner.runs_elsewhere or (runner.running and runner.running.instance.state is InstanceState.RUNNING)
+        ):
+            await asyncio.sleep(_POLL_S)
+        if runner.view is not None:
+            if await self.unless_retired(deployment, runner.view.catch_up(pause)):
+                await await_visible_commits(runner, self._peers)
+            return
+        sources = set(deployment.query.plan.topics)
+        inputs = {
+            name for name in self._internal_topics(deployment.application_id, await cluster.topic_names()) if "-changelog" not in name
+        }
+        # Each round passes the records through at least one more repartition topic.
+        for topics in (sources, *[inputs] * len(inputs)):
+            partitions = await cluster.partitions(topics)
+            starts, ends = await cluster.start_offsets(partitions), await cluster.end_offsets(partitions)
+            while runner.is_active:
+                committed = await cluster.committed_offsets(deployment.application_id)
+                if all(max(committed.get(one, 0), starts[one]) >= end for one, end in ends.items()):
+                    break
+                await pause()
+
+    async def unless_retired(self, deployment: Deployment, work: Coroutine[Any, Any, T]) -> T | None:
+        """Return None if the query is dropped or replaced meanwhile. Requests for its deleted topics would retry until they time out."""
+        task = asyncio.create_task(work)
+        try:
+            while deployment.application_id not in self._services.state.retired:
+                if (await asyncio.wait([task], timeout=_VIEW_POLL_S))[0]:
+                    return task.result()
+            return None
+        finally:
+            task.cancel()
+
+    async def cleaned_up(self, timeout_s: float) -> None:
+        """Wait until the terminated queries are gone, or for `timeout_s`."""
+        if tasks := [task for application_id, task in self._tasks.items() if application_id in self._cleaned]:
+            await asyncio.wait(tasks, timeout=timeout_s)
+
+    def _directory(self, application_id: str) -> Any:
+        return application_directory(StreamsSettings(application_id, self._services.settings.streams))
+
+    def _internal_topics(self, application_id: str, names: Collection[str]) -> list[str]:
+        """One application id can be the start of another one, whose topics are excluded."""
+        state = self._services.state
+        others = (one.application_id for one in state.deployments.values())
+        longer = tuple(f"{other}-" for other in others if other.startswith(f"{application_id}-"))
+        own = (name for name in names if name.startswith(f"{application_id}-") and not name.startswith(longer))
+        return [name for name in own if name.endswith(_INTERNAL_SUFFIXES)]
+
+    def _collect_garbage(self) -> None:
+        """A query's tasks and caches form cycles, and a server's collector may have frozen them.
+
+        A full collection pauses every query, so queries that are terminated together share one.
+        """
+        self._collection = None
+        collect_garbage()
+
+    async def _clean_up(self, application_id: str) -> None:
+        """Every server does this, and each step can be repeated."""
+        cluster = self._services.cluster
+        if self._endpoint is not None and self._collection is None:
+            self._collection = asyncio.get_running_loop().call_later(_COLLECTION_DELAY_S, self._collect_garbage)
+        try:
+            async with asyncio.timeout(_CLEANUP_S):
+                while await cluster.member_client_ids(application_id):
+                    await asyncio.sleep(4 * _POLL_S)
+                await asyncio.to_thread(shutil.rmtree, self._directory(application_id), ignore_errors=True)
+                topics = self._internal_topics(application_id, await cluster.topic_names())
+                await cluster.delete_topics(topics)
+                with ignoring(ErrorCode.GROUP_ID_NOT_FOUND):
+                    (await cluster.admin.delete_groups([application_id])).single()
+                if self._services.state.retired[application_id]:
+                    await cluster.delete_subjects([f"{name}-{part}" for name in topics for part in ("key", "value")], is_permanent=True)
+        except (OdradekError, TimeoutError) as error:
+            extra = {"application": application_id, "reason": str(error) or "its group still has members"}
+            log.warning("a terminated query was not cleaned up; the next start of a server retries", extra=extra)

@@ -1,0 +1,460 @@
+"""Runs one persistent query on this server, and restarts it after a failure."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import re
+import time
+from collections import deque
+from collections.abc import Awaitable, Callable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import Any, Final, TypeVar, final
+
+from odradek.base.backoff import Backoff, RestartDelays
+from odradek.base.errors import OdradekError
+from odradek.client import ClientError, NewTopic
+from odradek.client.consumer.newest_records import newest_records
+from odradek.client.history.table_watch import stored_warnings
+from odradek.security.sentences import who
+from odradek.sql.ddl.view_query import ViewQueryPlan, view_plan_of
+from odradek.sql.errors import IncompleteChange, SqlError
+from odradek.sql.faults import INCOMPLETE, Finding
+from odradek.sql.planner.processing_log import ProcessingFailure
+from odradek.sql.planner.realignment import Realignment
+from odradek.sql.planner.topology import RunnableQuery, build
+from odradek.sql.running.repartitioning import carry_over_progress, find_realignments
+from odradek.sql.running.view_limits import look_up_limits
+from odradek.sql.running.view_progress import ViewProgress
+from odradek.sql.server.cluster import Cluster
+from odradek.sql.server.failure_marks import MARK_NAME, failure_mark
+from odradek.sql.server.services import Services
+from odradek.sql.server.settings import (
+    ERRORS_KEPT,
+    QUERIES_FILE,
+    RETRY_INITIAL_MS,
+    RETRY_MAX_MS,
+    SHUTDOWN_TIMEOUT_MS,
+    VIEW_SETTINGS,
+    SqlSettings,
+)
+from odradek.sql.server.state import Deployment
+from odradek.sql.server.visibility import allows
+from odradek.sql.sources.source_catalogs import SourceCatalogs
+from odradek.sql.sources.view_fences import ViewFences
+from odradek.sql.sources.view_starts import ViewStarts
+from odradek.sql.views.key_change import KeyChanged, last_use_of_key_ms
+from odradek.sql.views.problems import total_counts
+from odradek.sql.views.topology import RunnableView
+from odradek.streams.assignment.partitions import PartitionCountChanged
+from odradek.streams.assignment.task_id import HostInfo
+from odradek.streams.errors import RecordError, ValueTooLarge
+from odradek.streams.query.routing import Router
+from odradek.streams.query.scans import StoreCodec
+from odradek.streams.runtime.clients import Environment
+from odradek.streams.runtime.instance import Instance
+from odradek.streams.runtime.status import State as InstanceState
+from odradek.streams.runtime.status import distinct_warnings, dropped_by_reason
+from odradek.streams.runtime.worker import Worker
+from odradek.streams.settings import StreamsSettings
+from odradek.web.access.caller import Need
+
+log = logging.getLogger("odradek.sql")
+
+# The client id of an engine that runs inside a shell or a program. It has no endpoint, so it must not take partitions from a server.
+_EMBEDDED_CLIENT: Final = "odradek-sql-embedded"
+_MEMBERS_CHECK_S: Final = 1.0
+_RECOVERY_POLL_S: Final = 0.1
+_KEY_CHECK_S: Final = 5.0
+# The healthy tasks of a failing query commit too, so one commit does not prove a recovery.
+_HEALTHY_CHECKS: Final = 3
+# Lambdas and table functions multiply the work for one record.
+_COSTLY: Final = re.compile(r"=>|EXPLODE|UNNEST|GENERATE_SERIES", re.IGNORECASE)
+_BUSY_S: Final = 1.0
+
+T = TypeVar("T")
+LATE_RECORDS: Final = "records were dropped because their window had closed. A longer GRACE PERIOD would include them."
+ONE_THREAD: Final = "num.stream.threads has no effect: a query with a lambda or a table function has one thread on each server."
+
+
+@dataclass(frozen=True, slots=True)
+class Running:
+    """The Streams instance of a query. `codec` is set if the query materializes a table."""
+
+    query: RunnableQuery | RunnableView
+    instance: Instance
+    router: Router
+    codec: StoreCodec | None
+
+    @property
+    def has_snapshots(self) -> bool:
+        return self.codec is not None and self.codec.spec.has_snapshots
+
+
+def needs_thread(deployment: Deployment) -> bool:
+    """Whether one record of a user's query could block the other users."""
+    return deployment.record.owner is not None and _COSTLY.search(deployment.query.statement) is not None
+
+
+def build_query(
+    services: Services,
+    deployment: Deployment,
+    extra: dict[str, str] | None = None,
+    realignments: Mapping[str, Realignment] | None = None,
+    offset_values: dict[str, int] | None = None,
+) -> RunnableQuery | RunnableView:
+    """Build the topology of a persistent query. This may block on the registry. A failure adds its mark to `offset_values`."""
+    record, plan = deployment.record, deployment.query.plan
+    given = services.settings.given | record.streams_properties | (VIEW_SETTINGS if isinstance(plan, ViewQueryPlan) else {})
+    # Committed offsets implement "latest", so a partition without one is new or internal, and must be read from its start.
+    streams = SqlSettings(given).streams | {"auto.offset.reset": "earliest"} | (extra or {})
+    # A server that was stalled during DROP ... DELETE TOPIC would otherwise create the topic again.
+    streams["producer.allow.auto.create.topics"] = "false"
+    formats = services.formats_of(services.access.owner(record.owner), deployment.application_id)
+    environment = replace(services.environment(services.settings), formats=formats, settings=record.original_properties)
+    record_failure = services.processing_log.record_from_thread if needs_thread(deployment) else services.processing_log.record
+    mark = failure_mark(deployment)
+
+    def on_failure(failure: ProcessingFailure) -> None:
+        if mark is not None and offset_values is not None and not failure.is_warning:
+            offset_values[MARK_NAME] = mark.value
+        record_failure(deployment.query.id, failure)
+
+    if isinstance(plan, ViewQueryPlan):
+        staging_topic = None if deployment.phase == "LIVE" else deployment.staging_topic
+        return plan.build(deployment.application_id, streams, environment, log=on_failure, staging_topic=staging_topic)
+    return build(plan, deployment.application_id, streams, environment, log=on_failure, realignments=realignments)
+
+
+@final
+class QueryRunner:
+    """Without an `endpoint`, the engine is embedded, and runs the query only while no server does."""
+
+    def __init__(
+        self, services: Services, catalogs: SourceCatalogs, deployment: Deployment, endpoint: HostInfo | None, is_paused: Callable[[], bool]
+    ) -> None:
+        self.deployment = deployment
+        self.has_thread = needs_thread(deployment)
+        self.running: Running | None = None
+        self.errors: deque[dict[str, Any]] = deque(maxlen=services.settings[ERRORS_KEPT])
+        self.warnings: list[str] = []
+        self._missed: list[str] = []
+        self.has_failed = False
+        # Whether the view has stopped until a source table has its former key again.
+        self.awaits_key = False
+        self._key_uses_ms: dict[str, int] = {}
+        # Why the query is suspended. It then processes nothing, but keeps its offsets and its state.
+        self.denial: str | None = None
+        self._owner = services.access.owner(deployment.record.owner)
+        self._owner.request = f"query {deployment.query.id}"
+        self._checks_owner = False
+        self.runs_elsewhere = False
+        # Whether a pull query has waited for the records that were there when the query started.
+        self.is_warm = False
+        plan = deployment.query.plan
+        self.view = ViewProgress(services.cluster, deployment.application_id, plan) if isinstance(plan, ViewQueryPlan) else None
+        self._services = services
+        self._catalogs = catalogs
+        self._endpoint = endpoint
+        self._is_paused = is_paused
+        self._stopping = asyncio.Event()
+        # The delay before the next run, and the loop's time at the start of the run that failed last.
+        self._delay: asyncio.Future[Any] | None = None
+        self._failed_start_s = 0.0
+        if problem := deployment.query.problem:
+            self.denial = f"the query has stopped, because {problem}. Its result is outdated: drop it, and create it again."
+            self.errors.append({"timestamp": time.time_ns() // 1_000_000, "errorMessage": self.denial, "type": "USER"})
+
+    @property
+    def status(self) -> str:
+        return "ERROR" if self.has_failed or self.denial else "PAUSED" if self._is_paused() else "RUNNING"
+
+    @property
+    def is_active(self) -> bool:
+        """Whether waiting for the query's progress makes sense."""
+        return self.status == "RUNNING" and not self._stopping.is_set()
+
+    def _missing_permissions(self) -> list[tuple[str, str]]:
+        return [(operation.name, topic) for operation, topic in self.deployment.needs if not allows(self._owner, operation, topic)]
+
+    def check_owner(self) -> None:
+        """Suspend or resume the query according to its owner's current ACLs."""
+        if not self._checks_owner:
+            return
+        owner, missing, denial = self._owner, self._missing_permissions(), None
+        if missing:
+            acls = " and ".join(f"{operation.title()} on the topic {topic}" for operation, topic in missing)
+            cause = f"lacks {acls}" if owner.meets(Need.READ) else "was deleted"
+            denial = (
+                f"the query is suspended, because its owner {who(owner.principal)} {cause}. Its result is outdated until that is fixed."
+            )
+        elif not owner.has_acls and not self.runs_elsewhere:
+            denial = "the query is suspended, because it has an owner, whose ACLs only a server with --kafka-acls can enforce."
+        if denial is not None and denial != self.denial:
+            for operation, topic in missing:
+                owner.audit(operation, "TOPIC", topic, allowed=False)
+            self.errors.append({"timestamp": time.time_ns() // 1_000_000, "errorMessage": denial, "type": "USER"})
+            log.warning("a persistent query is suspended", extra={"query": self.deployment.query.id, "reason": denial})
+        self.denial = denial
+
+    def _is_held(self) -> bool:
+        """Streams calls this before each batch. Another thread must not change the runner."""
+        if not self.has_thread:
+            self.check_owner()
+        if self.deployment.phase == "LIVE" and self._services.state.phase_of(self.deployment.query.sink) == "CATCHING_UP":
+            return True
+        return self.denial is not None or self._is_paused() or (self.has_thread and bool(self._missing_permissions()))
+
+    async def call_unless_busy(self, function: Callable[[Worker], T]) -> list[T]:
+        """Like `Instance.call`, for work on behalf of all users, which must not wait for this query's thread."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(_BUSY_S if self.has_thread else None):
+                return await self.running.instance.call(function) if self.running else []
+        return []
+
+    def follow_rename(self, deployment: Deployment) -> None:
+        if self.view is not None and deployment.query.sink is not None:
+            self.deployment, self.view.name = deployment, deployment.query.sink
+
+    def stop(self) -> None:
+        """Make `run` commit and return."""
+        self._stopping.set()
+
+    async def recover(self, since_s: float) -> bool:
+        """Return whether the query is active. If a run that started before `since_s` has failed, restart it first, without the delay."""
+        while self.has_failed and self._failed_start_s < since_s:
+            if self._is_held() or self.runs_elsewhere or self._stopping.is_set():
+                break
+            if self._delay is not None:
+                self._delay.cancel()
+            await asyncio.sleep(_RECOVERY_POLL_S)
+        return self.is_active
+
+    async def run(self, wait_for_inputs: Callable[[], Awaitable[None]]) -> None:
+        if self.deployment.query.problem:
+            await self._stopping.wait()
+            return
+        settings, clock = self._services.settings, asyncio.get_running_loop().time
+        maximum_s = settings[RETRY_MAX_MS] / 1_000
+        delays = RestartDelays(Backoff(settings[RETRY_INITIAL_MS] / 1_000, maximum_s), maximum_s)
+        if self._missing_permissions():
+            # Another server may have authorized the query with newer ACLs.
+            await self._services.access.refresh()
+        while not self._stopping.is_set():
+            started_s = clock()
+            try:
+                self.runs_elsewhere = self._endpoint is None and bool(await self._members())
+                self._checks_owner = self.deployment.record.owner is not None
+                if not self.runs_elsewhere and await self._unless_stopped(wait_for_inputs()):
+                    await self._run_instance()
+                await self._sleep(_MEMBERS_CHECK_S)
+            except Exception as error:
+                if isinstance(error.__cause__, KeyChanged):
+                    await self._await_key(error, error.__cause__)
+                    continue
+                self._failed_start_s = started_s
+                self._note(error)
+                await self._sleep(delays.after_run(clock() - started_s))
+
+    async def _await_key(self, error: Exception, change: KeyChanged) -> None:
+        """Return when the migration has been reverted. The view does not fail if that has already happened."""
+        while not self._stopping.is_set():
+            started_s = asyncio.get_running_loop().time()
+            last_use_ms = await self._last_use_of_key_ms(change)
+            if last_use_ms > change.timestamp_ms:
+                self._key_uses_ms[change.source.topic] = last_use_ms
+                self.has_failed = self.awaits_key = False
+                return
+            self._failed_start_s = started_s
+            if not self.awaits_key:
+                self.awaits_key = True
+                self._note(error)
+            await self._sleep(_KEY_CHECK_S)
+
+    async def _last_use_of_key_ms(self, change: KeyChanged) -> int:
+        cluster = self._services.cluster
+        formats = self._services.formats_of(self._owner, self.deployment.application_id)
+        try:
+            records = [record async for record in newest_records(cluster.admin, [change.source.topic], cluster.timeout_s)]
+            return await asyncio.to_thread(last_use_of_key_ms, change.source, formats, records)
+        except (OdradekError, OSError):
+            return -1
+
+    async def update_warnings(self) -> None:
+        if self.view is not None:
+            of_tasks = distinct_warnings(await self.running.instance.status()) if self.running else []
+            self.warnings = await self.view.warnings(is_paused=self._is_held()) + of_tasks
+        elif self.running is not None:
+            workers = await self.running.instance.status()
+            has_late = "late" in dropped_by_reason(task for worker in workers for task in worker.tasks)
+            self.warnings = [*distinct_warnings(workers), *[LATE_RECORDS] * has_late]
+        if self.running is not None and self.has_thread and str(self.running.query.app.settings.get("num.stream.threads", 1)) != "1":
+            self.warnings.append(ONE_THREAD)
+        if self.running is not None and (topics := self.running.query.app.topology().table_topics()):
+            await self._read_missed_records(topics)
+            self.warnings += [one for one in self._missed if one not in self.warnings]
+
+    async def faults(self) -> list[Finding]:
+        """What is known to make the query's result wrong or incomplete. Call `update_warnings` first."""
+        found, missed = [], self._missed
+        if self.has_failed:
+            error = self.errors[-1]["errorMessage"].rstrip(".")
+            found.append(Finding(f"the query failed: {error}. It resumes when the cause is gone.", INCOMPLETE))
+        if self.denial is not None:
+            found.append(Finding(self.denial, INCOMPLETE))
+        if self.view is not None:
+            of_workers = await self.call_unless_busy(Worker.offset_values)
+            faults, counts = await self.view.faults({partition: values for local in of_workers for partition, values in local.items()})
+            found += faults
+            missed = stored_warnings(self.deployment.query.plan.topics, counts)
+        return found + [Finding(text, INCOMPLETE) for text in missed]
+
+    async def _read_missed_records(self, topics: list[str]) -> None:
+        """The committed offsets also cover the tasks of other servers."""
+        with suppress(ClientError, TimeoutError):
+            async with asyncio.timeout(_BUSY_S):
+                offsets = (await self._services.cluster.admin.committed_offsets([self.deployment.application_id])).single()
+                self._missed = stored_warnings(topics, total_counts(one.metadata or "" for one in offsets.values()))
+
+    async def _unless_stopped(self, work: Awaitable[None]) -> bool:
+        """Return whether the work has finished before `stop` was called."""
+        working, stopping = asyncio.ensure_future(work), asyncio.ensure_future(self._stopping.wait())
+        try:
+            await next(asyncio.as_completed([working, stopping]))
+        finally:
+            working.cancel()
+            stopping.cancel()
+        return not self._stopping.is_set()
+
+    async def _sleep(self, seconds: float) -> None:
+        self._delay = asyncio.ensure_future(self._stopping.wait())
+        try:
+            await asyncio.wait([self._delay], timeout=seconds)
+        finally:
+            self._delay.cancel()
+
+    async def _members(self) -> list[str]:
+        return await self._services.cluster.member_client_ids(self.deployment.application_id)
+
+    async def _run_instance(self) -> None:
+        services, deployment = self._services, self.deployment
+        extra = {"client.id": _EMBEDDED_CLIENT} if self._endpoint is None else {"application.server": str(self._endpoint)}
+        offset_values: dict[str, int] = {}
+        query = await asyncio.to_thread(build_query, services, deployment, extra, None, offset_values)
+        if deployment.is_repartitioned:
+            realignments = await find_realignments(services, deployment, query.app.topology())
+            query = await asyncio.to_thread(build_query, services, deployment, extra, realignments, offset_values)
+            await carry_over_progress(services.cluster, query.app, realignments)
+        topology = query.app.topology()
+        self.check_owner()
+        environment = Environment(
+            is_paused=self._is_held, isolates_workers=self.has_thread, batches_backlog=self.view is not None, offset_values=offset_values
+        )
+        if self.view is not None and not self.has_thread:
+            environment = replace(environment, cohorts=services.view_cohorts, owner=deployment.record.owner)
+        if self.view is not None and not services.settings[QUERIES_FILE]:
+            environment = replace(environment, confirm_assignment=partial(self._is_still_wanted, asyncio.get_running_loop()))
+        if deployment.is_replacement:
+            await _prepare_staging_topic(services.cluster, deployment)
+        # More threads would give one user a larger share of the interpreter.
+        settings = {**query.app.settings, "num.stream.threads": 1} if self.has_thread else query.app.settings
+        starts = None
+        if isinstance(query, RunnableView):
+            has_local_tasks = str(settings.get("num.stream.threads", 1)) == "1"
+            starts = ViewStarts(services, self._catalogs, deployment.application_id, query.view, has_local_tasks=has_local_tasks)
+            if not await self._unless_stopped(starts.choose_offsets()):
+                return
+            environment = replace(environment, start_offsets=query.view.start.offsets)
+            if has_local_tasks and not self.has_thread:
+                query.view.decoding.records, query.view.decoding.owner = services.decoded_records, deployment.record.owner
+        instance = Instance(topology, StreamsSettings(deployment.application_id, settings), environment)
+        codec = None if query.table is None else StoreCodec(topology, query.table.store)
+        if isinstance(query, RunnableView) and isinstance(plan := deployment.query.plan, ViewQueryPlan):
+            await look_up_limits(services.cluster, instance.settings, plan.sink.topic, query.view.limits)
+            query.view.key_uses_ms.update(self._key_uses_ms)
+        fences = None
+        if isinstance(query, RunnableView) and query.view.plan.transactions:
+            fences = ViewFences(services.cluster, self._catalogs, deployment.application_id, query.view.plan)
+            query.view.fences.request = fences.request
+        await instance.start()
+        self.running = Running(query, instance, Router(instance), codec)
+        waits = [asyncio.ensure_future(one) for one in (instance.wait(), self._stopping.wait(), self._watch(instance))]
+        waits += [asyncio.ensure_future(service.run()) for service in (fences, starts) if service is not None]
+        try:
+            await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)
+        finally:
+            self.running = None
+            for one in waits:
+                one.cancel()
+            await asyncio.gather(*waits, return_exceptions=True)
+            # Offsets from before a restore must not be committed.
+            await instance.close(timeout_s=0 if services.commands.is_outdated else services.settings[SHUTDOWN_TIMEOUT_MS] / 1_000)
+
+    async def _is_still_wanted(self, loop: asyncio.AbstractEventLoop) -> bool:
+        """A replacement switches when the groups are empty. A server that joins one later must learn of that before it writes."""
+        check = self._unless_stopped(self._services.commands.catch_up())
+        return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(check, loop))
+
+    async def _watch(self, instance: Instance) -> None:
+        """Clear the error status once the query makes progress. In an embedded engine, return when another member joins the group."""
+        healthy_checks = 0
+        while self.has_failed or self._endpoint is None:
+            await asyncio.sleep(_MEMBERS_CHECK_S)
+            if self.has_failed:
+                healthy_checks = healthy_checks + 1 if await _is_working(instance) else 0
+                self.has_failed = healthy_checks < _HEALTHY_CHECKS
+            if self._endpoint is None:
+                with suppress(Exception):
+                    if not all(client_id.startswith(_EMBEDDED_CLIENT) for client_id in await self._members()):
+                        return
+        await self._stopping.wait()
+
+    def _note(self, error: Exception) -> None:
+        query_id = self.deployment.query.id
+        self.has_failed, message = True, _explained(error, query_id, is_view=self.view is not None)
+        kind = "USER" if isinstance(error, RecordError | SqlError) else "SYSTEM"
+        self.errors.append({"timestamp": time.time_ns() // 1_000_000, "errorMessage": message, "type": kind})
+        log.error("a persistent query failed and will be restarted", extra={"query": query_id, "reason": message})
+        self._services.processing_log.record_crash(query_id, message)
+
+
+async def _prepare_staging_topic(cluster: Cluster, deployment: Deployment) -> None:
+    """It is created only before the first commit, because a new one would lack rows."""
+    if deployment.phase == "LIVE":
+        await cluster.delete_topics([deployment.staging_topic])
+    elif not await cluster.committed_offsets(deployment.application_id):
+        plan = view_plan_of(deployment.query)
+        limit = await cluster.retention_settings(plan.sink.topic, ["max.message.bytes"])
+        settings = {"cleanup.policy": "compact"} | {name: value for name, value in limit.items() if value}
+        await cluster.create_topic(deployment.staging_topic, NewTopic(plan.partitions, await cluster.internal_replicas(), settings))
+
+
+async def _is_working(instance: Instance) -> bool:
+    workers = await instance.status()
+    has_input = any(any(task.lag.values()) or task.records_processed for worker in workers for task in worker.tasks)
+    return instance.state is InstanceState.RUNNING and (not has_input or any(worker.counters.commits for worker in workers))
+
+
+def _explained(error: Exception, query_id: str, *, is_view: bool) -> str:
+    """Replace the remedies of Streams with those of SQL."""
+    if isinstance(error.__cause__, IncompleteChange):
+        return str(error.__cause__)
+    if isinstance(error, PartitionCountChanged) and not is_view:
+        return (
+            f"A source topic has gained partitions, so its keys no longer reach their state: {str(error).partition('; ')[0]}. "
+            f"To continue with that state, run: REPARTITION {query_id};"
+        )
+    if isinstance(error, ValueTooLarge) and is_view:
+        return (
+            f"{error.problem}. To continue, run `odradek topic alter {error.topic} --set max.message.bytes=BYTES`, "
+            "and restart the servers with max.request.size=BYTES."
+        )
+    if isinstance(error, ValueTooLarge):
+        return (
+            f"{error.problem}. To continue, run `odradek topic alter {error.topic} --set max.message.bytes=BYTES`, then "
+            "SET 'max.request.size' = 'BYTES'; and repeat the query's statement with CREATE OR REPLACE. A window, a finer GROUP BY or "
+            "the server's ksql.functions.collect_list.limit keeps the values small."
+        )
+    return str(error) or repr(error)

@@ -1,0 +1,1 @@
+"""What all parts of a SQL server share: its settings and clients, the command topic, the replayed state, and permissions."""
