@@ -75,6 +75,7 @@ UNITS = _words(
 )
 ZONES = _words("UTC Europe/Berlin america/new_york Asia/Kathmandu CET PST +02 UTC-3 -05:30")
 _REGEX_PARTS = [
+    *(r"\m", r"\M", r"\Y", "[[:<:]]"),
     r"a",
     r"b",
     r"c",

@@ -26,6 +26,8 @@ def result_of(view, text):
         ("t::json ->> 0", '["\\u0000"]', "\0", None),
         ("t::date::text", "Jan 8, 1999", None, "1999-01-08"),
         ("to_char(t::int, '9')", "10", None, " #"),
+        (r"regexp_substr(t, '\mü\w')", "tür übel", None, "üb"),
+        ("to_date(t, 'Month')::text", "March", None, "0001-03-01 BC"),
         ("format(t, 'A')", "%I", None, '"A"'),
     ],
 )

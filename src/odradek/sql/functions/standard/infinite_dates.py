@@ -5,12 +5,15 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
+from odradek.sql.functions.standard import yearless_dates
 from odradek.sql.functions.standard.timestamps import INFINITY
 from odradek.sql.types.sql_types import DATE, STRING, TIMESTAMP_US, SqlType
 
 # Change events have these day numbers, which are beyond PostgreSQL's finite dates.
-DAYS_BY_TEXT: Final = {"infinity": 2_146_033_979, "-infinity": -2_147_472_691}
-TEXT_BY_DAYS: Final = {days: text for text, days in DAYS_BY_TEXT.items()}
+INFINITE_DAYS: Final = {2_146_033_979: "infinity", -2_147_472_691: "-infinity"}
+# All dates that have a text although Python cannot represent them.
+TEXT_BY_DAYS: Final = INFINITE_DAYS | yearless_dates.TEXT_BY_DAYS
+DAYS_BY_TEXT: Final = {text: days for days, text in TEXT_BY_DAYS.items()}
 DAYS_BY_MICROS: Final = {INFINITY: DAYS_BY_TEXT["infinity"], -INFINITY: DAYS_BY_TEXT["-infinity"]}
 # By the source and the target type, the results of a cast for the two values.
 CASTS: Final[Mapping[tuple[SqlType, SqlType], Mapping[Any, Any]]] = {

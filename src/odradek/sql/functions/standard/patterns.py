@@ -12,19 +12,19 @@ from odradek.sql.errors import SqlError
 from odradek.sql.functions.limits import check_length
 from odradek.sql.functions.regexes import check_pattern_length, compile_re2, like_matcher
 from odradek.sql.functions.signatures import CallSite
-from odradek.sql.functions.standard.library import define, revise
+from odradek.sql.functions.standard.library import define, latest_scalars, revise
 from odradek.sql.functions.standard.strings import lower
+from odradek.sql.functions.standard.word_boundaries import ALPHANUMERIC, ASSERTIONS, cell_pattern, matches_in_cells
 
 _SPACE: Final = r"\t-\r \x{1680}\x{2000}-\x{2006}\x{2008}-\x{200a}\x{2028}\x{2029}\x{205f}\x{3000}"
-_ALPHANUMERIC: Final = r"\pL\p{Nl}\p{Nd}\p{Mc}"
 _CLASSES: Final = {
     r"\d": "0-9",
     r"\s": _SPACE,
-    r"\w": f"{_ALPHANUMERIC}_",
+    r"\w": f"{ALPHANUMERIC}_",
     "[:digit:]": "0-9",
     "[:space:]": _SPACE,
     "[:xdigit:]": "0-9A-Fa-f",
-    "[:alnum:]": _ALPHANUMERIC,
+    "[:alnum:]": ALPHANUMERIC,
     "[:alpha:]": r"\pL\p{Nl}\p{Mc}",
     "[:upper:]": r"\p{Lu}",
     "[:lower:]": r"\p{Ll}",
@@ -33,6 +33,13 @@ _BRACKETS: Final = r"\[\^?+\]?+(?:\[:\w++:\]|\\.|[^]\\])*+\]"
 _QUANTIFIER: Final = re.compile(r"(?:[*+?]|\{\d{1,3}(?:,\d{0,3})?\})\??")
 _TOKEN: Final = re.compile(rf"{_BRACKETS}|{_QUANTIFIER.pattern}|\(\?.|\{{\d|\\.|.", re.DOTALL)
 _OUTSIDE_BRACKETS: Final = {r"\A": r"\A", r"\Z": r"\z", r"\y": r"\b", "(?:": "(?:"}
+_BOUNDARY: Final = re.compile("|".join(map(re.escape, ASSERTIONS)))
+_TOKEN_OR_BOUNDARY: Final = re.compile(f"{_BOUNDARY.pattern}|{_TOKEN.pattern}", re.DOTALL)
+_STRUCTURE: Final = ("(", "(?:", ")", "|", "^", "$", r"\A", r"\Z")
+
+
+class _WithBoundaries(str):
+    """A pattern that may have word boundaries, in a function of the latest revision. Earlier revisions have only `\\y`, for ASCII text."""
 
 
 def _unsupported(what: str) -> ValueError:
@@ -51,6 +58,14 @@ def _translated(token: str) -> str:
     if token[0] == "[":
         return "[" + re.sub(r"(?s)\[:\w+:\]|\[[.=:]|\\.", lambda found: _member(found[0]), token[1:])
     return f"[{'^' * token.isupper()}{_CLASSES[token.lower()]}]" if token.lower() in _CLASSES else _member(token)
+
+
+def _translated_for_cells(token: str) -> str:
+    if token in ASSERTIONS:
+        return ASSERTIONS[token]
+    if token in _STRUCTURE or _QUANTIFIER.fullmatch(token):
+        return _translated(token)
+    return cell_pattern(_translated(token))
 
 
 def _check_groups(tokens: list[str]) -> None:
@@ -74,29 +89,33 @@ def _check_groups(tokens: list[str]) -> None:
 
 
 @lru_cache(maxsize=128)
-def _compiled(pattern: str, flags: str, use: Literal["test", "span", "groups"]) -> Any:
+def _compiled(pattern: str, flags: str, use: Literal["test", "span", "groups"], for_cells: bool) -> Any:
     check_pattern_length(pattern)
     if flags.strip("ic"):
         raise _unsupported(f"the flags {flags[:20]!r}")
-    tokens = _TOKEN.findall(pattern.removeprefix("(?i)"))
-    if any(one in ("^", "$", *_OUTSIDE_BRACKETS) and _QUANTIFIER.fullmatch(following) for one, following in pairwise(["^", *tokens])):
+    tokens = (_TOKEN_OR_BOUNDARY if for_cells else _TOKEN).findall(pattern.removeprefix("(?i)"))
+    without_operand = ("^", "$", *_OUTSIDE_BRACKETS, *ASSERTIONS)
+    if any(token in without_operand and _QUANTIFIER.fullmatch(following) for token, following in pairwise(["^", *tokens])):
         raise _unsupported("a quantifier without an operand")
     are_lazy = {len(one) > 1 and one.endswith("?") for one in tokens if _QUANTIFIER.fullmatch(one) and not one[1:-1].isdigit()}
     if use != "test" and True in are_lazy and (False in are_lazy or "|" in tokens or re.search(r"\)[*+?{]", pattern)):
         raise _unsupported("a non-greedy quantifier together with a greedy one, an alternative or a repeated group")
     options = "(?si)" if flags.endswith("i") or pattern.startswith("(?i)") else "(?s)"
-    expression = compile_re2(options + "".join(map(_translated, tokens)), pattern, is_longest=True not in are_lazy)
+    translate = _translated_for_cells if for_cells else _translated
+    expression = compile_re2(options + "".join(map(translate, tokens)), pattern, is_longest=True not in are_lazy)
     # A group around the whole pattern is the match itself.
     if use == "groups" and expression.groups and not re.fullmatch(r"\^?\([^()]*\)\$?", pattern):
-        _check_groups(tokens)
+        _check_groups([r"\b" if token in ASSERTIONS else token for token in tokens] if for_cells else tokens)
     return expression
 
 
 def _matches(text: str, pattern: str, flags: str, use: Literal["test", "span", "groups"], skipped: int = 0) -> Iterator[Any]:
-    if r"\y" in pattern and not text.isascii():
+    for_cells = isinstance(pattern, _WithBoundaries)
+    if not for_cells and r"\y" in pattern and not text.isascii():
         raise _unsupported(r"\y, and the text is not ASCII")
     previous = None
-    for found in _compiled(pattern, flags, use).finditer(text, skipped):
+    expression = _compiled(pattern, flags, use, for_cells)
+    for found in matches_in_cells(expression, text, skipped) if for_cells else expression.finditer(text, skipped):
         # The binding reports an empty match twice if the search started before it.
         if previous != (previous := found.span()):
             yield found
@@ -139,7 +158,7 @@ def _check_parameter(name: str, value: int, lowest: int, highest: int = 2**31) -
 def _matches_from(text: str, pattern: str, start: int, flags: str, use: Literal["span", "groups"]) -> Iterator[Any]:
     _check_parameter("start", start, 1)
     # An invalid pattern is an error even if the start is past the end.
-    _compiled(pattern, flags, use)
+    _compiled(pattern, flags, use, isinstance(pattern, _WithBoundaries))
     return _matches(text, pattern, flags, use, start - 1) if start <= len(text) + 1 else iter(())
 
 
@@ -213,32 +232,44 @@ def _similar_substring(site: CallSite) -> NoReturn:
     raise SqlError("substring with a SIMILAR pattern is not supported.", hint="Use substring(text FROM regular expression).")
 
 
-def _define_test(name: str, test: Callable[[str, str], bool]) -> None:
-    define(name, "text, text -> bool", test)
-    define(f"!{name}", "text, text -> bool", lambda text, pattern: not test(text, pattern))
+def _define_regex(names: str, declaration: str, function: Callable[..., Any], first: Callable[..., None] = define) -> None:
+    """The second argument of the function is a regular expression. `first` adds it to the revision that introduced it."""
+
+    def with_boundaries(text: str, pattern: str, *options: Any) -> Any:
+        return function(text, _WithBoundaries(pattern) if _BOUNDARY.search(pattern) else pattern, *options)
+
+    first(names, declaration, function)
+    define(names, declaration, with_boundaries, latest_scalars)
 
 
-_define_test("~", _like)
-_define_test("~*", partial(_like, flags="i"))
+def _define_test(name: str, test: Callable[[str, str], bool], add: Callable[..., None] = define) -> None:
+    add(name, "text, text -> bool", test)
+    add(f"!{name}", "text, text -> bool", lambda text, pattern: not test(text, pattern))
+
+
+_define_test("~", _like, _define_regex)
+_define_test("~*", partial(_like, flags="i"), _define_regex)
 _define_test("~~", lambda text, pattern: like_matcher(pattern, "\\")(text))
 _define_test("~~*", lambda text, pattern: like_matcher(lower(pattern), "\\")(lower(text)))
 define("substring", "text, text, text -> text", _similar_substring, is_factory=True)
 define("like_escape", "text, text -> text", _with_backslashes)
 define("similar_to_escape", "text -> text", _similar)
-define("regexp_like", "text, text, text? -> bool", _like)
-define("regexp_match", "text, text, text? -> text[]", _match)
-define("regexp_replace", "text, text, text, text? -> text", _replace)
-define("regexp_split_to_array regexp_split_to_table", "text, text, text? -> text[]", _split)
-define("regexp_count", "text, text -> int", lambda text, pattern: sum(1 for _ in _matches(text, pattern, "", "span")))
-define("regexp_substr", "text, text -> text", lambda text, pattern: next((one[0] for one in _matches(text, pattern, "", "span")), None))
-define("substring", "text, text -> text", lambda text, pattern: (_match(text, pattern) or [None])[0])
-define(
+_define_regex("regexp_like", "text, text, text? -> bool", _like)
+_define_regex("regexp_match", "text, text, text? -> text[]", _match)
+_define_regex("regexp_replace", "text, text, text, text? -> text", _replace)
+_define_regex("regexp_split_to_array regexp_split_to_table", "text, text, text? -> text[]", _split)
+_define_regex("regexp_count", "text, text -> int", lambda text, pattern: sum(1 for _ in _matches(text, pattern, "", "span")))
+_define_regex(
+    "regexp_substr", "text, text -> text", lambda text, pattern: next((one[0] for one in _matches(text, pattern, "", "span")), None)
+)
+_define_regex("substring", "text, text -> text", lambda text, pattern: (_match(text, pattern) or [None])[0])
+_define_regex(
     "regexp_matches",
     "text, text, text? -> ARRAY<text[]>",
     lambda text, pattern, flags="": [list(found.groups() or [found[0]]) for found in _chosen(text, pattern, flags, "groups")],
 )
 
-revise("regexp_count", "text, text, int, text? -> int", _count_from)
-revise("regexp_instr", "text, text, int?, int?, int?, text?, int? -> int", _position)
-revise("regexp_substr", "text, text, int, int?, text?, int? -> text", _substring_from)
-revise("regexp_replace", "text, text, text, int, int?, text? -> text", _replace_from)
+_define_regex("regexp_count", "text, text, int, text? -> int", _count_from, revise)
+_define_regex("regexp_instr", "text, text, int?, int?, int?, text?, int? -> int", _position, revise)
+_define_regex("regexp_substr", "text, text, int, int?, text?, int? -> text", _substring_from, revise)
+_define_regex("regexp_replace", "text, text, text, int, int?, text? -> text", _replace_from, revise)

@@ -11,9 +11,10 @@ from functools import lru_cache
 from typing import Final
 
 from odradek.sql.functions.regexes import check_pattern_length
-from odradek.sql.functions.standard import decimals
+from odradek.sql.functions.standard import decimals, yearless_dates
+from odradek.sql.functions.standard.infinite_dates import INFINITE_DAYS
 from odradek.sql.functions.standard.intervals import DAY, HOUR, parts
-from odradek.sql.functions.standard.library import define, define_zoned, revise, revised_scalars
+from odradek.sql.functions.standard.library import define, define_zoned, latest_scalars, revise, revised_scalars
 from odradek.sql.functions.standard.times import CALENDAR_FIELDS
 from odradek.sql.functions.standard.timestamps import EPOCH, INFINITY, MICROSECOND, as_datetime, in_zone, offset_text, to_instant
 from odradek.sql.functions.standard.written_dates import DAYS, MONTHS
@@ -177,7 +178,7 @@ def _fields(text: str, template: str) -> dict[str, str]:
     raise ValueError(f'the text does not match its template: "{text[:100]}" and "{template[:100]}"')
 
 
-def _parse(text: str, template: str, zone: tzinfo = UTC) -> int:
+def _parse(text: str, template: str, zone: tzinfo = UTC, default_year: int = 0) -> int:
     fields = _fields(text, template)
 
     def field(*names: str, default: str = "0") -> str:
@@ -185,7 +186,8 @@ def _parse(text: str, template: str, zone: tzinfo = UTC) -> int:
             raise unsupported_pattern(f"{names[0]} together with another one for that field")
         return found[0] if found else default
 
-    year, month, hour = int(field("YYYY", "YY")), field("MM", "MON", "MONTH", default="1"), int(field("HH24", "HH12", "HH"))
+    year = int(field("YYYY", "YY", default=str(default_year)))
+    month, hour = field("MM", "MON", "MONTH", default="1"), int(field("HH24", "HH12", "HH"))
     if "YY" in fields:
         year += 2000 if year < 70 else 1900
     if fields.keys() & {"HH", "HH12", "AM", "PM"}:
@@ -199,6 +201,23 @@ def _parse(text: str, template: str, zone: tzinfo = UTC) -> int:
     return to_instant((at - EPOCH) // MICROSECOND, zone)
 
 
+def _parse_date(text: str, template: str) -> int:
+    has_year = any(key.upper() in ("YYYY", "YY") for _, key, _, _ in _patterns(template))
+    days = _parse(text, template, default_year=yearless_dates.EQUIVALENT_YEAR) // DAY
+    return days if has_year else days - yearless_dates.CYCLE_DAYS
+
+
+def _date_text(days: int, template: str, zone: tzinfo) -> str | None:
+    if days in INFINITE_DAYS:
+        return None
+    if days not in yearless_dates.DAYS:
+        return _later_timestamp_text(to_instant(days * DAY, zone), template, zone)
+    for _, key, _, _ in _patterns(template, _LATER_PATTERN):
+        if key.upper() not in yearless_dates.TEMPLATE_KEYS:
+            raise unsupported_pattern(f"{key} for a date without a year")
+    return _later_timestamp_text((days + yearless_dates.CYCLE_DAYS) * DAY, template)
+
+
 define("to_char", "timestamp, text -> text", _timestamp_text)
 define_zoned("to_char", "timestamptz, text -> text", _timestamp_text)
 define("to_char", "interval, text -> text", lambda value, template: _clock_text(parts(value)[2], template))
@@ -208,3 +227,6 @@ define_zoned("to_timestamp", "text, text -> timestamptz", _parse)
 
 revise("to_char", "timestamp, text -> text", _later_timestamp_text)
 define_zoned("to_char", "timestamptz, text -> text", _later_timestamp_text, revised_scalars)
+
+define("to_date", "text, text -> date", _parse_date, latest_scalars)
+define_zoned("to_char", "date, text -> text", _date_text, latest_scalars)

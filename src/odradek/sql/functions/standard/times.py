@@ -13,7 +13,7 @@ from typing import Any, Final
 from odradek.sql.dialect import Dialect
 from odradek.sql.functions.limits import ELEMENTS_MAX, check_elements
 from odradek.sql.functions.signatures import CallSite
-from odradek.sql.functions.standard import intervals
+from odradek.sql.functions.standard import intervals, yearless_dates
 from odradek.sql.functions.standard.intervals import (
     DAY,
     HOUR,
@@ -152,6 +152,19 @@ def _extract_from_date(written: str, days: int) -> Decimal:
     if (unit := unit_named(written)) in MICROSECONDS_IN:
         raise _unknown_unit(unit)
     return Decimal(days * 86_400 if unit == "epoch" else _timestamp_field(unit, days * DAY))
+
+
+def _with_yearless(extract: Callable[[str, int], Any]) -> Callable[[str, int], Any]:
+    def extended(written: str, days: int) -> Any:
+        if days in yearless_dates.DAYS and unit_named(written) in yearless_dates.FIELDS:
+            days += yearless_dates.CYCLE_DAYS
+        return extract(written, days)
+
+    return extended
+
+
+def _part_of_date(written: str, days: int) -> float:
+    return _part(_timestamp_field, written, days * DAY)
 
 
 def _part(field: Callable[..., int], written: str, value: Any, **zone: tzinfo) -> float:
@@ -303,7 +316,7 @@ for _name, _result, _convert in (("extract", "numeric", _extract), ("date_part",
     define(_name, f"text, time -> {_result}", partial(_convert, _clock_field))
     define(_name, f"text, interval -> {_result}", partial(_convert, _interval_field))
 define("extract", "text, date -> numeric", _extract_from_date)
-define("date_part", "text, date -> float", lambda unit, days: _part(_timestamp_field, unit, days * DAY))
+define("date_part", "text, date -> float", _part_of_date)
 define("timezone", "text, timestamptz -> timestamp", lambda name, instant: to_local(instant, zone_or_abbreviation(name)))
 define("timezone", "text, timestamp -> timestamptz", lambda name, local: to_instant(local, zone_or_abbreviation(name)))
 define("isfinite", "date|timestamp|timestamptz -> bool", lambda value: abs(value) != INFINITY)
@@ -337,3 +350,5 @@ for _periods in ("{0}, {0}, {0}, {0}", "{0}, interval, {0}, interval", "{0}, {0}
 # The day of 5874897-12-31, PostgreSQL's last date. A followed table has an infinite date as a number beyond it, in either direction.
 _FINITE_DAYS_MAX: Final = 2_145_042_905
 define("isfinite", "date -> bool", lambda days: abs(days) <= _FINITE_DAYS_MAX, latest_scalars)
+define("extract", "text, date -> numeric", _with_yearless(_extract_from_date), latest_scalars)
+define("date_part", "text, date -> float", _with_yearless(_part_of_date), latest_scalars)
