@@ -65,6 +65,9 @@ QUERIES = [
     "SELECT sales.id, größe, extra, count(n) FROM sales LEFT JOIN events ON n > price GROUP BY sales.id ORDER BY seen",
     "SELECT percentile_cont(.25) WITHIN GROUP (ORDER BY x) FROM unnest('{-3.5,0.1,NULL,2.5,1e15}'::float8[]) AS x",
     "SELECT percentile_cont(.37) WITHIN GROUP (ORDER BY a * b) FROM generate_series(1, 30) a, generate_series(1, 300) b",
+    "SELECT to_date(m, 'Month'), to_char(to_date(m, 'Month'), 'MM Dy'), extract(month FROM to_date(m, 'Month')), "
+    "rank() OVER (ORDER BY to_date(m, 'Month')) FROM unnest(ARRAY['March', 'january', 'DECEMBER']) AS m",
+    r"SELECT regexp_replace('ärger über_all, 東京 b', '\m(\w)', '<\1>', 'g'), 'größe' ~* '\mGRÖ\Y', regexp_count('a b  é', '\y')",
     "SELECT NULL, price, seen FROM sales WHERE id = ANY('{1,3}')",
 ]
 
@@ -195,3 +198,55 @@ def test_debezium_table_warns_of_types_that_change_events_lack(session):
         WITH (KAFKA_TOPIC = 'captured', PARTITIONS = 1, FORMAT = 'JSON', ENVELOPE = 'DEBEZIUM')""")
     for subject, columns in {"char(n)": "a, b", "A real": "c", "trailing zeros": "d", "interval.handling.mode": "f"}.items():
         assert [one.rpartition(": ")[2] for one in notices if subject in one] == [f"{columns}."]
+
+
+@pytest.mark.parametrize(
+    ("prepare", "execute"),
+    [
+        ("p AS SELECT id FROM sales", "p"),
+        ("p AS SELECT id, $2 || 'x' FROM sales WHERE id > $1", "P (2 - 1, NULL)"),
+        ("p (int, numeric(4, 1)) AS SELECT $1, -$2, id FROM sales ORDER BY id LIMIT $1", "p (1.6, 2.25)"),
+        ('"P" (bigint[], timestamptz) AS SELECT id, $2 FROM sales WHERE id = ANY($1)', """"P" (ARRAY[1, 3], date '2024-10-27')"""),
+        ("p (float8) AS SELECT $1 = $1", "p (random())"),
+        ("p (text) AS SELECT $1, '$1'", "p (lower('A,)'))"),
+    ],
+)
+def test_execute_equals_postgresql(session, oracle, prepare, execute):
+    for connection in (session, oracle):
+        connection.execute(f"DEALLOCATE ALL; PREPARE {prepare}")
+    expected = answer(oracle, f"EXECUTE {execute}")
+    assert answer(session, f"EXECUTE {execute}") == expected
+    # This uses the extended protocol.
+    assert len(session.execute(f"EXECUTE {execute}", binary=True).fetchall()) == len(expected[1])
+
+
+@pytest.mark.parametrize(
+    "statement",
+    ["PREPARE p AS SELECT 2", "PREPARE q AS SELECT * FROM absent", "PREPARE q AS BEGIN", "EXECUTE q", "EXECUTE p", "EXECUTE p (1, 2)"],
+)
+def test_invalid_prepare_or_execute_has_postgresql_sqlstate(session, oracle, statement):
+    states = []
+    for connection in (session, oracle):
+        connection.execute("DEALLOCATE ALL; PREPARE p (int) AS SELECT $1")
+        with pytest.raises(psycopg.Error) as raised:
+            connection.execute(statement)
+        states.append(raised.value.sqlstate)
+    assert states[0] == states[1]
+
+
+def test_execute_inserts_within_a_transaction(session):
+    session.execute("CREATE TABLE notes (id int PRIMARY KEY, note text); PREPARE add_note AS INSERT INTO notes VALUES ($1, $2)")
+    session.execute("BEGIN; EXECUTE add_note (1, 'dropped'); ROLLBACK")
+    assert session.execute("EXECUTE add_note (2, 'it''s kept')").statusmessage == "INSERT 0 1"
+    assert session.execute("SELECT * FROM notes").fetchall() == [(2, "it's kept")]
+
+
+def test_explain_accepts_postgresql_options_and_names_those_without_details(session):
+    notices = []
+    session.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+    query = "SELECT count(*) FROM events"
+    assert answer(session, f"EXPLAIN (ANALYZE off, COSTS false, FORMAT TEXT) {query}") == answer(session, f"EXPLAIN {query}")
+    assert answer(session, f"EXPLAIN (ANALYZE, BUFFERS) {query}") == answer(session, f"EXPLAIN ANALYZE {query}")
+    assert [notice for notice in notices if "details" in notice] == ["Plans have no further details for BUFFERS."]
+    with pytest.raises(psycopg.Error, match="only FORMAT TEXT"):
+        session.execute(f"EXPLAIN (FORMAT JSON) {query}")

@@ -132,9 +132,10 @@ class Descriptions:
 
     async def explain(self, statement: Explain, settings: SqlSettings) -> Entity:
         described = await self._explained(statement, settings)
-        return {"@type": "queryDescription", "queryDescription": described} | await self._warnings(
-            [described["id"]] if statement.query_id else []
-        )
+        found = await self._warnings([described["id"]] if statement.query_id else [])
+        if statement.missing_details:
+            found["warnings"].append({"message": f"Plans have no further details for {', '.join(statement.missing_details)}."})
+        return {"@type": "queryDescription", "queryDescription": described} | found
 
     async def _warnings(self, query_ids: Iterable[str]) -> Entity:
         """The warnings of persistent queries, in the field that ksqlDB's clients print."""

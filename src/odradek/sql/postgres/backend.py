@@ -16,6 +16,7 @@ from odradek.sql.engine.session import EngineSession
 from odradek.sql.engine.transaction import UncommittedRows
 from odradek.sql.errors import SqlError
 from odradek.sql.expressions.standard_casts import UntypedParameter
+from odradek.sql.functions.standard.text_forms import type_name
 from odradek.sql.postgres import commands, messages
 from odradek.sql.postgres.catalog import query_catalog
 from odradek.sql.postgres.catalog_functions import Identity
@@ -49,6 +50,7 @@ from odradek.sql.postgres.parameter_values import (
     widened,
 )
 from odradek.sql.postgres.portal import Portal, Prepared
+from odradek.sql.postgres.prepare_statements import Execute, Prepare
 from odradek.sql.postgres.result_values import postgres_type
 from odradek.sql.postgres.search_path import SearchPath, source_named
 from odradek.sql.postgres.settings import REPORTED, STANDARD_DATABASE, Settings
@@ -216,6 +218,9 @@ class Backend:
     async def prepare(self, text: str, piece: StatementText | None, given: Sequence[int]) -> Prepared:
         """Check a statement's syntax, and choose a type for each parameter that the client left open."""
         command = None if piece is None else await self.classify(piece)
+        if isinstance(command, Prepare):
+            # The parameters in the text are those of the statement that it prepares.
+            return Prepared(text, command)
         oids = [*given, *[0] * (await self.thread.parse(text, commands.parameter_count, text) - len(given))]
         if len(oids) > 0xFFFF:
             raise PostgresError(messages.LIMIT_EXCEEDED, "a statement may have 65,535 parameters")
@@ -295,6 +300,8 @@ class Backend:
 
     async def describe(self, prepared: Prepared) -> Sequence[Column] | None:
         """Return the columns of a statement whose parameters have no values yet."""
+        if isinstance(prepared.command, Execute):
+            return await self.describe(self._executed(prepared.command))
         portal = Portal(prepared, [placeholder(oid) for oid in prepared.oids])
         if isinstance(prepared.command, EngineCommand):
             if not self.is_query(portal):
@@ -349,6 +356,8 @@ class Backend:
         command = portal.prepared.command
         if isinstance(command, CopyOut):
             command = command.query
+        if isinstance(command, Execute):
+            command = self._executed(command).command
         if isinstance(command, EngineCommand):
             return command.first_word in (*_QUERY_WORDS, "(", "PRINT", "SHOW", "LIST", "DESCRIBE", "EXPLAIN", "REFRESH")
         return isinstance(command, CatalogQuery | ShowSetting | Fetch | Declare)
@@ -409,6 +418,10 @@ class Backend:
                 if tag == "COMMIT" and new_views:
                     portal.finish = partial(self._await_backfills, new_views)
                 return Answer(tag=tag)
+            case Prepare():
+                return await self._prepare_named(command)
+            case Execute():
+                return await self._execute_named(command)
             case Release():
                 return await self._release(command)
             case Declare(name, query, is_binary, is_held):
@@ -419,6 +432,43 @@ class Backend:
                     ),
                 )
         return Answer(tag="")
+
+    async def _prepare_named(self, command: Prepare) -> Answer:
+        if not self.settings.dialect.is_standard:
+            raise PostgresError(messages.NOT_SUPPORTED, "PREPARE needs the standard dialect", hint="Use the database standard.")
+        types: list[SqlType] = []
+        if command.types:
+            columns = await self._columns_of(await self._parsed(EngineCommand(command.types_query(), frozenset()), []))
+            types = [column.type for column in columns or ()]
+        prepared = await self.prepare(command.body.text, command.body, [postgres_type(declared).oid for declared in types])
+        # Like PostgreSQL, this reports an invalid query now.
+        await self.describe(replace(prepared, oids=list(prepared.oids)))
+        self.add_statement(command.name, replace(prepared, declared_types=tuple(map(type_name, types))))
+        return Answer(tag="PREPARE")
+
+    def _executed(self, command: Execute) -> Prepared:
+        prepared = self.statement(command.name)
+        if not isinstance(prepared.command, EngineCommand | CatalogQuery):
+            raise PostgresError(messages.NOT_SUPPORTED, f'EXECUTE cannot run "{command.name}", which is not a query or an INSERT')
+        return prepared
+
+    async def _execute_named(self, command: Execute) -> Rows | Answer:
+        prepared = self._executed(command)
+        if len(command.arguments) != len(prepared.oids):
+            hint = f"Expected {len(prepared.oids)} parameters but got {len(command.arguments)}."
+            raise PostgresError(messages.SYNTAX_ERROR, f'wrong number of parameters for prepared statement "{command.name}"', hint=hint)
+        self.transactions.admit(prepared.command)
+        values = []
+        if command.arguments:
+            statement = await self._parsed(EngineCommand(command.arguments_query(prepared.declared_types), frozenset()), [])
+            assert isinstance(statement, statements.QueryStatement)
+            async with await self._rows_of(statement) as rows:
+                texts = [text async for batch in rows for row in batch for text in row]
+            if len(texts) != len(command.arguments):
+                raise PostgresError(messages.NOT_SUPPORTED, "set-returning functions are not allowed in EXECUTE parameters")
+            for number, text in enumerate(texts, 1):
+                values.append(self.parameter(prepared, number, None if text is None else text.encode(), is_binary=False))
+        return await self._result(prepared.command, Portal(prepared, values))
 
     async def _run_in_engine(self, command: EngineCommand, portal: Portal) -> Rows | Answer:
         transactions = self.transactions

@@ -17,6 +17,7 @@ from odradek.sql.postgres.catalog_tables import TABLE_NAMES
 from odradek.sql.postgres.copy_formats import CopyOptions
 from odradek.sql.postgres.copy_options import copy_options
 from odradek.sql.postgres.messages import NOT_SUPPORTED, SYNTAX_ERROR, PostgresError
+from odradek.sql.postgres.prepare_statements import Execute, Prepare, parse_execute, parse_prepare
 from odradek.sql.syntax.cursor import Cursor
 from odradek.sql.syntax.formatting import string_literal
 from odradek.sql.syntax.standard_parser import SESSION_WORDS
@@ -155,7 +156,18 @@ class CopyIn:
 
 
 Command: TypeAlias = (
-    EngineCommand | CatalogQuery | TransactionCommand | SetSetting | ShowSetting | Release | Declare | Fetch | CopyOut | CopyIn
+    EngineCommand
+    | CatalogQuery
+    | TransactionCommand
+    | SetSetting
+    | ShowSetting
+    | Release
+    | Declare
+    | Fetch
+    | CopyOut
+    | CopyIn
+    | Prepare
+    | Execute
 )
 
 
@@ -184,6 +196,10 @@ def classify(piece: StatementText, database: str) -> Command:
     if first == "UNLISTEN":
         # LISTEN is not supported, so there is nothing to undo.
         return TransactionCommand("UNLISTEN")
+    if first == "PREPARE":
+        return parse_prepare(piece, tokens)
+    if first == "EXECUTE":
+        return parse_execute(piece, tokens)
     if first == "DECLARE":
         return _declare(piece, tokens, database)
     if first == "FETCH":

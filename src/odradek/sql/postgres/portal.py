@@ -36,6 +36,8 @@ class Prepared:
     inferred: frozenset[int] = frozenset()
     # The columns of the latest Describe. Clients keep them, and decode later results with them.
     described: list[Column] = field(default_factory=list, compare=False)
+    # The names of the parameters' types in PREPARE.
+    declared_types: tuple[str, ...] = ()
 
 
 @final

@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from odradek.sql.dialect import DIALECT_SETTING, KSQLDB, Dialect
 from odradek.sql.errors import nearest
 from odradek.sql.syntax.cursor import Cursor
+from odradek.sql.syntax.explain_options import explained_token
 from odradek.sql.syntax.expressions import Expression
 from odradek.sql.syntax.query_parser import QueryParser
 from odradek.sql.syntax.statement_parser import StatementParser
@@ -32,7 +33,7 @@ def parse_statement(
     piece = StatementText(text) if isinstance(text, str) else text
     piece = piece._replace(text=substitute(piece.text, variables or {}, piece.line, piece.column))
     cursor = Cursor(tokenize(piece, is_standard=dialect.is_standard), {} if types is None else types, is_standard=dialect.is_standard)
-    first, second = cursor.peek(), cursor.peek(2 if cursor.at("EXPLAIN", "ANALYZE") else 1)
+    first, second = cursor.peek(), explained_token(cursor)
     statement = StatementParser(cursor, script=script).statement()
     last = cursor.peek() if cursor.at(";") else cursor.peek(-1)
     end = last.start + len(last.text)

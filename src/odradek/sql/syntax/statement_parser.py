@@ -12,6 +12,7 @@ from odradek.sql.errors import Position, SqlError, SqlSyntaxError, nearest
 from odradek.sql.syntax import statements as ast
 from odradek.sql.syntax.cursor import Cursor
 from odradek.sql.syntax.database_source_parser import at_database_source, parse_database_source
+from odradek.sql.syntax.explain_options import explain_options
 from odradek.sql.syntax.expressions import Expression, Literal
 from odradek.sql.syntax.queries import AllColumns, Duration, Select, Subquery
 from odradek.sql.syntax.query_parser import QueryParser
@@ -345,7 +346,7 @@ class StatementParser:
         if cursor.at("EXPLAIN"):
             raise cursor.unexpected("EXPLAIN takes a query or a query id.")
         position = cursor.position
-        analyze = cursor.accept("ANALYZE")
+        analyze, missing_details = explain_options(cursor)
         if analyze and not self._at_query():
             raise cursor.unexpected("EXPLAIN ANALYZE takes a SELECT.")
         statement = self.statement()
@@ -353,7 +354,7 @@ class StatementParser:
             raise SqlError(
                 "EXPLAIN ANALYZE needs a query that ends.", position, "EXPLAIN with a query id shows a running query's row counts."
             )
-        return ast.Explain(statement, None, analyze)
+        return ast.Explain(statement, None, analyze, missing_details)
 
     def _print(self) -> Statement:
         cursor = self._cursor

@@ -236,6 +236,8 @@ class Explain(Statement):
     statement: Statement | None
     query_id: str | None
     analyze: bool = False
+    # The options of PostgreSQL that request details which the plan does not have.
+    missing_details: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True)
