@@ -47,6 +47,31 @@ def test_expression_that_once_differed(oracle, text):
 
 
 @pytest.mark.parametrize(
+    "query",
+    [
+        *(
+            f"SELECT id % 3, percentile_cont({fraction}) WITHIN GROUP (ORDER BY interval '1 mon 1 day 00:00:01' * (id * id - 9) {order}) "
+            "FROM t GROUP BY 1"
+            for fraction, order in ((0.5, "ASC"), (0.37, "DESC"), (1, "ASC"))
+        ),
+        "SELECT percentile_cont(0.5) WITHIN GROUP (ORDER BY interval_a) FROM t WHERE id < 0",
+        *(
+            f"SELECT id, rank() OVER (ORDER BY {array} {order}) FROM t"
+            for array in ("int4__a", "(ARRAY[nullif(id % 3, 1), id % 2 - 1])[1:id % 3]", "ARRAY[float8_a, float8_b]", "ARRAY[date_a]")
+            for order in ("ASC", "DESC NULLS LAST")
+        ),
+        "SELECT id FROM t ORDER BY ARRAY[nullif(id % 3, 1), -id] DESC, id LIMIT 5",
+        "SELECT id FROM t ORDER BY ARRAY[nullif(id % 3, 1), -id] NULLS FIRST, id LIMIT 5",
+    ],
+)
+def test_query_is_answered_ad_hoc_and_as_a_view(oracle, query):
+    comparison = Comparison(oracle, 1)
+    comparison.run_one(query)
+    assert comparison.differences == []
+    assert comparison.counts == {"queries": {"equal": 1}, "views": {"equal": 1}}, comparison.refusals
+
+
+@pytest.mark.parametrize(
     ("base", "ours", "is_accepted"), [(2**63, 5.000003e17, True), (2**63, 5.001e17, False), (0, 5.000003e17, False), (2**63, -5e17, False)]
 )
 def test_variance_may_differ_only_by_the_precision_of_its_input(oracle, base, ours, is_accepted):

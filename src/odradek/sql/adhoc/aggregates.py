@@ -20,17 +20,23 @@ from odradek.sql.binder.tree import AggregateCall
 from odradek.sql.duck.storage import DECIMAL_DIGITS_MAX, literal, rows_of, storage_of
 from odradek.sql.expressions.standard_casts import exact_type
 from odradek.sql.functions.aggregate_forms import InDuckDb
+from odradek.sql.functions.standard import intervals
 from odradek.sql.functions.standard.aggregates import mean, spread
 from odradek.sql.functions.standard.decimals import EXACT, rounded
 from odradek.sql.syntax.expressions import Literal
 from odradek.sql.syntax.formatting import format_expression
-from odradek.sql.types.sql_types import BIGINT, DOUBLE, NUMERIC, DecimalType, SqlType, has_spellings
+from odradek.sql.types.sql_types import BIGINT, DOUBLE, INTERVAL, NUMERIC, DecimalType, SqlType, has_spellings
 
 # A sum of narrower decimals cannot overflow DuckDB's in fewer than ten billion rows.
 _SUMMED_DIGITS_MAX: Final = 28
 # The same for the squares of smaller integers.
 _SQUARED_MAX: Final = 2**45
 _NATIVE_TOP_MAX: Final = 1000
+
+
+def _interpolated_intervals(table: pa.Table) -> list[str | None]:
+    rows = rows_of(table, [INTERVAL, INTERVAL, DOUBLE])
+    return [None if low is None else intervals.between(low, high, share) for low, high, share in rows]
 
 
 @final
@@ -245,7 +251,8 @@ class AggregateWriter:
     def _percentile(self, value: Sql) -> str:
         call = self._call
         assert call.fraction is not None
-        if call.order_by and call.is_postgres_overload:
+        is_interpolated_interval = call.name == "PERCENTILE_CONT" and value.type == INTERVAL
+        if call.order_by and (call.is_postgres_overload or is_interpolated_interval):
             return self._postgres_percentile(value.text, literal(call.fraction, DOUBLE))
         position = call.fraction
         if call.order_by and call.order_by[0].descending:
@@ -264,6 +271,9 @@ class AggregateWriter:
             return f"({values})[greatest(ceil({count} * {fraction})::BIGINT, 1)]"
         position = f"({fraction} * ({count} - 1))"
         low, high = (f"({values})[{side}({position})::BIGINT + 1]" for side in ("floor", "ceil"))
+        if item.value.type == INTERVAL:
+            operands = [Sql(low, INTERVAL), Sql(high, INTERVAL), Sql(f"{position} % 1", DOUBLE)]
+            return self._scalars.program.call(_interpolated_intervals, operands, INTERVAL, build=lambda _: _interpolated_intervals).text
         return f"CASE WHEN {position} % 1 = 0 THEN {low} ELSE {low} + {position} % 1 * ({high} - {low}) END"
 
     def _quantile(self, argument: Sql, position: float) -> str:

@@ -20,7 +20,7 @@ from odradek.sql.functions.standard.library import CATEGORY
 from odradek.sql.syntax.expressions import ColumnRef, Expression, FunctionCall, Literal
 from odradek.sql.syntax.formatting import format_expression, quoted_if_needed
 from odradek.sql.syntax.queries import AnalyticCall
-from odradek.sql.types.sql_types import DOUBLE, STRING, SqlType, has_spellings
+from odradek.sql.types.sql_types import DOUBLE, INTERVAL, STRING, SqlType, has_spellings
 
 
 class _Overload(NamedTuple):
@@ -103,6 +103,8 @@ def _by_signature(call: AnalyticCall, form: AggregateForm, arguments: Sequence[S
     fraction = None
     if form.in_duckdb is InDuckDb.PERCENTILE:
         fraction = _fraction(call, form)
+        if [value.type for value in sorted_values] == [INTERVAL]:
+            parameters, result_type = [INTERVAL], INTERVAL
         operands = operands_of(call, sorted_values or arguments[:1], parameters[:1])
     elif form.is_within_group and not arguments and len(sorted_values) == 1:
         operands = operands_of(call, sorted_values, parameters)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from odradek.sql.errors import Position, SqlError
 from odradek.sql.expressions.coercion import common_type
-from odradek.sql.types.sql_types import BIGINT, JSON, STRING, TIMESTAMP, SqlType, has_spellings, is_time, nested_types
+from odradek.sql.types.sql_types import BIGINT, JSON, STRING, TIMESTAMP, ArrayType, SqlType, has_spellings, is_time, nested_types
 
 
 def is_container(sql_type: SqlType | None) -> bool:
@@ -34,6 +34,7 @@ def require_comparable(sql_type: SqlType | None) -> None:
 
 
 def require_sortable(sql_type: SqlType | None, position: Position | None) -> None:
-    if is_container(sql_type):
+    item = sql_type.item if isinstance(sql_type, ArrayType) else sql_type
+    if is_container(item) or sql_type == ArrayType(STRING):
         raise SqlError(f"Cannot order by a value of type {sql_type}.", position, "Order by one of its fields or elements.")
     require_comparable(sql_type)

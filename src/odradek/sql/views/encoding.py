@@ -143,7 +143,9 @@ def order_encoder(keys: Sequence[SortKey], columns: Sequence[Variable]) -> Calla
 def _sort_key(key: SortKey, index: int) -> Callable[[Row], bytes]:
     sql_type, null = key.variable.type, b"\0" if key.nulls_first else b"\2"
     encode: Callable[[Any], bytes]
-    if isinstance(sql_type, DecimalType):
+    if isinstance(sql_type, ArrayType):
+        encode = partial(_ordered_array, _sort_key(SortKey(Variable("", number=0, type=sql_type.item)), 0))
+    elif isinstance(sql_type, DecimalType):
         encode = partial(_ordered_decimal, sql_type.scale)
     elif sql_type in (DOUBLE, STRING, BYTES):
         encode = _ordered_double if sql_type == DOUBLE else _ordered_text
@@ -153,6 +155,11 @@ def _sort_key(key: SortKey, index: int) -> Callable[[Row], bytes]:
         return lambda row: null if (value := row[index]) is None else (zero + sign * value).to_bytes(9)
     table = _INVERTED if key.descending else None
     return lambda row: null if (value := row[index]) is None else b"\1" + encode(value).translate(table)
+
+
+def _ordered_array(item_key: Callable[[Row], bytes], items: Sequence[Any]) -> bytes:
+    """No key of an item starts with NUL, so an array precedes those that extend it."""
+    return b"".join([item_key((item,)) for item in items]) + b"\0"
 
 
 def _ordered_text(value: str | bytes) -> bytes:

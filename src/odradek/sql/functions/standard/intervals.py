@@ -119,3 +119,8 @@ def scaled(value: str, factor: float = 1.0, divisor: float = 1.0) -> str:
     seconds = round((days - int(days) + carried_days - int(carried_days)) * 86_400 * 1e6) / 1e6
     full_days = int(seconds / 86_400)
     return interval(int(months), int(days) + int(carried_days) + full_days, round(micros + (seconds - full_days * 86_400) * SECOND))
+
+
+def between(low: str, high: str, share: float) -> str:
+    """Interpolate, as percentile_cont does."""
+    return add(low, scaled(add(high, low, -1), share)) if share else low

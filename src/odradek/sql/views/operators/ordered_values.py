@@ -14,6 +14,7 @@ from typing import Any, final
 from odradek.sql.adhoc.run import picker
 from odradek.sql.expressions.checker import Checker
 from odradek.sql.functions.registry import Functions
+from odradek.sql.functions.standard import intervals
 from odradek.sql.types.sql_types import Row
 from odradek.sql.views.encoding import END, key_getter, order_encoder, pack, row_decoder, tail_of, unpack, with_tail
 from odradek.sql.views.operators.base import Resources
@@ -71,6 +72,8 @@ def percentile(call: Call, count: int, value_at: Callable[[int], Any]) -> Any:
     low = value_at(int(rank))
     if not share or (high := value_at(int(rank) + 1)) == low:
         return low
+    if isinstance(low, str):
+        return intervals.between(low, high, share)
     return low + (high - low) * share if math.isfinite(high - low) else low * (1 - share) + high * share
 
 
