@@ -7,8 +7,9 @@ tests parse the output with that library.
 from __future__ import annotations
 
 from asyncio import sleep
+from bisect import bisect_left
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
-from itertools import islice
+from itertools import accumulate, islice
 from typing import Final, final
 
 from odradek.base.quick_dataclass import dataclass
@@ -18,6 +19,7 @@ CONTENT_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
 VALUES_PER_SLICE: Final = 500
 GAUGE: Final = "gauge"
 COUNTER: Final = "counter"
+HISTOGRAM: Final = "histogram"
 
 
 @final
@@ -37,14 +39,44 @@ class Metric:
 
     def lines(self, values: Iterable[Value]) -> Iterator[str]:
         """Yield one line per sample. Label values must already be `escaped`."""
+        if self.kind == HISTOGRAM:
+            yield from self._histogram_lines(values)
+            return
         template = self.name + "{" + ",".join(f'{label}="%s"' for label in self.labels) + "} %s\n" if self.labels else self.name + " %s\n"
         for label_values, value in values:
             yield template % (*label_values, value)
+
+    def _histogram_lines(self, values: Iterable[Value]) -> Iterator[str]:
+        for label_values, value in values:
+            if label_values[-1] in ("sum", "count"):
+                yield from Metric(f"{self.name}_{label_values[-1]}", self.labels, "").lines([(label_values[:-1], value)])
+            else:
+                yield from Metric(f"{self.name}_bucket", (*self.labels, "le"), "").lines([(label_values, value)])
 
 
 # A sample: its `escaped` label values and its value.
 Value = tuple[Sequence[str], float]
 Family = tuple[Metric, Iterable[Value]]
+
+
+@final
+class Histogram:
+    """Counts observations by the lowest of the ascending `bounds` that they do not exceed."""
+
+    def __init__(self, bounds: Sequence[float]) -> None:
+        self._bounds = bounds
+        self._counts = [0] * (len(bounds) + 1)
+        self._sum = 0.0
+
+    def observe(self, value: float) -> None:
+        self._counts[bisect_left(self._bounds, value)] += 1
+        self._sum += value
+
+    def samples(self, label_values: Sequence[str]) -> list[Value]:
+        """The values for a metric of the kind HISTOGRAM. Each has one more label value: its bound, `sum` or `count`."""
+        names = [*map(str, self._bounds), "+Inf", "sum", "count"]
+        values = [*accumulate(self._counts), self._sum, sum(self._counts)]
+        return [([*label_values, name], value) for name, value in zip(names, values, strict=True)]
 
 
 def at_hand(families: Callable[[], Iterable[Family]]) -> Callable[[], AsyncIterator[Family]]:

@@ -159,7 +159,11 @@ _TABLES: Final[dict[str, Callable[[Entity], _Table]]] = {
     "database_source": _database_source,
     "plain_view": lambda entity: ("FIELD TYPE", [*_fields(entity["fields"]), ("(query)", entity["definition"])]),
     "indexes": _listed("indexes", "NAME VIEW COLUMNS", "name", "view", "columns"),
-    "queries": _listed("queries", "ID TYPE STATE SINK STATEMENT", "id", "queryType", "state", "sinks", "queryString"),
+    "queries": _listed(
+        "queries",
+        "ID TYPE STATE SINK STATEMENT USER AGE_SECONDS PID",
+        *("id", "queryType", "state", "sinks", "queryString", "user", "ageSeconds", "pid"),
+    ),
     "function_names": _listed("functions", "NAME TYPE CATEGORY", "name", "type", "category"),
     "properties": _listed("properties", "NAME VALUE", "name", "value"),
     "variables": _listed("variables", "NAME VALUE", "name", "value"),

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from dataclasses import dataclass, field, replace
-from typing import Any, Final, Self, final
+from typing import Any, Final, Protocol, Self, final
 
 from odradek.sql.dialect import KSQLDB
 from odradek.sql.errors import SqlError
@@ -30,6 +30,12 @@ class Tombstone(tuple[Any, ...]):
 
 class _Stopped(SqlError):
     """Ends the work on a batch of a push query that was stopped without an error."""
+
+
+class Batches(Protocol):
+    def __anext__(self) -> Awaitable[list[Row]]: ...
+
+    def aclose(self) -> Awaitable[None]: ...
 
 
 @final
@@ -75,7 +81,7 @@ class Rows:
         self.rejects_faults = False
         # Reports the findings about the sources. It runs after the last batch, and after each one of a push query.
         self.verify: Callable[[], Awaitable[None]] | None = None
-        self._batches = batches
+        self._batches: Batches = batches
         self._taken_warnings = 0
         self.is_stopped = self._is_reading = False
         self._error: Exception | None = None
@@ -90,6 +96,11 @@ class Rows:
         result = cls(columns, batches(), query_id)
         result.complete = rows
         return result
+
+    def replace_batches(self, batches: Batches) -> Batches:
+        """Return the previous source of the batches."""
+        previous, self._batches = self._batches, batches
+        return previous
 
     def accept_tables(self) -> None:
         """For a reader that handles both kinds of batch."""

@@ -65,7 +65,7 @@ def test_a_pull_query_that_is_stopped_fails_instead_of_looking_complete(broker, 
         sql.execute(f"CREATE STREAM s (n INT) WITH (KAFKA_TOPIC='{topic}', VALUE_FORMAT='JSON')")
         for query in ("SELECT * FROM s", "SELECT * FROM s ORDER BY n", "SELECT * FROM s EMIT CHANGES"):
             result = sql.execute(query)
-            sql.backend._engine.client_queries.open.stop_all()
+            sql.backend._engine.services.activity.stop_all()
             with pytest.raises(SqlError, match="server is shutting down"):
                 result.fetchall()
 

@@ -22,6 +22,7 @@ from odradek.sql.errors import SqlError
 from odradek.sql.postgres.messages import message, sized, string
 from odradek.sql.postgres.server import serving_postgres
 from odradek.sql.results import Rows
+from odradek.sql.server.activity import Activity
 from odradek.sql.server.permissions import Permissions
 from odradek.sql.server.settings import SqlSettings
 from odradek.sql.syntax.parser import parse_statement
@@ -52,6 +53,7 @@ class EndlessSession:
 
     def __init__(self):
         self.variables, self.properties, self.may_write = {}, {}, []
+        self.activity = Activity()
         self.batch_count, self.is_idle, self.started, self.closed = 0, False, threading.Event(), threading.Event()
 
     def open(self, caller):

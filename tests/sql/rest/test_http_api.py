@@ -73,12 +73,12 @@ def test_disconnect_stops_a_query_whose_columns_are_not_final(server, broker):
     with Producer(broker.bootstrap) as producer:
         producer.send_many("numbers", [b'{"n": %d}' % n for n in range(3000)])
     body = json.dumps({"ksql": "SELECT MAX(a.n * b.n * c.n * d.n) FROM numbers a, numbers b, numbers c, numbers d"}).encode()
-    running = server.engine.client_queries.open.counts
+    running = server.engine.client_queries.open.queues["ksql.query.adhoc.max.concurrent"]
 
     with socket.create_connection(("127.0.0.1", urlsplit(server.url).port)) as client:
         client.sendall(b"POST /query HTTP/1.1\r\nHost: 127.0.0.1\r\nContent-Length: %d\r\n\r\n%s" % (len(body), body))
-        eventually(lambda: running["ksql.query.adhoc.max.concurrent"], 1)
-    eventually(lambda: running["ksql.query.adhoc.max.concurrent"], 0)
+        eventually(lambda: running.running_count, 1)
+    eventually(lambda: running.running_count, 0)
 
 
 def test_query_returns_the_array_of_ksqldb(http):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from collections import Counter
 from collections.abc import Iterable
 from typing import Any, final
@@ -22,8 +23,8 @@ from odradek.sql.running.peers import Peers
 from odradek.sql.running.persistent import PersistentQueries
 from odradek.sql.running.runner import Running
 from odradek.sql.running.view_progress import ViewProgress
+from odradek.sql.server.activity import OpenQuery
 from odradek.sql.server.connectors import Connectors
-from odradek.sql.server.open_queries import OpenQuery
 from odradek.sql.server.permissions import Permissions, Reads
 from odradek.sql.server.services import Services
 from odradek.sql.server.settings import HIDDEN_TOPICS, SqlSettings, is_overridable
@@ -155,7 +156,7 @@ class Descriptions:
     async def _explained(self, statement: Explain, settings: SqlSettings) -> Entity:
         inner, environment, reads = statement.statement, self._permissions.environment(settings), Reads(self._permissions)
         if (query_id := statement.query_id) is not None:
-            if (found := self._clients.open.visible(self._permissions).get(query_id)) is not None:
+            if (found := (await self._open_queries()).get(query_id)) is not None:
                 return self._open(found)
             if (deployment := find_deployment(self._state, query_id)) is None:
                 message = f"Query with id:{query_id} does not exist, use SHOW QUERIES to view the full set of queries."
@@ -256,13 +257,20 @@ class Descriptions:
 
     async def _all_queries(self, *, is_extended: bool) -> Entity:
         await self.poll_servers()
-        deployments, opened = self._state.deployments.values(), self._clients.open.visible(self._permissions)
+        deployments, opened = self._state.deployments.values(), await self._open_queries()
         if is_extended:
             persistent = [await self._persistent(one) for one in deployments]
             return {"@type": "query_descriptions", "queryDescriptions": [*persistent, *map(self._open, opened.values())]}
-        constant = {"sinks": [], "sinkKafkaTopics": [], "statusCount": {"RUNNING": 1}, "state": "RUNNING"}
-        pushes = [{"id": query_id, "queryString": one.text, **constant, **self._origin(one)} for query_id, one in opened.items()]
-        return {"@type": "queries", "queries": [*map(self._listed, deployments), *pushes]}
+        constant = {"sinks": [], "sinkKafkaTopics": [], "statusCount": {"RUNNING": 1}}
+        listed = [{"id": query.id, "queryString": query.text(), **constant, **self._origin(query)} for query in opened.values()]
+        return {"@type": "queries", "queries": [*map(self._listed, deployments), *listed]}
+
+    async def _open_queries(self) -> dict[str, OpenQuery]:
+        queries = self._services.activity.visible_queries(self._permissions.caller)
+        if queries:
+            # Each query keeps its text, which can be too long to format on the event loop.
+            await asyncio.to_thread(lambda: [query.text() for query in queries.values()])
+        return queries
 
     def _statuses(self, deployment: Deployment) -> dict[str, str]:
         query_id = deployment.query.id
@@ -348,18 +356,34 @@ class Descriptions:
         }
 
     def _open(self, query: OpenQuery) -> Entity:
-        push = self._clients.push.get(query.rows.query_id)
+        push = self._clients.push.get(query.id)
         built = push.query if push else None
-        described = _description(query.rows.query_id, query.text, push.plan if push else None, built and built.counts())
-        return described | self._origin(query) | {"state": "RUNNING", "ksqlHostQueryStatus": {self._host: "RUNNING"}}
+        described = _description(query.id, query.text(), push.plan if push else None, built and built.counts())
+        return described | self._origin(query) | {"ksqlHostQueryStatus": {self._host: "RUNNING"}}
 
     def _origin(self, query: OpenQuery) -> Entity:
-        owner = {"owner": query.principal} if self._services.access.needs_login else {}
-        return {"queryType": "PUSH" if query.rows.is_push else "PULL", **owner}
+        """ksqlDB's clients read the state from `statusCount`, and know neither QUEUED nor IDLE."""
+        state = "RUNNING"
+        if query.is_queued:
+            state = "QUEUED"
+        elif query.is_buffered:
+            state = "IDLE"
+        owner = {"owner": query.caller.principal} if self._services.access.needs_login else {}
+        return {
+            "queryType": "PUSH" if query.is_push else "PULL",
+            "state": state,
+            **owner,
+            "user": query.user,
+            "ageSeconds": round(time.monotonic() - query.started_s, 1),
+            "pid": None if query.session is None else query.session.process_id,
+        }
 
 
 def _owner(deployment: Deployment) -> Entity:
-    return {} if deployment.record.owner is None else {"owner": Identity.decode(deployment.record.owner).principal}
+    if deployment.record.owner is None:
+        return {}
+    principal = Identity.decode(deployment.record.owner).principal
+    return {"owner": principal, "user": principal.removeprefix("User:")}
 
 
 def _summary(source: Source) -> Entity:

@@ -116,7 +116,7 @@ class Engine:
             stack.callback(services.copies.clear)
             await stack.enter_async_context(repeating(self._sweep_copies, _COPIES_SWEEP_S))
             stack.push_async_callback(self.client_queries.fresh.close)
-            stack.callback(self.client_queries.open.stop_all)
+            stack.callback(services.activity.stop_all)
             self.health = ServiceHealth("sql", services.cluster.admin.requester, self._positions, other_problems=self._problems)
             if is_server:
                 await stack.enter_async_context(self.health)
@@ -145,7 +145,7 @@ class Engine:
         self.client_queries.forget_outdated()
 
     async def _check_access(self) -> None:
-        self.client_queries.open.sweep()
+        self.services.activity.sweep()
         await self.queries.check_owners()
 
     async def _positions(self) -> PartPositions:
@@ -173,7 +173,7 @@ class Engine:
         services = self.services
         while (divergence := await services.commands.diverged()) and not services.state.is_terminated:
             log.warning("the command topic was restored or replaced; loading its definitions again", extra={"reason": str(divergence)})
-            self.client_queries.open.stop_all("The cluster was restored")
+            services.activity.stop_all("The cluster was restored")
             await self.queries.close()
             for delay_s in _RELOAD_RETRIES_S.delays():
                 try:

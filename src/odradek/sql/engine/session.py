@@ -32,6 +32,7 @@ from odradek.sql.reads.following import with_weight
 from odradek.sql.results import Answer, Rows
 from odradek.sql.running.peers import Peers
 from odradek.sql.running.persistent import PersistentQueries
+from odradek.sql.server.activity import Session
 from odradek.sql.server.cluster import as_sql_errors
 from odradek.sql.server.connectors import Connectors
 from odradek.sql.server.errors import Forbidden
@@ -132,6 +133,9 @@ class EngineSession:
         # The result of `now()` in a query that ends.
         self.now_us: Callable[[], int] = lambda: time.time_ns() // 1000
         self.interruptible: Interruptible = nullcontext
+        # The entry in the server's register, if a front end has made one.
+        self.registered: Session | None = None
+        self.activity = parts.services.activity
         self._parts = parts
         self._services = parts.services
         self.permissions = Permissions(parts.services, caller)
@@ -184,7 +188,7 @@ class EngineSession:
 
     async def columns_of(self, statement: s.Statement) -> tuple[Column, ...] | None:
         if isinstance(statement, s.QueryStatement):
-            with as_sql_errors():
+            with self.activity.new_query(statement, self.permissions.caller, self.registered), as_sql_errors():
                 return await self._parts.clients.columns(self._query(statement), self.settings, Reads(self.permissions), settles=True)
         if not isinstance(statement, s.Show | s.Describe | s.Explain | s.Print):
             return None
@@ -202,7 +206,13 @@ class EngineSession:
         """A statement whose tree was changed after parsing must have an empty `text`."""
         self._admit(statement)
         try:
-            return await self._execute(statement)
+            if not runs_query(statement):
+                return await self._execute(statement)
+            with self.activity.new_query(statement, self.permissions.caller, self.registered) as query:
+                result = await self._execute(statement)
+                if isinstance(result, Rows):
+                    query.keep(result)
+                return result
         except SqlError as error:
             await self.permissions.thread.parse(statement.text, self.permissions.note_hidden, statement, error)
             raise
@@ -280,9 +290,7 @@ class EngineSession:
                 await self._refresh(s.RefreshView(name))
             if backfilling:
                 await self._parts.clients.databases.prepare(statement.query, self.permissions, settings)
-        return await self._parts.clients.select(
-            self._query(statement), statement.text, settings, self.permissions, self.on_progress, self.now_us()
-        )
+        return await self._parts.clients.select(self._query(statement), settings, self.permissions, self.on_progress, self.now_us())
 
     def _query(self, statement: s.QueryStatement) -> Query:
         return (
@@ -429,7 +437,7 @@ class EngineSession:
             await producer.wait_for_buffer_space()
 
     async def _terminate_push(self, query_id: str) -> Entity:
-        if not self._parts.clients.open.end(query_id, self.permissions) and not await self._stop_elsewhere(query_id):
+        if not self._services.activity.end(query_id, self.permissions.caller) and not await self._stop_elsewhere(query_id):
             raise SqlError(f"Failed to terminate query with query ID: '{query_id}'")
         return {"@type": "terminate_query", "queryId": query_id, "wasTerminated": True}
 
@@ -477,6 +485,13 @@ class EngineSession:
                 if statement is not None:
                     await permissions.thread.parse(piece.text, permissions.note_hidden, statement, error)
                 raise StatementFailed(error, piece.text) from error
+
+
+def runs_query(statement: s.Statement) -> bool:
+    """Whether a statement needs a slot. It only reads, so it can be cancelled at any time."""
+    if isinstance(statement, s.Explain):
+        return isinstance(statement.statement, s.QueryStatement)
+    return isinstance(statement, s.QueryStatement | s.Print)
 
 
 def _tag(statement: s.Statement, text: str) -> str:

@@ -8,9 +8,9 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from contextlib import asynccontextmanager, contextmanager, suppress
-from functools import partial
 from typing import Final, final
 
 import pyarrow as pa
@@ -26,17 +26,19 @@ from odradek.sql.postgres.channel import Channel
 from odradek.sql.postgres.column_rows import data_rows
 from odradek.sql.postgres.commands import CopyIn, CopyOut, Fetch
 from odradek.sql.postgres.copy_formats import BINARY_HEADER, BINARY_TRAILER, CopyOptions, CopyWriter
+from odradek.sql.postgres.idle_timeouts import IdleTimeouts
 from odradek.sql.postgres.messages import Body, PostgresError, message, violation
 from odradek.sql.postgres.portal import Portal, Prepared, check_as_described, each_format, row_description, values_encoder
 from odradek.sql.postgres.result_values import column_name
 from odradek.sql.postgres.reused_plans import ReusedPlans
 from odradek.sql.results import Tombstone
+from odradek.sql.server.activity import ClientStatus, Session, SessionState
 from odradek.sql.server.errors import Forbidden, Interrupted, NotRepeatable, Unauthenticated, Unavailable
 from odradek.sql.server.permissions import check_login
+from odradek.sql.server.query_metrics import outcome_of
 from odradek.sql.sqlstates import sqlstate_of
 from odradek.sql.syntax.parser import StatementText, split_statements
 from odradek.sql.types.sql_types import Row
-from odradek.web.access.caller import Caller
 
 log = logging.getLogger(__name__)
 
@@ -54,15 +56,25 @@ _CODE_BY_ERROR: Final = {
     LimitExceeded: messages.LIMIT_EXCEEDED,
     UnknownSource: messages.UNKNOWN_TABLE,
 }
+_IDLE_STATES: Final = {b"I": SessionState.IDLE, b"T": SessionState.IN_TRANSACTION, b"E": SessionState.IN_FAILED_TRANSACTION}
 _DELETIONS: Final = "Rows were deleted from the table, which this protocol cannot show. `odradek sql` shows deletions."
 
 
 @final
 class Connection:
-    def __init__(self, channel: Channel, backend: Backend, caller: Caller) -> None:
-        self.caller = caller
-        # It expires when the login is revoked.
-        self._login: asyncio.Timeout | None = None
+    def __init__(self, channel: Channel, backend: Backend, session: Session) -> None:
+        self.caller = session.caller
+        self.process_id = session.process_id
+        self._session = session
+        # It expires when the server ends the connection, with the error in `_ending`.
+        self._lifetime: asyncio.Timeout | None = None
+        self._ending: PostgresError | None = None
+        self._idle = IdleTimeouts(session, backend.settings, self._end)
+        # Whether the current statement has run, and the loop's time at its first wait.
+        self._has_run = False
+        self._first_wait_s: float | None = None
+        # The last request, if a reused plan has answered it.
+        self._answered: bytes | None = None
         self._is_changing = False
         self._channel = channel
         self._backend = backend
@@ -86,28 +98,62 @@ class Connection:
         if self._timeout is not None and not self._timeout.expired():
             self._is_cancelled = True
             self._timeout.reschedule(0)
+        elif self._timeout is None and not self._is_changing:
+            # Preparing a statement can also wait for a slot.
+            for query in self._backend.session.activity.queries_of(self._session):
+                if query.rows is None:
+                    query.cancel()
+
+    def terminate(self) -> None:
+        self._end(PostgresError(messages.ADMIN_SHUTDOWN, "terminating connection due to administrator command", is_fatal=True))
+
+    def status(self) -> ClientStatus:
+        backend = self._backend
+        text = self._text if self._answered is None else self._text_of(self._answered)
+        idle_state = _IDLE_STATES[backend.transactions.status]
+        return ClientStatus(backend.settings.get("application_name"), text, idle_state, backend.transactions.started_us)
+
+    def _text_of(self, request: bytes) -> str:
+        """The statement of a request that starts with Query, Parse or Bind."""
+        body = Body(request[5:])
+        first = body.string()
+        if request.startswith(b"Q"):
+            return first
+        second = body.string()
+        return second if request.startswith(b"P") else self._backend.statement(second).text
 
     def end_if_revoked(self) -> None:
         try:
             with suppress(Unavailable):
                 check_login(self.caller)
         except Unauthenticated:
-            if self._login is not None and not self._login.expired() and not self._is_changing:
-                self._login.reschedule(0)
+            if self._ending is None:
+                self.caller.audit("AUTHENTICATE", "USER", self.caller.principal.removeprefix("User:"), allowed=False)
+            message = "terminating connection because its credentials were revoked"
+            self._end(PostgresError(messages.INVALID_AUTHORIZATION, message, is_fatal=True))
+
+    def _end(self, error: PostgresError) -> None:
+        """Close the connection with a fatal error. A change that is being written finishes first."""
+        self._ending = self._ending or error
+        if self._is_changing:
+            self.cancel()
+        elif self._lifetime is not None and not self._lifetime.expired():
+            self._lifetime.reschedule(0)
 
     async def serve(self) -> None:
         """Serve messages until the client terminates. Raises PostgresError if the error is fatal."""
-        self._login = login = asyncio.timeout(None)
+        self._lifetime = lifetime = asyncio.timeout(None)
         try:
-            async with login:
-                await self._serve_messages()
+            with self._backend.session.activity.listing(self._session, self):
+                async with lifetime:
+                    await self._serve_messages()
         except TimeoutError:
-            if not login.expired():
+            if self._ending is None or not lifetime.expired():
                 raise
-            self.caller.audit("AUTHENTICATE", "USER", self.caller.principal.removeprefix("User:"), allowed=False)
-            raise PostgresError(messages.INVALID_AUTHORIZATION, "terminating connection because its credentials were revoked") from None
+            raise self._ending from None
         finally:
-            self._login = None
+            self._lifetime = None
+            self._idle.stop()
             self._backend.transactions.rows.discard()
             await self._backend.close_portals(keep_held=False)
 
@@ -116,6 +162,7 @@ class Connection:
         await self._ready()
         while True:
             kind, data = await self._channel.receive(MESSAGE_BYTES_MAX, COPY_MESSAGE_BYTES_MAX)
+            self._idle.stop()
             if kind == b"X":
                 return
             # The data of a COPY that has failed is discarded.
@@ -131,8 +178,34 @@ class Connection:
                 await self._channel.flush()
 
     async def _handle(self, kind: bytes, data: bytes) -> None:
+        if kind != b"C":
+            self._start_statement()
+        elif self._answered is not None:
+            # Close can remove the statement that the request names.
+            self._text, self._answered = self._text_of(self._answered), None
         check_login(self.caller)
         await self._handlers[kind](Body(data))
+
+    def _start_statement(self) -> None:
+        """A statement lasts until the next one starts, or until its implicit transaction has committed."""
+        if self._ending is not None:
+            raise self._ending
+        if self._has_run:
+            self._end_statement(None)
+        self._answered = None
+        self._session.start_statement()
+
+    def _end_statement(self, error: Exception | None) -> None:
+        self._session.end_statement(outcome_of(error) if error or self._has_run else None)
+        self._has_run, self._first_wait_s = False, None
+
+    def _answer(self, request: bytes) -> bytes | None:
+        started_s = time.monotonic()
+        response = self._plans.answer(request)
+        if response is not None:
+            self._answered = request
+            self._session.note_answered(started_s)
+        return response
 
     async def _succeeds(self, work: Awaitable[None]) -> bool:
         """Send the error if the work fails."""
@@ -143,6 +216,7 @@ class Connection:
                 raise
             failure = error
         except SqlError as error:
+            self._end_statement(error)
             failure = PostgresError(_sqlstate(error), error.message, hint=error.hint, offset=_offset(self._text, error))
         except OdradekError as error:
             failure = PostgresError(messages.SYSTEM_ERROR, str(error))
@@ -153,6 +227,7 @@ class Connection:
             failure = PostgresError(messages.INTERNAL_ERROR, "internal error; the server's log has the details")
         else:
             return True
+        self._end_statement(failure)
         self._plans.on_error()
         self._backend.transactions.fail(failure)
         self._channel.send(failure.encoded())
@@ -166,31 +241,40 @@ class Connection:
                 await transactions.end_implicit()
         if not transactions.is_in_block:
             await self._backend.close_portals(keep_held=True)
+        self._end_statement(None)
+        self._idle.start(is_in_transaction=transactions.is_in_block)
         self._backend.report_settings()
         self._channel.send(message(b"Z", transactions.status))
         await self._channel.flush()
         self._plans.on_ready()
-        self._channel.offer_input(self._plans.answer)
+        self._channel.offer_input(self._answer)
 
     @contextmanager
     def _changing(self) -> Iterator[None]:
+        if self._ending is not None:
+            raise self._ending
         self._is_changing = True
         try:
             yield
         finally:
             self._is_changing = False
+            if self._ending is not None:
+                self._end(self._ending)
 
     @asynccontextmanager
-    async def _interruptible(self, started_s: float | None = None) -> AsyncIterator[None]:
-        """Several waits share one timeout if they pass the loop's time at the start of their statement."""
+    async def _interruptible(self) -> AsyncIterator[None]:
+        """The waits of one statement share its timeout."""
         self._is_cancelled = False
         enclosing = self._timeout
-        limit_s = self._backend.settings.statement_timeout_s
-        timeout = asyncio.timeout(limit_s) if started_s is None or limit_s is None else asyncio.timeout_at(started_s + limit_s)
+        deadline_s = None
+        if (limit_s := self._backend.settings.timeout_s("statement_timeout")) is not None:
+            self._first_wait_s = self._first_wait_s or asyncio.get_running_loop().time()
+            deadline_s = self._first_wait_s + limit_s
+        timeout = asyncio.timeout_at(deadline_s)
         try:
             async with timeout:
                 self._timeout = timeout
-                if self._channel.has_ended:
+                if self._channel.has_ended or self._ending is not None:
                     self.cancel()
                 yield
         except TimeoutError:
@@ -218,6 +302,7 @@ class Connection:
         for piece in pieces:
             if piece is not pieces[0]:
                 await asyncio.sleep(0)
+                self._start_statement()
             portal = Portal(Prepared(self._text, await self._backend.classify(piece)))
             await self._backend.add_portal("", portal)
             if isinstance(fetch := portal.prepared.command, Fetch):
@@ -248,6 +333,7 @@ class Connection:
         result_formats = body.formats()
         body.end()
         prepared = self._backend.statement(statement_name)
+        self._text = prepared.text
         self._backend.transactions.admit(prepared.command)
         if len(encoded) != len(prepared.oids):
             detail = f"the bind message supplies {len(encoded)} parameters, but the statement requires {len(prepared.oids)}"
@@ -293,7 +379,7 @@ class Connection:
 
     async def _run(self, portal: Portal, count_max: int | None, *, ends_request: bool = False) -> None:
         """Run a portal, or continue it, and send at most `count_max` rows."""
-        command = portal.prepared.command
+        command, self._has_run = portal.prepared.command, True
         if command is None:
             self._channel.send(message(b"I"))
             return
@@ -319,8 +405,8 @@ class Connection:
             raise PostgresError(messages.SYNTAX_ERROR, "COPY needs a query")
         if isinstance(command, CopyIn) and not portal.is_started:
             portal.tag, portal.is_started = f"COPY {await self._receive_copy(command)}", True
-        interruptible = partial(self._interruptible, asyncio.get_running_loop().time())
-        self._backend.interrupt_waits_with(interruptible)
+        self._first_wait_s = asyncio.get_running_loop().time()
+        self._backend.interrupt_waits_with(self._interruptible)
         with self._changing():
             await self._backend.start(portal)
             # The client must not see a row count before the error of the commit.
@@ -330,7 +416,7 @@ class Connection:
                 await transactions.write_rows()
         if portal.finish is not None:
             await self._channel.flush()
-            async with interruptible():
+            async with self._interruptible():
                 await portal.finish()
         self._channel.send(messages.command_complete(portal.tag or ""))
 

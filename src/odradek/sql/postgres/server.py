@@ -23,6 +23,7 @@ from odradek.sql.postgres.catalog_functions import Identity
 from odradek.sql.postgres.channel import STARTUP_BYTES_MAX, Channel, open_channel
 from odradek.sql.postgres.connection import Connection
 from odradek.sql.postgres.messages import INT32, Body, PostgresError, violation
+from odradek.sql.server.settings import CONNECTIONS_MAX, USER_PERCENT_MAX
 from odradek.web.access.access import Access
 from odradek.web.access.caller import Caller
 from odradek.web.periodic import repeating
@@ -30,9 +31,10 @@ from odradek.web.serving import ServerAddress, TlsFiles, bound_sockets
 
 log = logging.getLogger(__name__)
 
-CONNECTIONS_MAX: Final = 100
+# Beyond the limit, so that an administrator can still connect and end sessions.
+ADMIN_CONNECTIONS: Final = 3
 # The most clients that have not authenticated yet. A new one displaces the oldest, so that idle sockets cannot lock users out.
-STARTING_MAX: Final = 100
+STARTING_MAX: Final = 256
 STARTUP_TIMEOUT_S: Final = 30
 _CLOSE_TIMEOUT_S: Final = 2
 _LOGIN_CHECK_S: Final = 1.0
@@ -47,7 +49,7 @@ async def serving_postgres(
     access: Access,
     tls: TlsFiles | None = None,
     *,
-    connections_max: int = CONNECTIONS_MAX,
+    connections_max: int = CONNECTIONS_MAX.default,
     user_percent_max: int = 100,
 ) -> AsyncIterator[int]:
     """Serve clients for the duration of the `async with` block, which receives the port.
@@ -91,7 +93,7 @@ class _Server:
         self._starting: dict[socket.socket, asyncio.Task[None]] = {}
         # By process id, with the secret of their cancel requests.
         self._connections: dict[int, tuple[bytes, Connection]] = {}
-        self._last_process_id = 0
+        self._reserved_count = ADMIN_CONNECTIONS if access.needs_login else 0
 
     def start_task(self, task: asyncio.Task[None]) -> None:
         self._tasks.add(task)
@@ -117,19 +119,19 @@ class _Server:
                 continue
             if len(self._starting) >= STARTING_MAX:
                 self._starting.pop(next(iter(self._starting))).cancel()
-            self._starting[client] = asyncio.create_task(self._serve(client, peer[0]), name="postgres connection")
+            self._starting[client] = asyncio.create_task(self._serve(client, *peer[:2]), name="postgres connection")
             self.start_task(self._starting[client])
             # `sock_accept` does not yield while clients are waiting, and a task must start before it can clean up.
             await asyncio.sleep(0)
 
-    async def _serve(self, client: socket.socket, host: str) -> None:
+    async def _serve(self, client: socket.socket, host: str, port: int) -> None:
         channel: Channel | None = None
-        self._last_process_id = process_id = self._last_process_id % 0x7FFFFFFF + 1
+        connection: Connection | None = None
         try:
             client.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
             async with asyncio.timeout(STARTUP_TIMEOUT_S):
                 channel, start = await open_channel(client, self._tls)
-                connection = await self._start(channel, Body(await channel.receive_startup(start)), host, process_id)
+                connection = await self._start(channel, Body(await channel.receive_startup(start)), host, port)
             self._starting.pop(client, None)
             if connection is not None:
                 await connection.serve()
@@ -142,7 +144,8 @@ class _Server:
         except Exception:
             log.exception("PostgreSQL connection failed unexpectedly")
         finally:
-            self._connections.pop(process_id, None)
+            if connection is not None:
+                del self._connections[connection.process_id]
             try:
                 if channel is None:
                     client.close()
@@ -151,7 +154,7 @@ class _Server:
             finally:
                 self._starting.pop(client, None)
 
-    async def _start(self, channel: Channel, body: Body, host: str, process_id: int) -> Connection | None:
+    async def _start(self, channel: Channel, body: Body, host: str, port: int) -> Connection | None:
         """Handle the first message. Return None if it was a cancel request."""
         version = body.int32()
         if version == _CANCEL_REQUEST:
@@ -167,23 +170,33 @@ class _Server:
             raise PostgresError(messages.INVALID_AUTHORIZATION, "no user name specified in startup packet")
         caller = await self._authenticate(channel, user, host)
         user = caller.principal.removeprefix("User:") if caller.has_acls else user
-        identity = Identity(user, parameters.pop("database", "") or user, process_id)
-        backend = Backend(self._new_session(caller), identity, channel.send)
+        engine_session = self._new_session(caller)
+        session = engine_session.registered = engine_session.activity.new_session("postgres", caller, user)
+        session.database = database = parameters.pop("database", "") or user
+        session.client_host, session.client_port = host, port
+        backend = Backend(engine_session, Identity(user, database, session.process_id), channel.send)
         channel.send(messages.authentication(0))
         try:
             await backend.apply_startup(_options(parameters.pop("options", "")) | parameters)
         except SqlError as error:
             raise PostgresError(messages.INVALID_VALUE, error.message, hint=error.hint) from None
-        if len(self._connections) >= self._connections_max:
-            raise PostgresError(messages.TOO_MANY_CONNECTIONS, f"too many clients: the limit is {self._connections_max}")
-        count = sum(one.caller.principal == caller.principal for _, one in self._connections.values())
+        if (rejection := self._limit_error(caller, user)) is not None:
+            engine_session.activity.metrics.rejections["connections"] += 1
+            raise rejection
+        backend.report_settings()
+        secret, connection = self._connections[session.process_id] = secrets.token_bytes(4), Connection(channel, backend, session)
+        channel.send(messages.message(b"K", INT32.pack(session.process_id) + secret))
+        return connection
+
+    def _limit_error(self, caller: Caller, user: str) -> PostgresError | None:
+        if len(self._connections) >= self._connections_max + (self._reserved_count if caller.is_admin else 0):
+            message = f"too many clients: the limit is {self._connections_max}"
+            return PostgresError(messages.TOO_MANY_CONNECTIONS, message, hint=f"Close one, or increase {CONNECTIONS_MAX.name}.")
+        count = sum(connection.caller.principal == caller.principal for _, connection in self._connections.values())
         if count >= self._user_connections_max and not caller.is_admin:
             message = f'too many connections for user "{user}": the limit is {self._user_connections_max}'
-            raise PostgresError(messages.TOO_MANY_CONNECTIONS, message, hint="Close one, or increase ksql.query.user.max.percent.")
-        backend.report_settings()
-        secret, connection = self._connections[process_id] = secrets.token_bytes(4), Connection(channel, backend, caller)
-        channel.send(messages.message(b"K", INT32.pack(process_id) + secret))
-        return connection
+            return PostgresError(messages.TOO_MANY_CONNECTIONS, message, hint=f"Close one, or increase {USER_PERCENT_MAX.name}.")
+        return None
 
     async def _authenticate(self, channel: Channel, user: str, host: str) -> Caller:
         async def challenge(request: bytes) -> bytes:

@@ -35,6 +35,7 @@ _DEFAULTS: Final = {
     "default_transaction_read_only": "off",
     "extra_float_digits": "1",
     "idle_in_transaction_session_timeout": "0",
+    "idle_session_timeout": "0",
     "in_hot_standby": "off",
     "integer_datetimes": "on",
     "intervalstyle": "postgres",
@@ -51,8 +52,8 @@ _DEFAULTS: Final = {
     "statement_timeout": "0",
     "timezone": "UTC",
 }
-_DURATION: Final = re.compile(r"([0-9]{1,9}) ?(ms|s|min|h|)")
-_UNIT_S: Final = {"": 0.001, "ms": 0.001, "s": 1, "min": 60, "h": 3600}
+_DURATION: Final = re.compile(r"([0-9]{1,9}) ?(ms|s|min|h|d|)")
+_UNIT_S: Final = {"": 0.001, "ms": 0.001, "s": 1, "min": 60, "h": 3600, "d": 86_400}
 # The values that each setting accepts. The others accept only their default. No statement takes a lock.
 _ACCEPTED: Final = {
     **dict.fromkeys(("application_name", "timezone", "intervalstyle", "lock_timeout", "search_path"), ".{0,255}"),
@@ -62,7 +63,7 @@ _ACCEPTED: Final = {
     "default_transaction_isolation": "read (un)?committed|repeatable read",
     "default_transaction_read_only": "on|off",
     "extra_float_digits": "[1-3]",
-    "statement_timeout": _DURATION.pattern,
+    **dict.fromkeys(("statement_timeout", "idle_in_transaction_session_timeout", "idle_session_timeout"), _DURATION.pattern),
 }
 # These last for one transaction, and start with the value of the setting that has the prefix `default_`.
 _MODES: Final = ("transaction_isolation", "transaction_read_only")
@@ -202,9 +203,10 @@ class Settings:
         while self._overridden:
             self._assign(*self._overridden.popitem())
 
-    @property
-    def statement_timeout_s(self) -> float | None:
-        match = _DURATION.fullmatch(self._values["statement_timeout"])
+    def timeout_s(self, name: str) -> float | None:
+        """None if the timeout is off."""
+        value = self._values[name]
+        match = None if value == "0" else _DURATION.fullmatch(value)
         return int(match[1]) * _UNIT_S[match[2]] or None if match else None
 
 

@@ -55,6 +55,11 @@ class Transactions:
         return self._start_us
 
     @property
+    def started_us(self) -> int | None:
+        """Like `start_us`, but None if nothing has started the transaction."""
+        return self._start_us
+
+    @property
     def is_in_block(self) -> bool:
         return bool(self._marks)
 

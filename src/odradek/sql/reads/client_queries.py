@@ -62,7 +62,6 @@ from odradek.sql.server.settings import (
 from odradek.sql.server.visibility import sees_source
 from odradek.sql.sources.source_catalogs import SourceCatalogs
 from odradek.sql.syntax.expressions import ColumnRef
-from odradek.sql.syntax.formatting import format_query
 from odradek.sql.syntax.parameters import nodes_of, with_fixed_clock
 from odradek.sql.syntax.parser import StatementText, parse_statement
 from odradek.sql.syntax.queries import Query, Select, SelectExpression, SourceRef
@@ -88,7 +87,7 @@ class ClientQueries:
         self.databases = DatabaseReads(services, queries, catalogs)
         self.fresh = FreshReads(services, queries, catalogs, self.databases)
         self._cached_pulls = lru_cache(_DIALECTS_CACHED)(self._new_pulls)
-        self.open = OpenQueries(services.settings)
+        self.open = OpenQueries(services.settings, services.activity.metrics)
         self._rate = RequestRate(services.settings[PULL_RATE_MAX])
         self._has_rate_limit = services.settings[PULL_RATE_MAX] != PULL_RATE_MAX.default
         self.lookups = BoundLookups(services, tables, self.warnings, self.databases, self._admit_lookup)
@@ -104,11 +103,11 @@ class ClientQueries:
 
     def _check_rate(self) -> None:
         if self._has_rate_limit and self._rate.wait_s("", self._services.loop.time()):
+            self._services.activity.metrics.rejections["pull_rate"] += 1
             raise TooManyQueries(f"Host is at rate limit for pull queries. Currently set to {self._services.settings[PULL_RATE_MAX]} qps.")
 
     def _admit_lookup(self, permissions: Permissions) -> None:
-        if self.open.counts[PULL_MAX.name]:
-            self.open.check(PULL_MAX, permissions)
+        """A bound lookup ends before any other work runs, so it needs no slot."""
         self._check_rate()
 
     def bind_lookup(self, query: Query, settings: SqlSettings) -> BoundLookup | None:
@@ -129,7 +128,7 @@ class ClientQueries:
 
     async def print(self, statement: Print, permissions: Permissions) -> Rows:
         reads = Reads(permissions)
-        with self.open.slot(PUSH_MAX, reads, statement.text) as keep:
+        async with self.open.slot(PUSH_MAX, reads) as keep:
             await reads.read(statement.topic)
             return keep(await print_topic(self._services, permissions, statement, f"print_{random.getrandbits(_ID_BITS)}"))
 
@@ -145,16 +144,14 @@ class ClientQueries:
     async def select(
         self,
         query: Query,
-        text: str,
         settings: SqlSettings,
         permissions: Permissions,
         on_progress: Callable[[str], None] | None,
         now_us: int,
     ) -> Rows:
         reads, thread, is_costly = Reads(permissions), permissions.thread, not is_simple(query)
-        text = text or await thread.run_if(is_costly, partial(format_query, query))
         if query.emit is not None:
-            with self.open.slot(PUSH_MAX, reads, text) as keep:
+            async with self.open.slot(PUSH_MAX, reads) as keep:
                 push = await self.push_query(query, settings, reads, is_bounded=False)
                 self._queries.demand(push.plan.sources)
                 awaited = push.plan.sources if isinstance(push, Follower) else awaited_tables(push.plan)
@@ -177,7 +174,7 @@ class ClientQueries:
         if source is not None and query.limit is not None and not settings[PULL_LIMITS]:
             raise SqlError("LIMIT clause in pull queries is currently disabled.", hint=f"Set {PULL_LIMITS.name}=true.")
         query_id = f"query_{random.getrandbits(_ID_BITS)}"
-        with self.open.slot(PULL_MAX, reads, text) as keep:
+        async with self.open.slot(PULL_MAX, reads) as keep:
             names = [source.name] if source else await thread.run(_source_names, query, permissions.visible().catalog)
             check = ReadCheck(self.warnings, self.databases, names, settings, reads, query)
             check.add(await self._tables.prepare(names, settings))
@@ -202,7 +199,7 @@ class ClientQueries:
                 else:
                     raise SqlError("Pull queries on streams are disabled.", hint=f"Add EMIT CHANGES, or set {STREAM_PULLS.name}=true.")
                 return await check.attach(keep(rows))
-        with self.open.slot(ADHOC_MAX, reads, text) as keep:
+        async with self.open.slot(ADHOC_MAX, reads) as keep:
             snapshots = ViewSnapshots()
             context = self._adhoc_context(settings, reads, on_progress, self._tables.within(snapshots))
             rows = await run_query(query, replace(context, rejects_faults=check.rejects_faults, now_us=now_us))
@@ -235,16 +232,16 @@ class ClientQueries:
         if source is not None and isinstance(query, Select) and self._tables.is_readable(source.name):
             pulls = self._pulls(settings)
             return await reads.permissions.thread.run_if(not is_simple(query), partial(pulls.columns, query, source))
-        with self.open.slot(PULL_MAX, reads):
-            async with await run_query(query, self._adhoc_context(settings, reads, None)) as rows:
-                if settles and query.limit != 0:
-                    # The parameters are placeholders, which may cause an error that the real values would not.
-                    with self.open.slot(ADHOC_MAX, reads), suppress(SqlError):
+        async with self.open.slot(PULL_MAX, reads), await run_query(query, self._adhoc_context(settings, reads, None)) as rows:
+            if settles and query.limit != 0:
+                # The parameters are placeholders, which may cause an error that the real values would not.
+                async with self.open.slot(ADHOC_MAX, reads):
+                    with suppress(SqlError):
                         await rows.settle()
-                return rows.columns
+            return rows.columns
 
     async def explain(self, query: Query, settings: SqlSettings, reads: Reads, *, analyze: bool) -> str:
-        with self.open.slot(ADHOC_MAX, reads):
+        async with self.open.slot(ADHOC_MAX, reads):
             text = await explain_query(query, self._adhoc_context(settings, reads, None), analyze)
         reads.check()
         return text

@@ -19,7 +19,7 @@ from odradek.client import ClientError
 from odradek.client.services.core.usage import USAGE_PATH
 from odradek.config.value_text import given_text
 from odradek.sql.engine.engine import Engine
-from odradek.sql.engine.session import EngineSession, status_entity
+from odradek.sql.engine.session import EngineSession, runs_query, status_entity
 from odradek.sql.errors import SqlError
 from odradek.sql.folders.export import export_folder
 from odradek.sql.folders.messages import Folder
@@ -30,6 +30,7 @@ from odradek.sql.rest.exchange import DELIMITED, JSON, KSQL_JSON, PROTOBUF, Disc
 from odradek.sql.rest.http_errors import BAD_REQUEST, COMMAND_TIMEOUT, QUERY_ENDPOINT, error_json, refusal
 from odradek.sql.rest.inserts import insert_stream
 from odradek.sql.rest.progress import Progress
+from odradek.sql.rest.request_sessions import RequestSession
 from odradek.sql.rest.row_streams import row_object, stream_rows
 from odradek.sql.results import ARROW_BATCHES, EARLY_PROGRESS, FEATURES_HEADER, Answer, Rows
 from odradek.sql.running.peers import TableRead
@@ -50,6 +51,7 @@ API_VERSION: Final = "8.0.0"
 _PROBES: Final = ("/healthcheck", "/chc/live", "/chc/ready")
 _HEALTH_S: Final = 5.0
 _REASON_BYTES_MAX: Final = 123
+_WRONG_ENDPOINT: Final = "The following statement types should be issued to the websocket endpoint '/query':\n\t* PRINT\n\t* SELECT"
 
 
 class _Request(msgspec.Struct, rename="camel"):
@@ -170,18 +172,21 @@ class Application:
         request = await exchange.body(_Request)
         session, text = await self._session(exchange, request), request.ksql or ""
         entities: list[Any] = []
+        listed = RequestSession(exchange, session)
         try:
             if len(pieces := await session.split(text)) > 1:
                 await session.check_script(pieces)
             for piece in pieces:
                 text = piece.text
                 await asyncio.sleep(0)
-                statement = await session.parsed(piece)
-                text = statement.text
-                if isinstance(statement, QueryStatement | Print):
-                    message = "The following statement types should be issued to the websocket endpoint '/query':\n\t* PRINT\n\t* SELECT"
-                    raise refusal(QUERY_ENDPOINT, message)
-                answer = await session.execute(statement)
+                with listed.running(text):
+                    statement = await session.parsed(piece)
+                    text = statement.text
+                    if isinstance(statement, QueryStatement | Print):
+                        raise refusal(QUERY_ENDPOINT, _WRONG_ENDPOINT)
+                    work = session.execute(statement)
+                    # A change must finish even if its client has gone.
+                    answer = await (exchange.while_connected(work) if runs_query(statement) else work)
                 if isinstance(answer, Answer) and answer.entity is not None:
                     entities.append(answer.entity)
         except (SqlError, HttpRefusal) as error:
@@ -227,11 +232,14 @@ class Application:
         features = exchange.headers.get(FEATURES_HEADER, "").split() if is_own and media_type == KSQL_JSON else []
         session.on_progress = progress.report if is_own else None
         session.shows_tombstones = media_type in (KSQL_JSON, PROTOBUF)
+        listed = RequestSession(exchange, session)
         async with AsyncExitStack() as stack:
+            stack.enter_context(listed.running(text))
             try:
                 async with progress.waiting(is_enabled=EARLY_PROGRESS in features):
                     rows = await stack.enter_async_context(await self._rows(session, text))
             except Exception as error:
+                listed.fail(error)
                 if exchange.has_started:
                     await exchange.write(encode({"errorMessage": error_json(error, text)}) + b"]", is_last=True)
                 else:
@@ -239,7 +247,9 @@ class Application:
                 return
             if rows.is_text and not is_old and media_type != DELIMITED:
                 raise HttpRefusal(406, f"HTTP 406 Not Acceptable: PRINT responds with {DELIMITED}")
-            await stream_rows(exchange, rows, media_type, progress if is_own else None, accepts_arrow=ARROW_BATCHES in features)
+            failure = await stream_rows(exchange, rows, media_type, progress if is_own else None, accepts_arrow=ARROW_BATCHES in features)
+            if failure is not None:
+                listed.fail(failure)
 
     async def _websocket(self, exchange: Exchange) -> None:
         await exchange.receive()
@@ -254,7 +264,10 @@ class Application:
         try:
             (given, *_) = parse_qs(exchange.scope["query_string"].decode("latin-1")).get("request", ["{}"])
             request = decoded(given.encode(), _Request)
-            async with await self._rows(await self._session(exchange, request), request.ksql or request.sql or "") as rows:
+            session, text = await self._session(exchange, request), request.ksql or request.sql or ""
+            async with AsyncExitStack() as stack:
+                stack.enter_context(RequestSession(exchange, session).running(text))
+                rows = await stack.enter_async_context(await self._rows(session, text))
                 convert, warnings = row_to_json(rows.columns, rows.dialect.zone), rows.warnings
                 if not rows.is_text:
                     await frame([field_json(column) for column in rows.shown_columns])
@@ -272,7 +285,7 @@ class Application:
 
     async def _close_query(self, exchange: Exchange) -> object:
         query_id = (await exchange.body(_QueryId)).query_id
-        if not self._engine.client_queries.open.end(query_id, self._engine.session(exchange.caller).permissions):
+        if not self._engine.services.activity.end(query_id, exchange.caller):
             raise refusal(BAD_REQUEST, f"No query with id {query_id}")
         return b""
 
@@ -320,7 +333,9 @@ class Application:
         await exchange.respond({"isHealthy": is_healthy, "details": details, "serverState": state}, 200 if is_healthy else 503)
 
     async def _metrics(self, exchange: Exchange) -> None:
-        sources = [at_hand(self._engine.health.families), at_hand(self._engine.queries.freshness.families)]
+        engine = self._engine
+        parts = (engine.health, engine.queries.freshness, engine.services.activity, engine.client_queries.open)
+        sources = [at_hand(part.families) for part in parts]
         await exchange.respond(b"".join([part async for part in exposition(sources)]), 200, CONTENT_TYPE)
 
     async def _status(self, exchange: Exchange) -> object:
@@ -374,7 +389,7 @@ class Application:
 
     async def _stop_for_peer(self, exchange: Exchange) -> object:
         request = await exchange.body(_QueryId)
-        return self._engine.client_queries.open.stop(request.query_id, request.principal)
+        return self._engine.services.activity.stop(request.query_id, request.principal)
 
 
 def _route_key(scope: Scope) -> tuple[str, str]:

@@ -95,22 +95,24 @@ class Exchange:
         if data or is_last:
             await self.send({"type": "http.response.body", "body": data, "more_body": not is_last})
 
-    async def while_connected(self, work: Coroutine[Any, Any, None]) -> None:
-        """Run `work`, and cancel it if the client disconnects. This discards the rest of the request."""
+    async def while_connected(self, work: Coroutine[Any, Any, T]) -> T:
+        """Run `work`. If the client disconnects, cancel it and raise Disconnected. This discards the rest of the request."""
 
         async def disconnect() -> None:
             while not (await self.receive())["type"].endswith(".disconnect"):
                 pass
 
-        tasks = [asyncio.create_task(work), asyncio.create_task(disconnect())]
+        working = asyncio.create_task(work)
+        tasks = [working, asyncio.create_task(disconnect())]
         try:
             await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
         finally:
             for task in tasks:
                 task.cancel()
             await asyncio.wait(tasks)
-        if not tasks[0].cancelled():
-            tasks[0].result()
+        if working.cancelled():
+            raise Disconnected
+        return working.result()
 
 
 def decoded(data: bytes, kind: type[T]) -> T:

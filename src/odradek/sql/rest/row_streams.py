@@ -115,8 +115,13 @@ class ArrowStream(RowStream):
         return {"arrow": base64.b64encode(packed(row)).decode()}
 
 
-async def stream_rows(exchange: Exchange, rows: Rows, media_type: str, progress: Progress | None, *, accepts_arrow: bool) -> None:
-    """Send a result. With `progress`, the client is Odradek's own, which also understands warnings and progress lines."""
+async def stream_rows(
+    exchange: Exchange, rows: Rows, media_type: str, progress: Progress | None, *, accepts_arrow: bool
+) -> Exception | None:
+    """Send a result, and return the error that has ended it early, if any.
+
+    With `progress`, the client is Odradek's own, which also understands warnings and progress lines.
+    """
     stream, has_notes = ProtobufRowStream(rows) if media_type == PROTOBUF else RowStream(rows, media_type), progress is not None
     if accepts_arrow and rows.use_arrow is not None:
         rows.use_arrow()
@@ -126,7 +131,7 @@ async def stream_rows(exchange: Exchange, rows: Rows, media_type: str, progress:
     in_headers = [] if has_notes else await _add_warning_headers(exchange, rows)
     if rows.complete is not None:
         await exchange.respond(stream.head() + stream.batch(rows.complete) + stream.tail(None, with_warnings=has_notes), 200, media_type)
-        return
+        return None
     if has_notes and rows.final_message is None:
         rows.final_message = "Query Completed"
     # Clients read /query line by line. If a final element is certain to follow, each line can end with its comma immediately.
@@ -155,6 +160,7 @@ async def stream_rows(exchange: Exchange, rows: Rows, media_type: str, progress:
         rows.final_message = " ".join(f"Warning: {one}" for one in later)
     tail = stream.tail(error, with_warnings=has_notes)
     await exchange.write(tail.removeprefix(b",\n") if is_eager else tail, is_last=True)
+    return error
 
 
 async def _add_warning_headers(exchange: Exchange, rows: Rows) -> list[str]:

@@ -28,6 +28,7 @@ from odradek.sql.server.settings import (
     ALLOWED_METHODS,
     ALLOWED_ORIGINS,
     AUTHENTICATION,
+    CONNECTIONS_MAX,
     SERVICE_ID,
     USER_PERCENT_MAX,
     SqlSettings,
@@ -103,7 +104,14 @@ async def serving_sql(settings: SqlSettings, options: ServerOptions) -> AsyncIte
             from odradek.sql.postgres.server import serving_postgres
 
             sessions = partial(engine.session, shows_tombstones=False)
-            serving_at = partial(serving_postgres, sessions, access=access, tls=options.tls, user_percent_max=settings[USER_PERCENT_MAX])
+            serving_at = partial(
+                serving_postgres,
+                sessions,
+                access=access,
+                tls=options.tls,
+                connections_max=settings[CONNECTIONS_MAX],
+                user_percent_max=settings[USER_PERCENT_MAX],
+            )
             postgres_host = options.postgres_host or options.address.host
             try:
                 postgres_port = await stack.enter_async_context(serving_at(ServerAddress(postgres_host, options.postgres_port)))
@@ -115,7 +123,7 @@ async def serving_sql(settings: SqlSettings, options: ServerOptions) -> AsyncIte
                     "the PostgreSQL listener uses another port; give its clients the address printed below", extra={"reason": str(error)}
                 )
         served = await stack.enter_async_context(serving_http2(host, hosting, sockets, logging.getLogger("odradek.sql.http")))
-        stack.callback(engine.client_queries.open.stop_all)
+        stack.callback(engine.services.activity.stop_all)
         yield SqlServer(engine, served.url, postgres_port)
 
 

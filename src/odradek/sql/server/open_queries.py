@@ -1,111 +1,225 @@
-"""The queries and cursors that clients have open on this server: their limits, their users, and how they are ended."""
+"""The slots that limit how many queries run on this server.
+
+A pull or ad hoc query that finds no free slot waits in a fair queue. A push query is rejected instead, because push queries never end.
+A query keeps its slot until its result is closed, or until the rest of the result is stored because the client is not reading it.
+"""
 
 from __future__ import annotations
 
 import asyncio
-from collections import Counter
+import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
-from dataclasses import dataclass
-from typing import final
+from functools import partial
+from typing import Final, final
 
+from odradek.base.prometheus import Family, Metric
 from odradek.config.setting import Setting
-from odradek.sql.errors import SqlError
 from odradek.sql.results import Rows
-from odradek.sql.server.errors import TooManyPushQueries, TooManyQueries, Unavailable
-from odradek.sql.server.permissions import Permissions, Reads
-from odradek.sql.server.settings import PULL_MAX, PUSH_MAX, USER_PERCENT_MAX, SqlSettings
+from odradek.sql.server.activity import OpenQuery, starting_query
+from odradek.sql.server.buffered_result import MEMORY_BYTES_MAX, BufferedResult
+from odradek.sql.server.errors import TooManyPushQueries, TooManyQueries
+from odradek.sql.server.fair_queue import FairQueue, Ticket
+from odradek.sql.server.permissions import Reads
+from odradek.sql.server.query_metrics import Limit, QueryMetrics
+from odradek.sql.server.settings import (
+    ADHOC_MAX,
+    IDLE_RESULTS_BYTES,
+    PULL_MAX,
+    PUSH_MAX,
+    QUEUE_MAX,
+    QUEUE_TIMEOUT_MS,
+    USER_PERCENT_MAX,
+    SqlSettings,
+)
 
+RUNNING: Final = Metric("odradek_sql_queries_running", ("kind",), "The queries that hold a slot.")
+QUEUED: Final = Metric("odradek_sql_queries_queued", ("kind",), "The queries that wait for a slot.")
+BUFFERED_BYTES: Final = Metric("odradek_sql_idle_results_bytes", (), "The size of the stored results that clients have yet to read.")
+_KINDS: Final = {PUSH_MAX.name: "push", PULL_MAX.name: "pull", ADHOC_MAX.name: "ad hoc"}
 
-@dataclass(frozen=True, slots=True)
-class OpenQuery:
-    rows: Rows
-    text: str
-    principal: str
+# While queries wait, a result is stored once its client has not read for this long.
+_CHECK_INTERVAL_S: Final = 0.05
+# While none waits, only the start of a result is stored, because many clients never read the rest.
+QUIET_IDLE_S: Final = 1.0
+QUIET_BYTES_MAX: Final = 16 << 20
+# While queries wait, a result that cannot be stored fails after its client has not read for this long.
+BLOCKING_S_MAX: Final = 30.0
+# Each file counts as at least this, which also limits the open files.
+_FILE_BYTES_MIN: Final = 8 << 20
 
 
 @final
 class OpenQueries:
-    """`counts` has the number of queries by the name of their limit, and by that name and a principal."""
-
-    def __init__(self, settings: SqlSettings) -> None:
-        self.counts: Counter[str | tuple[str, str]] = Counter()
+    def __init__(self, settings: SqlSettings, metrics: QueryMetrics) -> None:
+        self.queues = {limit.name: FairQueue(settings[limit]) for limit in (PUSH_MAX, PULL_MAX, ADHOC_MAX)}
         self._settings = settings
-        self._queries: dict[str, OpenQuery] = {}
-        self._closing: dict[str, asyncio.Task[None]] = {}
+        self._metrics = metrics
+        self._admissions: dict[Ticket, asyncio.Future[None]] = {}
+        # The finite results that are open.
+        self._results: dict[Slot, BufferedResult] = {}
+        self._next_check: asyncio.TimerHandle | None = None
 
-    def visible(self, permissions: Permissions) -> dict[str, OpenQuery]:
-        caller = permissions.caller
-        return {
-            name: one for name, one in self._queries.items() if not caller.has_acls or one.principal == caller.principal or caller.is_admin
-        }
+    def slot(self, limit: Setting[int], reads: Reads) -> Slot:
+        """Use it with `async with`, which waits for the slot. Raises TooManyQueries and TooManyPushQueries."""
+        return Slot(self, limit, reads)
 
-    def end(self, query_id: str, permissions: Permissions) -> bool:
-        """Stop a query for its user or an administrator. Return whether it exists. Raises Forbidden."""
-        if (query := self._queries.get(query_id)) is None:
-            return False
-        if query.principal != permissions.caller.principal and not permissions.caller.is_admin:
-            raise permissions.denial("TERMINATE", "QUERY", query_id, "end the query of another user")
-        permissions.caller.audit("TERMINATE", "QUERY", query_id)
-        return self.stop(query_id, None)
+    def families(self) -> Iterator[Family]:
+        queues = [([_KINDS[name].replace(" ", "")], queue) for name, queue in self.queues.items()]
+        yield RUNNING, [(labels, queue.running_count) for labels, queue in queues]
+        yield QUEUED, [(labels, queue.waiting_count) for labels, queue in queues]
+        yield BUFFERED_BYTES, [([], sum(result.size_bytes for result in self._results.values()))]
 
-    def stop(self, query_id: str, principal: str | None) -> bool:
-        """Stop a query of this principal, or of any if it is None. A finite result fails, so that a part does not pass for all."""
-        if (query := self._queries.get(query_id)) is None or principal not in (None, query.principal):
-            return False
-        query.rows.stop(None if query.rows.is_push else SqlError("The query was cancelled, so its result is incomplete."))
-        return True
+    def share(self, reads: Reads, limit: int) -> int:
+        """The part of a limit that a query's user may use."""
+        if reads.permissions.caller.is_admin:
+            return limit
+        return max(1, limit * self._settings[USER_PERCENT_MAX] // 100)
 
-    def stop_all(self, reason: str = "The server is shutting down") -> None:
-        for query in self._queries.values():
-            query.rows.stop(Unavailable(f"{reason}, so the result is incomplete."))
-
-    def sweep(self) -> None:
-        """Stop the queries whose users have lost their access, and release stopped ones, even if their clients do not read."""
-        self._closing = {name: task for name, task in self._closing.items() if not task.done()}
-        for name, query in self._queries.items():
-            with suppress(SqlError):
-                query.rows.check()
-            if query.rows.is_stopped and name not in self._closing:
-                self._closing[name] = asyncio.create_task(query.rows.close(), name=f"close {name}")
-
-    @contextmanager
-    def slot(self, limit: Setting[int], reads: Reads, text: str = "") -> Iterator[Callable[[Rows], Rows]]:
-        """Count a query against a limit. The function that this yields keeps the slot until the rows are closed."""
-        principal, is_kept = reads.permissions.caller.principal, False
-        self.check(limit, reads.permissions)
-
-        def keep(rows: Rows) -> Rows:
-            nonlocal is_kept
-            rows.authorize = reads.check
-            if rows.complete is None:
-                is_kept, self._queries[rows.query_id] = True, OpenQuery(rows, text, principal)
-                rows.on_close += [lambda: self._count(limit, principal, -1), lambda: self._queries.pop(rows.query_id)]
-            return rows
-
-        self._count(limit, principal, 1)
+    async def wait(self, slot: Slot) -> None:
+        """Return once the slot's ticket has started. Otherwise the ticket leaves the queue."""
+        self._check_may_wait(slot)
+        admission = self._admissions[slot.ticket] = asyncio.get_running_loop().create_future()
+        slot.queue.enqueue(slot.ticket)
+        started_s, timeout_s = time.monotonic(), self._settings[QUEUE_TIMEOUT_MS] / 1_000
         try:
-            yield keep
+            await asyncio.wait([admission], timeout=timeout_s)
+            if not admission.done():
+                message = f"The query has waited {timeout_s:g} s for one of the {slot.queue.capacity} slots of {slot.limit.name}."
+                hint = f"SHOW QUERIES lists the queries that hold them. Terminate one, or increase {QUEUE_TIMEOUT_MS.name}."
+                raise self._rejection("queue_timeout", message, hint)
+        except BaseException:
+            self.leave(slot)
+            raise
         finally:
-            if not is_kept:
-                self._count(limit, principal, -1)
+            del self._admissions[slot.ticket]
+            self._metrics.queue_waits.observe(time.monotonic() - started_s)
 
-    def _count(self, limit: Setting[int], principal: str, change: int) -> None:
-        self.counts[limit.name] += change
-        if count := self.counts.pop((limit.name, principal), 0) + change:
-            self.counts[limit.name, principal] = count
+    def _check_may_wait(self, slot: Slot) -> None:
+        queue, name, user = slot.queue, slot.limit.name, slot.ticket.user
+        size_max = 0 if slot.limit is PUSH_MAX else self._settings[QUEUE_MAX]
+        if queue.waiting_count < size_max and queue.waiting_of(user) < self.share(slot.reads, size_max):
+            return
+        if size_max:
+            message = f"The queue is full: {queue.waiting_count} {_KINDS[name]} queries wait, of which {queue.waiting_of(user)} are yours."
+            raise self._rejection("queue_size", message, f"Retry later, or increase {QUEUE_MAX.name}.")
+        if queue.running_count >= queue.capacity:
+            message = (
+                f"Not executing statement(s) as it would cause the number of active, {_KINDS[name]} queries to exceed the configured "
+                f"limit. Configured limit: {queue.capacity}."
+            )
+            hint = f"Wait for a query to end, or increase {name}."
+        else:
+            message = f"You have {queue.running_of(user)} open {_KINDS[name]} queries or cursors, which is one user's share of {name}."
+            hint = f"SHOW QUERIES lists them. Close one, or increase {USER_PERCENT_MAX.name}."
+        raise self._rejection("push_queries" if slot.limit is PUSH_MAX else "queue_size", message, hint)
 
-    def check(self, limit: Setting[int], permissions: Permissions) -> None:
-        kind = TooManyPushQueries if limit is PUSH_MAX else TooManyQueries
-        what = "push" if limit is PUSH_MAX else "pull" if limit is PULL_MAX else "ad hoc"
-        if self.counts[limit.name] >= (maximum := self._settings[limit]):
-            raise kind(
-                f"Not executing statement(s) as it would cause the number of active, {what} queries to exceed the configured limit. "
-                f"Configured limit: {maximum}.",
-                hint=f"Wait for a query to end, or increase {limit.name}.",
-            )
-        if (count := self.counts.get((limit.name, permissions.caller.principal))) and permissions.exceeds_share(count + 1, maximum):
-            raise kind(
-                f"You have {count} open {what} queries or cursors, which is one user's share of {limit.name}.",
-                hint=f"SHOW QUERIES lists them. Close one, or increase {USER_PERCENT_MAX.name}.",
-            )
+    def _rejection(self, limit: Limit, message: str, hint: str) -> TooManyQueries | TooManyPushQueries:
+        self._metrics.rejections[limit] += 1
+        kind = TooManyPushQueries if limit == "push_queries" else TooManyQueries
+        return kind(message, hint=hint)
+
+    def leave(self, slot: Slot) -> None:
+        for ticket in slot.queue.leave(slot.ticket):
+            self._admissions[ticket].set_result(None)
+
+    def hold(self, slot: Slot, rows: Rows) -> None:
+        """Keep a slot until its query has ended."""
+        rows.on_close.append(partial(self._on_query_end, slot))
+        if rows.is_push:
+            return
+        self._results[slot] = BufferedResult(rows)
+        rows.on_close.append(partial(self._results.pop, slot))
+        self._schedule_check()
+
+    def _on_query_end(self, slot: Slot) -> None:
+        if slot.query is not None:
+            slot.query.is_buffered = True
+        self.leave(slot)
+
+    def _schedule_check(self) -> None:
+        if self._next_check is None:
+            self._next_check = asyncio.get_running_loop().call_later(_CHECK_INTERVAL_S, self._check_idle_results)
+
+    def _check_idle_results(self) -> None:
+        self._next_check, now_s = None, time.monotonic()
+        for slot, result in self._results.items():
+            if result.has_ended:
+                continue
+            self._schedule_check()
+            if result.idle_since_s is not None and not result.is_filling:
+                self._handle_idle(slot, result, now_s - result.idle_since_s)
+
+    def _handle_idle(self, slot: Slot, result: BufferedResult, idle_s: float) -> None:
+        is_contended = slot.queue.waiting_count > 0
+        if idle_s < (_CHECK_INTERVAL_S if is_contended else QUIET_IDLE_S) or result.rows.is_stopped:
+            return
+        if result.can_store and self._may_store_more(slot, result):
+            result.read_ahead(partial(self._may_store_more, slot, result))
+        elif is_contended and idle_s >= BLOCKING_S_MAX:
+            message = f"The query was stopped: its client read nothing for {BLOCKING_S_MAX:g} s while other queries waited for its slot."
+            hint = f"The rest of its result could not be stored. Read it sooner, or increase {IDLE_RESULTS_BYTES.name}."
+            result.abandon(self._rejection("idle_results", message, hint))
+
+    def _may_store_more(self, slot: Slot, result: BufferedResult) -> bool:
+        if result.size_bytes <= MEMORY_BYTES_MAX:
+            return True
+        if not slot.queue.waiting_count and result.size_bytes >= QUIET_BYTES_MAX:
+            return False
+        total_bytes = user_bytes = 0
+        for other, stored in self._results.items():
+            if stored.size_bytes > MEMORY_BYTES_MAX:
+                size_bytes = max(stored.size_bytes, _FILE_BYTES_MIN)
+                total_bytes += size_bytes
+                if other.ticket.user == slot.ticket.user:
+                    user_bytes += size_bytes
+        limit_bytes = self._settings[IDLE_RESULTS_BYTES]
+        return total_bytes < limit_bytes and user_bytes < self.share(slot.reads, limit_bytes)
+
+
+@final
+class Slot:
+    """The block receives a function that keeps the slot for a result. If the block fails after that call, the result is closed."""
+
+    def __init__(self, slots: OpenQueries, limit: Setting[int], reads: Reads) -> None:
+        self.limit = limit
+        self.reads = reads
+        self.queue = slots.queues[limit.name]
+        self.query: OpenQuery | None = starting_query.get()
+        user = reads.permissions.caller.principal
+        if self.query is not None and not reads.permissions.access.needs_login:
+            user = self.query.user
+        self.ticket = Ticket(user, slots.share(reads, self.queue.capacity))
+        self._slots = slots
+        self._rows: Rows | None = None
+
+    async def __aenter__(self) -> Callable[[Rows], Rows]:
+        query = self.query
+        if query is not None:
+            query.authorize = self.reads.check
+        if self.queue.try_start(self.ticket):
+            return self._keep
+        try:
+            if query is not None:
+                query.is_queued = True
+            await self._slots.wait(self)
+        finally:
+            if query is not None:
+                query.is_queued = False
+        return self._keep
+
+    def _keep(self, rows: Rows) -> Rows:
+        rows.authorize = self.reads.check
+        self._rows = rows
+        return rows
+
+    async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
+        rows = self._rows
+        if rows is None or rows.complete is not None:
+            self._slots.leave(self)
+        elif kind is None:
+            self._slots.hold(self, rows)
+        else:
+            try:
+                await rows.close()
+            finally:
+                self._slots.leave(self)

@@ -19,6 +19,7 @@ from odradek.sql.formats.codecs import Formats
 from odradek.sql.formats.registry import HttpRegistry
 from odradek.sql.functions.registry import Functions
 from odradek.sql.planner.environment import VIEW_PLAN, Environment
+from odradek.sql.server.activity import Activity
 from odradek.sql.server.cluster import Cluster, as_sql_errors
 from odradek.sql.server.command_log import CommandLog
 from odradek.sql.server.copy_keeper import CopyKeeper
@@ -66,6 +67,7 @@ class Services:
             raise SettingError(f"{OWNER.name} is a property of a session: remove it from the server's settings, and use SET")
         self.settings = settings
         self.access = access
+        self.activity = Activity()
         self.cluster = Cluster(settings)
         self.view_cohorts = Cohorts()
         self.commands = CommandLog(self.cluster, self._on_record)

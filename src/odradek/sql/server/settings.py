@@ -80,6 +80,12 @@ PUSH_MAX = integer("ksql.max.push.queries", 100, "The most concurrent push queri
 PULL_MAX = integer("ksql.query.pull.max.concurrent.requests", 256, "The most concurrent pull queries per server.", minimum=1)
 PULL_RATE_MAX = integer("ksql.query.pull.max.qps", _INT_MAX, "The most pull queries per second and server.", minimum=1)
 ADHOC_MAX = integer("ksql.query.adhoc.max.concurrent", 8, "The most concurrent ad hoc queries per server.", minimum=1)
+QUEUE_MAX = integer("ksql.query.queue.max.size", 1_000, "The most pull or ad hoc queries that wait for a slot; 0 rejects them.", minimum=0)
+QUEUE_TIMEOUT_MS = long("ksql.query.queue.timeout.ms", 300_000, "How long a query may wait for a slot.", minimum=1)
+IDLE_RESULTS_BYTES = long(
+    "ksql.query.idle.results.max.bytes", 2 << 30, "The temporary disk space for results that clients are not reading.", minimum=0
+)
+CONNECTIONS_MAX = integer("ksql.postgres.max.connections", 400, "The most PostgreSQL connections per server.", minimum=1)
 USER_PERCENT_MAX = integer("ksql.query.user.max.percent", 50, "One user's share of the limits on queries and connections.", minimum=1)
 ADHOC_BYTES = long("ksql.query.adhoc.max.bytes", 256 << 20, "The memory for the sorts, groups and joins of an ad hoc query.", minimum=1)
 ADHOC_SPILL_BYTES = long("ksql.query.adhoc.max.spill.bytes", 8 << 30, "The temporary disk space of an ad hoc query.", minimum=0)

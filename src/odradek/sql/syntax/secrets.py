@@ -6,12 +6,38 @@ import re
 from itertools import takewhile
 from typing import Final
 
+from odradek.config.redaction import is_secret, redacted_text
 from odradek.sql.syntax.tokens import scan
 
 # It names a secret that the Connect worker resolves, as in ${env:DB_PASSWORD}.
 SECRET_REFERENCE: Final = re.compile(r"\$\{[\w.-]+:[^}]*\}")
 _CANDIDATE: Final = re.compile(r"CONNECTOR|SOURCE|://", re.IGNORECASE)
 _DATABASE_URL: Final = re.compile(r"(postgres|mysql|mariadb)[\w+]{0,30}://", re.IGNORECASE)
+_QUERY_WORDS: Final = frozenset(["SELECT", "WITH", "VALUES", "TABLE", "(", "PRINT", "EXPLAIN", "DECLARE", "COPY"])
+
+
+def without_secrets(text: str) -> str:
+    """The text of a client's statements, for others to read. It need not be valid.
+
+    Any string may be a password in a statement such as SET, DEFINE or a misspelled CREATE, so only queries keep their strings.
+    A query loses the passwords in its URLs, and the values that it compares with a name such as `password`.
+    """
+    text = masked(text)
+    pieces, copied = [], 0
+    first_word = name = operator = ""
+    for token in scan(text, is_standard=True):
+        if token.kind == "comment":
+            continue
+        if token.key == ";":
+            first_word = ""
+        elif not first_word or token.key == "CREATE":
+            first_word = token.key or token.text
+        is_secret_value = operator in ("=", "TO") and is_secret(name.strip("'\"`"))
+        if token.kind in ("string", "unclosed") and (first_word not in _QUERY_WORDS or is_secret_value):
+            pieces += [text[copied : token.start], "'...'"]
+            copied = token.start + len(token.text)
+        name, operator = (name, token.key) if token.key in ("=", "TO") else (token.text, "")
+    return redacted_text("".join([*pieces, text[copied:]]))
 
 
 def masked(text: str) -> str:
