@@ -246,6 +246,14 @@ copies: $(VENV)/.development $(VENV)/.compiled
 source-copies: $(VENV)/.development $(VENV)/.compiled
 	$(BIN)/python -m tests.connect.copies.statement.comparison $(if $(FIRST),--first $(FIRST)) $(if $(SEED),--seed $(SEED)) $(if $(COUNT),--count $(COUNT))
 
+.PHONY: superset
+# Superset 6.1.0 omits two of its dependencies, and fails with a later Flask-Caching.
+superset: $(VENV)/.development $(VENV)/.compiled
+	@$(PIP_INSTALL) uv
+	$(BIN)/uv venv --quiet --allow-existing --python $(BIN)/python build/superset
+	$(BIN)/uv pip install --quiet --python build/superset/bin/python apache-superset==6.1.0 psycopg2-binary rich cachetools 'flask-caching<2.4'
+	SUPERSET_PYTHON=build/superset/bin/python $(BIN)/pytest tests/sql/tools/superset/check_superset.py
+
 .PHONY: column-types
 column-types: $(VENV)/.development $(VENV)/.compiled
 	$(BIN)/python -m tests.connect.column_types.comparison $(if $(SEED),--seed $(SEED))

@@ -66,6 +66,7 @@ SEARCHES = {
         "sql-tables": Search("the tables of 1,000 persistent queries compared with DuckDB (ten minutes)", "SEED"),
         "sql-standard": Search("20,000 expressions and 1,200 queries compared with PostgreSQL", "SEED"),
         "sql-regress": Search("the queries of PostgreSQL's regression files in DIRECTORY= (five minutes)"),
+        "superset": Search("Apache Superset browses, adds and charts every kind of object"),
         "sql-cache": Search("cached and uncached queries of topics in 30 histories (15 minutes)", count="COUNT"),
         "sql-reads": Search("the same for views and captured tables, in 20 histories each", count="COUNT"),
         "sql-release": Search("800 ad hoc queries compared with the release in RELEASE_PYTHON=", "SEED"),
