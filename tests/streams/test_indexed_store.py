@@ -20,7 +20,7 @@ def test_an_index_is_complete_or_unused(steps):
     backend, rows = MemoryBackend(), {}
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(indexed, "_BUILD_ENTRIES", 2)
-        for step in [*steps, *[{"i"}] * 5]:
+        for step in [*steps, *[{"i"}] * 9]:
             if isinstance(step, set):
                 opened(backend).build(step)
             else:
@@ -29,8 +29,9 @@ def test_an_index_is_complete_or_unused(steps):
             found = indexed.matching_keys(backend, "i", [(b"\1", b"\3")])
             assert found in (None, sorted(bytes([key]) for key, value in rows.items() if value in (1, 2)))
 
-    assert found is not None
-    opened(backend).build(())
+        assert found is not None
+        while opened(backend).build(()):
+            assert indexed.matching_keys(backend, "i", [(b"\1", b"\3")]) in (None, found)
     assert backend.scan(b"", indexed.FIRST_KEY, 1) == []
 
 

@@ -19,6 +19,7 @@ from odradek.sql.rest.serving import ServerOptions, access_client, serving_sql
 from odradek.sql.running.garbage_collection import tuned_garbage_collector
 from odradek.sql.server.settings import ADVERTISED_LISTENER, LISTENERS, SERVICE_ID, SqlSettings
 from odradek.streams.assignment.task_id import HostInfo
+from odradek.streams.runtime.time_sharing import quick_thread_switches
 from odradek.supervisor.address_table import psql_url
 from odradek.supervisor.announcement import ServerReport
 from odradek.supervisor.client_listener import HOST_DEFAULT
@@ -95,5 +96,5 @@ async def _serve(settings: SqlSettings, options: ServerOptions, on_serving: Call
             on_serving(server.url, postgres_url)
         else:
             print_line(f"Odradek serves SQL at {ServerReport(server.url, postgres_url)}   service: {settings[SERVICE_ID]}   stop: Ctrl-C")
-        with tuned_garbage_collector():
+        with tuned_garbage_collector(), quick_thread_switches():
             await stopped

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from typing import Final, final
 
 import pyarrow as pa
@@ -29,13 +29,22 @@ def stored_row(codec: StoreCodec, key: bytes, stored: bytes) -> Row:
 
 @final
 class ViewCopy:
-    """`find_partitions` returns the view's current partitions, or none unless all of them are running here."""
+    """`find_partitions` returns the view's current partitions, or none unless all of them are running here.
+
+    They may be read only after `until_readable`.
+    """
 
     def __init__(
-        self, schema: Schema, codec: StoreCodec, find_partitions: Callable[[], Sequence[StorePartition]], space: CopySpace
+        self,
+        schema: Schema,
+        codec: StoreCodec,
+        find_partitions: Callable[[], Sequence[StorePartition]],
+        until_readable: Callable[[], Awaitable[None]],
+        space: CopySpace,
     ) -> None:
         self.codec = codec
         self._find_partitions = find_partitions
+        self._until_readable = until_readable
         self._partitions = find_partitions()
         self._follower = StoreFollower(self._partitions)
         types = [*(column.type for column in (*schema.keys, *schema.values)), BIGINT]
@@ -77,14 +86,16 @@ class ViewCopy:
 
     async def _catch_up(self, columns: ColumnCopy) -> list[pa.RecordBatch] | None:
         steps, has_changed = self._follower.steps(), False
-        while self.is_valid():
+        while True:
+            await self._until_readable()
+            if not self.is_valid():
+                return None
             changes = next(steps, None)
             if changes is None:
                 return await asyncio.to_thread(columns.batches) if has_changed else columns.batches()
             if changes:
                 has_changed = True
                 await asyncio.to_thread(self._apply, changes, columns)
-        return None
 
     def _apply(self, changes: Changes, columns: ColumnCopy) -> None:
         columns.write({key: None if stored is None else stored_row(self.codec, key, stored) for key, stored in changes.items()})

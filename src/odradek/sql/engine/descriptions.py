@@ -34,7 +34,6 @@ from odradek.sql.syntax.statements import CreateAsSelect, CreateView, Describe, 
 from odradek.streams.assignment.task_id import HostInfo
 from odradek.streams.query.model import StoreUnavailable
 from odradek.streams.runtime.status import dropped_by_reason, input_records
-from odradek.streams.runtime.worker import Worker
 from odradek.web.access.caller import Identity
 
 
@@ -58,11 +57,7 @@ class Descriptions:
 
     async def other_servers(self) -> set[HostInfo]:
         """The servers that have tasks of a persistent query."""
-        hosts: set[HostInfo] = set()
-        for workers in await asyncio.gather(*(one.call_unless_busy(Worker.status) for one in self._queries.runners.values())):
-            for worker in workers:
-                hosts.update(worker.assignment.active_by_host, worker.assignment.standby_by_host)
-        return set() if self._peers is None else hosts - {self._peers.endpoint}
+        return await self._queries.other_servers()
 
     async def poll_servers(self) -> dict[str, dict[str, str] | None]:
         async def poll(peers: Peers, host: HostInfo) -> None:

@@ -150,8 +150,10 @@ class Engine:
 
     async def _positions(self) -> PartPositions:
         # One user's costly query must neither delay the health check nor fail it.
-        running = [(name, one.running.instance) for name, one in self.queries.runners.items() if one.running and not one.has_thread]
-        parts = {f"query {name} {task}": offsets for name, instance in running for task, offsets in (await instance.positions()).items()}
+        parts = {}
+        for name, runner in list(self.queries.runners.items()):
+            if runner.running is not None and not runner.may_be_busy:
+                parts |= {f"query {name} {task}": offsets for task, offsets in (await runner.running.instance.positions()).items()}
         return {"the command topic": self.services.commands.positions(), **parts}
 
     def _problems(self) -> list[str]:

@@ -19,7 +19,7 @@ _TIMESTAMP_BYTES: Final = 8
 
 @final
 class LocalTable:
-    """A read returns None if a partition is missing. The methods raise StoreError."""
+    """A read returns None if a partition is missing, or if the view's thread is using it. The methods raise StoreError."""
 
     def __init__(self, running: Running, partition_count: int) -> None:
         assert running.query.table is not None
@@ -31,21 +31,21 @@ class LocalTable:
         self._partition_count = partition_count
         self._partitioner = store_source(running.instance.topology, self._access.store).partitioner
 
-    def _stores(self) -> dict[int, KeyValueStore[Any, Any]]:
+    def _stores(self, *, include_computing: bool = False) -> dict[int, KeyValueStore[Any, Any]]:
         stores: dict[int, Any] = {}
-        for worker in self.instance.loop_workers():
+        for worker in self.instance.loop_workers(include_computing=include_computing):
             stores |= worker.local_stores(self._access.store)
         return stores if len(stores) == self._partition_count else {}
 
-    def partitions(self) -> list[StorePartition]:
-        """All partitions of a view, or none. They are valid until the next `await`."""
+    def partitions(self, *, include_computing: bool = False) -> list[StorePartition]:
+        """All partitions of a view, or none. They are valid until the next `await`. With `include_computing`, they must not be read."""
         snapshots: dict[int, Snapshots] = {}
         if self.has_snapshots:
-            for worker in self.instance.loop_workers():
+            for worker in self.instance.loop_workers(include_computing=include_computing):
                 snapshots |= worker.local_snapshots(self._access.store)
             if len(snapshots) < self._partition_count:
                 return []
-        stores = sorted(self._stores().items())
+        stores = sorted(self._stores(include_computing=include_computing).items())
         return [StorePartition(store, snapshots.get(number)) for number, store in stores if isinstance(store, IndexedStore)]
 
     def get(self, key: Row) -> list[Row] | None:

@@ -120,9 +120,11 @@ class Tables:
         if running.codec is None or not isinstance(running.codec.spec, KeyValueSpec):
             return None
         try:
-            return LocalTable(running, len(await running.router.partitions(Query(store=runner.running.query.table.store))))
+            partitions = await running.router.partitions(Query(store=runner.running.query.table.store))
+            await running.router.until_readable()
         except StoreUnavailable:
             return None
+        return LocalTable(running, len(partitions))
 
     async def columns(self, source: Source, index: IndexRead | None) -> list[pa.RecordBatch] | None:
         """Return all rows of a view from its copy, or None if the caller has to `scan`. Call this `within` snapshots."""
@@ -154,7 +156,9 @@ class Tables:
             return isinstance(copy, ViewCopy) and copy.codec is table.codec and copy.is_valid()
 
         space = self._services.copies
-        return space.copy(source.name, partial(ViewCopy, source.schema, table.codec, table.partitions, space), is_valid, IDLE_S_MAX)
+        find_partitions = partial(table.partitions, include_computing=True)
+        create = partial(ViewCopy, source.schema, table.codec, find_partitions, table.instance.until_readable, space)
+        return space.copy(source.name, create, is_valid, IDLE_S_MAX)
 
     async def batches(self, source: Source, settings: SqlSettings, index: IndexRead | None) -> AsyncIterator[list[Row] | pa.RecordBatch]:
         """Like `scan`, but use the view's copy unless an index finds few rows."""

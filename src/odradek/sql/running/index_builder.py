@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
+from typing import Final
 
 from odradek.sql.catalog.catalog import Catalog
 from odradek.sql.ddl.view_query import view_plan_of
@@ -12,6 +13,9 @@ from odradek.sql.views.indexes import IndexLayout, key_index_columns
 from odradek.sql.views.publisher import ROWS
 from odradek.streams.runtime.worker import Worker
 from odradek.streams.stores.indexed import IndexedSpec, IndexedStore
+
+# A step holds the event loop for a few milliseconds. A request needs several iterations of the loop, which fit into this pause.
+_PAUSE_S: Final = 0.001
 
 
 async def build_indexes(runner: QueryRunner, current_catalog: Callable[[], Catalog]) -> None:
@@ -22,7 +26,7 @@ async def build_indexes(runner: QueryRunner, current_catalog: Callable[[], Catal
         of_key = IndexLayout(sink.schema, key_index_columns(sink.schema)).id
         if not any(await runner.running.instance.call(_build_step, declared, of_key)):
             return
-        await asyncio.sleep(0)
+        await asyncio.sleep(_PAUSE_S)
 
 
 def _build_step(worker: Worker, declared: set[str], of_key: str) -> bool:

@@ -8,6 +8,7 @@ import shutil
 from collections.abc import Collection, Coroutine, Iterable
 from contextlib import suppress
 from functools import partial
+from operator import attrgetter
 from typing import Any, Final, TypeVar, final
 
 from odradek.base.error_codes import ErrorCode
@@ -17,15 +18,19 @@ from odradek.sql.planner.preloading import awaited_tables
 from odradek.sql.running.freshness import Freshness
 from odradek.sql.running.garbage_collection import collect_garbage
 from odradek.sql.running.index_builder import build_indexes
+from odradek.sql.running.lag_log import LagLog
 from odradek.sql.running.peers import Peers
 from odradek.sql.running.replacement import Replacement
 from odradek.sql.running.runner import QueryRunner
+from odradek.sql.running.view_usage import ViewUsage, total_usage
 from odradek.sql.running.visible_commits import await_visible_commits
 from odradek.sql.server.cluster import ignoring
 from odradek.sql.server.permissions import Permissions
 from odradek.sql.server.services import Services
 from odradek.sql.server.state import Deployment
 from odradek.sql.sources.source_catalogs import SourceCatalogs
+from odradek.streams.assignment.task_id import HostInfo
+from odradek.streams.query.model import StoreUnavailable
 from odradek.streams.runtime.state_directory import application_directory
 from odradek.streams.runtime.status import State as InstanceState
 from odradek.streams.runtime.worker import Worker
@@ -159,6 +164,34 @@ class PersistentQueries:
             self.demand([view])
             await asyncio.sleep(_POLL_S)
 
+    async def other_servers(self) -> set[HostInfo]:
+        """The servers that are in the group of a persistent query."""
+        if self._endpoint is None:
+            return set()
+        hosts: set[HostInfo] = set()
+        calls = [runner.call_unless_busy(attrgetter("assignment")) for runner in self.runners.values()]
+        for assignments in await asyncio.gather(*calls):
+            for assignment in assignments:
+                hosts.update(assignment.active_by_host, assignment.standby_by_host)
+        return hosts - {self._endpoint}
+
+    async def local_view_usage(self) -> dict[str, ViewUsage]:
+        """What each view costs on this server, by query id. A replacement has its own id."""
+        views = {query_id: runner for query_id, runner in self.runners.items() if runner.view is not None}
+        return await asyncio.to_thread(lambda: {query_id: runner.usage() for query_id, runner in views.items()})
+
+    async def view_usage(self) -> dict[str, ViewUsage]:
+        """Like `local_view_usage`, summed over the servers. One that does not respond, or runs an earlier release, is omitted."""
+        remote = [self._usage_at(host) for host in await self.other_servers()]
+        return total_usage(await asyncio.gather(self.local_view_usage(), *remote))
+
+    async def _usage_at(self, host: HostInfo) -> dict[str, ViewUsage]:
+        assert self._peers is not None
+        try:
+            return await self._peers.post(host, "view-usage", {}, dict[str, ViewUsage])
+        except StoreUnavailable:
+            return {}
+
     async def check_owners(self) -> None:
         for runner in list(self.runners.values()):
             runner.check_owner()
@@ -194,11 +227,27 @@ class PersistentQueries:
 
     async def _watch_view(self, runner: QueryRunner) -> None:
         """Keep a view's progress current. Its backfill ends only after those of the views that it reads."""
-        while (view := runner.view) is not None:
+        view = runner.view
+        if view is None or runner.time_account is None:
+            return
+        lag_log = LagLog(view, runner.time_account, asyncio.get_running_loop().time)
+
+        async def pause() -> bool:
+            if runner.is_active:
+                await lag_log.note_waiting()
+                await asyncio.sleep(_VIEW_POLL_S)
+            else:
+                await asyncio.sleep(_VIEW_CHECK_S)
+                lag_log.start_check()
+            return True
+
+        while True:
             feeders = (self.runners.get(one.query.id) for one in self.upstream(runner.deployment.query.sources))
             if not any(one and one.view and one.view.is_backfilling for one in feeders):
                 with suppress(OdradekError, TimeoutError):
-                    await view.catch_up(lambda: asyncio.sleep(_VIEW_POLL_S if runner.is_active else _VIEW_CHECK_S, True))
+                    lag_log.start_check()
+                    await view.catch_up(pause)
+                    lag_log.end_check()
             await self.freshness.await_next_check(view, _VIEW_POLL_S if view.is_backfilling else _VIEW_CHECK_S)
 
     def _is_paused(self, query_id: str) -> bool:

@@ -11,6 +11,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
+from pathlib import Path
 from typing import Any, Final, TypeVar, final
 
 from odradek.base.backoff import Backoff, RestartDelays
@@ -27,7 +28,9 @@ from odradek.sql.planner.realignment import Realignment
 from odradek.sql.planner.topology import RunnableQuery, build
 from odradek.sql.running.repartitioning import carry_over_progress, find_realignments
 from odradek.sql.running.view_limits import look_up_limits
+from odradek.sql.running.view_placement import view_placement
 from odradek.sql.running.view_progress import ViewProgress
+from odradek.sql.running.view_usage import ViewUsage, directory_bytes
 from odradek.sql.server.cluster import Cluster
 from odradek.sql.server.failure_marks import MARK_NAME, failure_mark
 from odradek.sql.server.services import Services
@@ -57,6 +60,7 @@ from odradek.streams.runtime.clients import Environment
 from odradek.streams.runtime.instance import Instance
 from odradek.streams.runtime.status import State as InstanceState
 from odradek.streams.runtime.status import distinct_warnings, dropped_by_reason
+from odradek.streams.runtime.time_sharing import TimeAccount
 from odradek.streams.runtime.worker import Worker
 from odradek.streams.settings import StreamsSettings
 from odradek.web.access.caller import Need
@@ -94,7 +98,9 @@ class Running:
 
 
 def needs_thread(deployment: Deployment) -> bool:
-    """Whether one record of a user's query could block the other users."""
+    """Whether one record of a user's query could block the other users. The steps of a view never run on the event loop."""
+    if isinstance(deployment.query.plan, ViewQueryPlan):
+        return False
     return deployment.record.owner is not None and _COSTLY.search(deployment.query.statement) is not None
 
 
@@ -114,7 +120,8 @@ def build_query(
     streams["producer.allow.auto.create.topics"] = "false"
     formats = services.formats_of(services.access.owner(record.owner), deployment.application_id)
     environment = replace(services.environment(services.settings), formats=formats, settings=record.original_properties)
-    record_failure = services.processing_log.record_from_thread if needs_thread(deployment) else services.processing_log.record
+    runs_in_thread = isinstance(plan, ViewQueryPlan) or needs_thread(deployment)
+    record_failure = services.processing_log.record_from_thread if runs_in_thread else services.processing_log.record
     mark = failure_mark(deployment)
 
     def on_failure(failure: ProcessingFailure) -> None:
@@ -155,6 +162,8 @@ class QueryRunner:
         self.is_warm = False
         plan = deployment.query.plan
         self.view = ViewProgress(services.cluster, deployment.application_id, plan) if isinstance(plan, ViewQueryPlan) else None
+        self.time_account = None if self.view is None else TimeAccount(services.view_time)
+        self._state_path: Path | None = None
         self._services = services
         self._catalogs = catalogs
         self._endpoint = endpoint
@@ -207,12 +216,23 @@ class QueryRunner:
             return True
         return self.denial is not None or self._is_paused() or (self.has_thread and bool(self._missing_permissions()))
 
+    @property
+    def may_be_busy(self) -> bool:
+        """Whether a call of the query's workers may have to wait for a thread."""
+        return self.has_thread or (self.running is not None and self.running.instance.has_long_call)
+
     async def call_unless_busy(self, function: Callable[[Worker], T]) -> list[T]:
         """Like `Instance.call`, for work on behalf of all users, which must not wait for this query's thread."""
         with suppress(TimeoutError):
-            async with asyncio.timeout(_BUSY_S if self.has_thread else None):
+            async with asyncio.timeout(_BUSY_S if self.may_be_busy else None):
                 return await self.running.instance.call(function) if self.running else []
         return []
+
+    def usage(self) -> ViewUsage:
+        """What a view costs on this server. This blocks on the disk, and may run in any thread."""
+        assert self.time_account is not None, "the query maintains a view"
+        path = self._state_path
+        return ViewUsage(self.time_account.cpu_s, 0 if path is None else directory_bytes(path))
 
     def follow_rename(self, deployment: Deployment) -> None:
         if self.view is not None and deployment.query.sink is not None:
@@ -284,7 +304,7 @@ class QueryRunner:
 
     async def update_warnings(self) -> None:
         if self.view is not None:
-            of_tasks = distinct_warnings(await self.running.instance.status()) if self.running else []
+            of_tasks = distinct_warnings(await self.call_unless_busy(Worker.status))
             self.warnings = await self.view.warnings(is_paused=self._is_held()) + of_tasks
         elif self.running is not None:
             workers = await self.running.instance.status()
@@ -352,8 +372,14 @@ class QueryRunner:
         environment = Environment(
             is_paused=self._is_held, isolates_workers=self.has_thread, batches_backlog=self.view is not None, offset_values=offset_values
         )
-        if self.view is not None and not self.has_thread:
-            environment = replace(environment, cohorts=services.view_cohorts, owner=deployment.record.owner)
+        if self.view is not None:
+            environment = replace(
+                environment,
+                cohorts=services.view_cohorts,
+                owner=deployment.record.owner,
+                time_account=self.time_account,
+                placement=lambda: view_placement(services.state, self.deployment.query.sink),
+            )
         if self.view is not None and not services.settings[QUERIES_FILE]:
             environment = replace(environment, confirm_assignment=partial(self._is_still_wanted, asyncio.get_running_loop()))
         if deployment.is_replacement:
@@ -367,7 +393,7 @@ class QueryRunner:
             if not await self._unless_stopped(starts.choose_offsets()):
                 return
             environment = replace(environment, start_offsets=query.view.start.offsets)
-            if has_local_tasks and not self.has_thread:
+            if has_local_tasks:
                 query.view.decoding.records, query.view.decoding.owner = services.decoded_records, deployment.record.owner
         instance = Instance(topology, StreamsSettings(deployment.application_id, settings), environment)
         codec = None if query.table is None else StoreCodec(topology, query.table.store)
@@ -379,6 +405,7 @@ class QueryRunner:
             fences = ViewFences(services.cluster, self._catalogs, deployment.application_id, query.view.plan)
             query.view.fences.request = fences.request
         await instance.start()
+        self._state_path = instance.state_path
         self.running = Running(query, instance, Router(instance), codec)
         waits = [asyncio.ensure_future(one) for one in (instance.wait(), self._stopping.wait(), self._watch(instance))]
         waits += [asyncio.ensure_future(service.run()) for service in (fences, starts) if service is not None]

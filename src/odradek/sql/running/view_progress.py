@@ -20,6 +20,8 @@ from odradek.sql.views.problems import (
     LATE,
     ROWS_LOADED,
     ROWS_TO_LOAD,
+    ROWS_WAITING,
+    ROWS_WAITING_MAX,
     UNREADABLE,
     UNWRITABLE,
     arrivals_end,
@@ -32,7 +34,7 @@ from odradek.sql.views.problems import (
 from odradek.streams.runtime.offset_metadata import SKIPPED, decode_offset_metadata
 
 # Readers get a warning if a view may lack records that are older than this.
-_BEHIND_S: Final = 30.0
+BEHIND_S: Final = 30.0
 # A read from local state must not wait long for the brokers.
 _WARNINGS_S_MAX: Final = 2.0
 _REPLACED: Final = "The topic {} was deleted or recreated, but its former rows are still in the view. Drop the view and create it again."
@@ -131,7 +133,7 @@ class ViewProgress:
         return False
 
     async def measure(self) -> tuple[int, int]:
-        """Return the lag in offsets and rows to load, and the progress of the backfill in percent."""
+        """Return the lag in offsets, rows to load and rows that wait for a step, and the progress of the backfill in percent."""
         ends = await self._ends(*self._plan.topics, self._changes)
         starts = await self._cluster.start_offsets(ends)
         offsets = (await self._cluster.admin.committed_offsets([self._group])).single()
@@ -139,6 +141,8 @@ class ViewProgress:
         counts = total_counts(offset.metadata or "" for offset in offsets.values())
         lag = counts[ROWS_TO_LOAD]
         share = 1 - lag / max(lag + counts[ROWS_LOADED], 1)
+        lag += counts[ROWS_WAITING]
+        share *= 1 - counts[ROWS_WAITING] / max(counts[ROWS_WAITING_MAX], 1)
         for is_internal in (False, True):
             partitions = [one for one in ends if (one.topic == self._changes) == is_internal]
             left = sum(max(0, ends[one] - max(committed.get(one, 0), starts[one])) for one in partitions)
@@ -207,5 +211,5 @@ class ViewProgress:
         if self._complete_s is None:
             effect = "it may not show the latest commit" if self._plan.view.transactions else "its rows are incomplete"
             return [f"the view is still backfilling{detail}, so {effect}. {advice}", *problems]
-        is_behind = self._now_s() - self._complete_s > _BEHIND_S
-        return [f"the view has not caught up for more than {_BEHIND_S:g} s. {advice}"] * is_behind + problems
+        is_behind = self._now_s() - self._complete_s > BEHIND_S
+        return [f"the view has not caught up for more than {BEHIND_S:g} s. {advice}"] * is_behind + problems

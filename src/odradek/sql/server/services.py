@@ -42,6 +42,7 @@ from odradek.sql.server.settings import (
 from odradek.sql.server.state import Outcome, State, decode_record, replay
 from odradek.sql.views.shared_decoding import DecodedRecords
 from odradek.streams.runtime.cohort import Cohorts
+from odradek.streams.runtime.time_sharing import TimeSharing
 from odradek.web.access.access import Access
 from odradek.web.access.caller import Caller
 
@@ -70,6 +71,7 @@ class Services:
         self.activity = Activity()
         self.cluster = Cluster(settings)
         self.view_cohorts = Cohorts()
+        self.view_time = TimeSharing()
         self.commands = CommandLog(self.cluster, self._on_record)
         self.column_cache = ColumnCache(settings[ADHOC_CACHE_BYTES])
         self.plans = PlanArchive(self.cluster)

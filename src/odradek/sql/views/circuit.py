@@ -37,7 +37,7 @@ from odradek.sql.views.plan import (
     TopStep,
     WindowStep,
 )
-from odradek.sql.views.problems import PENDING, Problems, note_clocks
+from odradek.sql.views.problems import PENDING, Problems, note_backlog, note_clocks, waiting_rows
 from odradek.sql.views.scheduling import Scheduler
 from odradek.sql.views.source_starts import note_starts
 from odradek.sql.views.state import TaskSection, ViewState
@@ -56,7 +56,7 @@ _BATCH_BYTES: Final = 2 << 20
 _RUNS_PER_COMMIT_MAX: Final = 4
 # The steps of a view with NOW() also run at this interval.
 TICK_MS: Final = 1_000
-# After each slice of a load, other work has the event loop for this long. A request or a commit needs many short turns.
+# After each slice of a load, the worker polls for this long.
 _LOAD_PAUSE_MS: Final = 4
 _COPY_POLL_MS: Final = 20
 # This follows the stored format after a load or an arrival without an offset, so that an earlier release fails instead of misreading them.
@@ -87,11 +87,15 @@ class Circuit:
         self._gate = Gate(view, view.plan.transactions, node, state, publish) if view.plan.transactions else None
         publish = self._gate.hold if self._gate else publish
         self._schedulers: dict[Step, Scheduler] = {}
+        pacer = node.environment.pacer
         for step in view.plan.steps:
             if not isinstance(step, ReadStep):
                 problems, broadcast = Problems(node.context, view.log, step.id), partial(self._exchange.broadcast, step)
-                resources = Resources(view.env.functions, problems, partial(state.section, step.number), broadcast, node.context.now_ms)
-                self._schedulers[step] = Scheduler(_operator(step, resources, publish), state, step.number)
+                resources = Resources(
+                    view.env.functions, problems, partial(state.section, step.number), broadcast, node.context.now_ms, pacer
+                )
+                self._schedulers[step] = Scheduler(_operator(step, resources, publish), state, step.number, pacer)
+        self._queued_rows = max(waiting_rows(node.context.offset_metadata) - self._job_rows(), 0)
         self._is_due = stored is None
         if stored is None:
             header.writes[header.prefix] = expected.encode()
@@ -189,9 +193,22 @@ class Circuit:
             is_held = gate is not None and gate.flush()
             has_work = not self._is_idle() or (gate is not None and gate.is_due)
             self._loader.flush()
+            self._note_backlog()
             self._context.offset_metadata[PENDING] = int(has_work or is_held or self._loader.is_pending)
             if has_work:
                 self._exchange.send(self._context.partition, self._view.plan.steps[-1], 0, [])
+
+    def _note_backlog(self) -> None:
+        for scheduler in self._schedulers.values():
+            self._queued_rows += scheduler.queued_rows
+            scheduler.queued_rows = 0
+        # An earlier release may have queued rows without counting them.
+        if self._is_idle() or self._queued_rows < 0:
+            self._queued_rows = 0
+        note_backlog(self._context, self._queued_rows + self._job_rows())
+
+    def _job_rows(self) -> int:
+        return sum(scheduler.operator.waiting_rows() for scheduler in self._schedulers.values())
 
     def _is_idle(self) -> bool:
         return all(scheduler.is_idle for scheduler in self._schedulers.values())

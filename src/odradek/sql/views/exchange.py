@@ -77,6 +77,7 @@ class Exchange:
         self.inboxes: defaultdict[int, defaultdict[int, list[Any]]] = defaultdict(lambda: defaultdict(list))
         self._view = view
         self._context = node.context
+        self._pacer = node.environment.pacer
         self._topic = node.topic_name(TOPIC)
         self._own_partition = None if is_reader else node.context.partition
         self._routes: dict[Step, list[Callable[[list[Change]], None]]] = {}
@@ -89,11 +90,12 @@ class Exchange:
             ]
         self._view.counts[producer.id] += len(changes)
         for route in self._routes[producer]:
+            self._pacer.offer_pause()
             route(changes)
 
     def _route(self, flow: Flow, step: Step, side: int) -> Callable[[list[Change]], None]:
         view, rows = self._view, step.inputs[side]
-        transform = compile_flow(flow, step, side, view.env.functions, Problems(self._context, view.log, step.id))
+        transform = compile_flow(flow, step, side, view.env.functions, Problems(self._context, view.log, step.id), self._pacer)
         key_of, stays = key_getter(rows.keys), rows.is_local or (view.partitions == 1 and self._own_partition == 0)
         shrink: Callable[[list[Change]], list[Any]] = list if stays else consolidator(rows.types)
         if isinstance(step, AggregateStep) and step.is_preaggregated:

@@ -32,6 +32,9 @@ _CLOCK_AHEAD: Final = "view:clock-ahead"
 _CLOCK_AHEAD_MS_MAX: Final = 30_000
 # 1 if a compute task has stored work, and otherwise 0.
 PENDING: Final = "view:pending"
+# While a compute task has stored work, the rows that wait for its steps, and their highest number since it last had none.
+ROWS_WAITING: Final = "view:backlog"
+ROWS_WAITING_MAX: Final = "view:backlog-max"
 # While a compute task loads the copies of tables, the rows that it has scanned and those that are left.
 ROWS_LOADED: Final = "view:loaded"
 ROWS_TO_LOAD: Final = "view:to-load"
@@ -145,6 +148,19 @@ def note_load(context: TaskContext, loaded: int, left: int) -> None:
         values[ROWS_LOADED], values[ROWS_TO_LOAD] = loaded, left
     elif ROWS_TO_LOAD in values:
         del values[ROWS_LOADED], values[ROWS_TO_LOAD]
+
+
+def waiting_rows(values: Mapping[str, int]) -> int:
+    return values.get(ROWS_WAITING, 0)
+
+
+def note_backlog(context: TaskContext, rows: int) -> None:
+    values = context.offset_metadata
+    if rows:
+        values[ROWS_WAITING] = rows
+        values[ROWS_WAITING_MAX] = max(rows, values.get(ROWS_WAITING_MAX, 0))
+    elif ROWS_WAITING in values:
+        del values[ROWS_WAITING], values[ROWS_WAITING_MAX]
 
 
 def note_clocks(clocks_ms: Sequence[int], context: TaskContext) -> None:

@@ -25,6 +25,7 @@ class Publisher:
         plan, formats = view.plan, view.env.formats
         self._view, self._topic, self._context, self._store = view, topic, node.context, node.store(ROWS)
         self._step_id = plan.steps[-1].id
+        self._pacer = node.environment.pacer
         self._problems = Problems(node.context, view.log, self._step_id)
         self._oversized = OversizedRows(state.section(0, TaskSection.OVERSIZED_ROWS), self._problems, view.limits.result)
         self._unwritable = OmittedRows(state.section(0, TaskSection.UNWRITABLE_ROWS), self._problems, UNWRITABLE)
@@ -35,6 +36,8 @@ class Publisher:
 
     def publish(self, key: Row, values: Row | None) -> None:
         """A row that cannot be written becomes a deletion, so that no outdated row remains."""
+        if self._pacer.is_due:
+            self._pacer.pause()
         self._view.counts[self._step_id] += 1
         key_bytes = value_bytes = None
         is_unwritable = False

@@ -36,6 +36,7 @@ class Reader:
     def __init__(self, view: View, step: ReadStep, node: NodeContext) -> None:
         self._view, self._step, self._context = view, step, node.context
         self._exchange = Exchange(view, node, is_reader=True)
+        self._pacer = node.environment.pacer
         self._problems = Problems(node.context, view.log, step.id)
         self._changes: list[Change] = []
         self._row_count = self._size_bytes = 0
@@ -48,7 +49,7 @@ class Reader:
     def process(self, records: Sequence[RawRecord]) -> None:
         if records and self._step.source.key is None and (headers := start_headers(records[0], self._context.offset_metadata)):
             self._exchange.send(0, self._view.plan.steps[-1], 0, [], headers)
-        self._read(records)
+        self._read(self._pacer.paced(records))
         self._row_count += len(records)
         self._size_bytes += sum(map(len, filter(None, map(attrgetter("value"), records))))
         if self._row_count >= _BATCH_ROWS or self._size_bytes >= _BATCH_BYTES:

@@ -1,4 +1,7 @@
-"""Decodes a record once for all views of one event loop that read its partition. The readers must not modify what they get."""
+"""Decodes a record once for all views of one event loop that read its partition. The readers must not modify what they get.
+
+The views' threads need no lock: a lost update of a count only keeps a record until the next `clear`, or makes a view decode it again.
+"""
 
 from __future__ import annotations
 
@@ -59,8 +62,7 @@ class SharedDecoder(Generic[T]):
         known = records.waiting.get(address)
         if known is not None and (known.record is record or _is_same(known.record, record)):
             known.readers_left -= 1
-            if not known.readers_left:
-                del records.waiting[address]
+            if not known.readers_left and records.waiting.pop(address, None) is not None:
                 records.size_bytes -= known.size_bytes
             result: T = known.result
             return result

@@ -19,6 +19,7 @@ from odradek.sql.views.encoding import Change
 from odradek.sql.views.plan import Flow, Step
 from odradek.sql.views.problems import Problems
 from odradek.sql.views.relations import SingleValue, Variable
+from odradek.streams.processors.pacer import Pacer
 
 
 def slots_of(columns: Sequence[Variable]) -> dict[Variable, int]:
@@ -29,7 +30,9 @@ def scope_of(slots: Mapping[Variable, int], functions: Functions) -> Scope:
     return Scope(lambda node: (slots[node], node.type) if isinstance(node, Variable) else None, functions, standard=True)
 
 
-def compile_flow(flow: Flow, step: Step, side: int, functions: Functions, problems: Problems) -> Callable[[list[Change]], list[Change]]:
+def compile_flow(
+    flow: Flow, step: Step, side: int, functions: Functions, problems: Problems, pacer: Pacer
+) -> Callable[[list[Change]], list[Change]]:
     """Return the function from the producer's output to one input of a step."""
     columns, sorted_text = step.inputs[side].columns, [key.variable for key in step.sort_keys() if key.variable.type == STRING]
     if not (flow.stages or sorted_text) and flow.producer.columns == list(columns):
@@ -41,6 +44,7 @@ def compile_flow(flow: Flow, step: Step, side: int, functions: Functions, proble
         with writer.block("for row, weight in changes:"):
             if flow.stages:
                 writer.line(f"{writer.constant(problems)}.weight = weight")
+                writer.line(f"if {writer.constant(pacer)}.is_due: {writer.constant(pacer.pause)}()")
             for kind, expression, target in flow.stages:
                 if target is not None and isinstance(expression, Variable):
                     slots[target] = slots[expression]

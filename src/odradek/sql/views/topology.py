@@ -37,8 +37,10 @@ DEFAULT_SETTINGS: Final = {
     # This shrinks the changelogs. It applies to the view's topic too, and gzip is the only codec that every client has.
     "compression.type": "gzip",
     "compression.gzip.level": 1,
-    # The views of a server share its event loop, so a commit waits for the batches of all that have a backlog. Twelve can take 7 s.
+    # The views of a server share its event loop, so a commit takes longer while many have a backlog.
     "transaction.timeout.ms": 30_000,
+    # A new server takes over a view with much state at the first probe after it has restored that state.
+    "probing.rebalance.interval.ms": 30_000,
 }
 # Skipping a batch or a repartition record would leave wrong weights for good.
 _HANDLERS: Final = {f"{kind}.exception.handler": "fail" for kind in ("deserialization", "processing", "production")}

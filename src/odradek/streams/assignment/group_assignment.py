@@ -12,7 +12,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from odradek.base.identifiers import TopicPartition
-from odradek.streams.assignment.high_availability import AssignorSettings, InstanceTasks, assign_to_instances
+from odradek.streams.assignment.high_availability import AssignorSettings, InstanceTasks, Placement, assign_to_instances
 from odradek.streams.assignment.partitions import TaskLayout
 from odradek.streams.assignment.task_id import TaskId
 from odradek.streams.assignment.user_data import LATEST_VERSION, RUNNING, WATERMARKS_TAG, AssignmentInfo, SubscriptionInfo
@@ -43,11 +43,12 @@ def assign_group(
     *,
     leader_process_id: bytes,
     now_ms: int,
+    placement: Placement | None = None,
 ) -> dict[str, MemberAssignment]:
     """The assignments by member id.
 
     `end_offset_sums` is None if the changelog end offsets could not be read. Running tasks then stay where they are, and a probing
-    rebalance is scheduled.
+    rebalance is scheduled. With a `placement`, the balance also covers other applications.
     """
     by_process: dict[bytes, list[Member]] = {}
     for member in sorted(members, key=lambda one: one.member_id):
@@ -59,7 +60,11 @@ def assign_group(
         for process_id, group in sorted(by_process.items(), key=lambda item: struct.unpack(">qq", item[0]))
     }
     stateful = layout.changelogs.keys()
-    is_probing = assign_to_instances(list(instances.values()), stateful, layout.inputs.keys() - stateful, settings)
+    order = list(instances) if placement is None else _placed(list(instances), by_process, placement)
+    # Tasks of one worker exchange records without a commit. Splitting them pays only if an instance would otherwise be idle.
+    colocates = placement is not None and placement.total >= len(instances)
+    ordered = [instances[process_id] for process_id in order]
+    is_probing = assign_to_instances(ordered, stateful, layout.inputs.keys() - stateful, settings, colocates=colocates)
 
     endpoints = {endpoint: instances[process_id] for process_id, group in by_process.items() if (endpoint := group[0].info.endpoint)}
     common = AssignmentInfo(
@@ -79,6 +84,13 @@ def assign_group(
         due_ms = min(found[prober].info.next_rebalance_ms, now_ms + settings.probing_interval_ms)
         found[prober] = replace(found[prober], info=replace(found[prober].info, next_rebalance_ms=due_ms))
     return found
+
+
+def _placed(process_ids: list[bytes], by_process: Mapping[bytes, Sequence[Member]], placement: Placement) -> list[bytes]:
+    """Each application has its own process ids, so only the endpoints give all of them the same order."""
+    ordered = sorted(process_ids, key=lambda process_id: str(by_process[process_id][0].info.endpoint))
+    first = placement.first % len(ordered)
+    return ordered[first:] + ordered[:first]
 
 
 def error_assignments(member_ids: Collection[str], error_code: int, version: int = LATEST_VERSION) -> dict[str, MemberAssignment]:

@@ -26,6 +26,14 @@ class AssignorSettings:
     tag_names: Sequence[str] = ()
 
 
+@dataclass(frozen=True, slots=True)
+class Placement:
+    """For applications that run on the same endpoints: together they have `total` stateful tasks, and this one's start at `first`."""
+
+    first: int
+    total: int
+
+
 @dataclass(slots=True, eq=False)
 class InstanceTasks:
     """An instance with `capacity` members. `lags` has every stateful task, and is negative for one that the instance is running."""
@@ -50,9 +58,17 @@ class InstanceTasks:
 
 
 def assign_to_instances(
-    instances: Sequence[InstanceTasks], stateful: Collection[TaskId], stateless: Collection[TaskId], settings: AssignorSettings
+    instances: Sequence[InstanceTasks],
+    stateful: Collection[TaskId],
+    stateless: Collection[TaskId],
+    settings: AssignorSettings,
+    *,
+    colocates: bool = False,
 ) -> bool:
-    """Fill `active` and `standby` of the instances, which are sorted by process id. Return whether a probing rebalance is needed."""
+    """Fill `active` and `standby` of the instances, which must have a stable order. Return whether a probing rebalance is needed.
+
+    With `colocates`, the stateless tasks go to the instances that have the stateful ones, even if others stay idle.
+    """
     for task, instance in zip(sorted(stateful), cycle(instances)):
         instance.active.add(task)
     _balance(instances, lambda one: one.active, lambda source, target: True)
@@ -60,8 +76,11 @@ def assign_to_instances(
         _place_standbys(task, instances, settings)
     _balance(instances, lambda one: one.standby, lambda source, target: _tags(source, settings) == _tags(target, settings))
     is_probing = _Detours(instances, settings).apply()
+    candidates = instances
+    if colocates and stateful:
+        candidates = [instance for instance in instances if instance.active]
     for task in sorted(stateless):
-        min(instances, key=lambda one: len(one.active) / one.capacity).active.add(task)
+        min(candidates, key=lambda one: len(one.active) / one.capacity).active.add(task)
     return is_probing
 
 

@@ -64,7 +64,8 @@ class SqliteDatabase:
         self.directory = directory
         self._commit_count = 0
         try:
-            self._connection = sqlite3.connect(self._path, isolation_level=None, timeout=0)
+            # A worker's thread and its event loop take turns with the connection.
+            self._connection = sqlite3.connect(self._path, isolation_level=None, timeout=0, check_same_thread=False)
             # A cursor that outlives `close` would keep the file locked, so all statements share this one.
             self._cursor = self._connection.cursor()
         except sqlite3.Error as error:

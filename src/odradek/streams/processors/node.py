@@ -17,6 +17,7 @@ from odradek.streams.context import TaskContext, logger
 from odradek.streams.errors import ErrorHandler, FatalError, ProcessingError, RecordError, TopologyError, fail
 from odradek.streams.processors.copies import separate_copy
 from odradek.streams.processors.join_misses import JoinMisses
+from odradek.streams.processors.pacer import Pacer
 from odradek.streams.processors.pending_changes import PendingChanges
 from odradek.streams.processors.punctuation import PunctuationQueue
 from odradek.streams.processors.stream_time import OperatorTime
@@ -49,6 +50,7 @@ class TaskEnvironment:
     late_topic: str | None = None
     # Whether the caller runs `Task.long_flush` after a flush.
     defers_long_flushes: bool = False
+    pacer: Pacer = field(default_factory=Pacer)
     # With Java's rule, the minimum wall-clock time between two scans for the closed windows of a join.
     emit_interval_ms: int = 1000
     on_deserialization_error: ErrorHandler = fail

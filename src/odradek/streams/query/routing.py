@@ -19,6 +19,7 @@ from odradek.streams.runtime.worker_process import WorkerFailed
 from odradek.streams.topology.copartitioning import store_source
 
 TIMEOUT_S: Final = 10.0
+_BLOCKED: Final = f"a worker did not answer within {TIMEOUT_S:g} s; an operator may be blocking it"
 # Partition counts rarely change, and a change also causes a rebalance, which forgets them.
 _COUNT_AGE_S_MAX: Final = 60.0
 
@@ -45,9 +46,18 @@ class Router:
             async with asyncio.timeout(TIMEOUT_S):
                 return merged(await self._instance.call(read_page, query, partitions), query.limit)
         except TimeoutError:
-            raise StoreUnavailable(f"a worker did not answer within {TIMEOUT_S:g} s; an operator may be blocking it") from None
+            raise StoreUnavailable(_BLOCKED) from None
         except WorkerFailed as error:
             raise StoreUnavailable(str(error)) from error
+
+    async def until_readable(self) -> None:
+        """Wait until `Instance.loop_workers` omits no worker because of its thread. Raises StoreUnavailable."""
+        if self._instance.has_long_call:
+            try:
+                async with asyncio.timeout(TIMEOUT_S):
+                    await self._instance.until_readable()
+            except TimeoutError:
+                raise StoreUnavailable(_BLOCKED) from None
 
     async def partitions(self, query: Query, chosen: int | None = None, *, searches_all: bool = False) -> frozenset[int]:
         """The partitions that a query needs. Unless the caller chooses, a key is in the partition that its source's partitioner selects."""

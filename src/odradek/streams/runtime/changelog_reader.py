@@ -15,6 +15,7 @@ import logging
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Final, final
 
 from odradek.base.identifiers import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, ZERO_UUID
@@ -38,6 +39,7 @@ from odradek.streams.runtime.input_queues import by_partition
 from odradek.streams.runtime.offset_metadata import changelog_end_name, decode_offset_metadata
 from odradek.streams.runtime.status import RestoreProgress, WorkerCounters
 from odradek.streams.runtime.task_state import TaskState
+from odradek.streams.runtime.task_thread import TaskThread, run_in
 from odradek.streams.watermarks.plan import WatermarkPlan
 from odradek.streams.watermarks.propagation import limit_retention
 
@@ -84,13 +86,26 @@ class Replica:
         positions = self.state.positions if self.is_prepared else {}
         return [RestoreProgress(one, self.starts[one], positions[one], end) for one, end in self.ends.items() if one in positions]
 
+    @property
+    def remaining(self) -> int:
+        return sum(changelog.remaining for changelog in self.progress())
+
 
 @final
 class ChangelogReader:
-    """`run` is a task of the worker. The other methods do not wait, and a removed replica's state is never touched again."""
+    """`run` is a task of the worker. The other methods do not wait, and a removed replica's state is never touched again.
+
+    With a `thread`, the latter holds only once the thread is idle and `save_removed` has run.
+    """
 
     def __init__(
-        self, consumer: Consumer, admin: AdminClient, counters: WorkerCounters, timeout_s: float, now_ms: Callable[[], int]
+        self,
+        consumer: Consumer,
+        admin: AdminClient,
+        counters: WorkerCounters,
+        timeout_s: float,
+        now_ms: Callable[[], int],
+        thread: TaskThread | None,
     ) -> None:
         """Lookups that keep failing for `timeout_s` are fatal."""
         self._consumer = consumer
@@ -99,6 +114,8 @@ class ChangelogReader:
         self._counters = counters
         self._timeout_s = timeout_s
         self._now_ms = now_ms
+        self._thread = thread
+        self._removed: list[Replica] = []
         self._replicas: dict[Replica, asyncio.Task[None]] = {}
         self._reading: dict[TopicPartition, Replica] = {}
         self._changed = asyncio.Event()
@@ -115,7 +132,19 @@ class ChangelogReader:
     def remove(self, replica: Replica) -> None:
         """Stop restoring, and keep what was restored."""
         self._forget(replica)
-        self._save(replica)
+        self._removed.append(replica)
+        if self._thread is None or not self._thread.has_call:
+            self.save_removed()
+
+    def save_removed(self) -> None:
+        """The thread must be idle."""
+        while self._removed:
+            replica = self._removed.pop()
+            if self._thread is not None and not replica.is_caught_up and replica.state.is_commit_wasteful:
+                # Merging a large load would hold the event loop for seconds, and only saves reading it again.
+                replica.state.discard_uncommitted()
+            else:
+                self._save(replica)
 
     def _forget(self, replica: Replica) -> None:
         self._replicas.pop(replica).cancel()
@@ -135,8 +164,8 @@ class ChangelogReader:
         await self._retried(lambda: self._look_up(replica))
         replica.is_prepared = True
         self._changed.set()
-        if remaining := sum(one.remaining for one in replica.progress()):
-            log.info("restoring a task", extra={"task": replica.state.name, "offsets": remaining})
+        if replica.remaining:
+            log.info("restoring a task", extra={"task": replica.state.name, "offsets": replica.remaining})
         self._check_caught_up(replica)
         while replica.is_continuous and (replica.limited or replica.watermarks):
             await asyncio.sleep(_LIMIT_REFRESH_S)
@@ -248,7 +277,7 @@ class ChangelogReader:
                     await self._read()
                 else:
                     await self._changed.wait()
-                self._save_if_due()
+                await self._save_if_due()
         finally:
             for task in self._replicas.values():
                 task.cancel()
@@ -275,13 +304,24 @@ class ChangelogReader:
                 raise
             await asyncio.sleep(_RETRY_S)
             return
+        if records:
+            await run_in(self._thread, partial(self._apply_all, records))
+        positions = self._consumer.positions()
+        replicas = list(dict.fromkeys(self._reading.values()))
+        for partition, replica in list(self._reading.items()):
+            self._advance(replica, partition, positions[partition])
+        finished = [replica for replica in replicas if not replica.is_caught_up and not replica.remaining]
+        if finished and self._thread is not None:
+            # Otherwise the start of the task would do this on the event loop.
+            await self._thread.run(partial(self._save_all, finished))
+        for replica in finished:
+            self._check_caught_up(replica)
+        await asyncio.sleep(0)
+
+    def _apply_all(self, records: list[ConsumerRecord]) -> None:
         for partition, run in by_partition(records):
             if (replica := self._reading.get(partition)) is not None:
                 self._apply(replica, partition, run)
-        positions = self._consumer.positions()
-        for partition, replica in list(self._reading.items()):
-            self._advance(replica, partition, positions[partition])
-        await asyncio.sleep(0)
 
     def _apply(self, replica: Replica, partition: TopicPartition, records: list[ConsumerRecord]) -> None:
         state = replica.state
@@ -314,10 +354,9 @@ class ChangelogReader:
         if not _wants(replica, partition):
             del self._reading[partition]
             self._changed.set()
-        self._check_caught_up(replica)
 
     def _check_caught_up(self, replica: Replica) -> None:
-        if not replica.is_caught_up and not any(one.remaining for one in replica.progress()):
+        if not replica.is_caught_up and not replica.remaining:
             replica.is_caught_up = True
             if count := sum(one.position - one.start for one in replica.progress()):
                 log.info("restored a task", extra={"task": replica.state.name, "offsets": count})
@@ -331,21 +370,30 @@ class ChangelogReader:
             self._forget(replica)
             self.add(replica)
 
-    def _save_if_due(self) -> None:
+    async def _save_if_due(self) -> None:
         now_s = self._clock()
         is_due = now_s >= self._saved_s + _CHECKPOINT_INTERVAL_S
+        due = []
         for replica in self._replicas:
-            is_worthwhile = replica.is_caught_up or not replica.state.is_commit_wasteful
-            if (is_due and is_worthwhile) or replica.state.uncommitted_bytes > UNCOMMITTED_BYTES_MAX:
-                self._save(replica)
+            if replica.is_prepared and replica.is_unsaved:
+                is_worthwhile = replica.is_caught_up or not replica.state.is_commit_wasteful
+                if (is_due and is_worthwhile) or replica.state.uncommitted_bytes > UNCOMMITTED_BYTES_MAX:
+                    due.append(replica)
+        if due:
+            await run_in(self._thread, partial(self._save_all, due))
         if is_due:
             self._saved_s = now_s
         if now_s >= self._logged_s + _PROGRESS_INTERVAL_S:
             self._logged_s = now_s
             for replica in self._replicas:
                 if replica.is_prepared and not replica.is_caught_up:
-                    remaining = sum(one.remaining for one in replica.progress())
-                    log.info("still restoring a task", extra={"task": replica.state.name, "offsets": remaining})
+                    log.info("still restoring a task", extra={"task": replica.state.name, "offsets": replica.remaining})
+
+    def _save_all(self, replicas: list[Replica]) -> None:
+        for replica in replicas:
+            # It may have been removed while this call waited for the thread.
+            if replica in self._replicas:
+                self._save(replica)
 
     def _save(self, replica: Replica) -> None:
         if replica.is_unsaved and not replica.state.is_dirty:

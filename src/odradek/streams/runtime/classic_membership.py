@@ -195,6 +195,7 @@ class ClassicMembership(PartitionAssignor):
             self._settings.assignor,
             leader_process_id=self._clients.process_id.bytes,
             now_ms=self._clients.environment.now_ms(),
+            placement=self._clients.environment.placement(),
         )
 
     async def _end_offset_sums(self, layout: TaskLayout) -> dict[TaskId, int] | None:

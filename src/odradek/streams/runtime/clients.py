@@ -10,10 +10,12 @@ from typing import TYPE_CHECKING, final
 from uuid import UUID
 
 from odradek.client import Admin, Connector, Consumer, PartitionAssignor, Producer, TokenSource, TopicPartition
+from odradek.streams.assignment.high_availability import Placement
 from odradek.streams.settings import CLIENT_ID, StreamsSettings
 
 if TYPE_CHECKING:
     from odradek.streams.runtime.cohort import Cohorts
+    from odradek.streams.runtime.time_sharing import TimeAccount
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -37,6 +39,10 @@ class Environment:
     owner: str | None = None
     # Whether each worker has its own thread, which then also calls `is_paused`.
     isolates_workers: bool = False
+    # With an account, each worker runs its tasks in a `TaskThread`. They must have one input each, and no async operators or global stores.
+    time_account: TimeAccount | None = None
+    # The group's leader calls this for each assignment, with the classic protocol.
+    placement: Callable[[], Placement | None] = field(default=lambda: None)
     # Every task commits these values with its offsets. The owner of the instance may add some at any time.
     offset_values: dict[str, int] = field(default_factory=dict, compare=False)
     # Where to start in partitions without a committed offset. The application accounts for the earlier records.

@@ -21,6 +21,7 @@ from odradek.streams.runtime.shared_fetch import SharedFetch
 MEMBERS_MAX: Final = 64
 # A larger commit gains little from sharing, and would delay the others.
 SHARED_RECORDS_MAX: Final = 2_000
+SHARED_BYTES_MAX: Final = 1 << 20
 # After a shared commit has failed, its workers commit alone for this long.
 ALONE_AFTER_FAILURE_S: Final = 10.0
 

@@ -58,11 +58,15 @@ class Handover:
             self._is_active = all(task.positions(consumed).get(one, 0) >= self._ends[one] for one, task in self._receivers.items())
         return () if self._is_active else [task.id for task in senders]
 
+    def has_records_of(self, sender: RunningTask) -> bool:
+        """Whether `deliver` may have work."""
+        return bool(sender.core.context.output) and self._is_active and is_sender(sender) and self._known == self._running
+
     def deliver(self, sender: RunningTask) -> None:
         """Let the receivers process their part of a task's output."""
-        output = sender.core.context.output
-        if not (output and self._is_active and is_sender(sender) and self._known == self._running):
+        if not self.has_records_of(sender):
             return
+        output = sender.core.context.output
         for record in sender.core.take_output():
             topic, partition, key, value, timestamp_ms, headers, _ = record
             if partition is None or (receiver := self._receivers.get(TopicPartition(topic, partition))) is None:

@@ -14,6 +14,7 @@ from collections.abc import Callable, Mapping
 from contextlib import AbstractAsyncContextManager, AsyncExitStack
 from dataclasses import dataclass
 from operator import attrgetter
+from pathlib import Path
 from types import TracebackType
 from typing import Any, Final, Self, TypeVar, final
 
@@ -204,11 +205,27 @@ class Instance:
         self._task()
         return list(await asyncio.gather(*(worker.call(function, *arguments) for worker in self._workers)))
 
-    def loop_workers(self) -> list[Worker]:
-        """The workers of a running instance that share its event loop. Code on that loop may use them until its next `await`."""
+    def loop_workers(self, *, include_computing: bool = False) -> list[Worker]:
+        """The workers of a running instance that share its event loop. Code on that loop may use them until its next `await`.
+
+        A worker is omitted while its `TaskThread` is running. With `include_computing`, the caller must not read or write a store.
+        """
         if self.state is not State.RUNNING:
             return []
-        return [supervisor.worker for supervisor in self._workers if isinstance(supervisor, WorkerSupervisor)]
+        return [supervisor.worker for supervisor in self._loop_supervisors() if include_computing or supervisor.is_readable]
+
+    def _loop_supervisors(self) -> list[WorkerSupervisor]:
+        return [worker for worker in self._workers if isinstance(worker, WorkerSupervisor)]
+
+    @property
+    def has_long_call(self) -> bool:
+        """Whether `call` may have to wait for a `TaskThread`."""
+        return any(supervisor.has_long_call for supervisor in self._loop_supervisors())
+
+    async def until_readable(self) -> None:
+        """Wait until no `TaskThread` is running, which normally takes at most one time slice."""
+        while computing := [supervisor for supervisor in self._loop_supervisors() if not supervisor.is_readable]:
+            await computing[0].until_readable()
 
     async def status(self) -> list[WorkerStatus]:
         """The state, counters and tasks of each worker."""
@@ -217,6 +234,13 @@ class Instance:
     async def positions(self) -> PartPositions:
         """The next offsets of the tasks that should be making progress, for `ServiceHealth`."""
         return {name: offsets for tasks in await self.call(Worker.positions) for name, offsets in tasks.items()}
+
+    @property
+    def state_path(self) -> Path:
+        """The directory with the files of this instance's tasks."""
+        self._task()
+        assert self._directory is not None
+        return self._directory.path
 
     def admin(self) -> Admin:
         """A new admin client with the application's settings."""

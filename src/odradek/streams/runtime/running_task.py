@@ -139,6 +139,10 @@ class RunningTask:
         self.state.is_dirty |= self.async_calls.is_pending
         self.async_calls.forward_finished()
 
+    def has_work(self, now_ms: int) -> bool:
+        """Whether a task without async operators has records to process or punctuators to run."""
+        return self.queues.count > 0 or now_ms >= self.core.next_wall_clock_punctuation()
+
     def punctuate(self) -> None:
         """Run the wall-clock punctuators that are due."""
         was_dirty, self.state.is_dirty = self.state.is_dirty, True

@@ -10,6 +10,7 @@ from odradek.client import TopicPartition
 from odradek.streams.assignment.task_id import TaskId
 from odradek.streams.errors import FatalError, fail
 from odradek.streams.processors.node import TaskEnvironment
+from odradek.streams.processors.pacer import Pacer
 from odradek.streams.processors.task import Task
 from odradek.streams.runtime.clients import Clients
 from odradek.streams.runtime.error_handling import ErrorHandlers
@@ -35,7 +36,7 @@ class PartitionCountUnknown(FatalError):
 class TaskFactory:
     """`partition_counts` has the sink topics whose records the tasks partition themselves."""
 
-    def __init__(self, topology: Topology, clients: Clients, directory: StateDirectory, handlers: ErrorHandlers) -> None:
+    def __init__(self, topology: Topology, clients: Clients, directory: StateDirectory, handlers: ErrorHandlers, pacer: Pacer) -> None:
         self.topology = topology
         self.parts = {part.id: part for part in topology.sub_topologies()}
         self.global_stores: dict[str, StateStore] = {}
@@ -49,6 +50,7 @@ class TaskFactory:
         self._clients = clients
         self._directory = directory
         self._handlers = handlers
+        self._pacer = pacer
 
     def task_state(self, task_id: TaskId, partitions: Collection[TopicPartition]) -> TaskState:
         """The state of a task that reads these partitions. It is not open yet."""
@@ -91,6 +93,7 @@ class TaskFactory:
             max_ahead_ms=-1 if part.is_global else self.max_ahead_ms,
             warns_of_future=self._depends_on_time and not part.is_global,
             defers_long_flushes=True,
+            pacer=self._pacer,
             late_topic=self._settings[LATE_TOPIC],
         )
         return Task(self.topology, part, partition, environment)

@@ -200,6 +200,11 @@ class TaskState:
             self._load_checkpoint()
             self.is_dirty = False
 
+    def discard_uncommitted(self) -> None:
+        """Return a state that was being restored to its last commit."""
+        self.is_dirty = True
+        self.release_core()
+
     def wipe(self, reason: str) -> None:
         """Delete all data, so that the stores are restored from the start."""
         log.warning("discarding the local state of a task", extra={"task": self.name, "reason": reason})

@@ -8,10 +8,12 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Collection, Coroutine
+from collections.abc import Callable, Collection, Coroutine, Mapping
 from contextlib import AsyncExitStack, suppress
 from copy import copy
 from functools import cache, partial
+from itertools import chain
+from operator import itemgetter
 from typing import Any, Final, final
 
 from odradek.base.error_codes import ErrorCode
@@ -24,10 +26,12 @@ from odradek.client.services.core.progress import PartPositions
 from odradek.streams.assignment.task_id import TaskId
 from odradek.streams.backends.snapshots import Snapshots
 from odradek.streams.errors import FatalError
+from odradek.streams.processors.pacer import Pacer
+from odradek.streams.records import OutputRecord
 from odradek.streams.runtime.changelog_reader import UNCOMMITTED_BYTES_MAX, ChangelogReader
 from odradek.streams.runtime.classic_membership import ClassicMembership
 from odradek.streams.runtime.clients import Clients
-from odradek.streams.runtime.cohort import SHARED_RECORDS_MAX, CohortMember
+from odradek.streams.runtime.cohort import SHARED_BYTES_MAX, SHARED_RECORDS_MAX, CohortMember
 from odradek.streams.runtime.error_handling import ErrorHandlers
 from odradek.streams.runtime.global_stores import GlobalStores
 from odradek.streams.runtime.handover import Handover, is_sender
@@ -36,6 +40,7 @@ from odradek.streams.runtime.housekeeping import purge_repartition_topics, remov
 from odradek.streams.runtime.idle_mode import IdleMode
 from odradek.streams.runtime.internal_topics import InternalTopics
 from odradek.streams.runtime.membership import Membership, ShutdownRequested, TaskAssignment
+from odradek.streams.runtime.output_parts import output_parts, size_bytes_of
 from odradek.streams.runtime.preloading import Preloading
 from odradek.streams.runtime.record_writer import RecordWriter
 from odradek.streams.runtime.running_task import RunningTask
@@ -47,6 +52,8 @@ from odradek.streams.runtime.status import State, WorkerCounters, WorkerStatus
 from odradek.streams.runtime.streams_membership import StreamsMembership
 from odradek.streams.runtime.task_factory import PartitionCountUnknown, TaskFactory
 from odradek.streams.runtime.task_set import TaskSet
+from odradek.streams.runtime.task_thread import TaskThread, run_in
+from odradek.streams.runtime.time_sharing import TimeSharing
 from odradek.streams.runtime.topology_topics import subtopology_topics
 from odradek.streams.runtime.watermark_exchange import WatermarkExchange
 from odradek.streams.runtime.worker_input import WorkerInput
@@ -112,7 +119,9 @@ class Worker:
         self._directory = directory
         self._on_state = on_state
         self._handlers = ErrorHandlers(settings, counters)
-        self._factory = TaskFactory(topology, clients, directory, self._handlers)
+        self._account = account = clients.environment.time_account
+        self.thread = None if account is None else TaskThread(account, f"{clients.name} tasks", self._decline_invitation)
+        self._factory = TaskFactory(topology, clients, directory, self._handlers, self.thread or Pacer())
         self._subtopologies = subtopology_topics(topology, settings)
         changelogs = {topology.changelog_topic(name): spec for name, spec in topology.stores.items() if topology.is_logged(name)}
         self._writer = RecordWriter(clients, self._handlers, counters, changelogs)
@@ -154,6 +163,8 @@ class Worker:
         self._open_commit: int | None = None
         self._global_warnings: set[str] = set()
         self._tasks: TaskSet
+        self._restorer: ChangelogReader
+        self._restoring: asyncio.Task[None]
         self._membership: Membership
         self._history: HistoryGuard
         self._idle: IdleMode
@@ -211,15 +222,17 @@ class Worker:
             self._membership = ClassicMembership(self._clients, admin, topics, self)
         stack.push_async_callback(self._membership.close)
         stack.push_async_callback(self._writer.close)
-        reader = await self._start_reader(stack, admin, "restore")
+        self._restorer = reader = await self._start_reader(stack, admin, "restore")
+        self._restoring = self._background[-1]
         worker_input = WorkerInput(self._membership.consumer, self._on_shared_input)
         self._tasks = TaskSet(self._factory, self._clients, self._directory, reader, self._membership, watch, worker_input)
         self._history = HistoryGuard(self._clients, admin, self._membership, self._tasks)
         self._idle = IdleMode(self._settings, self._membership.consumer, self._clock)
         if self.topology.bypassed_topics and self._settings.is_exactly_once:
             self._handover = Handover(self.topology.bypassed_topics, self._tasks, admin)
-        stack.callback(self._tasks.close)
+        stack.callback(self._close_tasks)
         stack.push_async_callback(self._cancel_revocation)
+        stack.push_async_callback(self._stop_restoring)
         if self._subtopologies:
             await self._membership.start()
             await self._check_sinks(admin)
@@ -245,6 +258,19 @@ class Worker:
         self._spawn(stack, purge_repartition_topics(self._clients, admin, self._tasks))
         self._spawn(stack, remove_unused_state(self._clients, self._directory, self._tasks))
 
+    async def _stop_restoring(self) -> None:
+        """Wait for a restoration that is using the thread, so that closing the thread does not block."""
+        if self.thread is not None:
+            await _cancel(self._restoring)
+
+    def _close_tasks(self) -> None:
+        if self.thread is not None:
+            self.thread.close()
+        try:
+            self._restorer.save_removed()
+        finally:
+            self._tasks.close()
+
     async def _check_sinks(self, admin: AdminClient) -> None:
         """A missing topic is not an error, because the broker may create it on the first write."""
         sinks = {topic for part in self._factory.parts.values() for topic in part.sink_topics} - self._repartition_topics
@@ -255,7 +281,7 @@ class Worker:
 
     async def _start_reader(self, stack: AsyncExitStack, admin: AdminClient, role: str) -> ChangelogReader:
         consumer = await stack.enter_async_context(self._clients.changelog_consumer(role))
-        reader = ChangelogReader(consumer, admin, self.counters, self._timeout_s, self._clients.environment.now_ms)
+        reader = ChangelogReader(consumer, admin, self.counters, self._timeout_s, self._clients.environment.now_ms, self.thread)
         self._spawn(stack, reader.run())
         return reader
 
@@ -314,8 +340,9 @@ class Worker:
                         await self._commit()
 
     async def _request_shutdown(self) -> None:
+        await self._stop_restoring()
         with suppress(Exception):
-            self._tasks.close()
+            self._close_tasks()
         await self._writer.close()
         try:
             async with asyncio.timeout(_SHUTDOWN_REQUEST_S):
@@ -347,6 +374,9 @@ class Worker:
             if not await self._is_assignment_confirmed():
                 self.stop()
                 return
+            if self.thread is not None:
+                await self.thread.until_idle()
+                self._restorer.save_removed()
             self._tasks.reconcile()
             self._set_state(State.REBALANCING if self._membership.is_rebalancing or self._tasks.restoring else State.RUNNING)
             await self._process()
@@ -413,34 +443,35 @@ class Worker:
 
     async def _process(self) -> None:
         waiting = await self._handover.waiting_tasks() if self._handover else ()
-        start_s, now_ms, lags = self._clock(), self._clients.environment.now_ms(), cache(self._tasks.input.lag)
+        start_s, now_ms, lags = self._working_clock(), self._clients.environment.now_ms(), cache(self._tasks.input.lag)
         count_max, largest = self._records_per_turn, 0
         self._is_busy = False
         # A join needs the event loop, and the guard cannot send heartbeats for a generation that the member has not seen.
-        is_paused = self._clients.environment.is_paused() or (start_s < self._slow_until_s and self._membership.is_rebalancing)
+        is_paused = self._clients.environment.is_paused() or (self._clock() < self._slow_until_s and self._membership.is_rebalancing)
         self._ahead = ahead = waiting if is_paused or self._watermarks is None else self._watermarks.prepare_turn()
         for task in list(self._tasks.running.values()):
             if is_paused:
                 self._tasks.limit_input(task)
                 continue
-            self._current, self._processing, batch_start_s = task, task, self._clock()
+            self._current, self._processing, batch_start_s = task, task, self._working_clock()
             is_waiting = self._is_draining or task.id in ahead
-            count = task.process(0 if is_waiting else count_max, lambda partition: lags().get(partition), now_ms)
-            if not self._is_draining:
-                task.punctuate()
-            if self._handover:
-                self._handover.deliver(task)
+            batch = partial(self._process_batch, task, 0 if is_waiting else count_max, lambda partition: lags().get(partition), now_ms)
+            count = 0
+            if self.thread is None:
+                count = batch()
+            elif task.has_work(now_ms) or (self._handover and self._handover.has_records_of(task)):
+                count = await self.thread.run(batch)
             self._tasks.limit_input(task)
             largest = max(largest, count)
             self._is_busy |= count > 0 and task.queues.count > 0
-            self._processing, is_slow = None, self._clock() - batch_start_s > _SLOW_BATCH_S
+            self._processing, is_slow = None, self._working_clock() - batch_start_s > _SLOW_BATCH_S
             if is_slow:
                 # The other tasks go first in the next turn.
                 self._tasks.running[task.id] = self._tasks.running.pop(task.id)
                 self._slow_until_s, is_paused = self._clock() + _SLOW_PERIOD_S, True
             await self._send_or_defer_output(task, is_slow)
         self._current = None
-        elapsed_s = self._clock() - start_s
+        elapsed_s = self._working_clock() - start_s
         self.counters.process_s += elapsed_s
         if elapsed_s > 2 * _TURN_S and largest:
             self._records_per_turn = max(int(largest * _TURN_S / elapsed_s), 1)
@@ -449,6 +480,20 @@ class Worker:
         if largest:
             # Restoration and the producer need turns of the loop even if no task has output.
             await asyncio.sleep(0)
+
+    def _process_batch(self, task: RunningTask, count_max: int, lag_of: Callable[[TopicPartition], int | None], now_ms: int) -> int:
+        count = task.process(count_max, lag_of, now_ms)
+        if not self._is_draining:
+            task.punctuate()
+        if self._handover:
+            self._handover.deliver(task)
+        return count
+
+    def _working_clock(self) -> float:
+        """This clock stops while the worker waits for the slices of other applications."""
+        if self.thread is None:
+            return self._clock()
+        return self._clock() - self.thread.waited_s
 
     def _interrupt(self) -> None:
         if (task := self._processing) is not None:
@@ -468,7 +513,18 @@ class Worker:
 
     async def _send_output(self, task: RunningTask) -> None:
         if (output := task.take_output(is_transactional=self._settings.is_exactly_once)) or self._handlers.dead_letters:
-            await self._writer.send(task.core.context, output)
+            if self._account is None:
+                await self._writer.send(task.core.context, output)
+            else:
+                await self._send_in_parts(self._account.sharing, task, output)
+
+    async def _send_in_parts(self, sharing: TimeSharing, task: RunningTask, output: list[OutputRecord]) -> None:
+        """The producer encodes and compresses on the event loop, so each full part uses up the budget of one iteration."""
+        for part, is_full in output_parts(output):
+            await sharing.wait_for_loop()
+            await self._writer.send(task.core.context, part)
+            if is_full:
+                sharing.use_up_loop_budget()
 
     # Commits
 
@@ -510,13 +566,7 @@ class Worker:
         if any(task.state.is_dirty for task in tasks) and not await self._with_coordinator(self._history.check()):
             return False
         await self._tasks.check_tombstones(tasks)
-        advance_time = partial(self._advance_time, self._tasks.input.positions())
-        for task in sorted(tasks, key=is_sender, reverse=True) if self._handover else tasks:
-            self._current = task
-            await task.flush(advance_time)
-            if self._handover:
-                self._handover.deliver(task)
-        self._current = None
+        await self._flush_tasks(tasks)
         await self._writer.forget_closed_guests()
         await self._writer.choose_timeout(is_long=any(task.core.has_long_flush for task in tasks))
         try:
@@ -524,18 +574,40 @@ class Worker:
                 offsets = await self._write_alone(tasks)
             else:
                 offsets = await self._write_in_cohort(self._cohort, tasks, is_urgent=is_urgent)
+            if offsets is None:
+                return False
+            has_local_writes = any(task.state.is_dirty and task.core.stores for task in tasks)
+            await run_in(self.thread if has_local_writes else None, partial(_commit_locally, tasks, offsets))
         finally:
             self._open_commit = None
-        if offsets is None:
-            return False
-        for task in tasks:
-            task.on_committed(offsets)
         await self._history.extend_histories(tasks, is_last=is_last)
         if only is None:
             self._commit_due_s = self._clock() + self._settings.commit_interval_ms / 1_000
         self.counters.commit_s += self._clock() - start_s
         await self._refresh_partition_counts()
         return True
+
+    async def _flush_tasks(self, tasks: list[RunningTask]) -> None:
+        ordered = sorted(tasks, key=is_sender, reverse=True) if self._handover else tasks
+        if self.thread is None:
+            advance_time = partial(self._advance_time, self._tasks.input.positions())
+            for task in ordered:
+                self._current = task
+                await task.flush(advance_time)
+                if self._handover:
+                    self._handover.deliver(task)
+        elif any(task.state.is_dirty for task in tasks):
+            await self.thread.run(partial(self._flush_in_thread, ordered))
+        self._current = None
+
+    def _flush_in_thread(self, tasks: list[RunningTask]) -> None:
+        """Such tasks have neither async operators nor watermarks."""
+        for task in tasks:
+            self._current = task
+            if task.state.is_dirty:
+                task.core.flush()
+            if self._handover:
+                self._handover.deliver(task)
 
     async def _write_alone(self, tasks: list[RunningTask]) -> dict[TopicPartition, OffsetAndMetadata] | None:
         """Commit the output and the offsets in Kafka. Return the changed offsets, or None if the commit has to be retried."""
@@ -556,9 +628,11 @@ class Worker:
         for task in tasks:
             self._current = task
             await self._send_output(task)
-            for _ in task.core.long_flush():
-                await self._send_output(task)
-                await asyncio.sleep(0)
+            if task.core.has_long_flush:
+                steps = (True for _ in task.core.long_flush())
+                while await run_in(self.thread, partial(next, steps, False)):
+                    await self._send_output(task)
+                    await asyncio.sleep(0)
         self._current = None
 
     async def _flush_output(self, tasks: list[RunningTask]) -> dict[TopicPartition, OffsetAndMetadata]:
@@ -637,11 +711,17 @@ class Worker:
         """Another worker starts a shared commit. Return whether this one will take part."""
         now_s = self._clock()
         is_too_early = now_s - self._committed_s < _EARLY_COMMIT_SHARE * self._settings.commit_interval_ms / 1_000
-        if is_too_early or self._is_writing or not self._can_share() or not self._has_work() or self._has_backlog():
+        is_computing = self.thread is not None and self.thread.has_long_call
+        if is_too_early or is_computing or self._is_writing or not self._can_share() or not self._has_work() or self._has_backlog():
             return False
         self._commit_due_s = min(self._commit_due_s, now_s)
         self._end_poll()
         return True
+
+    def _decline_invitation(self) -> None:
+        """The cohort must not wait for a long call."""
+        if self._cohort is not None:
+            self._cohort.decline()
 
     def _can_share(self) -> bool:
         """A worker whose commit is likely to be rejected, or that already has an open transaction, commits alone."""
@@ -653,8 +733,9 @@ class Worker:
     ) -> dict[TopicPartition, OffsetAndMetadata] | None:
         """Like `_write_alone`, but share the transaction if the commit is small and can wait for the other workers."""
         outputs = [task.core.context.output for task in tasks]
-        topics = {record[0] for output in outputs for record in output}
+        topics = set(map(itemgetter(0), chain.from_iterable(outputs)))
         is_small = sum(map(len, outputs)) <= SHARED_RECORDS_MAX and not any(task.core.has_long_flush for task in tasks)
+        is_small = is_small and sum(map(size_bytes_of, outputs)) <= SHARED_BYTES_MAX
         is_dirty = any(task.state.is_dirty for task in tasks)
         self._is_writing = True
         try:
@@ -814,6 +895,11 @@ class Worker:
 
 def _warn_of_table(reason: str) -> None:
     log.warning("the topic of a table may be incomplete", extra={"reason": reason})
+
+
+def _commit_locally(tasks: Collection[RunningTask], offsets: Mapping[TopicPartition, OffsetAndMetadata]) -> None:
+    for task in tasks:
+        task.on_committed(offsets)
 
 
 def _committed_offsets(tasks: Collection[RunningTask]) -> dict[TopicPartition, OffsetAndMetadata]:

@@ -103,7 +103,22 @@ class WorkerSupervisor:
         """Return `function(worker, *arguments)`."""
         if self._worker is None:
             await asyncio.sleep(0)
+        await self.until_readable()
         return function(self.worker, *arguments)
+
+    @property
+    def is_readable(self) -> bool:
+        """False while the worker's thread is using its tasks."""
+        return self._worker is None or self._worker.thread is None or not self._worker.thread.is_running
+
+    @property
+    def has_long_call(self) -> bool:
+        return self._worker is not None and self._worker.thread is not None and self._worker.thread.has_long_call
+
+    async def until_readable(self) -> None:
+        while not self.is_readable:
+            assert self.worker.thread is not None
+            await self.worker.thread.until_stopped()
 
     @property
     def worker(self) -> Worker:

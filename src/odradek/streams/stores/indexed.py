@@ -27,7 +27,7 @@ FIRST_KEY: Final = b"\1"
 MATCHES_MAX: Final = 20_000
 # This entry has the names of the indexes. Each has the key at which its build continues, or None if it is complete.
 _PROGRESS: Final = b"\0"
-_BUILD_ENTRIES: Final = 2_000
+_BUILD_ENTRIES: Final = 1_000
 _TIMESTAMP_BYTES: Final = 8
 
 
@@ -134,9 +134,7 @@ class IndexingBackend(Backend):
     def build(self, wanted: Collection[str]) -> bool:
         """Take one step towards having exactly these indexes. Return whether that changed anything."""
         if unwanted := self.progress.keys() - wanted:
-            prefix = _prefix(index := min(unwanted))
-            self._backend.delete_range(prefix, prefix[:-1] + b"\1")
-            del self.progress[index]
+            self._delete_page(min(unwanted))
         elif starts := {index: start for index in wanted if (start := self.progress.get(index, FIRST_KEY)) is not None}:
             index, start = min(starts.items())
             page = self._backend.scan(start, None, _BUILD_ENTRIES)
@@ -146,6 +144,18 @@ class IndexingBackend(Backend):
             return False
         self._backend.put(_PROGRESS, msgspec.msgpack.encode(self.progress) if self.progress else None)
         return True
+
+    def _delete_page(self, index: str) -> None:
+        """Until its last page is gone, the index counts as one whose build has just started."""
+        start = _prefix(index)
+        end = start[:-1] + b"\1"
+        page = self._backend.scan(start, end, _BUILD_ENTRIES)
+        if len(page) == _BUILD_ENTRIES:
+            end = page[-1][0] + b"\0"
+            self.progress[index] = FIRST_KEY
+        else:
+            del self.progress[index]
+        self._backend.delete_range(start, end)
 
     def _entries(self, index: str, rows: Iterable[tuple[bytes, bytes | None]]) -> dict[bytes, bytes]:
         prefix, sort_key = _prefix(index), self._sort_key(index)

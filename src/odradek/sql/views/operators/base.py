@@ -12,6 +12,7 @@ from odradek.sql.views.encoding import Change, batch_decoder
 from odradek.sql.views.plan import ROW_BYTES, Step
 from odradek.sql.views.problems import Problems
 from odradek.sql.views.state import Section
+from odradek.streams.processors.pacer import Pacer
 
 T = TypeVar("T")
 
@@ -28,6 +29,7 @@ class Resources:
     # Sends items to one input of this step in all other tasks.
     broadcast: Callable[[int, list[Any]], None]
     now_ms: Callable[[], int]
+    pacer: Pacer
 
 
 class Operator:
@@ -55,6 +57,10 @@ class Operator:
     def work(self, job: Any) -> int:
         """Do a part of a job, put the rest at the front of `jobs`, and return the cost in rows."""
         raise NotImplementedError
+
+    def waiting_rows(self) -> int:
+        """About how many rows of input the jobs stand for."""
+        return len(self.jobs)
 
     def advance_clock(self, now_ms: int) -> None:
         """Follow the wall clock. This runs before the input, and only while the operator has no work left."""

@@ -30,6 +30,7 @@ class ChangeTable(Table):
     def __init__(self, step: TableStep, resources: Resources, name: str, copy: Copy) -> None:
         super().__init__(step, resources)
         self._name, self._copy, self._problems = name, copy, resources.problems
+        self._pacer = resources.pacer
         self._summary = resources.section(1)
         stored = self._summary.synced().get(self._summary.prefix)
         text, counts, until = unpack(stored) if stored else ("", Counter(tag for _, tag in self._scan()), ())
@@ -90,7 +91,7 @@ class ChangeTable(Table):
 
     def _scan(self) -> Iterator[tuple[int, str]]:
         """Yield the timestamp and the tag of each row."""
-        for _, data in iterate(self._versions.synced(), self._versions.prefix, self._versions.prefix + END):
+        for _, data in self._pacer.paced(iterate(self._versions.synced(), self._versions.prefix, self._versions.prefix + END)):
             if (tag := _tag_of(version := unpack(data)[-1])) is not None:
                 yield version[0], tag
 

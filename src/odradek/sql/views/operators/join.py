@@ -51,6 +51,7 @@ class Join(Operator):
         super().__init__(step)
         self._sides = _Side(step, 0, resources), _Side(step, 1, resources)
         self._problems = resources.problems
+        self._pacer = resources.pacer
         self._matches_nan = semantics_of(resources.functions).orders_nan
         self._is_mark = step.join_kind == "MARK"
         self._has_one_condition = len(step.conditions) == 1
@@ -79,6 +80,9 @@ class Join(Operator):
                     self.jobs.append((side, b"", groups))
                 groups[key] = part
                 size += len(part)
+
+    def waiting_rows(self) -> int:
+        return sum(len(changes) for _, _, groups in self.jobs for changes in groups.values())
 
     def work(self, job: Any) -> int:
         side, cursor, groups = job
@@ -119,7 +123,7 @@ class Join(Operator):
     def _match(self, side: int, groups: dict[bytes, list[Any]], page: list[tuple[bytes, bytes]]) -> int:
         own, other, test, output = self._sides[side], self._sides[1 - side], self._test, self.output
         start, cost = len(other.entries.prefix), 0
-        for entry, value in page:
+        for entry, value in self._pacer.paced(page):
             other_weight, matches, key_length, row_length = unpack(value)
             other_row, added = other.decode(entry[-row_length:]), 0
             for change in groups[entry[start : start + key_length]]:

@@ -1,0 +1,36 @@
+"""Splits a task's output into parts that the producer handles in a few milliseconds each."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from operator import itemgetter
+from typing import Final
+
+from odradek.streams.records import OutputRecord
+
+PART_RECORDS: Final = 2_048
+PART_BYTES: Final = 128 << 10
+
+
+def size_bytes_of(records: Sequence[OutputRecord]) -> int:
+    """The size of the keys and values."""
+    keys = filter(None, map(itemgetter(2), records))
+    values = filter(None, map(itemgetter(3), records))
+    return sum(map(len, keys)) + sum(map(len, values))
+
+
+def output_parts(output: list[OutputRecord]) -> Iterator[tuple[list[OutputRecord], bool]]:
+    """Yield each part, and whether it has reached a limit. Empty output is one empty part."""
+    start = 0
+    while True:
+        part = output[start : start + PART_RECORDS]
+        is_full = len(part) == PART_RECORDS
+        while size_bytes_of(part) > PART_BYTES:
+            is_full = True
+            if len(part) == 1:
+                break
+            part = part[: len(part) // 2]
+        yield part, is_full
+        start += len(part)
+        if start == len(output):
+            return
