@@ -109,6 +109,7 @@ class Application:
                 ("POST", "/internal/read"): (Need.OWN_CHECK, self._read_for_peer),
                 ("POST", "/internal/commits"): (Need.OWN_CHECK, self._commits_for_peer),
                 ("POST", "/internal/statuses"): (Need.OWN_CHECK, self._statuses_for_peer),
+                ("POST", "/internal/view-usage"): (Need.OWN_CHECK, self._view_usage_for_peer),
                 ("POST", "/internal/stop"): (Need.OWN_CHECK, self._stop_for_peer),
             }
 
@@ -386,6 +387,9 @@ class Application:
 
     async def _statuses_for_peer(self, exchange: Exchange) -> object:
         return {query_id: runner.status for query_id, runner in self._engine.queries.runners.items()}
+
+    async def _view_usage_for_peer(self, exchange: Exchange) -> object:
+        return await self._engine.queries.local_view_usage()
 
     async def _stop_for_peer(self, exchange: Exchange) -> object:
         request = await exchange.body(_QueryId)
