@@ -18,6 +18,7 @@ from odradek.sql.views.sources import declared
 from odradek.sql.views.stored_plan import dump_plan, load_plan
 from odradek.sql.views.topology import build_view
 from odradek.streams.processors.node import TaskEnvironment
+from odradek.streams.processors.pacer import Pacer
 from odradek.streams.processors.task import Task
 from odradek.streams.runtime.offset_metadata import encode_offset_metadata
 from odradek.streams.testing.driver import TopicRecord
@@ -42,8 +43,20 @@ def plan_of(text, functions=None, sources=find_source, **options):
     return plan_view(parse_statement(text + ";", dialect=functions.dialect).query, sources, functions, **options)
 
 
+class SlowPacer(Pacer):
+    """Every piece of work takes a minute, so a step's time budget ends after each."""
+
+    def __init__(self):
+        super().__init__()
+        self.is_due = True
+
+    def pause(self):
+        self.busy_s += 60
+
+
 class RunningView:
-    def __init__(self, text, partitions=3, seed=0, **options):
+    def __init__(self, text, partitions=3, seed=0, pacer=None, **options):
+        self._pacer = pacer or Pacer()
         self.plan, self.failures, self.rng = load_plan(dump_plan(plan_of(text, **options))), [], random.Random(seed)
         sink = Source("V", "TABLE", self.plan.schema, "out", OUTPUT, OUTPUT)
         environment = Environment(Formats(), options.get("functions") or Functions(), lambda name: None)
@@ -56,7 +69,9 @@ class RunningView:
     def restart(self, topic, partition):
         topology, previous = self.built.app.topology(), self.tasks.get((topic, partition))
         (part,) = (one for one in topology.sub_topologies() if topic in one.source_topics)
-        task = self.tasks[topic, partition] = Task(topology, part, partition, TaskEnvironment(now_ms=lambda: self.now_ms))
+        task = self.tasks[topic, partition] = Task(
+            topology, part, partition, TaskEnvironment(now_ms=lambda: self.now_ms, pacer=self._pacer)
+        )
         for store, changelog in part.changelogs.items():
             task.restore(store, [one for one in self.logs[changelog] if one.partition == partition])
         task.context.offset_metadata.update(previous.context.offset_metadata if previous else {})

@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from odradek.streams.assignment.group_assignment import Member, assign_group
-from odradek.streams.assignment.high_availability import AssignorSettings
+from odradek.streams.assignment.high_availability import AssignorSettings, Placement
 from odradek.streams.assignment.partitions import InternalTopic, SubtopologyTopics, lay_out_tasks
 from odradek.streams.assignment.task_id import HostInfo, TaskId
 from odradek.streams.assignment.user_data import NO_REBALANCE, RUNNING, SubscriptionInfo, active_tasks_of
@@ -30,6 +30,25 @@ def member(name, **fields):
 def assign(members, layout, *, has_ends=True, **settings):
     ends = dict.fromkeys(layout.changelogs, END) if has_ends else None
     return assign_group(members, layout, ends, AssignorSettings(**settings), leader_process_id=members[0].info.process_id, now_ms=NOW_MS)
+
+
+def placed_tasks(placement, endpoints):
+    """The sub-topologies of the active tasks at each port. `endpoints` has the port of each instance."""
+    members = [member(name, endpoint=HostInfo("server", port)) for name, port in endpoints.items()]
+    layout = layout_of(1, 1)
+    ends = dict.fromkeys(layout.changelogs, 0)
+    found = assign_group(members, layout, ends, AssignorSettings(), leader_process_id=b"a" * 16, now_ms=NOW_MS, placement=placement)
+    return {port: sorted({task.subtopology for task in found[name].info.active}) for name, port in endpoints.items()}
+
+
+def test_placed_applications_alternate_between_endpoints_whatever_their_process_ids():
+    for endpoints in ({"a": 1, "b": 2}, {"a": 2, "b": 1}):
+        found = [placed_tasks(Placement(first, 3), endpoints) for first in range(3)]
+        assert found == [{1: [0, 1], 2: []}, {1: [], 2: [0, 1]}, {1: [0, 1], 2: []}]
+
+
+def test_a_placed_application_splits_its_tasks_when_an_instance_would_be_idle():
+    assert placed_tasks(Placement(0, 1), {"a": 1, "b": 2}) == {1: [0], 2: [1]}
 
 
 def after(members, assignments, layout, *, standby_sum=END):

@@ -77,14 +77,16 @@ class TimeSharing:
         self.cpu_clock = cpu_clock
         # How long the applications have held the loop in its current iteration.
         self._held_s = 0.0
+        self._loop_queue = asyncio.Lock()
         # Each turn is a future, which is resolved when the turn starts.
         self._current: asyncio.Future[None] | None = None
         self._waiting: dict[asyncio.Future[None], TimeAccount] = {}
 
     async def wait_for_loop(self) -> None:
-        """Return in an iteration of the loop whose budget is not used up."""
-        while self._held_s > self.budgets.loop_s:
-            await asyncio.sleep(0)
+        """Return in an iteration of the loop whose budget is not used up. The callers are served in order."""
+        async with self._loop_queue:
+            while self._held_s > self.budgets.loop_s:
+                await asyncio.sleep(0)
 
     def note_held(self, elapsed_s: float) -> None:
         if elapsed_s > 0 and not self._held_s:

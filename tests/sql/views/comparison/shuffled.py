@@ -8,11 +8,13 @@ from unittest.mock import patch
 from odradek.client import partition_of_key
 from odradek.streams.assignment.partitions import lay_out_tasks
 from odradek.streams.processors.node import TaskEnvironment
+from odradek.streams.processors.pacer import Pacer
 from odradek.streams.processors.task import Task
 from odradek.streams.runtime.offset_metadata import encode_offset_metadata
 from odradek.streams.runtime.topology_topics import subtopology_topics
 from odradek.streams.settings import StreamsSettings
 from odradek.streams.testing.driver import TopicRecord
+from tests.sql.views.circuits import SlowPacer
 from tests.sql.views.comparison import clocks
 from tests.sql.views.comparison.planning import Planned
 
@@ -35,10 +37,13 @@ def _results(case, counts):
     for one in case.changes:
         _append(logs, one.source, one.partition, one.time_ms, *case.sources[one.source].encode(one), ())
     results = dict(planned.rejected)
+    pacer = SlowPacer() if case.seed % 4 == 2 and len(case.changes) < 1_000 else Pacer()
     for name, plan in planned.plans.items():
         try:
             rng = random.Random(f"{case.seed} {name}")
-            tasks = _Tasks(planned.application(name), planned.topics, logs, rng, clocks.readings(rng) if plan.view.uses_clock else [NOW_MS])
+            tasks = _Tasks(
+                planned.application(name), planned.topics, logs, rng, clocks.readings(rng) if plan.view.uses_clock else [NOW_MS], pacer
+            )
             tasks.run(counts)
             records = [one for index in range(plan.partitions) for one in logs[plan.sink.topic, index]]
             results[name] = planned.rows(name, records, tasks.offset_metadata())
@@ -52,7 +57,8 @@ def _append(logs, topic, partition, *rest):
 
 
 class _Tasks:
-    def __init__(self, app, topics, logs, rng, times_ms=(NOW_MS,)):
+    def __init__(self, app, topics, logs, rng, times_ms=(NOW_MS,), pacer=None):
+        self._pacer = pacer or Pacer()
         self._times_ms = list(times_ms)
         self._topology, self._logs, self._rng = app.topology(), logs, rng
         self._inputs = lay_out_tasks(subtopology_topics(self._topology, StreamsSettings(app.application_id, {})), topics).inputs
@@ -64,7 +70,7 @@ class _Tasks:
     def _started(self, task_id, metadata):
         part = next(one for one in self._topology.sub_topologies() if one.id == task_id.subtopology)
         environment = TaskEnvironment(
-            now_ms=lambda: self._times_ms[0], partition_count=self._counts.__getitem__, cache_bytes_max=self._cache_bytes
+            now_ms=lambda: self._times_ms[0], partition_count=self._counts.__getitem__, cache_bytes_max=self._cache_bytes, pacer=self._pacer
         )
         task = Task(self._topology, part, task_id.partition, environment)
         for store, topic in part.changelogs.items():
