@@ -10,6 +10,7 @@ import asyncio
 import hashlib
 import logging
 import re
+from collections.abc import Mapping
 from contextlib import AsyncExitStack, suppress
 from dataclasses import replace
 from pathlib import Path
@@ -18,6 +19,7 @@ from typing import Final, Self, final
 from odradek.base.backoff import Backoff
 from odradek.base.errors import OdradekError, StartRefused
 from odradek.base.java.regex import compile_pattern
+from odradek.client import TopicPartition
 from odradek.client.services.core.progress import PartPositions
 from odradek.client.services.health import ServiceHealth
 from odradek.security.acl import AclOperation
@@ -150,7 +152,7 @@ class Engine:
 
     async def _positions(self) -> PartPositions:
         # One user's costly query must neither delay the health check nor fail it.
-        parts = {}
+        parts: dict[str, Mapping[TopicPartition, int | None]] = {}
         for name, runner in list(self.queries.runners.items()):
             if runner.running is not None and not runner.may_be_busy:
                 parts |= {f"query {name} {task}": offsets for task, offsets in (await runner.running.instance.positions()).items()}
