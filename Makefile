@@ -257,6 +257,7 @@ superset: $(VENV)/.development $(VENV)/.compiled
 .PHONY: column-types
 column-types: $(VENV)/.development $(VENV)/.compiled
 	$(BIN)/python -m tests.connect.column_types.comparison $(if $(SEED),--seed $(SEED))
+	$(BIN)/python -m tests.sql.source_types.comparison $(if $(SEED),--seed $(SEED))
 
 .PHONY: generated-requests
 generated-requests: $(VENV)/.development $(VENV)/.compiled

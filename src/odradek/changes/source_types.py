@@ -44,6 +44,8 @@ class SourceType(NamedTuple):
     labels: tuple[str, ...] = ()
     collation: str = ""
     is_array: bool = False
+    # Whether the source has no further labels. Only the SQL binder sets it, and the text omits it.
+    has_all_labels: bool = False
 
     def __str__(self) -> str:
         text = self.name

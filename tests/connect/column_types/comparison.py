@@ -116,7 +116,7 @@ DATABASES = {
     "icu": Database("postgres", "LOCALE 'C.utf8' LOCALE_PROVIDER icu ICU_LOCALE 'en-US'", LOCALE_TYPES),
     "declared": Database("postgres", "LOCALE 'C.utf8'", EVENT_FORMS, is_declared=True),
 }
-# The other queries test the rewriting, which leaves a column without a source type alone.
+# The other queries test the rules for source types, which leave a column without a source type alone.
 BASIC = {"print", "lookup", "=", "<", "ORDER BY", "GROUP BY", "DISTINCT", "MAX", "join", "COALESCE", "cast"}
 PLAIN = r"bool|[a-z]*int(eger)?(?<!point)($| )|positive|double|numeric\(|decimal|bytea|date$|datetime|time(?!tz)|year|jsonb?$"
 

@@ -96,6 +96,14 @@ def test_a_view_gives_the_rows_of_the_ad_hoc_query(text, expected):
     assert view_rows(text, STANDARD) == ad_hoc_rows(text, STANDARD) == expected
 
 
+def test_a_view_that_groups_by_a_primary_key_can_use_the_other_columns():
+    text = "SELECT a.id, a.x + 1 AS x, sum(o.x + a.k) AS total FROM a JOIN a o ON o.k = a.k GROUP BY a.id"
+    assert view_rows(text, STANDARD) == [(1, 4, 10), (2, 6, 10), (3, 8, 9)]
+    assert [column.name for column in plan_of(text, STANDARD).schema.keys] == ["ID"]
+    with pytest.raises(SqlError, match="must appear in GROUP BY"):
+        plan_of("SELECT id, x FROM s GROUP BY id", STANDARD)
+
+
 def test_a_view_compares_the_largest_rowtime_in_the_unit_of_the_other_side():
     def with_microseconds(reference):
         source, microseconds = find_source(reference), replace(BIGINT, units_per_ms=1000)
@@ -192,6 +200,6 @@ def test_each_form_has_either_a_signature_or_an_accumulator():
 
 def test_no_consumer_of_the_tree_tests_the_dialect():
     root = Path(odradek.sql.__file__).parent
-    consumers = [*root.glob("views/**/*.py"), root / "engine/pull.py", root / "engine/following.py", root / "engine/projection.py"]
+    consumers = [*root.glob("views/**/*.py"), root / "reads/pull.py", root / "reads/following.py", root / "reads/projection.py"]
     consumers += [path for path in root.glob("adhoc/*.py") if re.search(r"binder(\.| import )tree", path.read_text(encoding="utf-8"))]
     assert [path.name for path in consumers if "dialect.is_standard" in path.read_text(encoding="utf-8")] == []

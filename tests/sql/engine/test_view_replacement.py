@@ -11,6 +11,7 @@ import pytest
 from odradek.client import TopicPartition
 from odradek.client.blocking import Admin
 from odradek.sql import SqlError, connect
+from odradek.sql.ddl import view_commands
 from odradek.sql.running.replacement import Replacement
 from odradek.sql.running.topic_difference import TopicDifference
 from odradek.sql.running.view_progress import ViewProgress
@@ -173,3 +174,20 @@ def test_show_views_does_not_wait_for_the_topics_of_a_query_that_has_ended(serve
         eventually(started.is_set, True)
         sql.execute("DROP MATERIALIZED VIEW totals")
         assert listing.result() == []
+
+
+def test_wrong_plan_of_an_earlier_release_warns_until_the_same_statement_replaces_it(sql, monkeypatch):
+    view = "MATERIALIZED VIEW numbered AS SELECT id, ROW_NUMBER() OVER () AS place FROM (SELECT id FROM t ORDER BY id DESC) q"
+    new_plan = view_commands._new_plan
+
+    def unmarked_plan(*arguments):
+        return {name: value for name, value in new_plan(*arguments).items() if name != "has_typed_binder"}
+
+    with monkeypatch.context() as patch:
+        patch.setattr(view_commands, "_new_plan", unmarked_plan)
+        sql.execute(f"CREATE {view}")
+    rows = refreshed(sql, "numbered")
+    assert "may be wrong: an earlier release has planned it, and it ignores the order of a subquery" in warnings(sql, "numbered")
+
+    sql.execute(f"CREATE OR REPLACE {view}")
+    assert (refreshed(sql, "numbered"), warnings(sql, "numbered")) == (rows, "")

@@ -49,7 +49,8 @@ def captured_column(name, locale):
 
 
 def followed_column(name, sql_type, source_type, locale):
-    return Column(name.upper(), sql_type, source_type=with_database_collation(source_type, "" if locale == "C.utf8" else locale))
+    published = with_database_collation(source_type, "" if locale == "C.utf8" else locale)
+    return Column(name.upper(), sql_type, source_type=published, has_all_labels=True)
 
 
 class Database:

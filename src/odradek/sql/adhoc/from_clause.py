@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Sequence
 from typing import final
 
 from odradek.sql.adhoc.conditions import bounds_of
 from odradek.sql.adhoc.program import Program, Sql, Translated
 from odradek.sql.adhoc.scalars import Scalars
 from odradek.sql.binder import tree
+from odradek.sql.binder.row_order import sources_in_order
 from odradek.sql.syntax.expressions import Expression
 
 
@@ -19,6 +20,7 @@ class FromWriter:
     def __init__(self, select: tree.Select, program: Program, write_query: Callable[[tree.Query], Translated], scalars: Scalars) -> None:
         self._select = select
         self._program = program
+        self._scalars = scalars
         if len(select.sources) > 1:
             program.has_joins = True
         self._relations = {item: self._relation(item, write_query) for item in select.sources}
@@ -38,12 +40,15 @@ class FromWriter:
             self._program.values[field] = Sql(name, field.type)
         return text
 
-    def input_order(self, preferred: Collection[str | None]) -> list[str]:
-        """Return the sort keys that restore the order of the records, first of those in the sources with these aliases."""
+    def input_order(self, call: tree.Call) -> list[str]:
+        """Return the sort keys that restore the order in which an aggregate reads its rows. A table has that of its records."""
         if not self._ordinals:
             self._ordinals = {item: self._program.name() for item in self._select.sources}
-        items = sorted(self._select.sources, key=lambda item: (item.is_lateral, item.alias not in preferred))
-        return [self._ordinals[item] for item in items]
+        keys = []
+        for item in sources_in_order(self._select, call):
+            keys += [self._scalars.sort_key(key, self._scalars.value(key.value)) for key in item.order]
+            keys.append(self._ordinals[item])
+        return keys
 
     def restrict(self, *, is_never_true: bool) -> None:
         """Give each scan the bounds of the conditions that all its rows must meet."""

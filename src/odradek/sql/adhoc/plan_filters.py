@@ -87,6 +87,9 @@ class FilterWriter:
             return scalars.condition([condition], "WHERE")
         if reads_clock and _reads_clock_elsewhere(condition, functions):
             scalars.program.is_reusable = False
+        if any(found.source_type and found.source_type.name != "text" for found in condition.inputs.values()):
+            # The type of a literal decides how the binder has lowered its comparison.
+            scalars.program.is_reusable = False
         slot = _Slot(
             number=len(self.filters),
             condition=condition,

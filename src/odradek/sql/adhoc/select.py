@@ -12,7 +12,6 @@ from odradek.sql.adhoc.scalars import Scalars
 from odradek.sql.adhoc.text_times import distinct_rows
 from odradek.sql.adhoc.windows import window_call
 from odradek.sql.binder import tree
-from odradek.sql.binder.conditions import columns_in
 from odradek.sql.binder.ordered_text import compared_operands, unprobed_text
 from odradek.sql.codegen.compiler import compile_predicate
 from odradek.sql.duck.storage import literal
@@ -150,6 +149,7 @@ class SelectWriter:
 
     def _group(self, grouping: tree.Grouping) -> None:
         scalars, values = self._scalars, self._program.values
+        self._add({call.result: scalars.table_function(call) for call in grouping.table_calls})
         shown = {key: scalars.key(scalars.value(key.value)) for key in (*grouping.keys, *grouping.window_keys)}
         columns = {key for key, value in shown.items() if isinstance(key.value.as_input, tree.Field) and value.text.isidentifier()}
         shown |= self._extend({key: value for key, value in shown.items() if key not in columns})
@@ -171,9 +171,9 @@ class SelectWriter:
     def _aggregate(self, call: tree.AggregateCall | tree.GroupingCall, grouping: tree.Grouping, keys: Mapping[tree.Computed, Sql]) -> Sql:
         if isinstance(call, tree.GroupingCall):
             return Sql(f"grouping({', '.join(keys[key].text for key in call.keys)})", call.result.type)
-        aliases = {column.source for column in columns_in(call.written)}
-        writer = AggregateWriter(call, self._scalars, lambda: self._sources.input_order(aliases))
+        writer = AggregateWriter(call, self._scalars, lambda: self._sources.input_order(call))
         is_reordered = self._program.has_joins or self._program.has_values_list or self._select.has_subqueries or self._session is not None
+        is_reordered = is_reordered or any(item.order for item in self._select.sources)
         return writer.write(None if is_reordered or grouping.sets else list(keys.values()))
 
     # Results

@@ -11,16 +11,19 @@ from typing import Final, final
 
 from odradek.sql.binder import tree
 from odradek.sql.binder.comparable import require_comparable
+from odradek.sql.binder.converted_columns import as_projection, column_operand, with_outputs
 from odradek.sql.binder.from_clause import FromClause
 from odradek.sql.binder.references import Outer, References
-from odradek.sql.binder.scalars import ScalarBinder
+from odradek.sql.binder.scalars import ScalarBinder, operand_of
 from odradek.sql.errors import SqlError
 from odradek.sql.expressions.coercion import common_type
 from odradek.sql.functions.registry import Functions
+from odradek.sql.source_types.comparisons import compared
+from odradek.sql.source_types.expressions import BINDER_FUNCTIONS, ORDERING_OPERATORS
 from odradek.sql.syntax import queries as ast
-from odradek.sql.syntax.expressions import ColumnRef, Expression, FunctionCall, walk
+from odradek.sql.syntax.expressions import Cast, ColumnRef, Expression, FunctionCall, walk
 from odradek.sql.syntax.parameters import nodes_of
-from odradek.sql.types.sql_types import BOOLEAN
+from odradek.sql.types.sql_types import BOOLEAN, STRING
 
 _WHERE_HINTS: Final = {"aggregate": "Use HAVING to filter on an aggregate.", "window": "Use QUALIFY to filter on a window function."}
 
@@ -66,6 +69,7 @@ class ClauseInputs:
             resolve,
             is_three_valued=self._is_three_valued or not is_like_streaming,
             converts_text_times=not (is_like_streaming or self._functions.dialect.is_standard),
+            databases=self._sources.databases,
         )
         return scalars
 
@@ -86,7 +90,7 @@ class ClauseInputs:
                 return self._column(node)
             return self._computed.get(node)
 
-        return ScalarBinder(self._functions, resolve).value(self._references.bind(reference))
+        return ScalarBinder(self._functions, resolve, databases=self._sources.databases).value(self._references.bind(reference))
 
     def uses_only_outer_values(self, scalars: Iterable[tree.Scalar]) -> bool:
         """Whether expressions, including their subqueries, use a column of an enclosing SELECT and none of this one."""
@@ -130,7 +134,7 @@ class ClauseInputs:
     def _check_function_names(self) -> None:
         """An unknown function may be meant as an aggregate, so its arguments are not what is wrong."""
         for node in nodes_of(self._select):
-            if isinstance(node, FunctionCall) and self._references.kind(node) is None:
+            if isinstance(node, FunctionCall) and self._references.kind(node) is None and node.name not in BINDER_FUNCTIONS:
                 self._functions.get(node.name, node.position)
 
     def _subquery(self, node: ast.ScalarSubquery | ast.InSubquery | ast.Exists, scalars: ScalarBinder) -> tree.Subquery:
@@ -141,14 +145,28 @@ class ClauseInputs:
         if len(query.columns) != 1:
             raise SqlError(f"The subquery must return one column, but it returns {len(query.columns)}.", node.position)
         if isinstance(node, ast.ScalarSubquery):
-            return tree.ScalarSubquery(query.columns[0].type, query, node.position)
-        operand = scalars.value(node.operand)
+            return tree.ScalarSubquery(query.columns[0].type, query, node.position, source_type=query.source_types[0])
+        operand, query = self._compared(scalars.value(node.operand), node.operator, query, scalars)
         compared_type = common_type(operand.type, query.types[0])
         if compared_type is None and operand.type is not None:
             raise SqlError(f"Cannot compare {operand.type} to the subquery's {query.types[0]}.", node.position, "Cast one side.")
         require_comparable(compared_type)
         is_three_valued = self._is_three_valued or not self._sources.is_declared
         return tree.AnySubquery(BOOLEAN, query, node.position, operand, node.operator, compared_type, is_three_valued)
+
+    def _compared(self, operand: tree.Scalar, operator: str, query: tree.Query, scalars: ScalarBinder) -> tuple[tree.Scalar, tree.Query]:
+        """Return both sides of `operand = ANY (query)` in forms whose plain comparison gives the source's result."""
+        if operand.source_type is None and query.source_types[0] is None:
+            return operand, query
+        projection = as_projection(query)
+        column = column_operand(projection, 0)
+        if column.is_unknown and query.types[0] is not None:
+            # A subquery's column is never an unknown literal.
+            column = column._replace(node=Cast(column.node, STRING), is_varchar=False)
+        left, right = compared(operand_of(operand), column, scalars.default_collation, is_ordering=operator in ORDERING_OPERATORS)
+        keyed = with_outputs(query, projection, [right], self._functions)
+        self._correlated[keyed] = self._correlated[query]
+        return scalars.derived(operand, left), keyed
 
     def _correlated_query(self, query: ast.Query) -> tree.Query:
         """After GROUP BY, a subquery may use a column that is not a key only within an expression that is a key."""

@@ -2,19 +2,23 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
 from typing import NamedTuple, final
 
+from odradek.changes.source_types import SourceType
 from odradek.sql.binder.conditions import conjuncts
 from odradek.sql.binder.names import NamedColumns, Namespace
+from odradek.sql.binder.row_order import order_of_source
 from odradek.sql.binder.scalars import ScalarBinder
 from odradek.sql.binder.tree import Field, FromItem, Query, Scan
 from odradek.sql.errors import SqlError
 from odradek.sql.expressions.standard_casts import shared_type
 from odradek.sql.functions.registry import Functions
-from odradek.sql.syntax.expressions import Cast, ColumnRef, Comparison, Expression, FunctionCall
+from odradek.sql.source_types.columns import SourceDatabases
+from odradek.sql.syntax.expressions import Case, Cast, ColumnRef, Comparison, Expression, FunctionCall, Literal, When, walk
 from odradek.sql.syntax.queries import Join
+from odradek.sql.types.sql_types import BOOLEAN
 
 
 class NamedRelation(NamedTuple):
@@ -37,8 +41,9 @@ class _Entry(NamedTuple):
 
 @final
 class FromClause:
-    def __init__(self, functions: Functions) -> None:
+    def __init__(self, functions: Functions, databases: SourceDatabases) -> None:
         self.names = Namespace([])
+        self.databases = databases
         self._functions = functions
         self._by_alias: dict[str | None, _Entry] = {}
 
@@ -49,8 +54,11 @@ class FromClause:
 
     def add(self, source: NamedRelation, join: Join | None) -> None:
         alias, columns = source.names.alias, source.names.columns
-        fields = [Field(column.type) for column in columns]
-        item = FromItem(alias=alias, relation=source.relation, fields=fields, is_lateral=source.is_lateral)
+        relation, names = source.relation, [column.name for column in columns]
+        kinds = list(map(self.databases.add_column, columns)) if isinstance(relation, Scan) else relation.source_types
+        fields = [Field(column.type, source_type=kind) for column, kind in zip(columns, kinds, strict=True)]
+        order = [] if isinstance(relation, Scan) else order_of_source(relation, alias, names, fields)
+        item = FromItem(alias=alias, relation=relation, fields=fields, is_lateral=source.is_lateral, order=order)
         merged: dict[str, Expression] = {}
         using: list[Comparison] = []
         on = None
@@ -61,22 +69,29 @@ class FromClause:
             if alias in self._by_alias:
                 raise SqlError(f"FROM has two sources named `{alias}`.", join.right.position, "Give one of them an alias.")
             if join.using is not None:
-                merged, using = self._using(source.names, join)
+                merged, using = self._using(source.names, dict(zip(names, fields, strict=True)), join)
             item = replace(item, join_kind=join.kind, is_asof=join.is_asof)
             on = join.condition
         self.names = self.names.joined(source.names, merged, using)
-        self._by_alias[alias] = _Entry(item, [column.name for column in columns], using, on, self.names)
+        self._by_alias[alias] = _Entry(item, names, using, on, self.names)
 
-    def _using(self, source: NamedColumns, join: Join) -> tuple[dict[str, Expression], list[Comparison]]:
+    def _using(self, source: NamedColumns, fields: Mapping[str, Field], join: Join) -> tuple[dict[str, Expression], list[Comparison]]:
         """Like `using_columns`. In PostgreSQL, the column that replaces a pair has the wider of their types."""
         merged, conditions = using_columns(self.names, source, join)
         if self._functions.dialect.is_standard:
             own = Namespace([source])
             for name, condition in zip(merged, conditions, strict=True):
                 left, right = self.names.column(condition.left), own.column(condition.right)
-                if left and right and left.type != right.type and (wider := shared_type(left.type, right.type)):
+                if right and self._source_type(condition.left) != fields[right.name].source_type:
+                    merged[name] = _of_common_type(condition, join)
+                elif left and right and left.type != right.type and (wider := shared_type(left.type, right.type)):
                     merged[name] = Cast(merged[name], wider)
         return merged, conditions
+
+    def _source_type(self, column: Expression) -> SourceType | None:
+        """A column that an earlier USING has merged has the type of its first part."""
+        first = next(node for node in walk(column) if isinstance(node, ColumnRef))
+        return self.field(first).source_type
 
     def bind_joins(self, resolve_names: Callable[[Expression, Namespace], Expression], scalars: ScalarBinder) -> list[FromItem]:
         items = []
@@ -93,6 +108,10 @@ class FromClause:
             entry.item.relation.used.add(index)
         return entry.item.fields[index]
 
+    def is_whole_key(self, expression: Expression) -> bool:
+        """Whether it is the only key column of its table. No two of its values are then equal in any collation."""
+        return isinstance(expression, ColumnRef) and self.is_determined(expression, [expression])
+
     def is_determined(self, column: ColumnRef, keys: Collection[Expression]) -> bool:
         """Whether the keys of a GROUP BY include the primary key of a column's table."""
         entry = self._by_alias.get(column.source)
@@ -100,6 +119,13 @@ class FromClause:
             return False
         primary_key = getattr(entry.item.relation.table, "primary_key", ())
         return bool(primary_key) and all(ColumnRef(part.name, column.source) in keys for part in primary_key)
+
+
+def _of_common_type(pair: Comparison, join: Join) -> Expression:
+    """The merged column of two source types. The left one decides a tie between the types, as ELSE does."""
+    if join.kind == "RIGHT":
+        return Case(None, (When(Literal(True, BOOLEAN), pair.right),), pair.left)
+    return FunctionCall("COALESCE", (pair.left, pair.right))
 
 
 def using_columns(before: Namespace, source: NamedColumns, join: Join) -> tuple[dict[str, Expression], list[Comparison]]:

@@ -110,7 +110,8 @@ class Namespace:
 
     def _function_column(self, alias: str) -> ColumnRef | None:
         """In `FROM jsonb_array_elements(x) AS item`, the alias also names the column `value`."""
-        is_function = any(one.alias == alias and [column.name for column in one.columns] == ["VALUE"] for one in self._sources)
+        own = [source for source in self._sources if source.alias == alias]
+        is_function = any([column.name for column in source.columns if column.name not in source.hidden] == ["VALUE"] for source in own)
         return ColumnRef("VALUE", alias) if is_function else None
 
     def field(self, base: Expression, written: Dereference) -> Dereference:

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import suppress
 
 from odradek.sql.binder.conditions import is_volatile
-from odradek.sql.binder.scalars import ScalarBinder
+from odradek.sql.binder.scalars import ScalarBinder, operand_of
 from odradek.sql.binder.tree import Scalar
 from odradek.sql.errors import SqlError
 from odradek.sql.expressions.text_order import DURATION, NUMBER
@@ -25,7 +25,7 @@ def text_operands(expressions: Iterable[Expression], scalars: ScalarBinder) -> l
         with suppress(SqlError):
             if _can_probe(operand, scalars.functions):
                 values.append(scalars.value(operand))
-    return [value for value in values if value.type == STRING]
+    return [value for value in values if value.type == STRING and operand_of(value).is_plain]
 
 
 def unprobed_text(value: Scalar, functions: Functions) -> list[Expression]:

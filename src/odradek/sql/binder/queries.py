@@ -9,11 +9,14 @@ from functools import partial
 from itertools import count
 from typing import Final, final
 
-from odradek.sql.binder import tree
+from odradek.changes.source_types import with_database_collation
+from odradek.sql.binder import row_order, tree
 from odradek.sql.binder.comparable import require_comparable
+from odradek.sql.binder.converted_columns import with_common_types
 from odradek.sql.binder.from_clause import NamedRelation
 from odradek.sql.binder.names import NamedColumns, matching, unique_names
 from odradek.sql.binder.references import Outer, ordinal
+from odradek.sql.binder.row_order import Need
 from odradek.sql.binder.scalars import field_value, sort_key
 from odradek.sql.binder.select import SelectBinder
 from odradek.sql.binder.untyped_literals import with_typed_literals
@@ -21,11 +24,15 @@ from odradek.sql.errors import LimitExceeded, SqlError, nearest
 from odradek.sql.expressions.coercion import unified_type
 from odradek.sql.expressions.standard_casts import postgres_type
 from odradek.sql.functions.registry import Functions
-from odradek.sql.syntax.expressions import ColumnRef, Expression, FunctionCall
+from odradek.sql.source_types import comparisons
+from odradek.sql.source_types.casts import require_printable
+from odradek.sql.source_types.columns import Observer, SourceDatabases
+from odradek.sql.source_types.operands import Value, unsupported
+from odradek.sql.syntax.expressions import ColumnRef, Expression, FunctionCall, Literal
 from odradek.sql.syntax.parameters import nodes_of
-from odradek.sql.syntax.queries import AllColumns, CommonTable, Join, Query, Relation, Select, SourceRef, Subquery, Union
+from odradek.sql.syntax.queries import AllColumns, CommonTable, Join, OrderItem, Query, Relation, Select, SourceRef, Subquery, Union
 from odradek.sql.types.schema import Column
-from odradek.sql.types.sql_types import STRING, SqlType, has_spellings, unfolded
+from odradek.sql.types.sql_types import INTEGER, STRING, SqlType, has_spellings, unfolded
 
 # The most SELECTs and sources in a query. CTEs that each use the previous one twice would otherwise double it at every level.
 PARTS_MAX: Final = 500
@@ -49,21 +56,47 @@ class Binder:
     In the ksqlDB dialect, filters and projections of declared sources follow ksqlDB's NULL rule, unless `is_three_valued` is set.
     """
 
-    def __init__(self, find_table: Callable[[SourceRef], tree.Table], functions: Functions, *, is_three_valued: bool = False) -> None:
+    def __init__(
+        self,
+        find_table: Callable[[SourceRef], tree.Table],
+        functions: Functions,
+        *,
+        is_three_valued: bool = False,
+        observe: Observer = lambda *_: None,
+    ) -> None:
         # The scans of the query. After an error, they show which columns the binder had reached.
         self.scans: list[tree.Scan] = []
         self._find_table = find_table
         self._functions = functions
         self._dialect = functions.dialect
         self._is_three_valued = is_three_valued or functions.dialect.is_standard
+        self._databases = SourceDatabases(functions, observe)
         self._part_count = 0
         self._subquery_numbers = count(1)
 
     def bind(self, query: Query) -> tree.Query:
-        """Raises SqlError if the query is invalid."""
-        return self._query({}, query, None)
+        """Raises SqlError if the query is invalid. The columns of the result have their source types."""
+        bound = self._query({}, query, None, Need.SORTED, is_outermost=True)
+        if self._databases.has_late_collation:
+            self.scans.clear()
+            self._part_count, self._subquery_numbers = 0, count(1)
+            bound = self._query({}, query, None, Need.SORTED, is_outermost=True)
+        return self._with_source_types(bound)
 
-    def _query(self, ctes: Mapping[str, _Cte], query: Query, outer: Outer) -> tree.Query:
+    def _with_source_types(self, query: tree.Query) -> tree.Query:
+        collation = self._databases.default_collation()
+        if not collation and not any(query.source_types):
+            return query
+        columns = []
+        for column, kind in zip(query.columns, query.source_types, strict=True):
+            if self._dialect.is_standard:
+                require_printable(Value(ColumnRef(column.name, label=column.label, position=query.position), kind))
+            columns.append(replace(column, source_type=with_database_collation(kind and str(kind), collation)))
+        return replace(query, columns=tuple(columns))
+
+    def _query(
+        self, ctes: Mapping[str, _Cte], query: Query, outer: Outer, need: Need = Need.NONE, *, is_outermost: bool = False
+    ) -> tree.Query:
         self._count_part(query)
         if query.emit is not None:
             raise SqlError("EMIT is allowed only at the end of the outermost query.", query.position)
@@ -76,18 +109,20 @@ class Binder:
                 _check_single_evaluation(cte, query)
             ctes = {**ctes, cte.name: _Cte(cte, ctes, outer)}
         if isinstance(query, Union):
-            return self._set_operation(query, ctes, outer)
-        return self._select(query, ctes, outer)
+            return self._set_operation(query, ctes, outer, Need.NONE if is_outermost else need)
+        return self._select(query, ctes, outer, need).bind(need, is_outermost=is_outermost)
 
     def _count_part(self, part: Query | Relation) -> None:
         self._part_count += 1
         if self._part_count > PARTS_MAX:
             raise LimitExceeded(f"The query has more than {PARTS_MAX} SELECTs and sources, counting each use of a CTE.", part.position)
 
-    def _select(self, select: Select, ctes: Mapping[str, _Cte], outer: Outer) -> tree.Select:
+    def _select(self, select: Select, ctes: Mapping[str, _Cte], outer: Outer, need: Need) -> SelectBinder:
+        """Bind the sources of a SELECT."""
         if select.partition_by:
             raise SqlError("Pull queries don't support PARTITION BY clauses.", select.partition_by[0].position, "Add EMIT CHANGES.")
-        binder = SelectBinder(select, self._functions, outer, partial(self._query, ctes), is_three_valued=self._is_three_valued)
+        binder = self._select_binder(select, ctes, outer)
+        need = row_order.need_of_sources(select, need, self._functions, is_nested=outer is not None)
 
         def add(relation: Relation, join: Join | None) -> None:
             if isinstance(relation, Join):
@@ -95,20 +130,25 @@ class Binder:
                 add(relation.right, relation)
             elif isinstance(relation, Subquery):
                 enclosing = binder.inputs.outer_value if relation.is_lateral else outer
-                binder.sources.add(self._subquery(relation, ctes, enclosing), join)
+                binder.sources.add(self._subquery(relation, ctes, enclosing, need), join)
             else:
-                binder.sources.add(self._source(relation, ctes), join)
+                binder.sources.add(self._source(relation, ctes, need), join)
 
         if select.source is not None:
             add(select.source, None)
-        return binder.bind()
+        return binder
 
-    def _subquery(self, relation: Subquery, ctes: Mapping[str, _Cte], outer: Outer) -> NamedRelation:
+    def _select_binder(self, select: Select, ctes: Mapping[str, _Cte], outer: Outer) -> SelectBinder:
+        bind_subquery = partial(self._query, ctes)
+        return SelectBinder(select, self._functions, outer, bind_subquery, self._databases, is_three_valued=self._is_three_valued)
+
+    def _subquery(self, relation: Subquery, ctes: Mapping[str, _Cte], outer: Outer, need: Need = Need.NONE) -> NamedRelation:
         self._count_part(relation)
-        inner = self._query(ctes, relation.query, outer)
+        inner = self._query(ctes, relation.query, outer, need)
         alias = relation.alias or f"(subquery {next(self._subquery_numbers)})"
-        if len(relation.columns) > len(inner.columns):
-            raise SqlError(f"`{alias}` has {len(relation.columns)} column aliases for {len(inner.columns)} columns.", relation.position)
+        width = len(inner.columns) - inner.hidden_count
+        if len(relation.columns) > width:
+            raise SqlError(f"`{alias}` has {len(relation.columns)} column aliases for {width} columns.", relation.position)
         without_alias = inner.columns[len(relation.columns) :]
         names = unique_names([*relation.columns, *(column.name for column in without_alias)])
         labels = [*(relation.labels or map(unfolded, relation.columns)), *(column.label for column in without_alias)]
@@ -116,16 +156,16 @@ class Binder:
             replace(column, name=name, label=label if self._dialect.is_standard else None)
             for column, name, label in zip(inner.columns, names, labels, strict=True)
         ]
-        return NamedRelation(NamedColumns(alias, columns), inner, relation.is_lateral)
+        return NamedRelation(NamedColumns(alias, columns, frozenset(names[width:])), inner, relation.is_lateral)
 
-    def _source(self, relation: SourceRef, ctes: Mapping[str, _Cte]) -> NamedRelation:
+    def _source(self, relation: SourceRef, ctes: Mapping[str, _Cte], need: Need) -> NamedRelation:
         alias = relation.alias or relation.name
         if relation.schema is None and (names := matching(relation.name, ctes)):
             cte = ctes[names[0]]
             if cte.definition.is_recursive and reads(cte.definition.query, cte.definition.name):
                 inner = cte.previous or self._recursion(cte)
                 return NamedRelation(NamedColumns(alias, inner.columns), inner)
-            return self._subquery(Subquery(cte.definition.query, alias, position=relation.position), cte.visible, cte.outer)
+            return self._subquery(Subquery(cte.definition.query, alias, position=relation.position), cte.visible, cte.outer, need)
         self._count_part(relation)
         try:
             scan = tree.Scan(self._find_table(relation))
@@ -135,21 +175,24 @@ class Binder:
         self.scans.append(scan)
         return NamedRelation(NamedColumns(alias, scan.table.columns, scan.table.hidden), scan)
 
-    def _set_operation(self, union: Union, ctes: Mapping[str, _Cte], outer: Outer) -> tree.SetOperation:
-        parts = [self._query(ctes, part, outer) for part in union.parts]
+    def _set_operation(self, union: Union, ctes: Mapping[str, _Cte], outer: Outer, need: Need) -> tree.Query:
+        parts, kinds = with_common_types([self._query(ctes, part, outer) for part in union.parts], self._databases, self._functions)
         if self._dialect.is_standard:
             parts = with_typed_literals(parts, self._functions)
         types = _union_types(union, parts, self._functions)
         columns = _columns(parts[0].columns, types)
-        fields = [tree.Field(column.type) for column in columns]
-        order_by = []
+        fields = [tree.Field(column.type, source_type=kind) for column, kind in zip(columns, kinds, strict=True)]
+        order_by, order_columns = [], []
         for item in union.order_by:
             index = union_position(item.expression, [column.name for column in columns])
             order_by.append(sort_key(item, field_value(ColumnRef(columns[index].name), fields[index])))
+            order_columns.append(tree.OrderColumn(index, item.descending, item.nulls_first, is_position=False))
         is_declared = all(part.is_declared for part in parts)
-        return tree.SetOperation(
+        bound = tree.SetOperation(
             columns=columns,
             types=types,
+            source_types=kinds,
+            order_columns=order_columns,
             is_declared=is_declared,
             has_text_times=not (is_declared or self._dialect.is_standard),
             operator=union.operator,
@@ -161,6 +204,27 @@ class Binder:
             offset=union.offset,
             position=union.position,
         )
+        keyed = self._with_source_keys(bound, need)
+        return row_order.with_part_numbers(bound) if keyed is bound and need is Need.ANY and not order_by else keyed
+
+    def _with_source_keys(self, union: tree.SetOperation, need: Need) -> tree.Query:
+        """Only a SELECT can compare and sort by the keys of source types, so such a set operation becomes the source of one."""
+        values = [
+            Value(ColumnRef(column.name, label=column.label), kind) for column, kind in zip(union.columns, union.source_types, strict=True)
+        ]
+        default = self._databases.default_collation()
+        compares_rows = union.distinct or union.operator != "UNION"
+        keyed = [value for value in values if compares_rows and comparisons.group_key(value, default) is not value.node]
+        if keyed and union.operator != "UNION":
+            raise unsupported(keyed[0], f"used in {union.operator}")
+        if not keyed and not any(comparisons.sorted_type(values[key.column], default) for key in union.order_columns):
+            return union
+        order_by = tuple(OrderItem(Literal(key.column + 1, INTEGER), key.descending, key.nulls_first) for key in union.order_columns)
+        select = Select((AllColumns(),), None, distinct=bool(keyed), order_by=order_by, limit=union.limit, offset=union.offset)
+        rows = replace(union, distinct=union.distinct and not keyed, order_by=(), order_columns=(), limit=None, offset=None)
+        binder = self._select_binder(replace(select, position=union.position), {}, None)
+        binder.sources.add(NamedRelation(NamedColumns("(set operation)", union.columns), rows), None)
+        return binder.bind(need)
 
     def _recursion(self, cte: _Cte) -> tree.Recursion:
         """Bind the recursive part again until its types are those of the rows that it reads."""
@@ -169,13 +233,17 @@ class Binder:
         names, first, _ = self._subquery(Subquery(union.parts[0], name, aliases, position=union.position), cte.visible, cte.outer)
         assert not isinstance(first, tree.Scan)
         scan_count = len(self.scans)
-        types = list(first.types)
+        types, kinds = list(first.types), first.source_types
         for _attempt in range(_WIDENINGS_MAX + 1):
             del self.scans[scan_count:]
-            previous = tree.PreviousRows(columns=_columns(names.columns, types), types=types, is_declared=first.is_declared)
+            previous = tree.PreviousRows(
+                columns=_columns(names.columns, types), types=types, source_types=kinds, is_declared=first.is_declared
+            )
             step = self._query({**cte.visible, name: replace(cte, previous=previous)}, union.parts[1], cte.outer)
+            (first, step), kinds = with_common_types([first, step], self._databases, self._functions)
+            first = replace(first, source_types=kinds)
             types = _union_types(union, [previous, step], self._functions)
-            if types == previous.types:
+            if types == previous.types and kinds == previous.source_types:
                 break
             if self._dialect.is_standard:
                 types = [sql_type and postgres_type(sql_type) for sql_type in types]
@@ -184,9 +252,14 @@ class Binder:
             raise SqlError(f"The column types of `{name}` grow with each iteration.", union.position, hint)
         if union.distinct and any(map(has_spellings, types)):
             raise SqlError(f"`{name}` needs UNION ALL, because it has a numeric, interval or jsonb column.", union.position)
+        values = [Value(ColumnRef(column.name), kind) for column, kind in zip(previous.columns, kinds, strict=True)]
+        for value in values if union.distinct else ():
+            if comparisons.group_key(value, self._databases.default_collation()) is not value.node:
+                raise unsupported(value, "used in a recursive UNION")
         return tree.Recursion(
             columns=previous.columns,
             types=previous.types,
+            source_types=kinds,
             is_declared=first.is_declared and step.is_declared,
             first=first,
             step=step,

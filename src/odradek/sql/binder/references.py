@@ -153,7 +153,7 @@ class References:
             with suppress(UnknownColumn):
                 bound = replace(reference, source=f"(outer) {reference.source or ''}".strip())
                 value = self._outer(reference)
-                self.outer_values[bound] = OuterValue(value.type or STRING, value)
+                self.outer_values[bound] = OuterValue(value.type or STRING, value, source_type=value.source_type)
                 return bound
         is_function = reference.source is None and reference.name in WITHOUT_PARENTHESES
         return FunctionCall(reference.name, (), position=reference.position) if is_function else None

@@ -6,23 +6,28 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import final
 
-from odradek.sql.binder import tree
+from odradek.sql.binder import row_order, tree
 from odradek.sql.binder.aggregates import bind_aggregate
 from odradek.sql.binder.clause_inputs import ClauseInputs
-from odradek.sql.binder.comparable import is_comparable, require_comparable
+from odradek.sql.binder.comparable import require_comparable
 from odradek.sql.binder.conditions import conjuncts, is_volatile
 from odradek.sql.binder.from_clause import FromClause
 from odradek.sql.binder.names import unique_names
 from odradek.sql.binder.ordered_text import text_operands
 from odradek.sql.binder.references import Outer, References
-from odradek.sql.binder.scalars import field_value, sort_key
+from odradek.sql.binder.row_order import Need
+from odradek.sql.binder.scalars import field_value, operand_of, require_repeatable, sort_key
 from odradek.sql.binder.tree import Computed, Field, Scalar
 from odradek.sql.binder.windows import bind_window_call, small_integer
 from odradek.sql.errors import SqlError
 from odradek.sql.expressions.checker import Checker
 from odradek.sql.functions.registry import FunctionKind, Functions
+from odradek.sql.source_types.columns import SourceDatabases
+from odradek.sql.source_types.comparisons import any_spelling
+from odradek.sql.source_types.operands import unsupported
+from odradek.sql.source_types.released_faults import SUBQUERY_ORDER
 from odradek.sql.syntax import queries as ast
-from odradek.sql.syntax.expressions import Cast, ColumnRef, Expression, FunctionCall, Literal, walk
+from odradek.sql.syntax.expressions import Cast, ColumnRef, Expression, FunctionCall, Literal, children, walk
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import STRING, unfolded
 
@@ -37,16 +42,18 @@ class SelectBinder:
         functions: Functions,
         outer: Outer,
         bind_subquery: Callable[[ast.Query, Outer], tree.Query],
+        databases: SourceDatabases,
         *,
         is_three_valued: bool,
     ) -> None:
         self._select = select
         self._functions = functions
-        self.sources = FromClause(functions)
+        self.sources = FromClause(functions, databases)
         self._references = References(functions, self.sources, outer, select)
         self.inputs = ClauseInputs(select, functions, self.sources, self._references, bind_subquery, is_three_valued=is_three_valued)
 
-    def bind(self) -> tree.Select:
+    def bind(self, need: Need = Need.NONE, *, is_outermost: bool = False) -> tree.Select:
+        """`need` is the order that the reader of the rows uses. A subquery provides it in `order_columns`."""
         select, references = self._select, self._references
         sources = self.sources.bind_joins(references.bind, self.inputs.scalars("ON"))
         time_window = self._time_window()
@@ -63,18 +70,24 @@ class SelectBinder:
         distinct_on = [references.order_key(key) for key in select.distinct_on]
         selected = [output.expression for output in references.outputs]
         results = [*selected, *(item.expression for item in order_by), *distinct_on]
-        keys += self._determined_columns(keys, [*results, *having])
         if select.distinct:
             _require_selected(results, selected)
 
         bound_where = self._conditions(where, "WHERE")
-        on = [condition.written for item in sources for condition in item.conditions]
-        ordered_text = self._ordered_text(where, [*results, *qualify, *on])
-        grouping = self._grouping(keys, references.calls([*results, *having, *qualify], "aggregate"))
+        ordered_text = self._ordered_text(bound_where, [*results, *qualify], sources)
+        aggregates = references.calls([*results, *having, *qualify], "aggregate")
+        grouping = self._grouping(keys, aggregates | self._determined_columns(keys, [*results, *having, *qualify]))
+        if sources and sources[0].order and any(row_order.is_unsorted_collection(call, self._functions) for call in aggregates.values()):
+            self.sources.databases.observe(SUBQUERY_ORDER, ())
         bound_having = self._conditions(having, "HAVING")
-        window_calls = self._window_calls(references.calls([*results, *qualify], "window"))
+        input_order = [] if grouping else row_order.input_order(sources)
+        window_calls = self._window_calls(references.calls([*results, *qualify], "window"), input_order)
         bound_qualify = self._conditions(qualify, "QUALIFY")
-        table_calls = self._table_calls(references.calls(results, "table"))
+        is_inheriting = grouping is None and row_order.inherits_order(select, self._functions)
+        table_nodes = self._unevaluated_table_calls(results, keys)
+        has_positions = all(source.order and row_order.has_positions(source) for source in sources)
+        position = row_order.position_call(table_nodes, self._functions) if need is Need.ANY and is_inheriting and has_positions else None
+        table_calls = self._table_calls([*table_nodes, position] if position else table_nodes)
         if table_calls and distinct_on and order_by:
             self._check_distinct_on(results[len(selected) :])
         values = self._result_values(results, selected)
@@ -82,9 +95,10 @@ class SelectBinder:
         for expression in selected if select.distinct else distinct_on:
             require_comparable(values[id(expression)].type)
 
-        return tree.Select(
+        bound = tree.Select(
             columns=self._columns(outputs, keeps_keys=len(sources) == 1 and grouping is None),
             types=[output.type for output in outputs],
+            source_types=[output.source_type for output in outputs],
             is_declared=self.sources.is_declared,
             has_text_times=not (self.sources.is_declared or self._functions.dialect.is_standard),
             sources=sources,
@@ -102,18 +116,37 @@ class SelectBinder:
             limit=select.limit,
             offset=select.offset,
             position=select.position,
-            inherits_order=grouping is None and self._inherits_order(sources),
             has_subqueries=self.inputs.has_subqueries,
             ordered_text=ordered_text,
         )
+        bound = self._with_source_keys(bound)
+        order = bound.order_by
+        if is_inheriting:
+            order = self.inputs.scalars("SELECT").plain.sort_keys([*input_order, *([ast.OrderItem(position)] if position else [])])
+            bound = replace(bound, order_by=order) if is_outermost or select.limit is not None or select.offset else bound
+        if is_outermost or not need:
+            return bound
+        are_positions = is_inheriting and has_positions and (position is not None or not table_calls)
+        return row_order.with_order_columns(bound, order, are_positions=are_positions)
 
-    def _inherits_order(self, sources: Sequence[tree.FromItem]) -> bool:
-        if not self._functions.dialect.is_standard or self._select.order_by or self._select.distinct or len(sources) != 1:
-            return False
-        relation = sources[0].relation
-        if isinstance(relation, tree.Select) and relation.inherits_order:
-            return True
-        return isinstance(relation, tree.Select | tree.SetOperation) and bool(relation.order_by)
+    def _with_source_keys(self, select: tree.Select) -> tree.Select:
+        """Sort and compare by the keys of source types. Unlike DISTINCT, DISTINCT ON can use expressions that are not selected."""
+        scalars = self.inputs.scalars("SELECT")
+
+        def key_of(value: Scalar, derive: Callable[[Scalar], Scalar]) -> Scalar:
+            key = value if value.source_type is None else derive(value)
+            if value in select.outputs:
+                require_repeatable(value, key, self._functions)
+            return key
+
+        order_by = [key._replace(value=key_of(key.value, scalars.sorted_by)) for key in select.order_by]
+        compared = list(select.outputs if select.distinct else select.distinct_on)
+        keys = [key_of(value, scalars.grouped_by) for value in compared]
+        if keys == compared and order_by == select.order_by:
+            return select
+        if select.distinct:
+            keys = [key for key in keys if not isinstance(key.written, Literal)] or keys
+        return replace(select, order_by=order_by, distinct=False, distinct_on=keys)
 
     def _time_window(self) -> tree.TimeWindow | None:
         window = self._select.window
@@ -160,16 +193,26 @@ class SelectBinder:
     def _conditions(self, conditions: Sequence[Expression], clause: str) -> list[Scalar]:
         return self.inputs.scalars(clause).conditions(conditions, clause)
 
-    def _ordered_text(self, where: Sequence[Expression], others: Sequence[Expression]) -> tree.OrderedText:
+    def _ordered_text(self, where: Sequence[Scalar], others: Sequence[Expression], sources: Sequence[tree.FromItem]) -> tree.OrderedText:
         scalars = self.inputs.scalars("WHERE")
-        return tree.OrderedText(text_operands(where, scalars), text_operands(others, scalars))
+        on = [condition.written for item in sources for condition in item.conditions]
+        elsewhere = [*text_operands(others, scalars), *text_operands(on, scalars.plain)]
+        return tree.OrderedText(text_operands([condition.written for condition in where], scalars.plain), elsewhere)
 
-    def _determined_columns(self, keys: Sequence[Expression], used: Sequence[Expression]) -> list[ColumnRef]:
-        """PostgreSQL lets a query that groups by the primary key of a table use its other columns. They become keys too."""
+    def _determined_columns(self, keys: Sequence[Expression], used: Sequence[Expression]) -> dict[Expression, ast.AnalyticCall]:
+        """PostgreSQL lets a query that groups by the primary key of a table use its other columns. Any row of a group has their values."""
         if not keys or not self._functions.dialect.is_standard or self._select.grouping_sets:
-            return []
-        determined = [column for column in _columns_of(used) if column not in keys and self.sources.is_determined(column, keys)]
-        return [column for column in determined if is_comparable(self.sources.field(column).type)]
+            return {}
+        calls: dict[Expression, ast.AnalyticCall] = {}
+        pending = list(used)
+        while pending:
+            node = pending.pop()
+            if node in keys or self._references.kind(node) == "aggregate":
+                continue
+            if isinstance(node, ColumnRef) and self.sources.is_determined(node, keys):
+                calls[node] = ast.AnalyticCall("ANY_VALUE", (node,), position=node.position)
+            pending += children(node)
+        return calls
 
     def _grouping(self, keys: Sequence[Expression], calls: Mapping[Expression, ast.AnalyticCall]) -> tree.Grouping | None:
         select, references = self._select, self._references
@@ -177,13 +220,19 @@ class SelectBinder:
             if select.window is not None:
                 raise SqlError("WINDOW needs GROUP BY or an aggregate function.", select.window.position)
             return None
+        table_calls = self._table_calls(references.calls(keys, "table")) if self._functions.dialect.is_standard else []
         scalars = self.inputs.scalars("GROUP BY")
         values = {key: scalars.value(key) for key in keys}
         for name, field in references.window_bounds.items():
             values[name] = field_value(name, field)
-        for value in values.values():
+        bound_keys: dict[Expression, Computed] = {}
+        spellings: dict[Expression, tree.AggregateCall] = {}
+        for node, value in values.items():
             require_comparable(value.type)
-        bound_keys = {key: Computed(Field(value.type or STRING), value) for key, value in values.items()}
+            key = value if value.source_type is None or self.sources.is_whole_key(node) else scalars.grouped_by(value)
+            bound_keys[node] = Computed(Field(key.type or STRING, source_type=key.source_type), key)
+            if key is not value:
+                spellings[node] = self._any_spelling(value, key)
         bound_calls = {node: self._aggregate(call, bound_keys) for node, call in calls.items()}
 
         carried = []
@@ -191,15 +240,24 @@ class SelectBinder:
             carried = [column for column in _columns_of(keys) if column not in bound_keys and column not in references.outer_values]
         # An untyped NULL is not read from its field, which has a type.
         results = {node: key.result for node, key in bound_keys.items() if key.value.type is not None}
-        results |= {node: call.result for node, call in bound_calls.items()}
+        results |= {node: call.result for node, call in (spellings | bound_calls).items()}
         self.inputs.group(results, carried)
         return tree.Grouping(
             keys=[bound_keys[key] for key in keys],
             window_keys=[bound_keys[name] for name in references.window_bounds],
             sets=[[bound_keys[keys[index]] for index in indexes] for indexes in select.grouping_sets],
-            calls=list(bound_calls.values()),
+            calls=[*spellings.values(), *bound_calls.values()],
             carried=[self.sources.field(column) for column in carried],
+            table_calls=table_calls,
         )
+
+    def _any_spelling(self, value: Scalar, key: Scalar) -> tree.AggregateCall:
+        """A group whose key has several spellings shows one of them."""
+        if self._select.grouping_sets:
+            raise unsupported(operand_of(value), "used in a grouping set")
+        require_repeatable(value, key, self._functions)
+        bound = bind_aggregate(any_spelling(operand_of(value)), self.inputs.scalars("GROUP BY", is_argument=True).plain)
+        return replace(bound, result=Field(STRING, source_type=value.source_type, is_ranked=True))
 
     def _aggregate(self, call: ast.AnalyticCall, keys: Mapping[Expression, Computed]) -> tree.AggregateCall | tree.GroupingCall:
         if call.name == "GROUPING" and self._functions.kind(call.name) is None:
@@ -207,30 +265,45 @@ class SelectBinder:
             if not (is_plain and call.arguments and all(argument in keys for argument in call.arguments)):
                 raise SqlError("GROUPING accepts only expressions of GROUP BY.", call.position)
             return tree.GroupingCall(call, Field(small_integer(self._functions)), [keys[argument] for argument in call.arguments])
-        bound = bind_aggregate(call, self.inputs.scalars("the arguments of an aggregate function", is_argument=True))
+        scalars = self.inputs.scalars("the arguments of an aggregate function", is_argument=True)
+        lowered = scalars.lowered_call(call)
+        bound = bind_aggregate(lowered.call, scalars.plain)
         if self.inputs.uses_only_outer_values(bound.scalars()):
             # In standard SQL, such a call aggregates the rows of the outer query.
             message = f"The aggregate function {call.name} uses only columns of an outer query."
             raise SqlError(message, call.position, "Move the call to that query.")
-        return bound
+        return replace(bound, result=lowered.result(bound.result.type))
 
-    def _window_calls(self, calls: Mapping[Expression, ast.AnalyticCall]) -> list[tree.WindowCall]:
+    def _window_calls(self, calls: Mapping[Expression, ast.AnalyticCall], input_order: Sequence[ast.OrderItem]) -> list[tree.WindowCall]:
         scalars = self.inputs.scalars("the arguments of a window function", is_argument=True)
-        bound = {node: bind_window_call(call, scalars) for node, call in calls.items()}
+        bound: dict[Expression, tree.WindowCall] = {}
+        for node, call in calls.items():
+            lowered = scalars.lowered_call(call)
+            ordered = row_order.with_input_order(lowered.call, input_order, self._functions)
+            if ordered is not lowered.call:
+                self.sources.databases.observe(SUBQUERY_ORDER, ())
+            window = bind_window_call(ordered, scalars.plain)
+            bound[node] = replace(window, call=replace(window.call, result=lowered.result(window.call.result.type)))
         self.inputs.add({node: window.call.result for node, window in bound.items()})
         return list(bound.values())
+
+    def _unevaluated_table_calls(self, results: Sequence[Expression], keys: Sequence[Expression]) -> list[Expression]:
+        """GROUP BY has already evaluated those within its keys."""
+        evaluated = self._references.calls(keys, "table")
+        return [call for call in self._references.calls(results, "table") if call not in evaluated]
 
     def _table_calls(self, calls: Iterable[Expression]) -> list[Computed]:
         scalars = self.inputs.scalars("the arguments of a table function")
         bound: dict[Expression, Computed] = {}
         for call in calls:
             assert isinstance(call, FunctionCall)
-            value = scalars.unchecked_call(call)
+            lowered = scalars.lowered_call(call)
+            value = scalars.plain.unchecked_call(lowered.call)
             assert isinstance(value.expression, FunctionCall)
             overload = Checker(value.scope(self._functions)).resolve_call(value.expression, FunctionKind.TABLE)
             if overload.type is None:
                 raise SqlError(f"The argument of {call.name} is NULL and has no type.", call.position, "Cast it to an ARRAY type.")
-            result = Field(overload.type)
+            result = lowered.result(overload.type)
             bound[call] = Computed(result, replace(value, type=result.type))
         self.inputs.add({node: call.result for node, call in bound.items()})
         return list(bound.values())
@@ -238,8 +311,8 @@ class SelectBinder:
     def _result_values(self, results: Sequence[Expression], selected: Sequence[Expression]) -> dict[int, Scalar]:
         """Bind the outputs and the keys of ORDER BY and DISTINCT ON, and return them by the id of their expression.
 
-        Equal expressions share a scalar, except that two columns with RANDOM() have different values. A key that is an alias or a
-        position has resolved to its column's own node.
+        Equal expressions share a scalar, except two columns that have RANDOM(), or differ as text does from varchar. A key that is an
+        alias or a position has resolved to its column's own node.
         """
         scalars = self.inputs.scalars("SELECT")
         shared: dict[Expression, Scalar] = {}
@@ -247,7 +320,7 @@ class SelectBinder:
         for index, expression in enumerate(results):
             if expression not in shared:
                 shared[expression] = scalars.value(expression)
-            elif index < len(selected) and is_volatile(expression, self._functions):
+            elif index < len(selected) and (is_volatile(expression, self._functions) or _casts_differ(expression, selected)):
                 by_id[id(expression)] = scalars.value(expression)
             by_id.setdefault(id(expression), shared[expression])
         return by_id
@@ -263,6 +336,14 @@ class SelectBinder:
                 label = output.label or unfolded(output.name)
             columns.append(Column(name, value.type or STRING, "key" if is_key else "value", label=label))
         return tuple(columns)
+
+
+def _casts_differ(expression: Expression, selected: Sequence[Expression]) -> bool:
+    first = selected[selected.index(expression)]
+    return any(
+        isinstance(own, Cast) and own.is_text != getattr(other, "is_text", None)
+        for own, other in zip(walk(expression), walk(first), strict=True)
+    )
 
 
 def _require_selected(results: Iterable[Expression], selected: Sequence[Expression]) -> None:

@@ -8,9 +8,11 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
 from typing import Final, final
 
 from odradek.sql.binder.lookup_keys import KeyFinder, Keys
+from odradek.sql.binder.scalars import ScalarBinder, operand_of
 from odradek.sql.binder.tree import Field, Input, Scalar, TableRead
 from odradek.sql.catalog.model import Source
 from odradek.sql.errors import SqlError, nearest
@@ -19,8 +21,12 @@ from odradek.sql.expressions.scope import Scope
 from odradek.sql.expressions.typed import Typed
 from odradek.sql.functions.registry import Functions
 from odradek.sql.rows.source_rows import query_columns
+from odradek.sql.source_types.casts import require_printable
+from odradek.sql.source_types.columns import SourceDatabases
+from odradek.sql.source_types.expressions import is_binder_function
 from odradek.sql.syntax.expressions import ColumnRef, Dereference, Expression, walk
-from odradek.sql.syntax.queries import AllColumns, Select, SelectExpression
+from odradek.sql.syntax.parameters import nodes_of
+from odradek.sql.syntax.queries import AllColumns, Select, SelectExpression, SelectItem
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import BIGINT, STRING, SqlType, StructType
 
@@ -100,6 +106,33 @@ class TableBinder:
         if column.name in ("WINDOWSTART", "WINDOWEND"):
             raise SqlError("Cannot use WINDOWSTART/WINDOWEND on non-windowed source", column.position)
         raise SqlError(f"Column '{column.name}' cannot be resolved.", column.position, nearest(column.name, self._fields))
+
+
+def adapt_select(select: Select, source: Source, functions: Functions) -> Select:
+    """Lower the source types of a filter and a projection with the binder's rules. Raises SqlError."""
+    has_binder_function = any(isinstance(node, Expression) and is_binder_function(node, functions) for node in nodes_of(select))
+    if not has_binder_function and not any(column.source_type for column in source.schema.columns):
+        return select
+    databases, columns = SourceDatabases(functions), {column.name: column for column in query_columns(source)}
+    fields = {name: Field(column.type, source_type=databases.add_column(column)) for name, column in columns.items()}
+    scalars = ScalarBinder(functions, lambda node: fields.get(node.name) if isinstance(node, ColumnRef) else None, databases=databases)
+    items: list[SelectItem] = []
+    for item in select.items:
+        parts = [item]
+        if isinstance(item, AllColumns):
+            parts = [SelectExpression(ColumnRef(column.name, item.source), column.name, column.label) for column in source.visible_columns]
+        lowered: list[SelectItem] = []
+        for part in parts:
+            if isinstance(part, SelectExpression):
+                value = scalars.value(part.expression)
+                if functions.dialect.is_standard:
+                    require_printable(operand_of(value))
+                column = columns.get(part.expression.name) if isinstance(part.expression, ColumnRef) and not part.alias else None
+                named = part if column is None else replace(part, alias=column.name, label=column.label)
+                part = part if value.written == part.expression else replace(named, expression=value.written)
+            lowered.append(part)
+        items += [item] if lowered == parts else lowered
+    return replace(select, items=tuple(items), where=select.where and scalars.conditions([select.where], "WHERE")[0].written)
 
 
 def needs_standard_names(query: Select, source: Source, functions: Functions) -> bool:

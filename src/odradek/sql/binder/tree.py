@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import NamedTuple, Protocol, TypeAlias
 
+from odradek.changes.source_types import SourceType
 from odradek.sql.errors import Position
 from odradek.sql.expressions.checker import type_of
 from odradek.sql.expressions.scope import Scope
@@ -44,9 +45,12 @@ class Table(Protocol):
 
 @dataclass(frozen=True, eq=False)
 class Input:
-    """A value that an executor provides to a scalar."""
+    """A value that an executor provides to a scalar. Only the binder uses the other attributes."""
 
     type: SqlType
+    source_type: SourceType | None = field(default=None, kw_only=True)
+    # Whether it is text that `SOURCE_RANKED` has made from the value.
+    is_ranked: bool = field(default=False, kw_only=True)
 
 
 class Field(Input):
@@ -90,10 +94,12 @@ class Scalar:
 
     # What to evaluate. It includes the conversions of `lowering`.
     expression: Expression
-    # The same without those conversions, for messages and for finding bounds.
+    # The same without those conversions, for messages and for finding bounds. Both have the `SOURCE_` calls that source types need.
     written: Expression
     # None for an untyped NULL.
     type: SqlType | None
+    # The type and collation in the source database, unless `type` determines how the value compares.
+    source_type: SourceType | None = None
     # The subexpressions that the executor provides: every column, grouping key, subquery, and call that is not scalar.
     inputs: Mapping[Expression, Input]
     # Whether a comparison with NULL is unknown. Under ksqlDB's rules, it is false.
@@ -255,6 +261,8 @@ class FromItem:
     join_kind: str | None = None
     is_asof: bool = False
     conditions: Sequence[Scalar] = ()
+    # The order of a subquery's rows, if the query depends on it. Each key is one of `fields`.
+    order: Sequence[SortKey] = ()
 
 
 @dataclass(frozen=True, eq=False)
@@ -283,6 +291,8 @@ class Grouping:
     calls: Sequence[AggregateCall | GroupingCall]
     # The columns within the keys. A subquery may repeat a key's expression, for which any row of the group gives the same value.
     carried: Sequence[Field]
+    # The table functions within the keys, which multiply the rows before they are grouped.
+    table_calls: Sequence[Computed] = ()
 
 
 class OrderedText(NamedTuple):
@@ -295,6 +305,15 @@ class OrderedText(NamedTuple):
 # Queries
 
 
+class OrderColumn(NamedTuple):
+    """A sort key of a subquery, as the index of a column. No two rows have the same positions."""
+
+    column: int
+    descending: bool
+    nulls_first: bool | None
+    is_position: bool
+
+
 @dataclass(frozen=True, eq=False, kw_only=True)
 class Result:
     """What all kinds of queries have."""
@@ -302,6 +321,11 @@ class Result:
     columns: tuple[Column, ...]
     # As in `columns`, except that an untyped NULL is None, so that a set operation can still choose its type.
     types: Sequence[SqlType | None]
+    # Only the columns of the outermost query have these as text.
+    source_types: Sequence[SourceType | None]
+    # The order of the rows, if their reader depends on it, and how many of the last columns exist only for that.
+    order_columns: Sequence[OrderColumn] = ()
+    hidden_count: int = 0
     # Whether all rows come from declared sources.
     is_declared: bool
     # Whether text that holds an ISO time is sorted, grouped and matched as that time.
@@ -317,20 +341,18 @@ class Select(Result):
     """The clauses are in the order of their evaluation. A key of ORDER BY or DISTINCT ON that is selected is the output's own object."""
 
     sources: Sequence[FromItem]
-    time_window: TimeWindow | None
-    where: Sequence[Scalar]
-    grouping: Grouping | None
-    having: Sequence[Scalar]
-    window_calls: Sequence[WindowCall]
-    qualify: Sequence[Scalar]
-    table_calls: Sequence[Computed]
+    time_window: TimeWindow | None = None
+    where: Sequence[Scalar] = ()
+    grouping: Grouping | None = None
+    having: Sequence[Scalar] = ()
+    window_calls: Sequence[WindowCall] = ()
+    qualify: Sequence[Scalar] = ()
+    table_calls: Sequence[Computed] = ()
     outputs: Sequence[Scalar]
-    distinct: bool
-    distinct_on: Sequence[Scalar]
+    distinct: bool = False
+    distinct_on: Sequence[Scalar] = ()
 
-    has_subqueries: bool
-    # Whether the result has the order of a sorted subquery, as in PostgreSQL if the SELECT only filters and projects it.
-    inherits_order: bool = False
+    has_subqueries: bool = False
     ordered_text: OrderedText
 
 

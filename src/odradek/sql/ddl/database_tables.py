@@ -88,7 +88,8 @@ def _declared(database: DatabaseSource, table: TableDefinition) -> Source:
 
 
 def _column(column: ColumnDefinition) -> Column:
-    return inferred_column(column.field.upper(), column.type, "key" if column.is_key else "value", column.name)
+    inferred = inferred_column(column.field.upper(), column.type, "key" if column.is_key else "value", column.name)
+    return replace(inferred, has_all_labels=True)
 
 
 def unused_former_tables(catalog: Catalog, database: DatabaseSource) -> list[Source]:

@@ -16,9 +16,11 @@ from odradek.sql.catalog.model import CREATE_PLAIN_TABLE, Source
 from odradek.sql.ddl.view_sources import ViewSources
 from odradek.sql.errors import SqlError
 from odradek.sql.planner.environment import Environment, Facts
-from odradek.sql.source_types.queries import adapt_query
+from odradek.sql.syntax.expressions import SOURCE_CAST, FunctionCall
+from odradek.sql.syntax.parameters import nodes_of
 from odradek.sql.syntax.queries import Query
 from odradek.sql.types.schema import Schema
+from odradek.sql.views.planning import result_columns
 
 _COMMENT: Final = re.compile(re.escape(CREATE_PLAIN_TABLE) + r"(?: /\*[^*]*\*/)? /\* source types ([^*]*) \*/")
 # The source would store any text of these types unchanged.
@@ -32,11 +34,12 @@ def types_comment(query: Query, catalog: Catalog, environment: Environment) -> s
     expanded = sources.expand(query)
     sources.pin(expanded)
     declared = [catalog.sources[name] for name in sources.names if name in catalog.sources]
-    if not any(column.source_type for source in declared for column in source.schema.columns):
+    has_cast = any(isinstance(node, FunctionCall) and node.name == SOURCE_CAST for node in nodes_of(expanded))
+    if not has_cast and not any(column.source_type for source in declared for column in source.schema.columns):
         return ""
-    types = adapt_query(expanded, sources.find, facts.functions).types
+    types = [column.source_type for column in result_columns(expanded, sources.find, facts.functions)]
     # The label of an enum could end the comment.
-    text = json.dumps(list(types)).replace("*", r"\u002a")
+    text = json.dumps(types).replace("*", r"\u002a")
     return f" /* source types {text} */" if any(types) else ""
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
-from typing import Any
+from typing import Any, Final
 
 from odradek.sql.catalog.catalog import Catalog, PersistentQuery
 from odradek.sql.catalog.model import PSEUDO_NAMES, Source, ViewInfo
@@ -30,9 +30,13 @@ from odradek.sql.syntax.statements import CreateView
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import backquoted, is_standard_only
 from odradek.sql.views.plan import ReadStep, TransactionLog, ViewPlan
-from odradek.sql.views.planning import plan_view
+from odradek.sql.views.planning import plan_view, released_plan_fault
 from odradek.sql.views.stored_plan import dump_plan, load_plan
 from odradek.sql.views.transactions.discovery import find_transaction_log
+
+# Marks the stored plans since release 0.5, whose binder knows the source types.
+_HAS_TYPED_BINDER: Final = "has_typed_binder"
+_REPLAN: Final = "Run its statement again with CREATE OR REPLACE."
 
 
 @dataclass(frozen=True, eq=False)
@@ -68,11 +72,11 @@ def _replace_view(statement: CreateView, text: str, catalog: Catalog, facts: Fac
     name, identifier, pending = statement.name, command_id("table", statement.name, "create"), catalog.replacement(statement.name)
     # A replay must not depend on this release's comparison.
     is_new = VIEW_PLAN in facts.recorded
-    if not is_new and _is_same(statement, pending or catalog.materializing(name), catalog, facts):
+    if not is_new and _is_current(statement, pending or catalog.materializing(name), catalog, facts):
         return _unchanged(name, catalog)
     stop = () if pending is None else (pending.id,)
     catalog = catalog if pending is None else catalog.without_query(pending.id)
-    if not is_new and (facts.is_replay or _is_same(statement, catalog.materializing(name), catalog, facts)):
+    if not is_new and (facts.is_replay or _is_current(statement, catalog.materializing(name), catalog, facts)):
         return Command(catalog, identifier, f"Cancelled the replacement of materialized view {name}", stop=stop)
     query, topic = _view_query(statement, text, catalog, facts, number)
     plan = view_plan_of(query)
@@ -89,6 +93,10 @@ def _replace_view(statement: CreateView, text: str, catalog: Catalog, facts: Fac
     omitted = [name for name in omitted if name != "CONSISTENCY" or not plan.view.transactions]
     notices = (*plan.view.notices, *(f"The view loses its {one}, because this statement does not set it." for one in omitted))
     return Command(catalog, identifier, message, start=start, stop=stop, created=plan.sink, notices=notices)
+
+
+def _is_current(statement: CreateView, query: PersistentQuery | None, catalog: Catalog, facts: Facts) -> bool:
+    return query is not None and view_plan_of(query).plan_warning is None and _is_same(statement, query, catalog, facts)
 
 
 def _is_same(statement: CreateView, query: PersistentQuery | None, catalog: Catalog, facts: Facts) -> bool:
@@ -137,10 +145,21 @@ def _view_query(statement: CreateView, text: str, catalog: Catalog, facts: Facts
         topic_ids=topic_ids,
         histories=facts.topic_histories(view.topics),
         is_forced=clause.choice("FORCE", ("TRUE", "FALSE")) == "TRUE",
+        plan_warning=_plan_warning(pinned, catalog, facts),
         statement=pinned,
         source_names=tuple(one.name for one in sources),
     )
     return PersistentQuery(f"VIEW_{id_part(name)}_{number}", "VIEW", text, plan.sources, name, plan, parents=parents), topic
+
+
+def _plan_warning(statement: CreateView, catalog: Catalog, facts: Facts) -> str | None:
+    if _HAS_TYPED_BINDER in facts.recorded[VIEW_PLAN]:
+        return None
+    sources = ViewSources(catalog, facts)
+    with suppress(SqlError):
+        if fault := released_plan_fault(sources.expand(statement.query), sources.find, facts.functions):
+            return f"the view's rows may be wrong: an earlier release has planned it, and {fault}. {_REPLAN}"
+    return None
 
 
 def _placed(sink: Source, view: ViewPlan, clause: WithClause, catalog: Catalog, number: int) -> Source:
@@ -170,7 +189,7 @@ def _new_plan(statement: CreateView, clause: WithClause, catalog: Catalog, facts
         step.source.definition.check_captured([column.name for column in step.columns])
     default = _default_consistency(reads, old, clause, facts)
     view = replace(view, transactions=_transaction_log(view, clause, facts, default))
-    stored = dump_plan(view) | {"sources": list(sources.declared)}
+    stored = dump_plan(view) | {"sources": list(sources.declared), _HAS_TYPED_BINDER: True}
     if source_types := {column.name: column.source_type for column in view.columns if column.source_type}:
         stored["source_types"] = source_types
     return stored

@@ -31,6 +31,8 @@ class ViewQueryPlan(QueryPlan):
     # Its topics at its creation, and whether it may replace a view although they have lost records.
     histories: Mapping[str, TopicHistory] = field(default_factory=dict, compare=False)
     is_forced: bool = False
+    # Set if an earlier release has planned the view wrongly.
+    plan_warning: str | None = field(default=None, compare=False)
 
     @property
     def sources(self) -> tuple[str, ...]:

@@ -145,6 +145,9 @@ class StandardRules:
                 return applied(name, sql_type, extreme, *nodes, accepts_null=True)
             case "ROW", _:
                 raise SqlError("A row value is supported only in comparisons, in COUNT, and in functions that convert it to JSON.")
+            case ast.SOURCE_CAST, _:
+                hint = "Use double precision or text."
+                raise SqlError("A cast to real, char, citext or uuid is supported only in ad hoc queries and views.", hint=hint)
             case "JSON_ROW", _ if self._functions.kind(name) is None:
                 return self._json_row(list(map(self._check, arguments)))
             case "NULLIF", [left, right]:

@@ -21,6 +21,7 @@ from odradek.changes.order import PARTITION, supersedes
 from odradek.client import ClientError, ConsumerRecord, TopicPartition
 from odradek.sql.adhoc.run import picker
 from odradek.sql.binder.semantics import semantics_of
+from odradek.sql.binder.table_reads import adapt_select
 from odradek.sql.catalog.catalog import Catalog
 from odradek.sql.catalog.model import ROWTIME, Source
 from odradek.sql.codegen.writer import failing
@@ -38,7 +39,6 @@ from odradek.sql.server.cluster import as_sql_errors
 from odradek.sql.server.permissions import Permissions
 from odradek.sql.server.services import Services
 from odradek.sql.server.settings import COLLATIONS, PUSH_STATE_BYTES, SqlSettings
-from odradek.sql.source_types.queries import adapt_select
 from odradek.sql.syntax.expressions import ColumnRef
 from odradek.sql.syntax.queries import Query, Select, SelectExpression, SourceRef
 from odradek.sql.types.schema import Column

@@ -15,7 +15,7 @@ import pyarrow as pa
 from odradek.sql.binder.conditions import conjuncts
 from odradek.sql.binder.lookup_keys import Keys
 from odradek.sql.binder.semantics import semantics_of
-from odradek.sql.binder.table_reads import needs_standard_names
+from odradek.sql.binder.table_reads import adapt_select, needs_standard_names
 from odradek.sql.catalog.catalog import Catalog
 from odradek.sql.catalog.model import Source
 from odradek.sql.codegen.writer import EvaluationError
@@ -32,7 +32,6 @@ from odradek.sql.reads.view_snapshots import ViewSnapshots
 from odradek.sql.results import Rows
 from odradek.sql.rows.source_rows import query_columns
 from odradek.sql.server.settings import RANGE_SCANS, TABLE_SCANS, SqlSettings
-from odradek.sql.source_types.queries import adapt_select
 from odradek.sql.syntax.batch_features import batch_feature
 from odradek.sql.syntax.expressions import (
     Between,

@@ -9,6 +9,7 @@ from typing import Final, final
 
 from odradek.changes.readability import Action, Verdict, action_of
 from odradek.client import ClientError
+from odradek.sql.ddl.view_query import view_plan_of
 from odradek.sql.faults import INCOMPLETE, Finding
 from odradek.sql.running.persistent import PersistentQueries
 from odradek.sql.server.processing_log import is_failed_expression, is_failure
@@ -186,6 +187,8 @@ class QueryWarnings:
             examples = self._services.processing_log.examples(query_id, with_failures=bool(runner.view.problems))
             if not runner.view.has_failed_expressions:
                 examples = [one for one in examples if not is_failed_expression(one)]
+            if plan_warning := view_plan_of(runner.deployment.query).plan_warning:
+                examples = [*examples, plan_warning]
             return [_PAUSED] * (runner.status == "PAUSED") + runner.warnings + examples
         return [*(() if runner is None else runner.warnings), *self._services.processing_log.examples(query_id)]
 

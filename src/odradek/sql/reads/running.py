@@ -41,7 +41,6 @@ from odradek.sql.formats.codecs import Formats
 from odradek.sql.functions.registry import Functions
 from odradek.sql.reads.declared_source import CopyAccess, DeclaredSource, StateScan
 from odradek.sql.results import Rows
-from odradek.sql.source_types.queries import adapt_query
 from odradek.sql.syntax.expressions import ColumnRef
 from odradek.sql.syntax.parameters import with_fixed_clock
 from odradek.sql.syntax.queries import Join, Query, Select, SelectExpression, SourceRef
@@ -176,8 +175,7 @@ class _RunningQuery:
             program = Program(self._context.functions, self._run)
             sources = cache(self._source)
             try:
-                adapted = adapt_query(query, sources, program.functions).query
-                translated = self._context.plans.translate(adapted, sources, program, self._context.user)
+                translated = self._context.plans.translate(query, sources, program, self._context.user)
                 break
             except SqlError as error:
                 if self._plan_count > RESTARTS_MAX or not self._search(error, program):

@@ -1,326 +1,346 @@
-"""Gives each expression its source type, and rewrites the uses of such types. A use that has no rule here is an error."""
+"""Gives each part of a resolved expression its source type and collation, and lowers the uses of those by the table in `operators`."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import replace
-from typing import Final, NamedTuple, final
+from itertools import islice
+from typing import Final, final
 
 from odradek.changes.source_types import GEOMETRIES
+from odradek.sql.errors import SqlError
 from odradek.sql.functions.registry import Functions
-from odradek.sql.functions.signatures import Generic, ParameterType
-from odradek.sql.functions.source.behaviors import behavior_of
-from odradek.sql.source_types import operands as rules
-from odradek.sql.source_types.event_forms import as_condition, own_operator
-from odradek.sql.source_types.locales import in_collation, is_text_literal, makes_text, operand_collation, with_default_collation
-from odradek.sql.source_types.operands import Value, unsupported
-from odradek.sql.source_types.reals import adapted_real_use
+from odradek.sql.source_types import calls, casts, comparisons
+from odradek.sql.source_types.calls import Call, Lowered
+from odradek.sql.source_types.collations import case_collation, fitted, holds_text, text_type, with_code_point_order
+from odradek.sql.source_types.columns import UNROUNDED_REAL, SourceDatabases, read_column
+from odradek.sql.source_types.locales import in_collation
+from odradek.sql.source_types.operands import FLOAT4, Value, as_array, call, cast_node, unsupported_among, with_children
+from odradek.sql.source_types.operators import CONCATENATED, FUNCTIONS, PLAIN_TEXT, STRINGS, UNKNOWN, name_of
 from odradek.sql.syntax import expressions as ast
-from odradek.sql.syntax.expressions import COLLATE_C, ColumnRef, Expression, FunctionCall, Literal, rewrite
-from odradek.sql.syntax.json_rows import TO_JSON_FUNCTIONS
-from odradek.sql.syntax.queries import AnalyticCall, Exists, InSubquery, OrderItem, Over, Query, ScalarSubquery
-from odradek.sql.types.sql_types import STRING, ArrayType
+from odradek.sql.syntax.expression_parser import chain
+from odradek.sql.syntax.expressions import COLLATE_C, SOURCE_CAST, Expression, FunctionCall, Literal, children, walk
+from odradek.sql.syntax.queries import AnalyticCall, OrderItem
+from odradek.sql.types.sql_types import BOOLEAN, JSONB, STRING, ArrayType, SqlType
 
-_ORDERING_OPERATORS: Final = ("<", "<=", ">", ">=")
+# The calls that need these rules even in a query without a source type. They have no run-time function.
+BINDER_FUNCTIONS: Final = (COLLATE_C, SOURCE_CAST, "EVENT_VALUE", "PG_TYPEOF")
+ORDERING_OPERATORS: Final = ("<", "<=", ">", ">=")
+_COMPARISONS: Final = ("=", "<>", *ORDERING_OPERATORS)
 _LIKE_OPERATORS: Final = ("~~", "!~~", "~~*", "!~~*")
+_PATTERN_OPERATORS: Final = (*_LIKE_OPERATORS, "~", "!~", "~*", "!~*")
 _SET_OPERATORS: Final = ("@>", "<@", "&&")
-_EXTREMES: Final = frozenset({"MIN", "MAX", "GREATEST", "LEAST"})
-# These order their arguments, or the values of WITHIN GROUP, in a way that no key can replace.
-_OTHER_ORDERINGS: Final = frozenset(
-    {"TOPK", "TOPKDISTINCT", "ARRAY_MIN", "ARRAY_MAX", "ARRAY_SORT", "MODE", "MEDIAN", "PERCENTILE_DISC", "QUANTILE_DISC"}
-)
-_BY_ORDER: Final = frozenset({"ARG_MAX", "ARG_MIN", "MAX_BY", "MIN_BY"})
-# These return their first argument's value from some row, or a part of it if it is an array.
-_SELECTING: Final = frozenset({"ANY_VALUE", "FIRST_VALUE", "LAST_VALUE", "NTH_VALUE", "ARRAY_SLICE", "WITH_ORDINALITY"})
-_COLLECTING: Final = frozenset({"ARRAY_AGG", "COLLECT_LIST"})
-_KEEPING_COLLATION: Final = _EXTREMES | _SELECTING | {"COALESCE", "NULLIF", "LAG", "LEAD"}
-# These use only whether a value is null, or the size of an array.
-_COUNTING: Final = frozenset(
-    {"COUNT", "GROUPING", "NUM_NULLS", "NUM_NONNULLS", "CARDINALITY", "ARRAY_LENGTH", "ARRAY_UPPER", "ARRAY_LOWER", "GENERATE_SUBSCRIPTS"}
-)
-# These use the printed form of any type.
-_PRINTING: Final = frozenset({"CONCAT", "CONCAT_WS", "FORMAT", "ARRAY_TO_STRING", "ARRAY_JOIN"})
-# These cast their arguments to text, and do not compare them.
-_TEXT_FUNCTIONS: Final = frozenset(
-    {
-        "LOWER", "UPPER", "LCASE", "UCASE", "INITCAP", "LENGTH", "LEN", "CHAR_LENGTH", "CHARACTER_LENGTH", "SUBSTRING", "SUBSTR", "LEFT",
-        "RIGHT", "TRIM", "BTRIM", "LTRIM", "RTRIM", "LPAD", "RPAD", "REPEAT", "REVERSE", "MD5", "ASCII", "STRING_AGG", "LIKE_ESCAPE",
-    }
-)  # fmt: skip
-
-
-class Subquery(NamedTuple):
-    """An adapted query and its first column. `keyed` returns it with another expression of that column."""
-
-    query: Query
-    column: Value
-    keyed: Callable[[Expression], Query]
+_WITHIN_GROUP: Final = ("MODE", "PERCENTILE_DISC", "PERCENTILE_CONT")
+_PREDICATES: Final = (ast.Comparison, ast.Logical, ast.Not, ast.IsNull, ast.Between, ast.InList, ast.Like)
+# An operand that is compared in several types is repeated, so nesting such comparisons would grow an expression exponentially.
+_REPEATED_NODES_MAX: Final = 200
 
 
 @final
-class Adapter:
-    """`column` adapts a reference to a column, and `collation` returns the database's default one. The methods raise SqlError."""
+class SourceTyper:
+    """The methods raise SqlError.
+
+    `input_value` returns a subexpression that an executor provides, such as a column. `sql_type_of` returns None for an invalid one.
+    """
 
     def __init__(
         self,
         functions: Functions,
-        column: Callable[[ColumnRef], Value],
-        subquery: Callable[[Query], Subquery],
-        collation: Callable[[], str],
+        databases: SourceDatabases,
+        input_value: Callable[[Expression], Value | None],
+        sql_type_of: Callable[[Expression], SqlType | None],
     ) -> None:
-        self._collation = collation
         self._functions = functions
-        self._column = column
-        self._subquery = subquery
+        self._default = databases.default_collation()
+        self._observe = databases.observe
+        self._input_value = input_value
+        self._sql_type_of = sql_type_of
 
-    def adapt(self, node: Expression) -> Value:
-        match node:
-            case Literal():
-                return Value(node, is_constant=True)
-            case ColumnRef():
-                return self._column(node)
-            case ScalarSubquery(query) | Exists(query):
-                inner = self._subquery(query)
-                return Value(replace(node, query=inner.query), inner.column.type if isinstance(node, ScalarSubquery) else None)
-            case InSubquery():
-                return self._in_subquery(node)
-            case ast.Case():
-                return self._case(node)
-            case FunctionCall(name, (operand,)) if name == COLLATE_C:
-                return rules.with_code_point_order(self.adapt(operand))
-            case FunctionCall("EVENT_VALUE", (operand,)):
-                return Value(self.adapt(operand).node)
-            case FunctionCall("COUNT", (ast.StructConstructor() as row,)) | AnalyticCall("COUNT", (ast.StructConstructor() as row,)):
-                keys = tuple(rules.group_key(self.adapt(value)) for value in row.values)
-                return Value(self._with_clauses(replace(node, arguments=(replace(row, values=keys),))))
-            case FunctionCall() | AnalyticCall():
-                arguments = list(map(self.adapt, node.arguments))
-                return self._in_locale(node, self._call(node, arguments), arguments)
-        values: list[Value] = []
+    def value(self, node: Expression) -> Value:
+        if isinstance(node, Literal):
+            return Value(node, sql_type=node.type, is_constant=True, has_columns=False)
+        if (found := self._input_value(node)) is not None:
+            read, kind = read_column(found.node, found.type)
+            return found if read is found.node else found._replace(node=read, type=kind, sql_type=self._sql_type_of(read))
+        if isinstance(node, ast.Case):
+            return self._case(node)
+        if isinstance(node, ast.Cast) and self._functions.dialect.is_standard:
+            node = self._with_item_casts(node)
+        values = list(map(self.value, children(node)))
+        result = self._function(node, values) if isinstance(node, FunctionCall) else self._operator(node, values)
+        return self._completed(result, values, is_predicate=isinstance(node, _PREDICATES))
 
-        def adapted_child(child: Expression) -> Expression | None:
-            if child is node:
-                return None
-            values.append(self.adapt(child))
-            return values[-1].node
+    def call(self, node: Call) -> Lowered:
+        """Lower a call of an aggregate, window or table function. The node stays a call of that function."""
+        match node.name, node.arguments:
+            case "COUNT", (ast.StructConstructor() as row,):
+                keys = tuple(comparisons.group_key(self.value(item), self._default) for item in row.values)
+                return Lowered(Value(self._with_clauses(replace(node, arguments=(replace(row, values=keys),)))))
+        values = list(map(self.value, node.arguments))
+        self._observe(node.name, values)
+        if isinstance(node, AnalyticCall) and node.name in _WITHIN_GROUP and node.order_by:
+            condition = node.filter and comparisons.condition(self.value(node.filter))
+            call_node = replace(node, arguments=tuple(value.node for value in values), filter=condition)
+            ordered = self.value(node.order_by[0].expression)
+            self._observe(node.name, [ordered])
+            return calls.ordered_set(call_node, ordered, self._default)
+        return calls.lowered_call(self._with_clauses(node), values, self._default)
 
-        rebuilt = rewrite(node, adapted_child)
-        if not any(value.type for value in values):
-            is_constant = all(value.is_constant for value in values) and not isinstance(node, ast.LambdaVariable)
-            if isinstance(node, ast.Between) or (isinstance(node, ast.Comparison) and node.operator in _ORDERING_OPERATORS):
-                self._check_constant_order(values)
-            return self._in_locale(node, Value(rebuilt, is_constant=is_constant), values)
-        if (own := own_operator(rebuilt, values)) is not None:
-            return self._in_locale(own, Value(own), values)
-        return self._in_locale(node, self._operator(rebuilt, values), values)
+    def _with_clauses(self, node: Call) -> Call:
+        if isinstance(node, FunctionCall):
+            return node
+        over = node.over
+        if over is not None:
+            partition_by = tuple(comparisons.group_key(self.value(key), self._default) for key in over.partition_by)
+            over = replace(over, partition_by=partition_by, order_by=self._order(over.order_by))
+        condition = node.filter and comparisons.condition(self.value(node.filter))
+        return replace(node, order_by=self._order(node.order_by), filter=condition, over=over)
 
-    def condition(self, node: Expression) -> Expression:
-        return as_condition(self.adapt(node))
+    def _order(self, items: Sequence[OrderItem]) -> tuple[OrderItem, ...]:
+        return tuple(replace(item, expression=comparisons.sort_key(self.value(item.expression), self._default)) for item in items)
 
-    def _check_constant_order(self, values: Sequence[Value]) -> None:
-        """Quoted constants that meet no other type are text."""
-        if values and all(is_text_literal(value.node) and not value.is_explicit for value in values):
-            rules.sort_key(with_default_collation(values[0], self._collation()))
-
-    def _in_locale(self, written: Expression, result: Value, operands: Sequence[Value]) -> Value:
-        default = self._collation()
-        collation = operand_collation(operands, default)
-        if not collation:
-            return result
-        if self._functions.dialect.is_standard:
-            result = result._replace(node=in_collation(result.node, collation))
-        if result.is_constant or not makes_text(written, self._functions):
-            return result
-        return with_default_collation(result._replace(is_explicit=any(operand.is_explicit for operand in operands)), default)
-
-    def order_item(self, item: OrderItem) -> OrderItem:
-        return replace(item, expression=rules.sort_key(self.adapt(item.expression)))
-
-    def window(self, over: Over) -> Over:
-        partition_by = tuple(rules.group_key(self.adapt(key)) for key in over.partition_by)
-        return replace(over, partition_by=partition_by, order_by=tuple(map(self.order_item, over.order_by)))
-
-    def _operator(self, node: Expression, values: Sequence[Value]) -> Value:
-        """`values` has the children of the node, of which at least one has a source type."""
-        first = values[0]
-        match node:
-            case ast.IsNull():
-                return Value(node)
-            case ast.Dereference() if first.type and first.type.name in GEOMETRIES:
-                return Value(node)
-            case ast.Comparison(operator):
-                return Value(_with_children(node, rules.compared(values, is_ordering=operator in _ORDERING_OPERATORS)))
-            case ast.Between() | ast.InList():
-                is_list = isinstance(node, ast.InList) and len(node.values) > 1
-                return Value(_with_children(node, rules.compared(values, is_ordering=isinstance(node, ast.Between), is_list=is_list)))
-            case ast.Arithmetic(operator) if operator in _SET_OPERATORS and rules.has_array(values):
-                return Value(_with_children(node, rules.compared(values, is_ordering=False)))
-            case ast.Subscript() if first.type and (first.type.is_array or first.type.name == "text"):
-                return Value(node, first.type.element)
-            case ast.ArrayConstructor():
-                items, item_type = rules.unified(values)
-                return Value(_with_children(node, items), item_type and item_type._replace(is_array=True))
-            case ast.Arithmetic("||") if rules.has_array(values):
-                return self._array_concatenation(node, values)
-        if rules.has_real(values):
-            return adapted_real_use(node, values, _with_children)
-        match node:
-            case ast.Cast(_, target):
-                return self._cast(node, first, is_to_text=target in (STRING, ArrayType(STRING)))
-            case ast.Like():
-                return Value(_with_children(node, rules.matched(values, escape=node.escape)))
-            case ast.Arithmetic(operator) if operator in _LIKE_OPERATORS:
-                return Value(_with_children(node, rules.matched(values, escape=None)))
-            case ast.Arithmetic("||" | "+"):
-                texts = list(map(rules.as_text_argument, values))
-                return Value(_with_children(node, [text.node for text in texts]), rules.text_result(texts))
-        rules.require_plain_text(values)
-        is_container = isinstance(node, ast.StructConstructor | ast.MapConstructor | ast.Dereference | ast.Lambda)
-        return Value(node, rules.text_result(values) if is_container else None)
-
-    def _cast(self, node: ast.Cast, operand: Value, *, is_to_text: bool) -> Value:
-        assert operand.type is not None
-        if not is_to_text and not behavior_of(operand.type.element).is_text:
-            raise unsupported(operand, "cast to this type")
-        # An array prints its elements.
-        text = rules.printed(operand) if operand.type.is_array and node.type == STRING else rules.as_text(operand)
-        result = text.type and text.type._replace(is_array=isinstance(node.type, ArrayType))
-        return Value(replace(node, operand=text.node), result if is_to_text else None, is_explicit=operand.is_explicit and is_to_text)
-
-    def _array_concatenation(self, node: Expression, values: Sequence[Value]) -> Value:
-        elements = [value._replace(type=value.type and value.type.element) for value in values]
-        _, element = rules.unified(elements, keeps_constants=True)
-        return Value(node, element and element._replace(is_array=True))
-
-    def _in_subquery(self, node: InSubquery) -> Value:
-        operand, inner = self.adapt(node.operand), self._subquery(node.query)
-        left, right = rules.compared([operand, inner.column], is_ordering=node.operator in _ORDERING_OPERATORS)
-        return Value(replace(node, operand=left, query=inner.query if right is inner.column.node else inner.keyed(right)))
-
-    def _case(self, case: ast.Case) -> Value:
-        tests = [self.adapt(when.condition) for when in case.whens]
-        subject, conditions = None, list(map(as_condition, tests))
-        if case.operand is not None:
-            subject, *conditions = rules.compared([self.adapt(case.operand), *tests], is_ordering=False)
-        branches = [self.adapt(when.result) for when in case.whens]
-        if case.default is not None:
-            branches.append(self.adapt(case.default))
-        results, result_type = rules.unified(branches)
-        whens = tuple(
-            replace(when, condition=condition, result=result)
-            for when, condition, result in zip(case.whens, conditions, results, strict=False)
+    def _completed(self, result: Value, operands: Sequence[Value], *, is_predicate: bool = False) -> Value:
+        """Add what follows from the SQL type of a result, and from its operands."""
+        node, kind = result.node, result.type
+        if kind == UNROUNDED_REAL:
+            node, kind = call("PRINTED_REAL", node), FLOAT4
+        if self._functions.dialect.is_standard and isinstance(node, FunctionCall | ast.Arithmetic):
+            node = self._in_locale(node, operands)
+        sql_type = BOOLEAN if is_predicate else self._sql_type_of(node)
+        return result._replace(
+            node=node,
+            type=fitted(kind, sql_type),
+            sql_type=sql_type,
+            has_columns=any(operand.has_columns for operand in operands),
+            is_explicit=holds_text(sql_type) and (result.is_explicit or any(operand.is_explicit for operand in operands)),
         )
-        adapted = replace(case, operand=subject, whens=whens, default=None if case.default is None else results[-1])
-        is_explicit = any(branch.is_explicit for branch in branches)
-        result = Value(adapted, result_type, all(branch.is_constant for branch in branches), is_explicit)
-        return with_default_collation(result, self._collation()) if makes_text(case, self._functions) else result
+
+    def _in_locale(self, node: Expression, operands: Sequence[Value]) -> Expression:
+        if in_collation(node, "C") is node:
+            return node
+        collation = case_collation(operands, self._default)
+        return in_collation(node, collation) if collation else node
 
     # Calls
 
-    def _with_clauses(self, node: FunctionCall | AnalyticCall) -> FunctionCall | AnalyticCall:
-        if isinstance(node, FunctionCall):
+    def _function(self, node: FunctionCall, values: Sequence[Value]) -> Value:
+        self._observe(node.name, values)
+        if is_binder_function(node, self._functions) and len(values) == 1 + (node.name == SOURCE_CAST):
+            return self._binder_function(node, values[0])
+        match node.arguments:
+            case (Literal(str(sign)), _, _) if node.name in ("ANY", "ALL"):
+                return Value(self._quantified(node, sign, *values[1:]))
+        if self._functions.kind(node.name) is None and node.name not in FUNCTIONS:
+            # The checker reports it.
+            return Value(_with_operands(node, values))
+        return calls.lowered_call(node, values, self._default).value
+
+    def _binder_function(self, node: FunctionCall, value: Value) -> Value:
+        if node.name == COLLATE_C:
+            return with_code_point_order(value)
+        if node.name == SOURCE_CAST:
+            return calls.source_cast(node, value, self._default)
+        return calls.type_of_call(node, value) if node.name == "PG_TYPEOF" else Value(value.node)
+
+    def _quantified(self, node: FunctionCall, sign: str, operand: Value, array: Value) -> Expression:
+        if array.is_unknown:
+            array = array._replace(sql_type=ArrayType(STRING))
+        if sign in _PATTERN_OPERATORS:
+            sign, left, right = self._matched(sign, operand, array)
+        elif sign in _COMPARISONS:
+            left, right = comparisons.compared(operand, array, self._default, is_ordering=sign in ORDERING_OPERATORS)
+        else:
+            casts.require_plain_text([operand, array])
+            left, right = operand.node, array.node
+        written_sign = node.arguments[0]
+        assert isinstance(written_sign, Literal)
+        return _with_nodes(node, [written_sign if sign == written_sign.value else replace(written_sign, value=sign), left, right])
+
+    # Operators
+
+    def _operator(self, node: Expression, values: Sequence[Value]) -> Value:
+        match node:
+            case ast.Comparison(sign):
+                return Value(_with_nodes(node, self._compared(sign, *calls.with_arrays(sign, values))))
+            case ast.Between():
+                return Value(self._between(node, *values))
+            case ast.InList():
+                return Value(self._in_list(node, values[0], values[1:]))
+            case ast.Like():
+                return Value(self._like(node, *values))
+            case ast.Logical() | ast.Not():
+                return Value(_with_nodes(node, list(map(comparisons.condition, values))))
+            case ast.IsNull():
+                return Value(_with_operands(node, values))
+            case ast.Cast():
+                return self._cast(node, values[0])
+            case ast.ArrayConstructor() if values:
+                self._observe("ARRAY", values)
+                items, result = casts.unified(values, self._default)
+                return result._replace(node=_with_nodes(node, items), type=result.type and result.type._replace(is_array=True))
+            case ast.Subscript() if values[0].is_array and values[1].is_plain:
+                array = values[0]
+                return array._replace(node=_with_operands(node, values), type=array.type and array.type.element)
+            case ast.Dereference(_, name):
+                kind = values[0].type
+                is_own_type = kind is None or kind.name in GEOMETRIES or name == "ORDINALITY"
+                return Value(_with_operands(node, values), None if is_own_type else kind)
+            case ast.Arithmetic(sign) if (lowered := self._arithmetic(node, sign, *values)) is not None:
+                return lowered
+            case ast.Arithmetic(sign) | ast.Unary(sign) if any(value.is_real for value in values):
+                return _real_arithmetic(node, sign, values)
+        casts.require_plain_text(values)
+        return self._text_result(_with_operands(node, values), values)
+
+    def _text_result(self, node: Expression, values: Sequence[Value]) -> Value:
+        is_constant = bool(values) and all(value.is_constant for value in values)
+        return Value(node, None if is_constant else text_type(values, self._default), is_constant=is_constant, is_varchar=False)
+
+    def _with_item_casts(self, node: ast.Cast) -> ast.Cast:
+        """A cast of an array constructor applies to each item, so the items need no common type."""
+        array, target = node.operand, node.type
+        if not isinstance(array, ast.ArrayConstructor) or not isinstance(target, ArrayType) or self._input_value(array) is not None:
             return node
-        return replace(
-            node,
-            order_by=tuple(map(self.order_item, node.order_by)),
-            filter=node.filter and self.adapt(node.filter).node,
-            over=node.over and self.window(node.over),
-        )
+        return replace(node, operand=replace(array, items=tuple(replace(node, operand=item, type=target.item) for item in array.items)))
 
-    def _call(self, written: FunctionCall | AnalyticCall, values: Sequence[Value]) -> Value:
-        if isinstance(written, AnalyticCall) and written.name in _OTHER_ORDERINGS and written.order_by:
-            return self._ordered_set(written, values)
-        node = replace(self._with_clauses(written), arguments=tuple(value.node for value in values))
-        if not any(value.type for value in values):
-            is_scalar = isinstance(node, FunctionCall) and bool(values)
-            if node.name in _EXTREMES:
-                self._check_constant_order(values)
-            is_explicit = node.name in _KEEPING_COLLATION and any(value.is_explicit for value in values)
-            return Value(node, is_constant=is_scalar and all(value.is_constant for value in values), is_explicit=is_explicit)
-        if node.distinct and node.name == "COUNT":
-            return Value(replace(node, arguments=tuple(map(rules.group_key, values))))
-        if node.distinct and rules.group_key(values[0]) is not values[0].node:
-            raise unsupported(values[0], "used with DISTINCT in this function")
-        return self._generic_call(node, values) or self._text_call(node, values)
+    def _cast(self, node: ast.Cast, operand: Value) -> Value:
+        result = self._text_result(_with_nodes(node, [casts.explicit_cast(operand, node.type)]), [operand])
+        return result._replace(is_varchar=not node.is_text)
 
-    def _ordered_set(self, node: AnalyticCall, values: Sequence[Value]) -> Value:
-        ordered = self.adapt(node.order_by[0].expression)
-        rules.require_text_order(ordered)
-        order_by = (replace(node.order_by[0], expression=ordered.node), *node.order_by[1:])
-        adapted = replace(node, arguments=tuple(value.node for value in values), order_by=order_by)
-        return Value(replace(adapted, filter=node.filter and self.adapt(node.filter).node), ordered.type)
-
-    def _generic_call(self, node: FunctionCall | AnalyticCall, values: Sequence[Value]) -> Value | None:
-        """The functions that take any type."""
-        name, first = node.name, values[0]
-
-        def with_arguments(arguments: Sequence[Expression]) -> Expression:
-            return replace(node, arguments=tuple(arguments))
-
-        if name in _COUNTING:
-            return Value(node)
-        if name in _SELECTING:
-            return Value(node, first.type)
-        if name in _COLLECTING:
-            return Value(node, first.type and first.type._replace(is_array=True))
-        if name in ("EXPLODE", "UNNEST"):
-            return Value(node, first.type and first.type.element)
-        if name in ("COALESCE", "IFNULL"):
-            arguments, result = rules.unified(values)
-            return Value(with_arguments(arguments), result)
-        if name in ("LAG", "LEAD"):
-            (value, *default), result = rules.unified([first, *values[2:]])
-            return Value(with_arguments([value, *node.arguments[1:2], *default]), result)
-        if name in _BY_ORDER and len(values) == 2:
-            return Value(with_arguments([first.node, rules.sort_key(values[1])]), first.type)
-        if name in _EXTREMES:
-            return rules.extreme(values, with_arguments)
-        if name in ("ANY", "ALL") and isinstance(sign := first.node, Literal):
-            if sign.value in _LIKE_OPERATORS or not any(symbol in str(sign.value) for symbol in "<=>"):
-                rules.require_plain_text(values)
-                return Value(node)
-            return Value(with_arguments([sign, *rules.compared_with_array(*values[1:], is_ordering=sign.value in _ORDERING_OPERATORS)]))
-        if name == "NULLIF" and len(values) == 2:
-            return rules.null_if(values, with_arguments)
-        if name in _OTHER_ORDERINGS:
-            rules.require_text_order(first)
-            rules.require_plain_text(values)
+    def _arithmetic(self, node: ast.Arithmetic, sign: str, left: Value, right: Value) -> Value | None:
+        values = [left, right]
+        if sign in _PATTERN_OPERATORS:
+            self._observe("ILIKE" if sign.endswith("*") else "LIKE", values)
+            lowered_sign, *nodes = self._matched(sign, left, right)
+            lowered = _with_nodes(node, nodes)
+            return Value(lowered if lowered_sign == sign else replace(node, operator=lowered_sign, left=nodes[0], right=nodes[1]))
+        if left.is_array or right.is_array:
+            if sign in _SET_OPERATORS:
+                return Value(_with_nodes(node, self._compared("=", *calls.with_arrays(sign, values))))
+            if sign == "||":
+                nodes, result = casts.unified(calls.with_arrays(sign, values), self._default)
+                return result._replace(node=_with_nodes(node, nodes))
+        if sign == "||" or (sign == "+" and holds_text(left.sql_type) and not (left.is_unknown and right.is_real)):
+            nodes = [casts.as_text(value) if name_of(value) in CONCATENATED else casts.text_argument(value) for value in values]
+            return self._text_result(_with_nodes(node, nodes), values)
+        if sign in ("->", "?") and name_of(left) == "hstore text" and not left.is_array and name_of(right) in (*PLAIN_TEXT, UNKNOWN):
+            document = cast_node(casts.converted(left, "json"), JSONB)
+            lookup = replace(node, operator="->>" if sign == "->" else sign, left=document, right=right.node)
+            return self._text_result(lookup, values)
         return None
 
-    def _text_call(self, node: FunctionCall | AnalyticCall, values: Sequence[Value]) -> Value:
-        name = node.name
-        if name in TO_JSON_FUNCTIONS:
-            values = [value._replace(type=None) if rules.has_real([value]) else value for value in values]
-        if rules.has_real(values):
-            return adapted_real_use(node, values, _with_children)
-        if name in _PRINTING or name in TO_JSON_FUNCTIONS:
-            values = list(map(rules.printed if name in _PRINTING else rules.as_json, values))
-        elif name in _TEXT_FUNCTIONS and not (name in ("SUBSTRING", "SUBSTR") and _has_pattern(values)):
-            values = list(map(rules.as_text_argument, values))
-        else:
-            rules.require_plain_text(values)
-        node = replace(node, arguments=tuple(value.node for value in values))
-        if not self._may_return_text(node):
-            return Value(node)
-        return Value(node, rules.text_result(values), is_explicit=any(value.is_explicit for value in values))
+    # Comparisons
 
-    def _may_return_text(self, node: FunctionCall | AnalyticCall) -> bool:
-        if self._functions.kind(node.name) is None:
-            return True
-        return any(_may_hold_text(signature.returns) for signature in self._functions.get(node.name).signatures)
+    def _compared(self, sign: str, left: Value, right: Value) -> tuple[Expression, Expression]:
+        return comparisons.compared(left, right, self._default, is_ordering=sign in ORDERING_OPERATORS)
+
+    def _between(self, node: ast.Between, operand: Value, low: Value, high: Value) -> Expression:
+        self._observe("BETWEEN", [operand, low, high])
+        lower, upper = self._compared(">=", operand, low), self._compared("<=", operand, high)
+        if lower[0] == upper[0]:
+            return _with_nodes(node, [*lower, upper[1]])
+        _check_repeatable(operand)
+        tests = (ast.Comparison(sign, *sides, position=node.position) for sign, sides in ((">=", lower), ("<=", upper)))
+        return ast.Logical("AND", *tests, position=node.position)
+
+    def _in_list(self, node: ast.InList, operand: Value, items: Sequence[Value]) -> Expression:
+        """PostgreSQL gives the items without columns one type with the operand, if there are several. It compares the others alone."""
+        if operand.is_plain and all(item.is_plain for item in items):
+            return _with_operands(node, [operand, *items])
+        self._observe("IN", [operand, *items])
+        items = calls.with_arrays("IN", [operand, *items])[1:]
+        constants = [index for index, item in enumerate(items) if not item.has_columns]
+        if len(constants) > 1 and name_of(operand) in (*STRINGS, FLOAT4.name):
+            nodes, common = casts.unified([operand, *(items[index] for index in constants)], self._default)
+            for index, item_node in zip(constants, nodes[1:], strict=True):
+                items[index] = self._list_item(items[index], item_node, common)
+        lists: dict[Expression, list[Expression]] = {}
+        for item in items:
+            left, right = self._compared("=", operand, item)
+            lists.setdefault(left, []).append(right)
+        if len(lists) > 1:
+            _check_repeatable(operand)
+        return chain("OR", [replace(node, operand=left, values=tuple(rights)) for left, rights in lists.items()])
+
+    def _list_item(self, item: Value, node: Expression, common: Value) -> Value:
+        """Give a converted item the common type. A quoted literal of that type can stay one."""
+        if name_of(common) in ("char", "citext") and item.is_plain and item.is_constant:
+            return item._replace(node=node, is_varchar=True) if name_of(common) == "char" else item
+        if item.is_unknown and name_of(common) in PLAIN_TEXT:
+            node = cast_node(node, ArrayType(STRING) if item.is_array else STRING)
+        kind = common.type and common.type._replace(length=None)
+        return item._replace(node=node, type=kind, sql_type=self._sql_type_of(node), is_varchar=common.is_varchar)
+
+    def _like(self, node: ast.Like, subject: Value, pattern: Value) -> Expression:
+        self._observe("LIKE", [subject, pattern])
+        _, left, right = self._matched("~~", subject, pattern)
+        if left is not subject.node and (node.escape or "").isalpha():
+            raise unsupported_among([subject, pattern], "matched with a pattern")
+        return _with_nodes(node, [left, right])
+
+    def _matched(self, sign: str, subject: Value, pattern: Value) -> tuple[str, Expression, Expression]:
+        subject, pattern, folding = comparisons.matched(subject, pattern, self._default)
+        if folding is None:
+            return sign, subject.node, pattern.node
+        if sign in _LIKE_OPERATORS:
+            patterns = as_array(pattern) if pattern.is_array else pattern
+            return sign, call("LIKE_KEY", subject.node, folding), call("LIKE_KEY", patterns.node, folding)
+        if folding.name != "citext":
+            raise unsupported_among([subject, pattern], "matched with a regular expression")
+        return sign.removesuffix("*") + "*", subject.node, pattern.node
+
+    def _case(self, case: ast.Case) -> Value:
+        tests = [self.value(when.condition) for when in case.whens]
+        subject, conditions = None, list(map(comparisons.condition, tests))
+        if case.operand is not None:
+            tests.append(operand := self.value(case.operand))
+            subject, conditions = self._case_tests(operand, tests[:-1])
+        # PostgreSQL considers the type of ELSE first.
+        branches = [self.value(branch) for branch in (case.default, *(when.result for when in case.whens)) if branch is not None]
+        self._observe("CASE", branches)
+        results, result = casts.unified(branches, self._default)
+        default = None if case.default is None else results.pop(0)
+        whens = tuple(ast.When(*pair, position=when.position) for when, *pair in zip(case.whens, conditions, results, strict=True))
+        node = replace(case, operand=subject, whens=whens, default=default)
+        completed = self._completed(result._replace(node=node), branches)
+        return completed._replace(has_columns=any(value.has_columns for value in (*tests, *branches)))
+
+    def _case_tests(self, operand: Value, tests: Sequence[Value]) -> tuple[Expression | None, list[Expression]]:
+        """Return the operand and the values of a simple CASE, or else only conditions."""
+        self._observe("WHEN", [operand, *tests])
+        if operand.is_unknown and not all(test.is_plain for test in tests):
+            operand = operand._replace(node=cast_node(operand.node, STRING), sql_type=STRING, is_varchar=False)
+        pairs = [self._compared("=", operand, test) for test in tests]
+        if all(left == pairs[0][0] for left, _ in pairs):
+            return pairs[0][0], [right for _, right in pairs]
+        _check_repeatable(operand)
+        return None, [ast.Comparison("=", left, right, position=right.position) for left, right in pairs]
 
 
-def _with_children(node: Expression, children: Sequence[Expression]) -> Expression:
-    """Replace the first children."""
-    remaining = iter(children)
-    return rewrite(node, lambda child: None if child is node else next(remaining, child))
+def is_binder_function(node: Expression, functions: Functions) -> bool:
+    """A user function keeps its name."""
+    if not isinstance(node, FunctionCall) or node.name not in BINDER_FUNCTIONS:
+        return False
+    return functions.kind(node.name) is None or functions.get(node.name).path == "internal"
 
 
-def _has_pattern(values: Sequence[Value]) -> bool:
-    return any(isinstance(value.node, Literal) and value.node.type == STRING for value in values[1:])
+def _real_arithmetic(node: Expression, sign: str, values: Sequence[Value]) -> Value:
+    if not calls.returns_real(sign, values):
+        return Value(_with_nodes(node, calls.widened(values)))
+    return Value(_with_nodes(node, [casts.exact_real(casts.converted(value, FLOAT4.name)) for value in values]), UNROUNDED_REAL)
 
 
-def _may_hold_text(returns: ParameterType) -> bool:
-    if isinstance(returns, Generic):
-        return returns.is_variable or returns.base == "ANY" or any(map(_may_hold_text, returns.parts))
-    return returns == STRING
+def _with_operands(node: Expression, values: Sequence[Value]) -> Expression:
+    return _with_nodes(node, [value.node for value in values])
+
+
+def _with_nodes(node: Expression, nodes: Sequence[Expression]) -> Expression:
+    is_same = all(new is old for new, old in zip(nodes, children(node), strict=True))
+    return node if is_same else with_children(node, nodes)
+
+
+def _check_repeatable(operand: Value) -> None:
+    nodes = list(islice(walk(operand.node), _REPEATED_NODES_MAX))
+    if len(nodes) == _REPEATED_NODES_MAX or any(isinstance(node, FunctionCall) and node.name == "RANDOM" for node in nodes):
+        message = "This operand cannot be compared with values of different source types."
+        raise SqlError(message, operand.node.position, "Compute it in a subquery.")

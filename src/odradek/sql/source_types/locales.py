@@ -1,24 +1,16 @@
-"""Applies the collations of a PostgreSQL source to the text that a query computes, and to the functions that depend on a locale."""
+"""Lowers the functions and operators whose result depends on the letters of a PostgreSQL locale."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from dataclasses import replace
-from functools import reduce
 from typing import Final
 
-from odradek.changes.source_types import SourceType, sorts_by_code_point
 from odradek.sql.errors import SqlError
-from odradek.sql.functions.registry import Functions
-from odradek.sql.functions.signatures import Generic, ParameterType
 from odradek.sql.functions.source.letter_case import case_rules
-from odradek.sql.source_types.operands import Value, as_array, call, is_null, merged_collation
-from odradek.sql.syntax.expressions import Arithmetic, Case, Cast, Expression, FunctionCall, Literal
-from odradek.sql.syntax.queries import AnalyticCall
-from odradek.sql.syntax.standard_parser import PAIR_FUNCTIONS
-from odradek.sql.types.sql_types import BYTES, STRING, ArrayType
+from odradek.sql.source_types.operands import Value, as_array, call
+from odradek.sql.syntax.expressions import Arithmetic, Expression, FunctionCall, Literal
+from odradek.sql.types.sql_types import STRING
 
-_TEXT_OPERATORS: Final = ("->>", "#>>", "||")
 _CASE_FUNCTIONS: Final = ("LOWER", "UPPER", "INITCAP")
 _CASELESS_LIKE: Final = ("~~*", "!~~*")
 _PATTERN_OPERATORS: Final = ("~", "!~", "~*", "!~*")
@@ -26,45 +18,6 @@ _PATTERN_OPERATORS: Final = ("~", "!~", "~*", "!~*")
 
 def is_text_literal(node: Expression) -> bool:
     return isinstance(node, Literal) and node.type == STRING and node.value is not None
-
-
-def with_default_collation(value: Value, collation: str) -> Value:
-    """For text that has no collation from a column or a COLLATE clause."""
-    if value.type is not None or value.is_explicit or sorts_by_code_point(collation):
-        return value
-    return value._replace(type=SourceType("text", collation=collation))
-
-
-def makes_text(node: Expression, functions: Functions) -> bool:
-    """Whether the result is text, or an array of it, whatever the operands are. `||` counts, although it also joins other types."""
-    match node:
-        case Cast(_, target):
-            return target in (STRING, ArrayType(STRING))
-        case Arithmetic(operator):
-            return operator in _TEXT_OPERATORS
-        case Case(_, whens, default):
-            results = [when.result for when in whens] + ([] if default is None else [default])
-            return any(map(is_text_literal, results)) and all(is_text_literal(result) or is_null(result) for result in results)
-        case FunctionCall(name) | AnalyticCall(name) if functions.kind(name) is not None:
-            returned = [_element(signature.returns) for signature in functions.get(name).signatures]
-            return name in PAIR_FUNCTIONS or (STRING in returned and all(kind in (STRING, BYTES) for kind in returned))
-    return False
-
-
-def _element(returned: ParameterType) -> ParameterType:
-    if isinstance(returned, Generic) and returned.base == "ARRAY":
-        return _element(returned.parts[0])
-    return _element(returned.item) if isinstance(returned, ArrayType) else returned
-
-
-def operand_collation(values: Sequence[Value], default: str) -> str:
-    """The collation in which PostgreSQL applies a function to these operands."""
-    if any(value.is_explicit for value in values):
-        return "C"
-    kinds = [value.type for value in values if value.type is not None]
-    if any(kind.is_mysql for kind in kinds):
-        return ""
-    return reduce(merged_collation, (kind.collation for kind in kinds), "") or default
 
 
 def in_collation(node: Expression, collation: str) -> Expression:

@@ -13,6 +13,8 @@ from odradek.sql.types.sql_types import SqlType
 
 # The function that `x COLLATE "C"` becomes. It changes only a value with the collation of a source database.
 COLLATE_C: Final = "COLLATE_C"
+# The function that a cast to a type of source databases becomes, such as `real`. Its second argument is a `SourceType` as text.
+SOURCE_CAST: Final = "CAST_TO"
 
 
 @dataclass(frozen=True)
@@ -163,6 +165,8 @@ class Cast(Expression):
 
     operand: Expression
     type: SqlType
+    # Whether the type is written as `text`. Unlike a varchar, its trailing spaces count in a comparison with a source's char.
+    is_text: bool = field(default=False, compare=False, repr=False, kw_only=True)
 
 
 @dataclass(frozen=True)

@@ -11,6 +11,7 @@ from dataclasses import replace
 from decimal import Decimal
 from typing import Final
 
+from odradek.changes.source_types import SourceType
 from odradek.sql.errors import SqlError
 from odradek.sql.syntax import expressions as ast
 from odradek.sql.syntax.cursor import Cursor
@@ -54,7 +55,6 @@ SESSION_WORDS: Final = frozenset(["CURRENT_SCHEMA", "CURRENT_USER", "SESSION_USE
 _SYNONYMS: Final = {"EVERY": "BOOL_AND", "UNNEST": "EXPLODE", "TRANSACTION_TIMESTAMP": "NOW", "STATEMENT_TIMESTAMP": "NOW"}
 _INTERVAL_FIELDS: Final = ("YEAR", "MONTH", "DAY", "HOUR", "MINUTE", "SECOND")
 _INTERVAL_PARAMETERS: Final = ("YEARS", "MONTHS", "WEEKS", "DAYS", "HOURS", "MINS", "SECS")
-_UNSUPPORTED_CASTS: Final = {"float4": ("real", "double precision"), "bpchar": ("char", "varchar"), "uuid": ("uuid", "text")}
 _NOW: Final = FunctionCall("NOW", ())
 
 
@@ -257,28 +257,43 @@ class StandardParser(ExpressionParser):
     def _cast(self, operand: Expression | None) -> Expression:
         """Parse a type. Without an operand, a string follows it."""
         cursor, position = self._cursor, self._cursor.position
+        if operand is not None and cursor.accept("CITEXT"):
+            return self._source_cast(operand, "citext", "citext" + "[]" * cursor.accept("[", "]"))
         start, written = cursor.index, type_name(cursor)
+        # Without a length, `char` is `char(1)`, except before a string.
+        is_one_character = operand is not None and cursor.peek(-1).key in ("CHAR", "CHARACTER")
+        is_internal_char = cursor.peek(-1).text == '"char"'
         cursor.index = start
         target = cursor.sql_type()
         name, sizes = written or (target.base.lower(), ())
         operand = operand or Literal(self._interval_text() if name == "interval" else cursor.string(), t.STRING, position=position)
-        is_constant = isinstance(operand, Literal | ast.Parameter)
-        result: Expression = ast.Cast(operand, target, position=position)
+        is_constant = isinstance(operand, Literal | ast.Parameter) and target == t.STRING
+        if name == "bpchar" and (is_internal_char or len(sizes) > 1 or sizes == (0,)):
+            raise SqlError("A cast to this kind of char is not supported. Use char(n).", position)
+        if name in ("float4", "bpchar") or (name == "uuid" and not is_constant):
+            length = sizes[0] if sizes else 1 if is_one_character else None
+            kind = SourceType("char" if name == "bpchar" else name, length, is_array=isinstance(target, t.ArrayType))
+            return self._source_cast(operand, name, str(kind))
+        result: Expression = ast.Cast(operand, target, is_text=name == "text", position=position)
         if name == "varchar" and sizes:
             result = FunctionCall("LEFT", (result, _integer(sizes[0])), position=position)
-        elif name == "uuid" and is_constant:
+        elif name == "uuid":
             result = FunctionCall("UUID_TEXT", (result,), position=position)
         elif name == "int2" and target == t.INTEGER:
             result = FunctionCall("INT2", (result,), position=position)
         elif name in ("time", "timestamp", "timestamptz", "interval") and len(sizes) == 1 and 0 <= sizes[0] < 6:
             result = FunctionCall("WITH_PRECISION", (result, _integer(sizes[0])), position=position)
-        elif name in ("float4", "bpchar", "uuid") or (name != "numeric" and sizes not in ((), (6,))):
-            what, instead = _UNSUPPORTED_CASTS.get(name, (f"{name} with this precision", "a precision from 0 to 6"))
-            raise SqlError(f"A cast to {what} is not supported. Use {instead}.", position)
+        elif name != "numeric" and sizes not in ((), (6,)):
+            raise SqlError(f"A cast to {name} with this precision is not supported. Use a precision from 0 to 6.", position)
         if name == "interval" and cursor.peek().key in _INTERVAL_FIELDS:
             raise cursor.unexpected("Put the unit inside the quotes.")
         label, is_kept = self._label(operand)
         return self._labelled(result, label if is_kept else name, is_kept=is_kept)
+
+    def _source_cast(self, operand: Expression, name: str, source_type: str) -> Expression:
+        label, is_kept = self._label(operand)
+        call = FunctionCall(ast.SOURCE_CAST, (operand, Literal(source_type, t.STRING)), position=operand.position)
+        return self._labelled(call, label if is_kept else name, is_kept=is_kept)
 
     def _interval_text(self) -> str:
         cursor, text = self._cursor, self._cursor.string()
@@ -393,7 +408,7 @@ def _rewritten(call: Expression) -> Expression:
         case FunctionCall(name) if name in SET_FUNCTIONS:
             return FunctionCall("EXPLODE", (call,))
         case FunctionCall("DATE" | "TEXT" | "INT4" | "INT8" | "FLOAT8" | "BOOL" | "TIMESTAMPTZ" as name, (operand,), False):
-            return ast.Cast(operand, SPELLINGS[name][1])
+            return ast.Cast(operand, SPELLINGS[name][1], is_text=name == "TEXT")
         case FunctionCall("AGE", (start,), False):
             return FunctionCall("AGE", (ast.Cast(_NOW, t.DATE), start))
         case FunctionCall("COUNT", (FunctionCall("ROW", items),)) | AnalyticCall("COUNT", (FunctionCall("ROW", items),)):

@@ -20,6 +20,8 @@ class Column:
     label: str | None = field(default=None, compare=False, repr=False, kw_only=True)
     # For a column of a captured table or of a view over one: its `SourceType` as text, if it compares or prints unlike `type`.
     source_type: str | None = field(default=None, compare=False, repr=False, kw_only=True)
+    # Whether `source_type` follows the labels that its database adds to an enum.
+    has_all_labels: bool = field(default=False, compare=False, repr=False, kw_only=True)
 
     @property
     def standard_name(self) -> str:

@@ -110,12 +110,16 @@ def _can_fold(bound: tree.AggregateCall) -> bool:
     return empty is None
 
 
+def unordered_notice(function: str) -> str:
+    return f"Without ORDER BY, {function} does not keep the order of the records in a view."
+
+
 def _fold(rows: Rows, bound: tree.AggregateCall, call: AnalyticCall) -> tuple[Variable, Call]:
     algebra, method = rows.algebra, bound.form.in_view
     *values, condition = rows.compute([*_operands(rows, bound, call), when(call.filter, TRUE) if call.filter else TRUE])
     order = rows.sort_keys(call.order_by)
     if not order and call.over is None:
-        algebra.notices[f"Without ORDER BY, {call.name} does not keep the order of the records in a view."] = None
+        algebra.notices[unordered_notice(call.name)] = None
         order = [] if is_container(values[0].type) or values[0].type == JSON else rows.sort_keys([OrderItem(values[0])])
     folded = FunctionCall(call.name, (*values, *call.arguments[len(values) :]), call.distinct)
     result = algebra.variable_for(call, bound.result.type)

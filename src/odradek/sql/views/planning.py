@@ -12,7 +12,8 @@ from odradek.sql.binder.queries import Binder, reads
 from odradek.sql.codegen.compiler import compile_value
 from odradek.sql.errors import SqlError
 from odradek.sql.functions.registry import Functions
-from odradek.sql.source_types.queries import adapt_query
+from odradek.sql.source_types.casts import UnknownLabel
+from odradek.sql.source_types.released_faults import released_fault
 from odradek.sql.syntax import queries as ast
 from odradek.sql.syntax.expressions import Node
 from odradek.sql.syntax.parameters import nodes_of
@@ -34,11 +35,23 @@ def result_columns(query: ast.Query, sources: Callable[[ast.SourceRef], ViewSour
     """Check any query without running it. Raises SqlError."""
     find = cache(sources)
     try:
-        adapted = adapt_query(query, find, functions)
         # Undeclared sources accept the most expressions, such as arithmetic on text that holds times.
-        return Binder(lambda name: replace(find(name), is_declared=False), functions).bind(adapted.query).columns
+        return Binder(lambda name: replace(find(name), is_declared=False), functions).bind(query).columns
     except RecursionError:
         raise too_many_steps() from None
+
+
+def released_plan_fault(query: ast.Query, sources: Callable[[ast.SourceRef], ViewSource], functions: Functions) -> str | None:
+    """Describe why the plan that release 0.4 made for this query can give wrong rows, if it is known to."""
+    faults: list[str | None] = []
+    try:
+        Binder(sources, functions, is_three_valued=True, observe=lambda *use: faults.append(released_fault(*use))).bind(query)
+    except UnknownLabel as error:
+        faults.append(f"its source would reject its query with {error.message}")
+    except (SqlError, RecursionError):
+        # The plan runs without the binder, which need not accept its query any more.
+        pass
+    return next(filter(None, faults), None)
 
 
 def plan_view(
@@ -57,8 +70,7 @@ def plan_view(
         _check_supported(node)
     find, shared = cache(sources), Shared(Algebra(functions), retention_ms)
     try:
-        adapted = adapt_query(query, find, functions)
-        bound = Binder(find, functions, is_three_valued=True).bind(adapted.query)
+        bound = Binder(find, functions, is_three_valued=True).bind(query)
         plan = _plan(bound, shared, kept_key)
         _check_stages(plan, shared.algebra)
     except RecursionError:
@@ -69,7 +81,7 @@ def plan_view(
         hint = "Group by a TIMESTAMP or DATE such as DATE_TRUNC('hour', ROWTIME), or by a WINDOW without its own RETENTION."
         raise SqlError("The view's retention applies to nothing.", query.position, hint)
     plan = replace(plan, function_revision=functions.revision)
-    pairs = zip(plan.columns, adapted.typed(bound.columns), strict=True)
+    pairs = zip(plan.columns, bound.columns, strict=True)
     return replace(plan, columns=tuple(replace(column, label=own.label, source_type=own.source_type) for column, own in pairs))
 
 

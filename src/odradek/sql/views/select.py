@@ -13,6 +13,7 @@ from typing import Final, final
 from odradek.sql.binder import tree
 from odradek.sql.binder.conditions import VOLATILE, conjuncts
 from odradek.sql.binder.lowering import lowered
+from odradek.sql.binder.row_order import is_unsorted_collection, sources_in_order
 from odradek.sql.syntax import queries as ast
 from odradek.sql.syntax.expressions import ColumnRef, Expression, FunctionCall, Literal, rewrite, walk
 from odradek.sql.types.sql_types import BIGINT, DATE, TIMESTAMP, TIMESTAMP_TZ, TIMESTAMP_US
@@ -145,6 +146,7 @@ class SelectPlanner:
 
     def _group(self, clause: tree.Grouping) -> None:
         rows, window = self.rows, self._select.time_window
+        self._explode(clause.table_calls)
         # The end of a window follows from its start, so only the start is a key.
         starts, ends = clause.window_keys[:1], clause.window_keys[1:]
         keys = [*clause.keys, *starts]
@@ -165,7 +167,7 @@ class SelectPlanner:
                 result = self._algebra.variable_for(call.written, call.result.type)
                 groupings[result] = [indexes[starts[0] if key in ends else key] for key in call.keys]
             else:
-                result, simplified = grouping.aggregate_call(rows, call, self._with_arguments(call))
+                result, simplified = grouping.aggregate_call(rows, call, self._in_input_order(call))
                 calls[result] = simplified
             results[call.result] = result
         if clause.sets or groupings:
@@ -194,6 +196,17 @@ class SelectPlanner:
         if len(times) > 1:
             raise unsupported("a retention for a GROUP BY with several times", "Group by one TIMESTAMP or DATE.", self._select.position)
         return Retention(times[0], retention_ms + (window.size.ms - 1 if window else 0))
+
+    def _in_input_order(self, call: tree.AggregateCall) -> ast.AnalyticCall:
+        """Like `_with_arguments`. A list of values has the order of the subqueries that it reads, but a table has no order in a view."""
+        translated = self._with_arguments(call)
+        sources = sources_in_order(self._select, call)
+        keys = [key for source in sources for key in source.order]
+        if not keys or not is_unsorted_collection(translated, self._algebra.functions):
+            return translated
+        if not sources[0].order:
+            self._algebra.notices[grouping.unordered_notice(call.name)] = None
+        return replace(translated, order_by=_order_items(keys, self._argument))
 
     def _with_arguments(self, call: tree.Call, window: tree.WindowCall | None = None) -> ast.AnalyticCall:
         """Return a call whose expressions are over the variables of the rows."""

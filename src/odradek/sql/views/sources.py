@@ -47,6 +47,12 @@ class ViewSource:
         return tuple(column.name for column in columns) if source.kind == "TABLE" else None
 
     @property
+    def primary_key(self) -> Sequence[Column]:
+        """The columns that determine all others, for GROUP BY."""
+        source = self.definition
+        return source.schema.keys if source.needs_every_key and source.view is None else ()
+
+    @property
     def captured(self) -> Source | None:
         """Set for a Debezium table, which is read with `ChangeRows` instead of the methods below."""
         return self.definition if self.definition.value_format.is_debezium else None

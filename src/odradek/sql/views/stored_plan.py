@@ -94,7 +94,8 @@ CLASSES: Final[Mapping[str, type]] = {
 }
 _NOT_STORED: Final[Mapping[type, tuple[str, ...]]] = {
     model.Source: ("is_detached", "staleness_limit_ms", "has_source_order", "upstream"),
-    schema.Column: ("source_type",),
+    schema.Column: ("source_type", "has_all_labels"),
+    expressions.Cast: ("is_text",),
     expressions.ColumnRef: ("may_be_row",),
 }
 _NAMES: Final = {cls: name for name, cls in CLASSES.items()}

@@ -11,7 +11,7 @@ from odradek.sql.syntax.queries import OrderItem
 from odradek.sql.types.sql_types import BIGINT, BOOLEAN
 from odradek.sql.views.algebra import NULL, TRUE, bigint
 from odradek.sql.views.domains import copy_columns, substituted
-from odradek.sql.views.relations import Call, Compute, Concatenation, Repeat, Scan, Variable, filtered, in_order, unsupported, variables_in
+from odradek.sql.views.relations import Call, Compute, Concatenation, Repeat, Scan, Variable, filtered, in_order, variables_in
 from odradek.sql.views.rows import Rows
 from odradek.sql.views.select import SelectPlanner, Shared
 from odradek.sql.views.sources import ViewSource
@@ -31,8 +31,6 @@ class Translator:
                 rows.outputs = list(variables)
                 return rows
             case tree.Select():
-                if relation.inherits_order and relation.limit:
-                    raise unsupported("a LIMIT that relies on the order of a subquery", "Add ORDER BY next to it.", relation.position)
                 return SelectPlanner(relation, self._shared, self.rows).plan()
             case tree.SetOperation():
                 return self._set_operation(relation, [self.rows(part) for part in relation.parts])

@@ -18,7 +18,6 @@ from odradek.sql.formats.spec import FormatSpec
 from odradek.sql.functions.registry import Functions
 from odradek.sql.functions.standard import text_forms
 from odradek.sql.postgres.connection import _sqlstate
-from odradek.sql.source_types.queries import adapt_query
 from odradek.sql.syntax.parameters import with_fixed_clock
 from odradek.sql.syntax.parser import parse_statement
 from odradek.sql.types.schema import Column, Schema
@@ -72,7 +71,7 @@ class EngineQuery:
     def _run_ad_hoc(self):
         query = with_fixed_clock(parse_statement(self._text, dialect=self._dialect).query, time.time_ns() // 1000)
         program = Program(self._functions, Run())
-        translated = translate_query(adapt_query(query, self._source, self._functions).query, self._source, program)
+        translated = translate_query(query, self._source, program)
         types = [column.type for column in translated.columns]
         timer = threading.Timer(QUERY_TIME_S_MAX, program.run.cancel)
         timer.start()

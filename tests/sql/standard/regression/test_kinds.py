@@ -100,9 +100,9 @@ def test_query_is_rejected_as_unsupported(database, text):
     assert (verdict.outcome, verdict.ours.sqlstate) == (verdicts.REJECTED, "0A000"), str(verdict)
 
 
-def test_view_rejects_a_limit_that_relies_on_the_order_of_a_subquery(database):
+def test_limit_keeps_the_order_of_a_subquery(database):
     found = judged(database, "WITH s (n) AS (SELECT id FROM t ORDER BY id DESC) SELECT n FROM s LIMIT 1")
-    assert [verdict.outcome for verdict in found] == [verdicts.EQUAL, verdicts.REJECTED]
+    assert [verdict.outcome for verdict in found] == [verdicts.EQUAL, verdicts.EQUAL]
 
 
 def test_nested_row_comparisons_cannot_grow_exponentially():

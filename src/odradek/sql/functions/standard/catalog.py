@@ -20,6 +20,7 @@ from odradek.sql.functions.standard import (  # noqa: F401
     number_templates,
     patterns,
     quoting,
+    source_casts,
     source_values,
     templates,
 )

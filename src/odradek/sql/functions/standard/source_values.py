@@ -1,4 +1,4 @@
-"""The functions with which a rewritten query handles the types of a source database. Their second argument is such a type as text."""
+"""The functions with which a bound query handles the types of a source database. Their second argument is such a type as text."""
 
 from __future__ import annotations
 
@@ -120,6 +120,6 @@ define(f"{PREFIX}rounded_real", "float -> float", lambda number: float(f"{_exact
 define(f"{PREFIX}ranked", "text, text -> text", _ranked)
 define(f"{PREFIX}unranked", "text -> text", lambda ranked: ranked.partition(" ")[2])
 define(f"{PREFIX}null_if", "text, text, text -> text", _null_if, accepts_null=True)
-# For the queries that are not rewritten, because they read no source type.
+# For streaming queries, which do not use the binder.
 define(COLLATE_C, "text -> text", str)
 define(COLLATE_C, "text[] -> text[]", list)

@@ -1,0 +1,83 @@
+"""Reads the source types of a query's columns, and converts the values that change events carry in another form than the source prints."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Final, TypeAlias, final
+
+from odradek.changes.source_types import SourceType, parse_source_type, split_database_collation
+from odradek.sql.dialect import COLLATIONS_SETTING
+from odradek.sql.functions.registry import Functions
+from odradek.sql.source_types.collations import COLLATED_TEXTS, in_code_point_order, merged_collation
+from odradek.sql.source_types.operands import FLOAT4, Value, call, cast_node
+from odradek.sql.syntax.expressions import Expression
+from odradek.sql.types.schema import Column
+from odradek.sql.types.sql_types import STRING, ArrayType
+
+# Receives the name of a construct, such as LIKE, and its operands.
+Observer: TypeAlias = Callable[[str, Sequence[Value]], None]
+# The type of a double that must still be rounded to a real, as in a change event.
+UNROUNDED_REAL: Final = SourceType("real")
+
+
+@final
+class SourceDatabases:
+    """What one query knows about the databases whose tables it reads."""
+
+    def __init__(self, functions: Functions, observe: Observer = lambda *_: None) -> None:
+        self.observe = observe
+        # Set if a table has changed the default collation after an expression used it.
+        self.has_late_collation = False
+        self._collation = ""
+        self._was_collation_used = False
+        self._keeps_collations = str(functions.settings.get(COLLATIONS_SETTING)).strip().lower() != "false"
+
+    def default_collation(self) -> str:
+        """Empty if it is the engine's own."""
+        self._was_collation_used = True
+        return self._collation
+
+    def add_column(self, column: Column) -> SourceType | None:
+        """Return the source type of a table's column, and take the default collation from it."""
+        if column.source_type is None:
+            return None
+        text, collation = split_database_collation(column.source_type)
+        kind = None if text is None else parse_source_type(text)
+        if not self._keeps_collations:
+            kind = kind and _without_order(kind, collation)
+            collation = in_code_point_order(collation)
+        if (merged := merged_collation(self._collation, collation)) != self._collation:
+            self._collation = merged
+            self.has_late_collation |= self._was_collation_used
+        if kind is not None and kind.name == "enum" and column.has_all_labels:
+            return kind._replace(has_all_labels=True)
+        return None if kind is not None and kind.name == "text" and not kind.collation else kind
+
+
+def _without_order(kind: SourceType, default: str) -> SourceType | None:
+    """The type of a column with `ksql.source.collations` off. PostgreSQL's text still changes its case as in the source."""
+    is_text = kind.name in COLLATED_TEXTS
+    if kind.is_mysql:
+        return None if is_text else kind._replace(collation="")
+    if kind.collation == default and kind.name != "citext":
+        return None if is_text else kind._replace(collation="")
+    return kind._replace(name="text" if is_text else kind.name, collation=in_code_point_order(kind.collation))
+
+
+def read_column(reference: Expression, kind: SourceType | None) -> tuple[Expression, SourceType | None]:
+    """Return the value as the source prints it, and its type."""
+    if kind is None:
+        return reference, None
+    match kind.name:
+        case "real" | "mysql float":
+            return call("PRINTED_REAL", reference), kind._replace(name="mysql float4" if kind.is_mysql else FLOAT4.name)
+        case "bit" if kind.length is not None:
+            return call("BIT_TEXT", reference, kind.length), kind._replace(name="bit text", length=None)
+        case "bit boolean":
+            return call("FLAG_TEXT", reference), kind._replace(name="bit text")
+        case "mysql bit" | "mysql bit boolean":
+            return call("BIT_BYTES" if kind.name == "mysql bit" else "FLAG_BYTES", reference), kind._replace(name="mysql bit bytes")
+        case "hstore":
+            text = cast_node(reference, ArrayType(STRING) if kind.is_array else STRING)
+            return call("HSTORE_TEXT", text), kind._replace(name="hstore text")
+    return reference, kind
