@@ -289,10 +289,13 @@ class Playback:
             with suppress(SourceFailed):
                 self._await_source()
             failure = self._source.failure()
-        oracle.source_failure, oracle.former_columns = failure, self._former_columns
+        oracle.former_columns = self._former_columns
+        if self._history.has_repair and not failure:
+            # Another repair can start just after the wait above, as for a new key type. The status omits an earlier error meanwhile.
+            _within(CATCH_UP_S, lambda: is_repaired() or self._source.failure())
+            failure = self._source.failure()
+        oracle.source_failure = failure
         if self._history.has_repair:
-            # A repair for a new key type can start just after the wait above.
-            _within(CATCH_UP_S, lambda: failure or is_repaired())
             verdicts.append(judge_topic())
         oracle.event_rows, oracle.remaining_rows = recorder.rows(), recorder.remaining_rows()
         stalled = self._await_copies()
