@@ -153,6 +153,7 @@ sql-cache: $(VENV)/.development $(VENV)/.compiled
 	$(BIN)/python -m tests.sql.adhoc.cache_comparison $(or $(COUNT),30)
 
 sql-reads: $(VENV)/.development $(VENV)/.compiled
+	$(BIN)/python -m tests.sql.reads.route_comparison 2000 $(SEED)
 	$(BIN)/python -m tests.sql.copies.read_comparison $(or $(COUNT),20)
 	$(BIN)/python -m tests.sql.copies.captured_comparison $(or $(COUNT),20)
 

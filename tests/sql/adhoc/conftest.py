@@ -5,11 +5,11 @@ import pytest
 
 from odradek.client import Admin, Producer
 from odradek.sql.adhoc.column_cache import ColumnCache
-from odradek.sql.adhoc.plans import PlanCache
 from odradek.sql.catalog.catalog import Catalog
 from odradek.sql.formats.codecs import Formats
 from odradek.sql.formats.registry import MemoryRegistry
 from odradek.sql.functions.registry import Functions
+from odradek.sql.reads.plans import PlanCache
 from odradek.sql.reads.running import QueryContext, explain_query, run_query
 from odradek.sql.syntax.parser import parse_statement
 from odradek.testing import Kafka

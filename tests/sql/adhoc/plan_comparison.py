@@ -7,16 +7,16 @@ import random
 import re
 import sys
 from collections import Counter
-from functools import partial
 
 from odradek.sql.adhoc.execution import Execution
-from odradek.sql.adhoc.plans import PlanCache
 from odradek.sql.adhoc.program import Program
 from odradek.sql.adhoc.queries import translate_query
 from odradek.sql.adhoc.run import Run
 from odradek.sql.duck.storage import rows_of
 from odradek.sql.errors import SqlError
 from odradek.sql.functions.registry import Functions
+from odradek.sql.reads.planning import for_duckdb, translate
+from odradek.sql.reads.plans import PlanCache
 from odradek.sql.syntax.fingerprints import fingerprint
 from odradek.sql.syntax.parser import parse_statement
 from tests.sql.adhoc.test_against_duckdb import Generator, Table
@@ -36,10 +36,13 @@ class PlanComparison:
     def is_reused(self, text):
         """Assert that the cache changes nothing, and return whether it had a plan."""
         before = self.plans.reuse_count
-        found = self.outcome(text, partial(self.plans.translate, user="ann"))
+        found = self.outcome(text, self.translate)
         expected = self.outcome(text, translate_query)
         assert found == expected, (text, found, expected)
         return self.plans.reuse_count > before
+
+    def translate(self, query, sources, program):
+        return translate(for_duckdb(query, self.functions, self.plans, "ann"), sources, program, self.plans)
 
     def outcome(self, text, translate):
         program = Program(self.functions, Run())

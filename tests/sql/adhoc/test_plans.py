@@ -9,10 +9,10 @@ from types import SimpleNamespace
 import pytest
 
 from odradek.serde.registered_schema import Schema
-from odradek.sql.adhoc import plans
-from odradek.sql.adhoc.plans import PlanCache
 from odradek.sql.dialect import Dialect
 from odradek.sql.functions.registry import Functions
+from odradek.sql.reads import plans
+from odradek.sql.reads.plans import PlanCache
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import BIGINT
 from tests.sampling import random_seed
@@ -33,7 +33,8 @@ def test_reused_plans_of_generated_queries_equal_new_plans():
 @pytest.mark.parametrize(
     ("text", "literals"),
     [
-        ("SELECT avg(a) FROM t WHERE a <> {} AND b < 9", ("1", "1.50", "'2'", "NULL", "4294967296")),
+        ("SELECT avg(a) FROM t WHERE a <> {} AND b < 9", ("1", "0", "-7")),
+        ("SELECT avg(a) FROM t WHERE a <> {}", ("1.0", "1.50", "100.0")),
         ("SELECT a FROM t WHERE s LIKE {} AND s <> '\0001\0'", ("'1%'", "'%%9%%'")),
         ("SELECT a FROM t WHERE (a * {})::text = '1.0'", ("1.0", "1.00")),
         ("SELECT a FROM t WHERE a / (b + {}) = 0", ("1", "0", "2")),
@@ -53,7 +54,7 @@ def test_plan_is_reused_when_a_literal_of_a_filter_changes(text, literals):
         ("SELECT a * {} FROM t", ("1.0", "1.00")),
         ("SELECT a FROM t WHERE 1 = {}", ("0", "1")),
         ("SELECT a FROM t WHERE s > {}", ("'x'", "'50'")),
-        ("SELECT a FROM t WHERE a > {}", ("1", "'x'")),
+        ("SELECT a FROM t WHERE a > {}", ("1", "'x'", "1.5", "NULL", "4294967296")),
         ("SELECT (SELECT b FROM t WHERE a = 1), (SELECT b FROM t WHERE a = {})", ("1", "2")),
         ("SELECT histogram(s) FROM t WHERE a > {}", ("1", "1")),
     ],

@@ -306,7 +306,7 @@ def compare_history(seed):
         for event in rng.sample(EVENTS, len(EVENTS)):
             getattr(history, event)()
             history.compare()
-        history.counts["reused plans"] = history.server.engine.client_queries.lookups.run_count
+        history.counts["reused plans"] = history.server.engine.client_queries.at_hand_count
         return history.counts
 
 

@@ -90,13 +90,13 @@ def test_plan_and_copy_are_audited_and_end_with_the_acl(tmp_path):
                 CREATE TABLE t (id INT PRIMARY KEY, n INT) WITH (KAFKA_TOPIC='t', FORMAT='JSON', PARTITIONS=1); INSERT INTO t VALUES (1, 2);
                 CREATE MATERIALIZED VIEW v AS SELECT * FROM t; REFRESH MATERIALIZED VIEW v
             """)
-            lookups, readers = service.server.engine.client_queries.lookups, []
+            lookups, readers = service.server.engine.client_queries, []
 
             def reuses_plan(client):
-                before = lookups.run_count
+                before = lookups.at_hand_count
                 readers.append(client)
                 assert client.execute("SELECT n FROM v WHERE id = 1", prepare=False).fetchall() == [(2,)]
-                return lookups.run_count > before
+                return lookups.at_hand_count > before
 
             def audited_reads():
                 lines = (tmp_path / "sql" / "audit.jsonl").read_text().splitlines()
@@ -106,11 +106,12 @@ def test_plan_and_copy_are_audited_and_end_with_the_acl(tmp_path):
             wait_until(lambda: audited_reads() == len(readers))
             assert ada.execute("SELECT n FROM v").fetchall() == [(2,)]
             plans = service.server.engine.client_queries.plans
+            reused_before = plans.reuse_count
             assert ada.execute("SELECT SUM(n) FROM v").fetchall() == [(2,)]
             assert service.rows("admin", "SELECT SUM(n) FROM v") == [[2]]
-            assert plans.reuse_count == 0
+            assert plans.reuse_count == reused_before
             assert service.rows("ada", "SELECT SUM(n) FROM v") == [[2]]
-            assert plans.reuse_count == 1
+            assert plans.reuse_count == reused_before + 1
             cluster.set_acls("ada", acl("ada", "WRITE", "V"))
             service.wait_for_acls(cluster)
             # Another user keeps the view cleared for lookups.

@@ -14,8 +14,9 @@ from odradek.sql.dialect import Dialect
 from odradek.sql.errors import SqlError
 from odradek.sql.formats.spec import FormatSpec
 from odradek.sql.functions.registry import Functions
+from odradek.sql.reads.bound_queries import BoundTable, bind_query
 from odradek.sql.reads.column_scans import ColumnScan
-from odradek.sql.reads.projection import Projection
+from odradek.sql.reads.projection import Projection, combined
 from odradek.sql.syntax.parser import parse_statement
 from odradek.sql.types import sql_types as t
 from odradek.sql.types.schema import Column, Schema
@@ -63,8 +64,7 @@ def test_filter_selects_the_rows_and_reports_the_errors_of_the_generated_code(di
     rng, errors, evaluated = random.Random(random_seed()), [], []
     columns, spec = tuple(VALUES), FormatSpec("JSON")
     view = Source("V", "TABLE", Schema(columns), "v", spec, spec, view=ViewInfo("", columns))
-    select = parse_statement("SELECT ROWTIME FROM v", dialect=dialect).query
-    projection = Projection(select, view, "V", Functions(dialect.settings), lambda message, *_: errors.append(message))
+    functions = Functions(dialect.settings)
     rows = [(*(rng.choice((*values, None)) for values in VALUES.values()), number) for number in range(30)]
     copy = ColumnCopy([*(column.type for column in columns), t.BIGINT], CopySpace())
     copy.write({bytes([row[-1]]): row for row in rows})
@@ -74,20 +74,22 @@ def test_filter_selects_the_rows_and_reports_the_errors_of_the_generated_code(di
         evaluated.append(stored)
         return list(filter(None, map(function, stored)))
 
-    def predicate(where):
-        return projection.compile_filter(projection.binder.condition(where))
+    def bound(text):
+        query = parse_statement(f"SELECT ROWTIME FROM v WHERE {text}", dialect=dialect).query
+        select = bind_query(query, lambda name: BoundTable.declared(name, view), functions, is_three_valued=True).query
+        return Projection(select, view, functions, lambda message, *_: errors.append(message)), combined(select.where)
 
     async def compare():
         compared_batches = 0
         for _ in range(400):
             text = condition(rng)
             try:
-                where = parse_statement(f"SELECT 1 FROM v WHERE {text}", dialect=dialect).query.where
-                expected = [row[-1] for row in filter(predicate(where), rows)], list(errors)
+                projection, where = bound(text)
+                expected = [row[-1] for row in filter(projection.compile_filter(where), rows)], list(errors)
             except SqlError:
                 continue
             errors.clear()
-            results = ColumnScan(projection, where, predicate(where), None).results(batches, evaluate, lambda: True)
+            results = ColumnScan(projection, where, projection.compile_filter(where), None).results(batches, evaluate, lambda: True)
             found = [number async for table in results if len(table) for number in table.column(0).to_pylist()]
             assert (found, errors) == expected, text
             errors.clear()

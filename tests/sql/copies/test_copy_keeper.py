@@ -106,11 +106,11 @@ class Shop:
 
     def looked_up(self, read):
         """Repeat a read until it is answered without DuckDB, and return that result."""
-        lookups = self.platform.engine.client_queries.lookups
+        lookups = self.platform.engine.client_queries
 
         def attempt():
-            before, result = lookups.run_count, read()
-            return lookups.run_count > before and [result]
+            before, result = lookups.at_hand_count, read()
+            return lookups.at_hand_count > before and [result]
 
         return wait_until(attempt)[0]
 

@@ -6,7 +6,7 @@ from functools import partial
 
 import psycopg
 
-from odradek.sql.reads import pull, tables
+from odradek.sql.reads import table_scans, tables
 from odradek.streams.stores import indexed
 from tests.sampling import random_seed
 from tests.sql.engine.test_materialized_views import server, sql, topic  # noqa: F401
@@ -28,7 +28,7 @@ READS = [
 def test_a_read_gets_only_its_rows_from_the_stores_also_after_a_replacement(server, sql, monkeypatch):
     # Without copies and reused plans, every row passes through `_rows`.
     server.engine.services.copies.limits = {"memory": 0, "disk": 0}
-    monkeypatch.setattr(server.engine.client_queries.lookups, "run", lambda *_: None)
+    monkeypatch.setattr(server.engine.client_queries.clearances, "find", lambda *_: None)
     fetched, decode = [], tables._rows
     monkeypatch.setattr(tables, "_rows", lambda running, entries: fetched.extend(entries) or decode(running, entries))
 
@@ -75,7 +75,7 @@ def test_an_index_serves_comparisons_that_convert_its_column(server):
 
 def test_a_limit_needs_a_copy_only_after_a_long_scan(server, sql, monkeypatch):
     monkeypatch.setattr(tables, "_PAGE_ENTRIES", 5)
-    monkeypatch.setattr(pull, "_PREVIEW_ROWS_MAX", 10)
+    monkeypatch.setattr(table_scans, "_PREVIEW_ROWS_MAX", 10)
     sql.execute("INSERT INTO t VALUES " + ", ".join(f"({key}, 'g', {key})" for key in range(30)))
     sql.execute("CREATE MATERIALIZED VIEW v AS SELECT * FROM t; REFRESH MATERIALIZED VIEW v")
     for n, is_copied in ((1, False), (1, False), (29, False), (29, True)):

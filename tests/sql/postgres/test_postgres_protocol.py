@@ -49,7 +49,7 @@ class EndlessSession:
     settings = SqlSettings({"bootstrap.servers": "127.0.0.1:1"})
     parse = staticmethod(parse_statement)
     types = ()
-    lookups = SimpleNamespace(state=SimpleNamespace(catalog=catalog))
+    reads = SimpleNamespace(state=SimpleNamespace(catalog=catalog), reusable_plan=lambda *_: None)
 
     def __init__(self):
         self.variables, self.properties, self.may_write = {}, {}, []
@@ -60,9 +60,6 @@ class EndlessSession:
         self.may_write.append(caller.meets(Need.WRITE))
         self.permissions = Permissions(SimpleNamespace(access=None), caller)
         return self
-
-    def bind_lookup(self, statement):
-        return None
 
     def new_transaction(self):
         return Transaction(SimpleNamespace(cluster=None, settings=self.settings), None, None, self.permissions)

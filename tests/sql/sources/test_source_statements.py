@@ -358,7 +358,7 @@ def test_reused_plan_fails_as_soon_as_the_source_reports_a_difference(platform, 
         shop.create()
         shop.run("CREATE MATERIALIZED VIEW @_notes AS SELECT id, note FROM @.orders")
         queries, lookup = server.engine.client_queries, "SELECT note FROM @_notes WHERE id = 7"
-        wait_until(lambda: shop.run(lookup).fetchall() == [] and queries.lookups.run_count)
+        wait_until(lambda: shop.run(lookup).fetchall() == [] and queries.at_hand_count)
         shop.publish(replace(shop.orders, status=TableStatus.BLOCKED, problem="Correct the NaN"))
         wait_until(lambda: "NaN" in str(queries.databases.evidence(f"{shop.name}_notes".upper())))
         with pytest.raises(psycopg.Error, match="Correct the NaN"):

@@ -5,11 +5,26 @@ Each ordered expression gets a DuckDB sequence for each kind of text that can pa
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
+import re
+from collections.abc import Collection, Iterable, Iterator
 from typing import final
 
 from odradek.sql.expressions.text_order import DURATION, MISSING, NUMBER, duration_warning, operand_text, warning_for
 from odradek.sql.syntax.expressions import Expression
+
+
+def advanced_sequences(number: int, texts: Iterable[str | None]) -> Iterator[str]:
+    """Like `NumericText.probe`, for a query that DuckDB does not run."""
+    for text in texts:
+        if text is None or text in MISSING:
+            continue
+        if re.fullmatch(DURATION, text, re.ASCII):
+            yield f"durations{number}"
+        elif re.fullmatch(NUMBER, text, re.ASCII):
+            yield f"numbers{number}"
+        else:
+            yield f"words{number}"
+            return
 
 
 @final
@@ -22,9 +37,12 @@ class NumericText:
     def sequences(self) -> list[str]:
         return [f"{kind}{number}" for number in self._numbers.values() for kind in ("numbers", "durations", "words")]
 
+    def number_of(self, expression: Expression) -> int:
+        return self._numbers.setdefault(operand_text(expression), len(self._numbers))
+
     def probe(self, expression: Expression, name: str) -> str:
         """Return a condition that is always true, and that classifies `name`, the value of `expression`."""
-        number = self._numbers.setdefault(operand_text(expression), len(self._numbers))
+        number = self.number_of(expression)
         return (
             f"CASE WHEN {name} IS NULL OR {name} IN {MISSING} THEN 1 "
             f"WHEN starts_with({name}, 'PT') AND regexp_full_match({name}, '{DURATION}') THEN nextval('durations{number}') "
@@ -37,7 +55,7 @@ class NumericText:
         self._suspects.add(operand_text(expression))
 
     def suspect_without_probe(self, expression: Expression) -> None:
-        self._numbers.setdefault(operand_text(expression), len(self._numbers))
+        self.number_of(expression)
         self.suspect(expression)
 
     def warnings(self, used: Collection[str]) -> Iterator[str]:

@@ -33,6 +33,10 @@ def translate_query(
     finally:
         for scan in binder.scans:
             program.use_of(scan)
+    return write_query(bound, program, write_condition)
+
+
+def write_query(bound: tree.Query, program: Program, write_condition: WriteCondition = _write_condition) -> Translated:
     return _QueryWriter(program, write_condition).write(bound)
 
 

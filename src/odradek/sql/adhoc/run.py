@@ -19,6 +19,7 @@ Batch: TypeAlias = list[Row]
 SPILL_BYTES_DEFAULT: Final = 8 << 30
 MEMORY_BYTES_DEFAULT: Final = 256 << 20
 # The most rows in a batch. A query notices its cancellation between two batches.
+FAILED_EXPRESSIONS: Final = "Expressions that failed and became NULL"
 BATCH_ROWS: Final = 4096
 # Sizes are estimated from this many members of a collection.
 _SAMPLED: Final = 16
@@ -123,7 +124,7 @@ class Run:
         if isinstance(cause, NumericTextWarning):
             self.warn(message)
         else:
-            self.report("Expressions that failed and became NULL", message)
+            self.report(FAILED_EXPRESSIONS, message)
 
     def warnings(self) -> list[str]:
         counted = [f"{what}: {one.count:,}. First: {one.first}. {one.hint}".rstrip() for what, one in self._problems.items()]

@@ -381,12 +381,3 @@ class Recursion(Result):
 
 
 Query: TypeAlias = Select | SetOperation | Recursion | PreviousRows
-
-
-@dataclass(frozen=True, eq=False)
-class TableRead:
-    """The projection of a lookup or a follower. `fields` has the columns of a stored row by name, in the row's order."""
-
-    fields: Mapping[str, Input]
-    columns: tuple[Column, ...]
-    outputs: Sequence[Scalar]

@@ -10,7 +10,7 @@ from odradek.sql.catalog.catalog import Catalog
 from odradek.sql.catalog.model import PSEUDO_NAMES, WINDOW_COLUMNS
 from odradek.sql.dialect import DIALECT_SETTING, Dialect
 from odradek.sql.errors import LimitExceeded, SqlError
-from odradek.sql.syntax.expressions import ColumnRef, Node
+from odradek.sql.syntax.expressions import ColumnRef, Literal, Node
 from odradek.sql.syntax.parameters import nodes_of
 from odradek.sql.syntax.queries import Query, Select, SelectExpression, SourceRef, Subquery, Union, Window
 
@@ -31,7 +31,8 @@ def map_references(query: Query, change: Callable[[SourceRef], SourceRef | Subqu
                 tables.append(visit(table, with_itself if table.is_recursive else ctes))
                 ctes = with_itself
             return replace(visit(replace(value, ctes=()), ctes), ctes=tuple(tables))
-        if isinstance(value, Node):
+        # A plan recognizes the literals of its query by their identity.
+        if isinstance(value, Node) and not isinstance(value, Literal):
             return replace(value, **{field.name: visit(getattr(value, field.name), ctes) for field in fields(value)})
         return tuple([visit(item, ctes) for item in value]) if type(value) is tuple else value
 

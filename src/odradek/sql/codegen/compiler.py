@@ -14,13 +14,23 @@ from odradek.sql.expressions.checker import check_predicate, check_value
 from odradek.sql.expressions.coercion import coerce_value
 from odradek.sql.expressions.scope import Scope
 from odradek.sql.expressions.standard_casts import assign
+from odradek.sql.expressions.text_order import TextSample
 from odradek.sql.expressions.typed import Constant, Typed, guarded
 from odradek.sql.functions.registry import Functions
 from odradek.sql.syntax.expressions import Expression
 from odradek.sql.syntax.formatting import format_expression
 from odradek.sql.types.sql_types import Row, SqlType, is_standard_only
 
-__all__ = ["ErrorHandler", "EvaluationError", "compile_predicate", "compile_row", "compile_value", "constant_value", "reported"]
+__all__ = [
+    "ErrorHandler",
+    "EvaluationError",
+    "compile_predicate",
+    "compile_row",
+    "compile_value",
+    "constant_value",
+    "reported",
+    "text_samples",
+]
 
 
 def compile_value(expression: Expression, scope: Scope, on_error: ErrorHandler | None = None) -> Callable[[Row], Any]:
@@ -71,6 +81,11 @@ def constant_value(expression: Expression, functions: Functions, target: SqlType
         node = assign(node, target, functions.dialect)
     value = node.value if isinstance(node, Constant) else _compile_value(reported(node, expression), None)(())
     return value if target is None else coerce_value(value, node.type, target)
+
+
+def text_samples(compiled: Callable[[Row], Any]) -> list[TextSample]:
+    """Return all the state that a compiled function keeps between rows."""
+    return [value for value in compiled.__globals__.values() if isinstance(value, TextSample)]
 
 
 def reported(node: Typed, expression: Expression) -> Typed:

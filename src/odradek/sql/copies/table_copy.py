@@ -93,16 +93,20 @@ class TableCopy:
 
     def read(self, source: Source, names: Sequence[str], key_ranges: KeyRanges, access: TopicAccess) -> Iterator[ColumnBatch]:
         """Catch up, and return the rows for a query that was planned with `source`."""
+        return self.checked(source, names, key_ranges, access).select(names, key_ranges)
+
+    def checked(self, source: Source, names: Sequence[str], key_ranges: KeyRanges, access: TopicAccess) -> TableSnapshot:
+        """Like `read`, but the caller selects the rows."""
         source.check_captured(names)
 
-        def select(snapshot: TableSnapshot) -> Iterator[ColumnBatch]:
+        def check(snapshot: TableSnapshot) -> TableSnapshot:
             if not snapshot.layout.serves(source, names):
                 raise IncompleteResult(f"The columns of {source.name} have changed during this query. Run the query again.")
             snapshot.verify(key_ranges, access.run.check)
             snapshot.report(names, snapshot.offsets, access.formats, access.run)
-            return snapshot.select(names, key_ranges)
+            return snapshot
 
-        return self._use(access, select, reports_unreadable=True)
+        return self._use(access, check, reports_unreadable=True)
 
     def snapshot(self, access: TopicAccess) -> TableSnapshot | None:
         """Catch up, and return the rows unless the topic has unreadable records or may have lost deletes."""

@@ -176,25 +176,51 @@ class TableSnapshot:
                 columns = list(map(rows.column, stored_names))
                 yield ChangeBatch(len(rows), columns, timestamps_ms, positions, partitions, tags.take(tag_numbers), has_row, keys)
 
-    def get(self, key: Row, names: Sequence[str]) -> list[Row] | None:
+    def get(self, key: Row, names: Sequence[str], *, may_verify: bool) -> list[Row] | None:
         """Return the row with this key, if any. None means that a file has to be verified first, which is too slow for the event loop."""
         stored_key = self.layout.stored_key(key)
         for block in self._largest_first:
-            if not block.first <= stored_key <= block.last:
+            if block.first <= stored_key <= block.last:
+                if not (may_verify or _was_verified(block)):
+                    return None
+                batch = block.read()
+                keys = SortedKeys(batch.column(0))
+                row = keys.search(stored_key)
+                if keys.at(row) == stored_key and block.is_live(row):
+                    return self._row(batch, row, names)
+        return []
+
+    def find(self, key_ranges: KeyRanges, names: Sequence[str], rows_max: int, *, may_verify: bool) -> list[Row] | None:
+        """Like `get`, for the rows in these ranges in key order. None also means more than `rows_max` changes there."""
+        found: list[tuple[bytes, pa.RecordBatch, int]] = []
+        for block in self.blocks:
+            ranges = _overlapping(key_ranges, block)
+            if not ranges:
                 continue
-            if isinstance(block.content, BlockFile) and not block.content.was_verified:
+            if not (may_verify or _was_verified(block)):
                 return None
             batch = block.read()
             keys = SortedKeys(batch.column(0))
-            row = keys.search(stored_key)
-            if keys.at(row) == stored_key and block.is_live(row):
-                has_row = batch.column(HAS_ROW)[row].as_py()
-                return [tuple([self.layout.value(batch, row, name) for name in names])] if has_row else []
-        return []
+            for start, end in ranges:
+                rows = range(keys.search(start), keys.search(end))
+                if len(found) + len(rows) > rows_max:
+                    return None
+                found += [(keys.at(row), batch, row) for row in rows if block.is_live(row)]
+        found.sort(key=itemgetter(0))
+        return [values for _, batch, row in found for values in self._row(batch, row, names)]
+
+    def _row(self, batch: pa.RecordBatch, row: int, names: Sequence[str]) -> list[Row]:
+        if not batch.column(HAS_ROW)[row].as_py():
+            return []
+        return [tuple([self.layout.value(batch, row, name) for name in names])]
 
     @cached_property
     def _largest_first(self) -> list[Block]:
         return sorted(self.blocks, key=attrgetter("level", "live_count"), reverse=True)
+
+
+def _was_verified(block: Block) -> bool:
+    return not isinstance(block.content, BlockFile) or block.content.was_verified
 
 
 def _overlapping(key_ranges: KeyRanges, block: Block) -> KeyRanges:

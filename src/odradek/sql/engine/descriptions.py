@@ -18,6 +18,7 @@ from odradek.sql.ddl.view_query import ViewQueryPlan
 from odradek.sql.errors import SqlError, nearest
 from odradek.sql.json_values import field_json, type_json
 from odradek.sql.reads.client_queries import ClientQueries
+from odradek.sql.reads.plans import Route
 from odradek.sql.running.freshness import view_staleness_s
 from odradek.sql.running.peers import Peers
 from odradek.sql.running.persistent import PersistentQueries
@@ -160,10 +161,18 @@ class Descriptions:
             return await self._persistent(deployment)
         if isinstance(inner, QueryStatement) and inner.query.emit is None:
             columns = await self._clients.columns(inner.query, settings, reads)
-            text = await self._clients.explain(inner.query, settings, reads, analyze=statement.analyze)
-            return _description("", inner.text, None) | {"fields": list(map(field_json, columns)), "executionPlan": text}
+            route, text = await self._clients.explain(inner.query, settings, reads, analyze=statement.analyze)
+            return _description("", inner.text, None) | {
+                "fields": list(map(field_json, columns)),
+                "executionPlan": f"Route: {route}\n{text}",
+            }
         if isinstance(inner, QueryStatement):
-            return _description("", inner.text, (await self._clients.push_query(inner.query, settings, reads, is_bounded=False)).plan)
+            route, plan = await self._clients.explain_push(inner.query, settings, reads)
+            description = _description("", inner.text, plan)
+            # Clients compare the text of ksqlDB's own plans.
+            if route is Route.FOLLOW:
+                description["executionPlan"] = f"Route: {route}\n{description['executionPlan']}"
+            return description
         if isinstance(inner, CreateAsSelect | CreateView | InsertSelect):
             text = inner.text or format_statement(inner)
             if query := (await self._permissions.thread.run(plan_command, inner, text, self._catalog, environment, 0)).start:

@@ -8,6 +8,7 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import nullcontext, suppress
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import final
 
 from odradek.client import BufferFull, Delivery
@@ -26,7 +27,6 @@ from odradek.sql.engine.transaction import Transaction
 from odradek.sql.errors import SqlError
 from odradek.sql.planner.environment import TopicInfo
 from odradek.sql.planner.insert_values import InsertRecord, insert_records, writable_source
-from odradek.sql.reads.bound_lookups import BoundLookup
 from odradek.sql.reads.client_queries import ClientQueries
 from odradek.sql.reads.following import with_weight
 from odradek.sql.results import Answer, Rows
@@ -139,7 +139,7 @@ class EngineSession:
         self._parts = parts
         self._services = parts.services
         self.permissions = Permissions(parts.services, caller)
-        self.lookups = parts.clients.lookups
+        self.reads = parts.clients
 
     @property
     def catalog(self) -> Catalog:
@@ -196,11 +196,6 @@ class EngineSession:
         if isinstance(result, Rows):
             await result.close()
         return result.columns
-
-    def bind_lookup(self, statement: s.Statement) -> BoundLookup | None:
-        if not isinstance(statement, s.QueryStatement):
-            return None
-        return self._parts.clients.bind_lookup(statement.query, self.settings)
 
     async def execute(self, statement: s.Statement) -> Rows | Answer:
         """A statement whose tree was changed after parsing must have an empty `text`."""
@@ -268,15 +263,20 @@ class EngineSession:
         return answer_of(_tag(statement, text), entity)
 
     async def _select(self, statement: s.QueryStatement, settings: SqlSettings) -> Rows:
-        rows = self._parts.clients.lookup_in_copy(statement.query, settings, self.permissions)
-        if rows is None:
-            rows = await self._select_when_ready(statement, settings)
+        rows = await self._parts.clients.select(
+            self._query(statement),
+            settings,
+            self.permissions,
+            await_sources=partial(self._await_sources, statement, settings),
+            on_progress=self.on_progress,
+            now_us=self.now_us(),
+        )
         rows.dialect = settings.dialect
         if settings[TIME_ZONE] != settings.dialect.zone_name:
             rows.warnings.append(f"{TIME_ZONE.name} has no effect, because ksqlDB's dialect uses UTC. Set {DIALECT.name} to standard.")
         return rows
 
-    async def _select_when_ready(self, statement: s.QueryStatement, settings: SqlSettings) -> Rows:
+    async def _await_sources(self, statement: s.QueryStatement, settings: SqlSettings) -> None:
         allows_incomplete: bool = settings[ALLOW_INCOMPLETE]
         if settings[OWN_WRITES]:
             async with self.interruptible():
@@ -290,7 +290,6 @@ class EngineSession:
                 await self._refresh(s.RefreshView(name))
             if backfilling:
                 await self._parts.clients.databases.prepare(statement.query, self.permissions, settings)
-        return await self._parts.clients.select(self._query(statement), settings, self.permissions, self.on_progress, self.now_us())
 
     def _query(self, statement: s.QueryStatement) -> Query:
         return (

@@ -83,6 +83,11 @@ class TextSample:
         self._warning, self._constants, self._report = ordering.warning, ordering.constants, report
         self._seen: list[tuple[str, float]] = []
 
+    def reset(self) -> None:
+        """Start the sample of another query."""
+        self.is_open = True
+        self._seen = []
+
     def add(self, value: str | list[str | None]) -> None:
         texts = [one for one in ([value] if isinstance(value, str) else value[:SAMPLE_SIZE]) if one and one not in MISSING]
         if texts and not self._seen:

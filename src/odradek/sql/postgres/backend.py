@@ -57,14 +57,13 @@ from odradek.sql.postgres.settings import REPORTED, STANDARD_DATABASE, Settings
 from odradek.sql.postgres.tables import PlainTables
 from odradek.sql.postgres.temporary_views import TemporaryViews
 from odradek.sql.postgres.transactions import Transactions
-from odradek.sql.reads.bound_lookups import BoundLookup
 from odradek.sql.results import Answer, Rows
 from odradek.sql.server.writer import Interruptible
 from odradek.sql.syntax import statements
 from odradek.sql.syntax.expressions import Expression, FunctionCall, Literal
 from odradek.sql.syntax.parameters import StatementT, bind, nodes_of, with_fixed_calls, with_fixed_clock
 from odradek.sql.syntax.parser import StatementText, split_statements
-from odradek.sql.syntax.queries import SourceRef
+from odradek.sql.syntax.queries import Query, SourceRef
 from odradek.sql.syntax.tokens import scan
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import BIGINT, INTEGER, STRING, TIMESTAMP_TZ, SqlType
@@ -104,7 +103,6 @@ class Backend:
         self.portals: dict[str, Portal] = {}
         # The text of the unnamed statement if a reused plan has answered its Parse message, and a statement of the same shape.
         self.skipped_parse: tuple[str, Prepared] | None = None
-        self.notice_count = 0
         self._session = session
         self._identity = identity
         self._send = send
@@ -156,15 +154,22 @@ class Backend:
 
     def binding_context(self) -> object:
         """Everything that binding a statement without variables depends on, other than the user's ACLs."""
-        state = self._session.lookups.state
+        state = self._session.reads.state
         # Equal ids spare the comparison of two catalogs, and the state keeps its id from being used again.
         return id(state), state, self._session.settings, self.settings.without_modes, tuple(self._temporary.views)
 
-    def bind_lookup(self, text: str) -> BoundLookup | None:
+    def repeatable_query(self, text: str, values: Sequence[Expression], oids: Sequence[int]) -> Query | None:
+        """Return the query of a short text, unless it needs a notice, or depends on the session beyond `binding_context`."""
         command = self._short_command(text)
-        if not isinstance(command, EngineCommand) or commands.count_parameters(text):
+        if not isinstance(command, EngineCommand):
             return None
-        return self._session.bind_lookup(self._parse(command, None))
+        written, statement = self._parse(command, None), self._parse(command, values, oids)
+        if not isinstance(statement, statements.QueryStatement) or _call_count(statement) < _call_count(written):
+            return None
+        if not self.settings.dialect.is_standard and difference_notices(statement, self._session.catalog.sources, text):
+            return None
+        # The literals of a temporary view have positions in another text.
+        return None if any(name.upper() in text.upper() for name in self._temporary.views) else statement.query
 
     # Prepared statements and portals
 
@@ -384,9 +389,11 @@ class Backend:
         self.notify(text, is_warning=True)
 
     def notify(self, text: str, *, is_warning: bool) -> None:
-        self.notice_count += 1
-        if self.settings.get("client_min_messages") not in (("error",) if is_warning else ("error", "warning")):
+        if self.shows_notices(are_warnings=is_warning):
             self._send(messages.notice(text, is_warning=is_warning))
+
+    def shows_notices(self, *, are_warnings: bool) -> bool:
+        return self.settings.get("client_min_messages") not in (("error",) if are_warnings else ("error", "warning"))
 
     async def _result(self, command: commands.Command | None, portal: Portal) -> Rows | Answer:
         if isinstance(command, EngineCommand | CatalogQuery):
@@ -616,6 +623,10 @@ def _with_statement_time(statement: StatementT, piece: StatementText) -> Stateme
     positions = {token.position for token in scan(piece.text, piece.line, piece.column) if token.key == "STATEMENT_TIMESTAMP"}
     now = (time.time_ns() // 1000, TIMESTAMP_TZ)
     return with_fixed_calls(statement, lambda call: now if call.name == "NOW" and call.position in positions else None)
+
+
+def _call_count(statement: statements.Statement) -> int:
+    return sum(isinstance(node, FunctionCall) for node in nodes_of(statement))
 
 
 def _size(prepared: Prepared) -> int:

@@ -1,7 +1,7 @@
 """Splits a client's request into its values and its *shape*, which is everything else.
 
 A request is one Query message, or the messages that run one statement in the unnamed portal, up to Sync. Its values are the parameters,
-and then the integers and strings that follow `=` in the text. This split is only lexical. `reused_plans` lets the parser confirm it.
+and then the integers and strings in the text. This split is only lexical. `request_values` lets the parser confirm it.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from odradek.sql.postgres.messages import INT32
 # The event loop can afford to parse this much text.
 REQUEST_BYTES_MAX: Final = 2_000
 # A backslash or a dollar sign can start an escape or a variable.
-LITERAL: Final = re.compile(rb"= *+(-?[0-9]{1,18}+(?![\w.@])|'(?:[^'\\$\0]|'')*+')")
+LITERAL: Final = re.compile(rb"(?=[-0-9'])(?<![\w.$@])(-?[0-9]{1,18}+(?![\w.@])|'(?:[^'\\$\0]|'')*+')")
 _QUERY: Final = ord("Q")
 _PARSE: Final = ord("P")
 _BIND: Final = ord("B")

@@ -1,18 +1,20 @@
-"""Answers the repeated lookups of one connection from their bound plans, in the socket's callback.
+"""Answers the repeated small reads of one connection in the socket's callback, without parsing them.
 
-A request of a new shape runs in the ordinary way. If it succeeds without a notice, its statement is bound with parameters in place of its
-values. Later requests of that shape get the response that the ordinary way would give, or are declined before they have any effect.
+A request of a new shape runs in the ordinary way. If it succeeds, the connection remembers the engine's plan for it, and which literals of
+that plan the request's values are. Later requests of that shape get the response that the ordinary way would give, or are declined before
+they have any effect.
 
-Only an ordinary request can change the session, so the plans are checked against the session at the end of each one. The engine checks
-the catalog and the ACLs on every run.
+Only an ordinary request can change the session, so the plans are checked against the session at the end of each one. The catalog, the
+ACLs and the health of the sources are checked on every run.
 """
 
 from __future__ import annotations
 
 import re
+import time
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, replace
-from itertools import count
+from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import Final, final
 
 from odradek.sql.errors import SqlError
@@ -21,16 +23,25 @@ from odradek.sql.postgres.backend import Backend
 from odradek.sql.postgres.commands import EngineCommand
 from odradek.sql.postgres.messages import Body, PostgresError, message
 from odradek.sql.postgres.portal import Portal, Prepared, each_format, row_description, values_encoder
-from odradek.sql.postgres.request_shapes import LITERAL, REQUEST_BYTES_MAX, Request, split_request
-from odradek.sql.postgres.slot_values import Reader, literal_reader, parameter_reader
-from odradek.sql.reads.bound_lookups import BoundLookup, Slot
+from odradek.sql.postgres.request_shapes import REQUEST_BYTES_MAX, Request, split_request
+from odradek.sql.postgres.request_values import RequestValue, ValueMap, literal_places, parameter_places
+from odradek.sql.postgres.slot_values import literal_reader, parameter_reader
+from odradek.sql.reads.arguments import Arguments
+from odradek.sql.reads.plans import ReadPlan
 from odradek.sql.results import Rows
+from odradek.sql.server.settings import TIME_ZONE
+from odradek.sql.syntax.expressions import Expression
+from odradek.sql.syntax.parameters import with_fixed_clock
 from odradek.sql.syntax.tokens import StatementText
 from odradek.sql.types.sql_types import Row
 
-# The shapes that a connection remembers, including those that are not lookups.
-PLANS_MAX: Final = 128
-_SELECT: Final = re.compile(rb"(?:\s|/\*.*?\*/|--.*+)*+select\b", re.IGNORECASE)
+# The shapes that a connection remembers, including those that are not small reads.
+SHAPES_MAX: Final = 128
+# The plans of one shape, which differ in a value such as that of LIMIT.
+VARIANTS_MAX: Final = 8
+# A shape that keeps needing new plans is no longer worth binding twice.
+_MISSES_MAX: Final = 32
+_SELECT: Final = re.compile(rb"(?:\s|/\*.*?\*/|--.*+)*+(?:select|with)\b", re.IGNORECASE)
 # What follows Bind: Describe of the portal or not, Execute with its row limit, Flush or not, and Sync.
 _ENDING: Final = re.compile(rb"(?P<describe>D\0\0\0\x06P\0)?E\0\0\0\x09\0(?P<limit>....)(?:H\0\0\0\x04)?S\0\0\0\x04", re.DOTALL)
 _SUSPENDED: Final = message(b"s")
@@ -53,58 +64,81 @@ class _Exchange:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Plan:
-    lookup: BoundLookup
+    read: ReadPlan
+    arguments: Arguments
+    values: ValueMap
     exchange: _Exchange
-    # The literals of a statement that was prepared earlier. They follow the request's values.
-    constants: list[bytes]
-    # For each slot, the position of its value and its reader.
-    readers: Sequence[tuple[int, Reader]]
     head: bytes
     encode: Callable[[Row], list[bytes | None]]
     # The unnamed portal after the request.
     finished: Portal
 
 
+@dataclass(slots=True)
+class _Shape:
+    """A shape without plans is not that of a small read. `misses` counts the plans since one of them last fitted."""
+
+    plans: list[_Plan] = field(default_factory=list)
+    misses: int = 0
+
+
 @final
 class ReusedPlans:
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
-        self._lookups = backend.session.lookups
+        self._reads = backend.session.reads
         self._permissions = backend.session.permissions
-        self._plans: dict[tuple[bytes, ...], _Plan | None] = {}
+        self._shapes: dict[tuple[bytes, ...], _Shape] = {}
+        # What the plans were made for.
         self._context: object = None
+        self._state = self._reads.state
+        self._settings = backend.session.settings
         self._is_enabled = False
         self._ready = b""
-        # The request that is running in the ordinary way, if it has a new shape.
+        # The request that is running in the ordinary way, if it has no plan yet.
         self._new_request: Request | None = None
-        self._notice_count = 0
 
     def answer(self, data: bytes) -> bytes | None:
         """Return the whole response, or None to decline. The connection must be idle, and have no other input."""
-        request = split_request(data) if self._is_enabled else None
+        request = split_request(data) if self._is_enabled and self._state is self._reads.state else None
         if request is None:
             return None
-        plan = self._plans.get(request.shape)
-        if plan is None:
-            self._new_request = None if request.shape in self._plans else request
+        shape = self._shapes.get(request.shape)
+        for plan in () if shape is None else shape.plans:
+            if request.text is None and not self._is_same_statement(plan.exchange):
+                continue
+            literals = plan.values.literals(request.values, self._now_us() if plan.values.clock_indexes else 0)
+            arguments = None if literals is None else plan.arguments.values(literals)
+            if shape is not None and literals is not None and arguments is not None:
+                shape.misses = 0
+                return self._response(request, plan, literals, arguments)
+        if shape is None or (shape.plans and shape.misses < _MISSES_MAX):
+            self._new_request = request
+        return None
+
+    def _is_same_statement(self, exchange: _Exchange) -> bool:
+        prepared = self._backend.statements.get(exchange.statement_name)
+        return prepared is not None and prepared is exchange.prepared and prepared.oids == exchange.oids
+
+    def _now_us(self) -> int:
+        transactions = self._backend.transactions
+        return transactions.start_us() if transactions.is_in_block else time.time_ns() // 1000
+
+    def _response(self, request: Request, plan: _Plan, literals: Row, arguments: Row) -> bytes | None:
+        result = self._reads.answer(plan.read, literals, arguments, self._settings, self._permissions)
+        count_max = plan.exchange.count_max
+        if result is None or len(result.rows) > count_max > 0:
             return None
-        exchange = plan.exchange
-        if request.text is None:
-            prepared = self._backend.statements.get(exchange.statement_name)
-            if prepared is None or prepared is not exchange.prepared or prepared.oids != exchange.oids:
-                self._new_request = request
-                return None
-        values = request.values + plan.constants
+        parts = [plan.head]
+        if result.warnings and self._backend.shows_notices(are_warnings=True):
+            parts += [messages.notice(warning, is_warning=True) for warning in result.warnings]
         try:
-            rows = self._lookups.run(plan.lookup, [read(values[position]) for position, read in plan.readers], self._permissions)
-            if rows is None or len(rows) > exchange.count_max > 0:
-                return None
-            encoded = [messages.data_row(plan.encode(row)) for row in rows]
-        except (ValueError, PostgresError):
+            parts += [messages.data_row(plan.encode(row)) for row in result.rows]
+        except PostgresError:
             return None
         self._replace_unnamed(request, plan)
-        end = _SUSPENDED if len(rows) == exchange.count_max > 0 else message(b"C", b"SELECT %d\0" % len(rows))
-        return b"".join([plan.head, *encoded, end, self._ready])
+        end = _SUSPENDED if len(result.rows) == count_max > 0 else message(b"C", b"SELECT %d\0" % len(result.rows))
+        return b"".join([*parts, end, self._ready])
 
     def _replace_unnamed(self, request: Request, plan: _Plan) -> None:
         backend = self._backend
@@ -124,57 +158,73 @@ class ReusedPlans:
         request, self._new_request = self._new_request, None
         context = backend.binding_context()
         if context != self._context:
-            self._context, self._plans, request = context, {}, None
+            self._context, self._shapes, request = context, {}, None
+            self._state, self._settings = self._reads.state, backend.session.settings
         unnamed = backend.portals.get("")
         has_open_portal = unnamed is not None and unnamed.holds_resources
         self._is_enabled = backend.transactions.allows_plain_reads and not has_open_portal
         self._ready = message(b"Z", backend.transactions.status)
-        if request is not None and self._is_enabled and backend.notice_count == self._notice_count:
+        if request is not None and self._is_enabled:
             self._learn(request)
-        self._notice_count = backend.notice_count
 
     def _learn(self, request: Request) -> None:
-        self._plans.pop(request.shape, None)
+        shape = self._shapes.pop(request.shape, None) or _Shape()
         try:
             plan = self._new_plan(request)
-        except (SqlError, PostgresError):
+        except (SqlError, PostgresError, ValueError):
             plan = None
-        if len(self._plans) >= PLANS_MAX:
-            # Other statements must not displace the lookups.
-            others = (shape for shape, known in self._plans.items() if known is None)
-            del self._plans[next(others, next(iter(self._plans)))]
-        self._plans[request.shape] = plan
+        if plan is not None:
+            shape.plans = [plan, *shape.plans][:VARIANTS_MAX]
+        shape.misses += 1
+        if len(self._shapes) >= SHAPES_MAX:
+            # Other statements must not displace the small reads.
+            others = (key for key, known in self._shapes.items() if not known.plans)
+            del self._shapes[next(others, next(iter(self._shapes)))]
+        self._shapes[request.shape] = shape
 
     def _new_plan(self, request: Request) -> _Plan | None:
-        exchange = self._exchange_of(request)
-        if exchange is None:
+        exchange, dialect = self._exchange_of(request), self._backend.settings.dialect
+        if exchange is None or self._settings[TIME_ZONE] != dialect.zone_name:
             return None
         text = request.text if exchange.prepared is None else exchange.prepared.text.encode()
         if text is None or request.text not in (None, text) or len(text) > REQUEST_BYTES_MAX or b"${" in text or not _SELECT.match(text):
             return None
-        literals = LITERAL.findall(text)
-        value_count = len(exchange.oids) + len(literals)
-        numbers = count(len(exchange.oids) + 1)
-        template = LITERAL.sub(lambda _: b"= $%d " % next(numbers), text).decode()
-        lookup = self._backend.bind_lookup(template) if value_count else None
-        # A value without a slot is somewhere else in the statement, or even inside a comment or a string.
-        if lookup is None or sorted(slot.number for slot in lookup.slots) != list(range(1, value_count + 1)):
+        parameters, values = self._parameters(request, exchange)
+        for data, place in literal_places(text) if request.text is not None else ():
+            values.append(RequestValue(data, [place], literal_reader(data, is_standard=dialect.is_standard)))
+        query, now_us = self._backend.repeatable_query(text.decode(), parameters, exchange.oids), self._now_us()
+        if query is None or len(values) != len(request.values):
             return None
-        readers = [(slot.number - 1, reader) for slot in lookup.slots if (reader := _reader(slot, exchange))]
-        if len(readers) < value_count:
+        query = with_fixed_clock(query, now_us) if dialect.is_standard else query
+        planned = self._reads.reusable_plan(query, self._settings, self._permissions)
+        if planned is None or planned.plan.rows is None:
             return None
-        dialect, formats = self._backend.settings.dialect, exchange.result_formats
-        description = row_description(lookup.columns, dialect, formats) if exchange.describes else b""
-        statement = Prepared(template, EngineCommand(StatementText(template), frozenset()))
+        value_map = ValueMap(values, query, planned, now_us)
+        if not planned.plan.variables.issuperset(value_map.clock_indexes):
+            return None
+        columns, formats = planned.plan.columns or (), exchange.result_formats
+        statement = Prepared(text.decode(), EngineCommand(StatementText(text.decode()), frozenset()))
         return _Plan(
-            lookup=lookup,
+            read=planned.plan,
+            arguments=planned.plan.rows.arguments,
+            values=value_map,
             exchange=exchange,
-            constants=literals if request.text is None else [],
-            readers=readers,
-            head=exchange.acknowledgements + description,
-            encode=values_encoder(lookup.columns, dialect, formats),
-            finished=Portal(statement, formats=formats, is_started=True, rows=Rows.of(lookup.columns, [])),
+            head=exchange.acknowledgements + (row_description(columns, dialect, formats) if exchange.describes else b""),
+            encode=values_encoder(columns, dialect, formats),
+            finished=Portal(statement, formats=formats, is_started=True, rows=Rows.of(columns, [])),
         )
+
+    def _parameters(self, request: Request, exchange: _Exchange) -> tuple[list[Expression], list[RequestValue]]:
+        prepared, is_standard = exchange.prepared, self._backend.settings.dialect.is_standard
+        if prepared is None:
+            return [], []
+        places, expressions, values = parameter_places(prepared.text), [], []
+        for number, (data, oid, is_binary) in enumerate(zip(request.values, exchange.oids, exchange.are_binary, strict=False), 1):
+            decode = partial(self._backend.parameter, prepared, number, is_binary=is_binary)
+            expressions.append(decode(data))
+            read = parameter_reader(decode, data, oid, is_binary=is_binary, is_standard=is_standard)
+            values.append(RequestValue(data, places.get(number, ()), read))
+        return expressions, values
 
     def _exchange_of(self, request: Request) -> _Exchange | None:
         if request.bind is None:
@@ -197,11 +247,3 @@ class ReusedPlans:
             describes=ending["describe"] is not None,
             count_max=int.from_bytes(ending["limit"], signed=True),
         )
-
-
-def _reader(slot: Slot, exchange: _Exchange) -> Reader | None:
-    position = slot.number - 1
-    if exchange.prepared is None or position >= len(exchange.oids):
-        return literal_reader(slot)
-    is_typed = slot.number not in exchange.prepared.inferred
-    return parameter_reader(slot, exchange.oids[position], is_binary=exchange.are_binary[position], is_typed=is_typed)

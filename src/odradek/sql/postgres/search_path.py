@@ -33,7 +33,7 @@ _AFTER_TARGETS: Final = ("(", "AS", "SELECT", "VALUES", "WITH", "FROM", "SOURCE"
 
 def source_named(session: EngineSession, name: str) -> DatabaseSource | None:
     """Find a source of which the user may see at least one table."""
-    databases = session.lookups.state.catalog.databases
+    databases = session.reads.state.catalog.databases
     source = databases.get(name) or databases.get(name.upper())
     if source is None or source.name in session.catalog.databases:
         return source
@@ -69,7 +69,7 @@ class SearchPath:
     def _source_tables(self) -> dict[str, set[str]]:
         """The tables of each schema. Those that cannot be read count too, so that their names never mean another table."""
         found: dict[str, set[str]] = {}
-        for name, source in self._session.lookups.state.catalog.databases.items():
+        for name, source in self._session.reads.state.catalog.databases.items():
             if source_named(self._session, name) is None:
                 continue
             found.setdefault(unfolded(name), set())

@@ -1,90 +1,81 @@
-"""Converts a literal or a parameter of a request to the value of a bound lookup's column.
+"""Converts a literal or a parameter of a request to the value of a plan's literal.
 
-A reader accepts only the plain forms, for which the binder would choose exactly that value. It raises ValueError for any other.
+A reader gives exactly the value that the parser or `Backend.parameter` would. It raises ValueError if they would give another type than
+in the request that was bound, or if the value is unusual.
 """
 
 from __future__ import annotations
 
-import datetime
-import re
 from collections.abc import Callable
 from functools import partial
 from typing import Any, Final, TypeAlias
-from uuid import UUID
 
-from odradek.changes.source_types import parse_source_type
-from odradek.sql.postgres.result_values import EPOCH, EPOCH_DAYS, SCALAR_TYPES
-from odradek.sql.reads.bound_lookups import Slot
-from odradek.sql.types.sql_types import BIGINT, DATE, INTEGER, STRING, SqlType
+from odradek.sql.syntax.expressions import Cast, Expression, Literal
+from odradek.sql.types.sql_types import BIGINT, INTEGER, STRING
 
 Reader: TypeAlias = Callable[[bytes], Any]
 
 # The sizes of int2, int4 and int8.
 _INTEGER_BYTES_BY_OID: Final = {21: 2, 23: 4, 20: 8}
-_INTEGER_BYTES: Final[dict[SqlType | None, int]] = {INTEGER: 4, BIGINT: 8, None: 8}
 _TEXT_OIDS: Final = (25, 1043)
-_UUID_OID: Final = 2950
-_ISO_DATE: Final = re.compile(rb"[0-9]{4}-[0-9]{2}-[0-9]{2}")
-_DAYS: Final = range((datetime.datetime.min - EPOCH).days, (datetime.datetime.max - EPOCH).days)
+_INTEGER_LIMIT: Final = 1 << 31
 
 
-def literal_reader(slot: Slot) -> Reader | None:
-    read = _text_reader(slot)
-    if read is None or slot.column.type in _INTEGER_BYTES:
-        return read
-    return lambda literal: read(_unquoted(literal))
+def literal_of(value: Expression) -> Literal | None:
+    """A parameter that the client has typed can have a cast."""
+    inner = value.operand if isinstance(value, Cast) else value
+    return inner if isinstance(inner, Literal) else None
 
 
-def parameter_reader(slot: Slot, oid: int, *, is_binary: bool, is_typed: bool) -> Reader | None:
-    read_text, sql_type = _text_reader(slot), slot.column.type
-    if read_text is None:
-        return None
-    if sql_type in _INTEGER_BYTES and oid in _INTEGER_BYTES_BY_OID:
+def literal_reader(first: bytes, *, is_standard: bool) -> Reader:
+    """A minus sign binds less tightly than a cast, so it is a part of the statement's form."""
+    if first.startswith(b"'"):
+        return partial(_quoted, _text if is_standard else _ksqldb_text)
+    lowest, highest = (0, _INTEGER_LIMIT - 1) if abs(int(first)) < _INTEGER_LIMIT else (_INTEGER_LIMIT + 1, (1 << 63) - 1)
+    return partial(_text_integer, -highest, -max(lowest, 1)) if first.startswith(b"-") else partial(_text_integer, lowest, highest)
+
+
+def parameter_reader(decode: Callable[[bytes], Expression], first: bytes, oid: int, *, is_binary: bool, is_standard: bool) -> Reader:
+    """`decode` is the general way, which the usual types skip."""
+    given = decode(first)
+    literal = literal_of(given)
+    if literal is not None and literal.type == STRING and (oid in _TEXT_OIDS or (given is literal and is_standard and not is_binary)):
+        return _text if is_standard else _ksqldb_text
+    if literal is given and literal.type in (INTEGER, BIGINT) and oid in _INTEGER_BYTES_BY_OID:
         size_bytes = _INTEGER_BYTES_BY_OID[oid]
-        bound = _integer_bound(slot, size_bytes)
-        return partial(_binary_integer, size_bytes, bound) if is_binary else partial(_text_integer, bound)
-    if sql_type == STRING and oid == _UUID_OID:
-        return _binary_uuid if is_binary else _text_uuid
-    if sql_type == DATE and oid == SCALAR_TYPES["DATE"].oid:
-        return _binary_date if is_binary else read_text
-    if oid in _TEXT_OIDS and (sql_type == STRING or not (is_typed or is_binary)):
-        return read_text
-    return None
+        # In ksqlDB's dialect, the value decides the type.
+        if is_standard or literal.type == INTEGER:
+            highest = (1 << (8 * min(size_bytes, 4 if literal.type == INTEGER else 8) - 1)) - 1
+            return partial(_binary_integer, size_bytes, highest) if is_binary else partial(_text_integer, -highest, highest)
+
+    def read(data: bytes) -> Any:
+        value = decode(data)
+        found = literal_of(value)
+        if found is None or literal is None or type(value) is not type(given) or found.type != literal.type:
+            raise ValueError(data)
+        if isinstance(found.value, str) and not is_standard:
+            _ksqldb_text(found.value.encode())
+        return found.value
+
+    return read
 
 
-def _text_reader(slot: Slot) -> Reader | None:
-    column = slot.column
-    source_type = None if column.source_type is None else parse_source_type(column.source_type).name
-    if column.type in _INTEGER_BYTES and slot.cast in _INTEGER_BYTES and source_type is None:
-        return partial(_text_integer, _integer_bound(slot))
-    if slot.cast not in (None, column.type):
-        return None
-    if column.type == STRING and source_type in (None, "text", "uuid"):
-        return _text_uuid if source_type == "uuid" else _text
-    return _text_date if column.type == DATE and source_type is None else None
-
-
-def _integer_bound(slot: Slot, parameter_bytes: int = 8) -> int:
-    size_bytes = min(parameter_bytes, _INTEGER_BYTES[slot.column.type], _INTEGER_BYTES[slot.cast])
-    return 1 << (8 * size_bytes - 1)
-
-
-def _unquoted(literal: bytes) -> bytes:
+def _quoted(read: Reader, literal: bytes) -> Any:
     if not literal.startswith(b"'"):
         raise ValueError(literal)
-    return literal[1:-1].replace(b"''", b"'")
+    return read(literal[1:-1].replace(b"''", b"'"))
 
 
-def _text_integer(bound: int, data: bytes) -> int:
+def _text_integer(lowest: int, highest: int, data: bytes) -> int:
     value = int(data)
-    if abs(value) >= bound or b"%d" % value != data:
+    if not lowest <= value <= highest or b"%d" % value != data:
         raise ValueError(data)
     return value
 
 
-def _binary_integer(size_bytes: int, bound: int, data: bytes) -> int:
+def _binary_integer(size_bytes: int, highest: int, data: bytes) -> int:
     value = int.from_bytes(data, signed=True)
-    if abs(value) >= bound or len(data) != size_bytes:
+    if abs(value) > highest or len(data) != size_bytes:
         raise ValueError(data)
     return value
 
@@ -95,25 +86,8 @@ def _text(data: bytes) -> str:
     return data.decode()
 
 
-def _text_uuid(data: bytes) -> str:
-    text = data.decode()
-    if str(UUID(text)) != text:
+def _ksqldb_text(data: bytes) -> str:
+    """Text with a time can need a notice about the differences from PostgreSQL."""
+    if b":" in data and data[:1].isdigit():
         raise ValueError(data)
-    return text
-
-
-def _binary_uuid(data: bytes) -> str:
-    return str(UUID(bytes=data))
-
-
-def _text_date(data: bytes) -> int:
-    if not _ISO_DATE.fullmatch(data):
-        raise ValueError(data)
-    return (datetime.datetime.fromisoformat(data.decode()) - EPOCH).days
-
-
-def _binary_date(data: bytes) -> int:
-    days = int.from_bytes(data, signed=True) + EPOCH_DAYS
-    if len(data) != 4 or days not in _DAYS:
-        raise ValueError(data)
-    return days
+    return _text(data)

@@ -1,48 +1,54 @@
-"""Chooses how to answer a SELECT or PRINT, and authorizes each topic that it reads."""
+"""The one entry point of a client's SELECT or PRINT. It authorizes each topic, checks the sources, and runs the plan's route."""
 
 from __future__ import annotations
 
 import random
-from collections.abc import Callable
+import time
+from collections import Counter
+from collections.abc import Awaitable, Callable
 from contextlib import nullcontext, suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import lru_cache, partial
 from typing import Final, final
 
+from odradek.security.acl import AclOperation
 from odradek.sql.adhoc.conditions import Bounds
-from odradek.sql.adhoc.plans import PlanCache
-from odradek.sql.analysis.null_rule import null_rule_warnings
 from odradek.sql.binder.names import matching
 from odradek.sql.catalog.catalog import Catalog
 from odradek.sql.catalog.model import Source
 from odradek.sql.catalog.plan import QueryPlan
-from odradek.sql.copies.table_layout import key_layout
 from odradek.sql.ddl.view_commands import suggesting_view
 from odradek.sql.dialect import Dialect
 from odradek.sql.errors import SqlError
 from odradek.sql.faults import Finding
+from odradek.sql.functions.registry import Functions
 from odradek.sql.planner.environment import Facts
 from odradek.sql.planner.preloading import awaited_tables
 from odradek.sql.planner.queries import plan_push
-from odradek.sql.reads.bound_lookups import BoundLookup, BoundLookups
+from odradek.sql.reads.clearances import Clearances
 from odradek.sql.reads.database_reads import DatabaseReads
 from odradek.sql.reads.declared_source import StateScan
 from odradek.sql.reads.following import Follower
 from odradek.sql.reads.fresh_reads import FreshReads
 from odradek.sql.reads.index_reads import choose_index, index_layouts
+from odradek.sql.reads.ksqldb_statements import ksqldb_source
+from odradek.sql.reads.planning import Planner
+from odradek.sql.reads.plans import PlanCache, Planned, ReadPlan, Route
 from odradek.sql.reads.printing import print_topic
-from odradek.sql.reads.pull import TablePulls, is_simple, pull_source
 from odradek.sql.reads.push import PushQuery
 from odradek.sql.reads.query_warnings import QueryWarnings
 from odradek.sql.reads.read_check import ReadCheck
+from odradek.sql.reads.row_plans import Result
+from odradek.sql.reads.row_runs import NotSmall
 from odradek.sql.reads.running import QueryContext, explain_query, run_query
+from odradek.sql.reads.small_reads import SmallReads, run_at_hand
 from odradek.sql.reads.tables import Tables
 from odradek.sql.reads.view_snapshots import ViewSnapshots
 from odradek.sql.results import Rows
 from odradek.sql.running.persistent import PersistentQueries
 from odradek.sql.server.errors import TooManyQueries
 from odradek.sql.server.open_queries import OpenQueries
-from odradek.sql.server.permissions import Permissions, Reads
+from odradek.sql.server.permissions import Permissions, Reads, check_login
 from odradek.sql.server.services import Services
 from odradek.sql.server.settings import (
     ADHOC_BYTES,
@@ -59,19 +65,35 @@ from odradek.sql.server.settings import (
     STREAM_PULLS,
     SqlSettings,
 )
-from odradek.sql.server.visibility import sees_source
+from odradek.sql.server.state import State
+from odradek.sql.server.visibility import allows
 from odradek.sql.sources.source_catalogs import SourceCatalogs
-from odradek.sql.syntax.expressions import ColumnRef
-from odradek.sql.syntax.parameters import nodes_of, with_fixed_clock
+from odradek.sql.syntax.parameters import nodes_of
 from odradek.sql.syntax.parser import StatementText, parse_statement
-from odradek.sql.syntax.queries import Query, Select, SelectExpression, SourceRef
+from odradek.sql.syntax.queries import Query, Select, SourceRef
 from odradek.sql.syntax.statements import Print, Statement
 from odradek.sql.types.schema import Column
+from odradek.sql.types.sql_types import Row
+from odradek.streams.errors import StoreError
 from odradek.web.limits import RequestRate
 
 _ID_BITS: Final = 63
 _DIALECTS_CACHED: Final = 32
 _SYNTAX_TREES_MAX: Final = 256
+
+
+@dataclass(slots=True, kw_only=True)
+class _Statement:
+    """One query that ends, on its way to a route."""
+
+    query: Query
+    settings: SqlSettings
+    reads: Reads
+    now_us: int
+    is_light: bool
+    # Its plan, and the state in which that was made.
+    planned: Planned | None = None
+    state: State | None = None
 
 
 @final
@@ -80,51 +102,158 @@ class ClientQueries:
 
     def __init__(self, services: Services, queries: PersistentQueries, tables: Tables, catalogs: SourceCatalogs) -> None:
         self.push: dict[str, PushQuery | Follower] = {}
+        # How many queries each route has answered, and how many of all those had their rows at hand.
+        self.route_counts: Counter[Route] = Counter()
+        self.at_hand_count = 0
         self._services = services
         self._queries = queries
         self._tables = tables
         self.warnings = QueryWarnings(services, queries)
         self.databases = DatabaseReads(services, queries, catalogs)
         self.fresh = FreshReads(services, queries, catalogs, self.databases)
-        self._cached_pulls = lru_cache(_DIALECTS_CACHED)(self._new_pulls)
+        self.clearances = Clearances(services, tables, self.warnings, self.databases)
+        self._small_reads = SmallReads(services, tables)
+        self._cached_functions = lru_cache(_DIALECTS_CACHED)(self._new_functions)
         self.open = OpenQueries(services.settings, services.activity.metrics)
         self._rate = RequestRate(services.settings[PULL_RATE_MAX])
         self._has_rate_limit = services.settings[PULL_RATE_MAX] != PULL_RATE_MAX.default
-        self.lookups = BoundLookups(services, tables, self.warnings, self.databases, self._admit_lookup)
         self.plans = PlanCache()
         self._planned_state = services.state
         self.parse = lru_cache(_SYNTAX_TREES_MAX)(_parse)
 
+    @property
+    def state(self) -> State:
+        return self._services.state
+
     def forget_outdated(self) -> None:
-        self.lookups.forget_outdated()
+        self.clearances.forget_outdated()
         if self._planned_state is not self._services.state:
             self._planned_state = self._services.state
             self.plans.clear()
 
-    def _check_rate(self) -> None:
+    # Planning
+
+    def _new_functions(self, arithmetic: str, dialect: Dialect, keeps_collations: bool) -> Functions:
+        return self._services.functions.with_settings({ARITHMETIC.name: arithmetic, COLLATIONS.name: keeps_collations, **dialect.settings})
+
+    def _functions(self, settings: SqlSettings) -> Functions:
+        return self._cached_functions(settings[ARITHMETIC].lower(), settings.dialect, settings[COLLATIONS])
+
+    def _planner(self, settings: SqlSettings, permissions: Permissions) -> Planner:
+        self.forget_outdated()
+        draft = permissions.draft
+        return Planner(
+            catalog=permissions.visible().catalog,
+            whole_catalog=self.state.catalog if draft is None else draft.state.catalog,
+            functions=self._functions(settings),
+            is_stored=partial(self._is_stored, self.state.catalog),
+            plans=self.plans,
+            owner=(permissions.caller.principal, self.plans.generation) if draft is None else None,
+        )
+
+    def _is_stored(self, catalog: Catalog, source: Source) -> bool:
+        """A table that only a transaction's draft has is read from its topic."""
+        if catalog.sources.get(source.name) is not source or source.kind != "TABLE":
+            return False
+        return source.upstream is not None or self._tables.is_readable(source.name)
+
+    def _statement(self, query: Query, settings: SqlSettings, reads: Reads, now_us: int | None) -> _Statement:
+        is_light = self._planner(settings, reads.permissions).is_light(query)
+        return _Statement(query=query, settings=settings, reads=reads, now_us=now_us or time.time_ns() // 1000, is_light=is_light)
+
+    async def _plan(self, statement: _Statement) -> Planned:
+        """Return a plan for the current catalog, and authorize the sources that it knows."""
+        permissions = statement.reads.permissions
+        planner = self._planner(statement.settings, permissions)
+        if statement.planned is None or statement.state is not self.state or not planner.is_current(statement.planned.plan):
+            statement.state = self.state
+            statement.planned = await permissions.thread.run_if(
+                not statement.is_light, partial(planner.plan, statement.query, statement.now_us)
+            )
+        plan = statement.planned.plan
+        if plan.is_pull and statement.query.limit is not None and not statement.settings[PULL_LIMITS]:
+            raise _limit_disabled()
+        for source in plan.sources:
+            await statement.reads.read(source.topic)
+        return statement.planned
+
+    async def _ksqldb_source(self, statement: _Statement) -> Source | None:
+        permissions = statement.reads.permissions
+        find = partial(ksqldb_source, statement.query, permissions.visible().catalog, self._functions(statement.settings))
+        return await permissions.thread.run_if(not statement.is_light, find)
+
+    async def _pulled_stream(self, statement: _Statement) -> Source | None:
+        """ksqlDB's streaming planner answers its pull queries over a stream."""
+        source = None if statement.settings.dialect.is_standard else await self._ksqldb_source(statement)
+        return source if source is not None and source.kind == "STREAM" else None
+
+    # Reads that need not wait
+
+    def reusable_plan(self, query: Query, settings: SqlSettings, permissions: Permissions) -> Planned | None:
+        """Return the plan of a query whose clock is fixed, if `answer` can run it until `state` changes."""
+        planner = self._planner(settings, permissions)
+        if query.emit is not None or not planner.is_light(query):
+            return None
+        planned = planner.plan(query, 0)
+        return planned if planned.key is not None and planned.plan.rows is not None and planned.plan.is_light else None
+
+    def answer(self, plan: ReadPlan, literals: Row, arguments: Row, settings: SqlSettings, permissions: Permissions) -> Result | None:
+        """Authorize and run a plan without waiting, so that it needs no slot. Return None, before any effect, if `select` has to."""
+        caller = permissions.caller
+        for source in plan.sources:
+            if not allows(caller, AclOperation.READ, source.topic):
+                return None
+        try:
+            check_login(caller)
+            result = None if self._services.commands.is_outdated else self._at_hand(plan, literals, arguments, settings, permissions)
+        except SqlError:
+            return None
+        for source in plan.sources if result is not None else ():
+            caller.audit("READ", "TOPIC", source.topic)
+        return result
+
+    def _at_hand(self, plan: ReadPlan, literals: Row, arguments: Row, settings: SqlSettings, permissions: Permissions) -> Result | None:
+        """A run that fails is repeated in the ordinary way, which reports the faults of its sources first."""
+        assert plan.rows is not None
+        clearance = self.clearances.find(plan.names, settings, permissions)
+        tables = None if clearance is None else self.clearances.tables_of(clearance)
+        if clearance is None or tables is None or time.time() >= plan.expires_s:
+            return None
+        try:
+            result = run_at_hand(plan.rows, literals, arguments, tables)
+        except (NotSmall, SqlError, StoreError):
+            return None
         if self._has_rate_limit and self._rate.wait_s("", self._services.loop.time()):
-            self._services.activity.metrics.rejections["pull_rate"] += 1
-            raise TooManyQueries(f"Host is at rate limit for pull queries. Currently set to {self._services.settings[PULL_RATE_MAX]} qps.")
+            return None
+        self.at_hand_count += 1
+        self.route_counts[plan.route] += 1
+        if plan.warnings or clearance.warnings:
+            return Result(result.rows, list(dict.fromkeys([*result.warnings, *plan.warnings, *clearance.warnings])))
+        return result
 
-    def _admit_lookup(self, permissions: Permissions) -> None:
-        """A bound lookup ends before any other work runs, so it needs no slot."""
-        self._check_rate()
-
-    def bind_lookup(self, query: Query, settings: SqlSettings) -> BoundLookup | None:
-        return self.lookups.bind(query, settings, self._pulls(settings))
-
-    def lookup_in_copy(self, query: Query, settings: SqlSettings, permissions: Permissions) -> Rows | None:
-        rows = self.lookups.run_in_copy(query, settings, self._pulls(settings), permissions)
-        if rows is not None:
-            rows.query_id = f"query_{random.getrandbits(_ID_BITS)}"
+    async def _select_at_hand(self, statement: _Statement) -> Rows | None:
+        settings, permissions = statement.settings, statement.reads.permissions
+        if not statement.is_light or permissions.draft is not None:
+            return None
+        names = _source_names(statement.query, permissions.visible().catalog)
+        if self.clearances.find(tuple(sorted(names)), settings, permissions) is None:
+            return None
+        try:
+            planned = self._planner(settings, permissions).plan(statement.query, statement.now_us)
+        except SqlError:
+            # A source may have a column that is not declared yet.
+            return None
+        statement.planned, statement.state = planned, self.state
+        if planned.plan.rows is None or await self._plan(statement) is not planned or statement.state is not self.state:
+            return None
+        result = self._at_hand(planned.plan, planned.literals, planned.arguments, settings, permissions)
+        if result is None:
+            return None
+        rows = _rows_of(planned.plan, result)
+        rows.authorize = statement.reads.check
         return rows
 
-    def _new_pulls(self, arithmetic: str, dialect: Dialect, keeps_collations: bool) -> TablePulls:
-        settings = {ARITHMETIC.name: arithmetic, COLLATIONS.name: keeps_collations, **dialect.settings}
-        return TablePulls(self._tables, self._services.functions.with_settings(settings))
-
-    def _pulls(self, settings: SqlSettings) -> TablePulls:
-        return self._cached_pulls(settings[ARITHMETIC].lower(), settings.dialect, settings[COLLATIONS])
+    # Reads
 
     async def print(self, statement: Print, permissions: Permissions) -> Rows:
         reads = Reads(permissions)
@@ -132,81 +261,128 @@ class ClientQueries:
             await reads.read(statement.topic)
             return keep(await print_topic(self._services, permissions, statement, f"print_{random.getrandbits(_ID_BITS)}"))
 
-    async def _pull_source(self, query: Query, settings: SqlSettings, reads: Reads, *, is_costly: bool = True) -> Source | None:
-        """Return the authorized source of a pull query. A hidden one counts as missing."""
-        state, permissions = self._services.state, reads.permissions
-        source = await permissions.thread.run_if(is_costly, partial(pull_source, query, state.catalog, self._pulls(settings).functions))
-        if source is None or not sees_source(permissions.caller, state, source):
-            return None
-        await reads.read(source.topic)
-        return source
-
     async def select(
         self,
         query: Query,
         settings: SqlSettings,
         permissions: Permissions,
+        *,
+        await_sources: Callable[[], Awaitable[None]],
         on_progress: Callable[[str], None] | None,
         now_us: int,
     ) -> Rows:
-        reads, thread, is_costly = Reads(permissions), permissions.thread, not is_simple(query)
+        """`await_sources` waits until the session may read the query's tables and views."""
+        statement = self._statement(query, settings, Reads(permissions), now_us)
         if query.emit is not None:
-            async with self.open.slot(PUSH_MAX, reads) as keep:
-                push = await self.push_query(query, settings, reads, is_bounded=False)
-                self._queries.demand(push.plan.sources)
-                awaited = push.plan.sources if isinstance(push, Follower) else awaited_tables(push.plan)
-                check = ReadCheck(self.warnings, self.databases, push.plan.sources, settings, reads)
-                check.add(await self._tables.prepare(awaited, settings))
-                await check.before_read()
-                push.rows.rejects_faults = check.rejects_faults
-                rows = await check.attach(keep(await push.start()))
-                self.push[rows.query_id] = push
-                rows.on_close.append(lambda: self.push.pop(rows.query_id))
-                return rows
+            await await_sources()
+            return await self._push(statement)
         if not settings[PULL_ENABLED]:
             raise SqlError("Pull queries are disabled.", hint=f"Set {PULL_ENABLED.name}=true to enable this feature.")
-        self._check_rate()
         if query.limit is not None and query.limit < 0:
             raise SqlError("Pull queries don't support negative integers in the LIMIT clause.")
-        source = await self._pull_source(query, settings, reads, is_costly=is_costly)
-        if source is not None and is_costly and settings.dialect.is_standard:
-            query = await thread.run(with_fixed_clock, query, now_us)
-        if source is not None and query.limit is not None and not settings[PULL_LIMITS]:
-            raise SqlError("LIMIT clause in pull queries is currently disabled.", hint=f"Set {PULL_LIMITS.name}=true.")
-        query_id = f"query_{random.getrandbits(_ID_BITS)}"
-        async with self.open.slot(PULL_MAX, reads) as keep:
-            names = [source.name] if source else await thread.run(_source_names, query, permissions.visible().catalog)
-            check = ReadCheck(self.warnings, self.databases, names, settings, reads, query)
-            check.add(await self._tables.prepare(names, settings))
-            if source is not None and source.view and source is not self._services.state.catalog.sources.get(source.name):
-                # The view has switched to its replacement meanwhile.
-                source = await self._pull_source(query, settings, reads, is_costly=is_costly)
-            is_three_valued = settings.dialect.is_standard or (
-                source and source.is_view_or_captured and self._tables.is_readable(source.name)
-            )
-            if names and not is_three_valued and (is_costly or _computes_values(query)):
-                find = partial(null_rule_warnings, query, permissions.visible().catalog, self._services.functions)
-                check.add([Finding(text) for text in await thread.run_if(is_costly, find)])
-            await check.before_read()
-            if source is not None and isinstance(query, Select) and (source.kind == "STREAM" or self._tables.is_readable(source.name)):
-                if source.kind == "TABLE":
-                    rows = await self._pulls(settings).run(query, source, settings, query_id, thread if is_costly else None)
-                    return await self.lookups.checked(keep(rows), check, source, settings, permissions)
-                if settings[STREAM_PULLS]:
-                    push = await self.push_query(replace(query, emit="CHANGES"), settings, reads, is_bounded=True)
-                    push.rows.rejects_faults = check.rejects_faults
-                    rows = await push.start()
-                else:
-                    raise SqlError("Pull queries on streams are disabled.", hint=f"Add EMIT CHANGES, or set {STREAM_PULLS.name}=true.")
-                return await check.attach(keep(rows))
-        async with self.open.slot(ADHOC_MAX, reads) as keep:
-            snapshots = ViewSnapshots()
-            context = self._adhoc_context(settings, reads, on_progress, self._tables.within(snapshots))
-            rows = await run_query(query, replace(context, rejects_faults=check.rejects_faults, now_us=now_us))
+        rows = await self._select_at_hand(statement)
+        if rows is not None:
+            return rows
+        await await_sources()
+        if self._has_rate_limit and self._rate.wait_s("", self._services.loop.time()):
+            self._services.activity.metrics.rejections["pull_rate"] += 1
+            raise TooManyQueries(f"Host is at rate limit for pull queries. Currently set to {self._services.settings[PULL_RATE_MAX]} qps.")
+        async with self.open.slot(PULL_MAX, statement.reads) as keep:
+            check = await self._checked_sources(statement)
+            if await self._pulled_stream(statement) is not None:
+                return await check.attach(keep(await self._pull_stream(statement, check)))
+            planned = await self._plan(statement)
+            route, rows = await self._without_duckdb(statement, planned, rejects_faults=check.rejects_faults)
+            self.route_counts[route] += 1
+            if rows is not None:
+                if route is Route.COLUMN_SCAN or rows.complete is None:
+                    return await check.attach(keep(rows))
+                return await self.clearances.checked(keep(rows), check, planned.plan, settings, permissions)
+        async with self.open.slot(ADHOC_MAX, statement.reads) as keep:
+            # The catalog can change while the query waits for its slot.
+            planned, snapshots = await self._plan(statement), ViewSnapshots()
+            context = self._duckdb_context(statement, planned, self._tables.within(snapshots))
+            rows = await run_query(query, replace(context, rejects_faults=check.rejects_faults, on_progress=on_progress))
             rows.on_close.append(snapshots.close)
-            rows.query_id = query_id
+            rows.warnings += planned.plan.warnings
             await keep(rows).settle()
-            return await self.lookups.checked_copy(rows, check, names, settings, permissions)
+            return await check.attach(rows)
+
+    async def _checked_sources(self, statement: _Statement) -> ReadCheck:
+        query, permissions = statement.query, statement.reads.permissions
+        names = await permissions.thread.run_if(not statement.is_light, partial(_source_names, query, permissions.visible().catalog))
+        check = ReadCheck(self.warnings, self.databases, names, statement.settings, statement.reads, query)
+        check.add(await self._tables.prepare(names, statement.settings))
+        await check.before_read()
+        return check
+
+    async def _without_duckdb(self, statement: _Statement, planned: Planned, *, rejects_faults: bool) -> tuple[Route, Rows | None]:
+        """Return the route that answers this run, and its rows unless that is DuckDB."""
+        plan, settings, thread = planned.plan, statement.settings, statement.reads.permissions.thread
+        # A scan shares the user's thread fairly between slow rows.
+        if plan.rows is not None and (plan.is_light or plan.scan is None):
+            with suppress(NotSmall):
+                result = await self._small_reads.run(planned, settings, thread, rejects_faults=rejects_faults)
+                return plan.route, _rows_of(plan, result._replace(warnings=[*result.warnings, *plan.warnings]))
+        if plan.scan is None:
+            return Route.DUCKDB, None
+        is_costly = not plan.is_light or plan.scan.computes_values
+        rows = await plan.scan.run(self._tables, planned.literals, planned.arguments, settings, thread if is_costly else None)
+        rows.warnings += plan.warnings
+        return plan.route, rows
+
+    async def _pull_stream(self, statement: _Statement, check: ReadCheck) -> Rows:
+        settings, permissions = statement.settings, statement.reads.permissions
+        if statement.query.limit is not None and not settings[PULL_LIMITS]:
+            raise _limit_disabled()
+        if not settings[STREAM_PULLS]:
+            raise SqlError("Pull queries on streams are disabled.", hint=f"Add EMIT CHANGES, or set {STREAM_PULLS.name}=true.")
+        push = await self._streaming_query(replace(statement.query, emit="CHANGES"), settings, statement.reads, is_bounded=True)
+        find_warnings = partial(self._planner(settings, permissions).warnings, statement.query)
+        check.add(list(map(Finding, await permissions.thread.run_if(not statement.is_light, find_warnings))))
+        push.rows.rejects_faults = check.rejects_faults
+        self.route_counts[Route.STREAMING] += 1
+        return await push.start()
+
+    async def _push(self, statement: _Statement) -> Rows:
+        settings, reads = statement.settings, statement.reads
+        async with self.open.slot(PUSH_MAX, reads) as keep:
+            push = await self._push_query(statement)
+            self._queries.demand(push.plan.sources)
+            awaited = push.plan.sources if isinstance(push, Follower) else awaited_tables(push.plan)
+            check = ReadCheck(self.warnings, self.databases, push.plan.sources, settings, reads)
+            check.add(await self._tables.prepare(awaited, settings))
+            await check.before_read()
+            push.rows.rejects_faults = check.rejects_faults
+            rows = await check.attach(keep(await push.start()))
+            self.route_counts[_route_of(push)] += 1
+            self.push[rows.query_id] = push
+            rows.on_close.append(lambda: self.push.pop(rows.query_id))
+            return rows
+
+    async def _push_query(self, statement: _Statement) -> PushQuery | Follower:
+        query, settings, reads = statement.query, statement.settings, statement.reads
+        source = await self._ksqldb_source(statement)
+        if source is None or not source.is_view_or_captured or not isinstance(query, Select) or query.emit != "CHANGES":
+            return await self._streaming_query(query, settings, reads, is_bounded=False)
+        await reads.read(source.topic)
+        query_id = f"transient_{source.name}_{random.getrandbits(_ID_BITS)}"
+        arguments = self._services, reads.permissions, query, source, settings, self._functions(settings), query_id
+        return await reads.permissions.thread.run(Follower, *arguments)
+
+    async def _streaming_query(self, query: Query, settings: SqlSettings, reads: Reads, *, is_bounded: bool) -> PushQuery:
+        permissions = reads.permissions
+        catalog, environment = permissions.visible().catalog, permissions.environment(settings)
+
+        def planned() -> QueryPlan:
+            with nullcontext() if is_bounded else suggesting_view(query, catalog, Facts(environment)):
+                return plan_push(query, catalog, environment)
+
+        plan = await permissions.thread.run(planned)
+        for topic in plan.topics:
+            await reads.read(topic)
+        query_id = f"transient_{plan.sources[0]}_{random.getrandbits(_ID_BITS)}"
+        return PushQuery(self._services, permissions, plan, settings, query_id, is_bounded=is_bounded)
 
     async def backfilling_views(self, query: Query, permissions: Permissions, *, is_strict: bool) -> list[str]:
         """The views in a query that have yet to catch up for the first time, or that read such a view.
@@ -224,15 +400,19 @@ class ClientQueries:
         views = [name for name in views if is_strict or self.warnings.staleness_limit_ms([name]) is not None]
         return [name for name in views if any(deployment.query.id in waiting for deployment in self._queries.upstream([name]))]
 
+    # Descriptions
+
     async def columns(self, query: Query, settings: SqlSettings, reads: Reads, *, settles: bool = False) -> tuple[Column, ...]:
-        """The columns of a query's result. With `settles`, an ad hoc query runs until its inferred types are final."""
-        source = None if query.emit else await self._pull_source(query, settings, reads, is_costly=not is_simple(query))
-        if query.emit is not None or (source is not None and source.kind == "STREAM"):
-            return (await self.push_query(replace(query, emit=query.emit or "CHANGES"), settings, reads, is_bounded=True)).rows.columns
-        if source is not None and isinstance(query, Select) and self._tables.is_readable(source.name):
-            pulls = self._pulls(settings)
-            return await reads.permissions.thread.run_if(not is_simple(query), partial(pulls.columns, query, source))
-        async with self.open.slot(PULL_MAX, reads), await run_query(query, self._adhoc_context(settings, reads, None)) as rows:
+        """The columns of a query's result. With `settles`, a query of a topic runs until its inferred types are final."""
+        statement = self._statement(query, settings, reads, None)
+        if query.emit is not None:
+            return (await self._push_query(statement)).rows.columns
+        if await self._pulled_stream(statement) is not None:
+            return (await self._streaming_query(replace(query, emit="CHANGES"), settings, reads, is_bounded=True)).rows.columns
+        planned = await self._plan(statement)
+        if planned.plan.columns is not None:
+            return planned.plan.columns
+        async with self.open.slot(PULL_MAX, reads), await run_query(query, self._duckdb_context(statement, planned, self._tables)) as rows:
             if settles and query.limit != 0:
                 # The parameters are placeholders, which may cause an error that the real values would not.
                 async with self.open.slot(ADHOC_MAX, reads):
@@ -240,41 +420,39 @@ class ClientQueries:
                         await rows.settle()
             return rows.columns
 
-    async def explain(self, query: Query, settings: SqlSettings, reads: Reads, *, analyze: bool) -> str:
+    async def explain_push(self, query: Query, settings: SqlSettings, reads: Reads) -> tuple[Route, QueryPlan]:
+        push = await self._push_query(self._statement(query, settings, reads, None))
+        return _route_of(push), push.plan
+
+    async def explain(self, query: Query, settings: SqlSettings, reads: Reads, *, analyze: bool) -> tuple[Route, str]:
+        """Return the route and the steps of a query that ends. With `analyze`, run it, and return the route that has answered."""
+        statement = self._statement(query, settings, reads, None)
+        if await self._pulled_stream(statement) is not None:
+            push = await self._streaming_query(replace(query, emit="CHANGES"), settings, reads, is_bounded=True)
+            async with self.open.slot(PULL_MAX, reads):
+                counted = await _counted(await push.start(), reads) if analyze else []
+            return Route.STREAMING, "\n".join([push.plan.explain(None).rstrip(), *counted])
+        planned = await self._plan(statement)
+        plan, counted = planned.plan, []
+        route = plan.route
+        if analyze:
+            async with self.open.slot(PULL_MAX, reads):
+                route, rows = await self._without_duckdb(statement, planned, rejects_faults=False)
+                counted = [] if rows is None else await _counted(rows, reads)
+        if route is not Route.DUCKDB:
+            return route, "\n".join([*plan.steps(), *counted])
         async with self.open.slot(ADHOC_MAX, reads):
-            text = await explain_query(query, self._adhoc_context(settings, reads, None), analyze)
+            text = await explain_query(query, self._duckdb_context(statement, await self._plan(statement), self._tables), analyze)
         reads.check()
-        return text
+        return route, text
 
-    async def push_query(self, query: Query, settings: SqlSettings, reads: Reads, *, is_bounded: bool) -> PushQuery | Follower:
-        services, permissions = self._services, reads.permissions
-        catalog, environment = permissions.visible().catalog, permissions.environment(settings)
-        source = await self._pull_source(query, settings, reads)
-        if source is not None and source.is_view_or_captured and isinstance(query, Select) and query.emit == "CHANGES":
-            query_id = f"transient_{source.name}_{random.getrandbits(_ID_BITS)}"
-            return await permissions.thread.run(Follower, services, permissions, query, source, settings, query_id)
-
-        def planned() -> QueryPlan:
-            with nullcontext() if is_bounded else suggesting_view(query, catalog, Facts(environment)):
-                return plan_push(query, catalog, environment)
-
-        plan = await permissions.thread.run(planned)
-        for topic in plan.topics:
-            await reads.read(topic)
-        query_id = f"transient_{plan.sources[0]}_{random.getrandbits(_ID_BITS)}"
-        return PushQuery(services, permissions, plan, settings, query_id, is_bounded=is_bounded)
-
-    def _adhoc_context(
-        self, settings: SqlSettings, reads: Reads, on_progress: Callable[[str], None] | None, reader: Tables | None = None
-    ) -> QueryContext:
-        self.forget_outdated()
-        services, tables, catalog = self._services, reader or self._tables, reads.permissions.visible().catalog
+    def _duckdb_context(self, statement: _Statement, planned: Planned, tables: Tables) -> QueryContext:
+        services, settings, permissions = self._services, statement.settings, statement.reads.permissions
+        catalog, functions = permissions.visible().catalog, self._functions(settings)
 
         def scan_table(name: str, bounds: Bounds) -> StateScan:
             source = catalog.sources[name]
-            layouts = index_layouts(source, catalog) if source.view else {}
-            if source.upstream is not None:
-                layouts = {"key": key_layout(source)}
+            layouts = index_layouts(source, catalog)
             index = choose_index(layouts, bounds.conditions, bounds.alias, functions, has_text_times=bounds.has_text_times)
             return StateScan(
                 lambda: tables.batches(source, settings, index) if tables.is_readable(name) else None,
@@ -282,16 +460,16 @@ class ClientQueries:
                 None if index is None else index.ranges,
             )
 
-        functions = self._pulls(settings).functions
         return QueryContext(
             catalog=catalog,
-            guard=reads,
-            formats=reads.permissions.formats.with_arithmetic(wraps=functions.wraps),
+            guard=statement.reads,
+            formats=permissions.formats.with_arithmetic(wraps=functions.wraps),
             functions=functions,
             admin=services.cluster.admin,
-            user=reads.permissions.caller.principal,
+            user=permissions.caller.principal,
             column_cache=services.column_cache,
             plans=self.plans,
+            planned=None if planned.plan.columns is None else planned,
             server_formats=services.formats,
             scan_table=scan_table,
             copies=services.copies,
@@ -299,7 +477,7 @@ class ClientQueries:
             memory_bytes=settings[ADHOC_BYTES],
             spill_bytes=settings[ADHOC_SPILL_BYTES],
             is_strict=settings[ADHOC_STRICT],
-            on_progress=on_progress,
+            now_us=statement.now_us,
         )
 
 
@@ -310,11 +488,29 @@ def _parse(piece: StatementText, dialect: Dialect, user: str) -> Statement:
 
 def _source_names(query: Query, catalog: Catalog) -> list[str]:
     """The declared sources in all FROM clauses, including those of subqueries."""
-    written = {node.full_name for node in nodes_of(query) if isinstance(node, SourceRef)}
-    return catalog.underlying(name for one in written for name in matching(one, [*catalog.sources, *catalog.plain_views]))
+    names = []
+    for written in {node.full_name for node in nodes_of(query) if isinstance(node, SourceRef)}:
+        names += [written] if catalog.noun(written) else matching(written, [*catalog.sources, *catalog.plain_views])
+    return catalog.underlying(names)
 
 
-def _computes_values(query: Query) -> bool:
-    return not isinstance(query, Select) or any(
-        isinstance(one, SelectExpression) and type(one.expression) is not ColumnRef for one in query.items
-    )
+def _rows_of(plan: ReadPlan, result: Result) -> Rows:
+    rows = Rows.of(plan.columns or (), result.rows)
+    rows.warnings = result.warnings
+    return rows
+
+
+def _route_of(push: PushQuery | Follower) -> Route:
+    return Route.FOLLOW if isinstance(push, Follower) else Route.STREAMING
+
+
+async def _counted(rows: Rows, reads: Reads) -> list[str]:
+    """Read a result, and return the last lines of EXPLAIN ANALYZE."""
+    rows.authorize = reads.check
+    async with rows:
+        count = sum([len(batch) async for batch in rows])
+    return [f"> result  [{count:,} rows]", *rows.warnings]
+
+
+def _limit_disabled() -> SqlError:
+    return SqlError("LIMIT clause in pull queries is currently disabled.", hint=f"Set {PULL_LIMITS.name}=true.")

@@ -20,17 +20,18 @@ from odradek.base.identifiers import LATEST_TIMESTAMP
 from odradek.changes.order import PARTITION, supersedes
 from odradek.client import ClientError, ConsumerRecord, TopicPartition
 from odradek.sql.adhoc.run import picker
+from odradek.sql.binder import tree
 from odradek.sql.binder.semantics import semantics_of
-from odradek.sql.binder.table_reads import adapt_select
 from odradek.sql.catalog.catalog import Catalog
-from odradek.sql.catalog.model import ROWTIME, Source
+from odradek.sql.catalog.model import Source
 from odradek.sql.codegen.writer import failing
 from odradek.sql.errors import FormatError, LimitExceeded, SqlError
 from odradek.sql.faults import INCOMPLETE, Finding
 from odradek.sql.functions.registry import Functions
 from odradek.sql.planner.queries import plan_source_table
-from odradek.sql.reads.projection import Projection
-from odradek.sql.reads.pull import pull_source
+from odradek.sql.reads.bound_queries import bind_query
+from odradek.sql.reads.ksqldb_statements import for_binder, ksqldb_source, ksqldb_table, result_columns
+from odradek.sql.reads.projection import Projection, combined
 from odradek.sql.reads.push import IDLE_S, LIMIT_REACHED, QUERY_COMPLETED
 from odradek.sql.results import Rows, Tombstone
 from odradek.sql.rows.change_rows import ChangeRow, ChangeRows
@@ -38,9 +39,9 @@ from odradek.sql.rows.source_rows import key_reader, record_reader, source_colum
 from odradek.sql.server.cluster import as_sql_errors
 from odradek.sql.server.permissions import Permissions
 from odradek.sql.server.services import Services
-from odradek.sql.server.settings import COLLATIONS, PUSH_STATE_BYTES, SqlSettings
+from odradek.sql.server.settings import PUSH_STATE_BYTES, SqlSettings
 from odradek.sql.syntax.expressions import ColumnRef
-from odradek.sql.syntax.queries import Query, Select, SelectExpression, SourceRef
+from odradek.sql.syntax.queries import Query, Select, SelectExpression
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import INTEGER, Row
 
@@ -64,33 +65,29 @@ class Follower:
         select: Select,
         source: Source,
         settings: SqlSettings,
+        functions: Functions,
         query_id: str,
     ) -> None:
-        assert isinstance(select.source, SourceRef)
         self._services, self._source, self._settings = services, source, settings
         self._permissions = permissions
         self._problems: set[str] = set()
-        alias, (select, weight) = select.source.alias or select.source.name, _without_weight(select, source)
-        functions = services.functions.with_settings({**settings.dialect.settings, COLLATIONS.name: settings[COLLATIONS]})
-        select = adapt_select(select, source, functions)
+        select, weight = _without_weight(select, source)
+        select = for_binder(select, source, functions)
+        bound = bind_query(select, lambda _: ksqldb_table(source), functions, is_three_valued=True).query
+        assert isinstance(bound, tree.Select)
+        columns = [Column(column.name, column.type, label=column.label) for column in result_columns(select, bound, source, functions)]
         on_error = failing(self._on_error) if semantics_of(functions).errors_end_query else self._on_error
-        projection = Projection(select, source, alias, functions, on_error)
+        projection = Projection(bound, source, functions, on_error)
         self._project = projection.project
-        bound = projection.bound
-        inputs = {field for output in bound.outputs for field in output.inputs.values()}
-        self._matches = None
-        if select.where is not None:
-            condition = projection.binder.condition(select.where)
-            self._matches = projection.compile_filter(condition)
-            inputs.update(condition.inputs.values())
-        keys = {bound.fields[column.name] for column in source.schema.keys}
-        selected = [output.as_input for output in bound.outputs]
-        self._is_key = [field in keys for field in selected]
+        where = combined(bound.where)
+        self._matches = None if where is None else projection.compile_filter(where)
+        keys = set(range(len(source.schema.keys)))
+        selected = projection.selected_positions
+        self._is_key = [position in keys for position in selected]
         self._weight = weight or (None if keys < set(selected) else (len(selected), _WEIGHT))
-        columns = [Column(one.name, one.type, label=one.label) for one in projection.columns]
         if self._weight is not None:
             columns.insert(self._weight[0], Column(self._weight[1], INTEGER))
-        used = {name for name, field in bound.fields.items() if field in inputs}
+        used = projection.used_names([*bound.outputs, *bound.where])
         self._captured: ChangeRows | None = None
         self._partitions_due_s = 0.0
         self._tag_counts = Counter[str]()
@@ -99,8 +96,7 @@ class Follower:
             self._captured = ChangeRows(source, permissions.formats, used, lambda record, error: None)
         else:
             self._read, self._read_key = record_reader(source, permissions.formats, used), key_reader(source, permissions.formats)
-        stored = (*source.schema.keys, *(one for one in source.schema.columns if one.part != "key"), ROWTIME)
-        self._as_stored = picker([source_columns(source).index(one) for one in stored])
+        self._as_stored = picker(list(map(source_columns(source).index, projection.stored_columns)))
         self.plan = replace(plan_source_table(source), columns=tuple(columns))
         self._batches = self._limited(select.limit)
         self.rows = Rows(columns, self._batches, query_id, is_push=True)
@@ -252,7 +248,7 @@ class Follower:
 
 def with_weight(query: Query, catalog: Catalog, functions: Functions) -> Query:
     """Add ROWWEIGHT to a query that a follower answers, for a protocol that cannot show tombstones."""
-    source = pull_source(query, catalog, functions) if query.emit == "CHANGES" else None
+    source = ksqldb_source(query, catalog, functions) if query.emit == "CHANGES" else None
     if source is None or not source.is_view_or_captured or not isinstance(query, Select) or _without_weight(query, source)[1]:
         return query
     return replace(query, items=(*query.items, SelectExpression(ColumnRef(_WEIGHT))))

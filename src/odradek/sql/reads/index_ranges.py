@@ -3,20 +3,15 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final, NamedTuple, TypeAlias, final
 
 from odradek.base.java.calendar import DAY_MS
-from odradek.sql.binder.conditions import is_volatile
 from odradek.sql.binder.semantics import semantics_of
 from odradek.sql.catalog.model import RESERVED_NAMES
-from odradek.sql.codegen.compiler import compile_value
 from odradek.sql.errors import SqlError
-from odradek.sql.expressions.checker import check_value
-from odradek.sql.expressions.scope import Scope
 from odradek.sql.expressions.standard_casts import exact_type, is_implicit
-from odradek.sql.expressions.typed import Constant
-from odradek.sql.functions.registry import Functions
+from odradek.sql.reads.known_values import Condition, Known
 from odradek.sql.syntax import expressions as e
 from odradek.sql.types import sql_types as t
 from odradek.sql.types.schema import Column
@@ -25,10 +20,12 @@ from odradek.sql.views.indexes import value_encoder
 
 # From the first bytes to before the second.
 Range: TypeAlias = tuple[bytes, bytes]
+# Ascending and disjoint, or None if the values of this run do not limit the column.
+Ranges: TypeAlias = list[Range] | None
 
+MIRRORED: Final = {"=": "=", "<": ">", "<=": ">=", ">": "<", ">=": "<="}
 _LOWEST: Final = b"\1"
 _NULL: Final = b"\2"
-_MIRRORED: Final = {"=": "=", "<": ">", "<=": ">=", ">": "<", ">=": "<="}
 _INTEGERS: Final = (t.INTEGER, t.BIGINT)
 _UNITS_PER_DAY: Final[dict[t.SqlType, int]] = {t.DATE: 1, t.TIMESTAMP: DAY_MS, t.TIMESTAMP_US: DAY_MS * 1_000}
 _INSTANTS: Final = (*_UNITS_PER_DAY, t.TIMESTAMP_TZ)
@@ -36,46 +33,58 @@ _INSTANTS: Final = (*_UNITS_PER_DAY, t.TIMESTAMP_TZ)
 _EXACT_DOUBLE_MAX: Final = 10**15
 
 
-class Ranges(NamedTuple):
-    """Ascending and disjoint. With `is_exact`, the condition is true for all values in them."""
+class Limit(NamedTuple):
+    """`ranges` takes the prefix of a run. With `is_equality`, each range has one value, so the next column can narrow it."""
 
-    parts: list[Range]
-    is_exact: bool
-
-
-class _Bound(NamedTuple):
-    """Column values below `low` are less than a constant, and those above `high` are greater. With `is_exact`, both equal it."""
-
-    low: Any
-    high: Any
-    is_exact: bool = False
+    ranges: Callable[[t.Row], Ranges]
+    is_equality: bool
 
 
-def intersection(left: Ranges, right: Ranges) -> Ranges:
+def all_of(limits: Sequence[Limit]) -> Limit:
+    if len(limits) == 1:
+        return limits[0]
+
+    def ranges(prefix: t.Row) -> Ranges:
+        found: Ranges = None
+        for limit in limits:
+            parts = limit.ranges(prefix)
+            if parts is not None:
+                found = parts if found is None else _intersection(found, parts)
+        return found
+
+    return Limit(ranges, any(limit.is_equality for limit in limits))
+
+
+def _any_of(alternatives: Sequence[Limit | None]) -> Limit | None:
+    limits = [limit for limit in alternatives if limit is not None]
+    if len(limits) < len(alternatives):
+        return None
+    return Limit(lambda prefix: union(limit.ranges(prefix) for limit in limits), all(limit.is_equality for limit in limits))
+
+
+def _intersection(left: list[Range], right: list[Range]) -> list[Range]:
     parts, reached = [], b""
     # Each side is disjoint, so a range can only overlap one of the other side.
-    for start, end in sorted([*left.parts, *right.parts]):
+    for start, end in sorted([*left, *right]):
         if start < reached:
             parts.append((start, min(end, reached)))
         reached = max(reached, end)
-    return Ranges(parts, left.is_exact and right.is_exact)
+    return parts
 
 
-def _union(alternatives: Iterable[Ranges | None]) -> Ranges | None:
+def union(alternatives: Iterable[Ranges]) -> Ranges:
     given: list[Range] = []
-    is_exact = True
-    for one in alternatives:
-        if one is None:
+    for ranges in alternatives:
+        if ranges is None:
             return None
-        given += one.parts
-        is_exact &= one.is_exact
+        given += ranges
     parts: list[Range] = []
     for start, end in sorted(given):
         if parts and start < parts[-1][1]:
             parts[-1] = parts[-1][0], max(end, parts[-1][1])
         else:
             parts.append((start, end))
-    return Ranges(parts, is_exact)
+    return parts
 
 
 def _keeps_digits(source: t.SqlType, target: t.SqlType) -> bool:
@@ -88,129 +97,177 @@ def _has_null_rule(node: e.Expression) -> bool:
     return isinstance(node, e.Comparison | e.Between | e.InList) or (isinstance(node, e.Arithmetic) and node.operator == "||")
 
 
+def _between(operator: str, low: bytes, high: bytes, *, is_exact: bool) -> list[Range]:
+    """Column values before `low` are less than a constant, and those from `high` are greater. With `is_exact`, the others equal it."""
+    if operator == "=":
+        return [(low, high)]
+    if operator[0] == "<":
+        return [(_LOWEST, low if operator == "<" and is_exact else high)]
+    return [(high if operator == ">" and is_exact else low, _NULL)]
+
+
 @final
 class ColumnRanges:
-    """`alias` qualifies the columns of the view."""
+    """What one condition implies for one column."""
 
-    def __init__(self, column: Column, alias: str, functions: Functions) -> None:
-        self._column, self._alias, self._functions = column, alias, functions
+    def __init__(self, column: Column, condition: Condition) -> None:
+        self._column = column
+        self._condition = condition
         self._encode = value_encoder(column.type)
 
-    def of(self, condition: e.Expression) -> Ranges | None:
+    def limit(self) -> Limit | None:
         """Return None if the condition does not limit the column."""
+        return self._of(self._condition.expression)
+
+    def _of(self, condition: e.Expression) -> Limit | None:
         match condition:
             case e.Comparison(operator, e.FunctionCall("SORT_KEY", (left,)), e.FunctionCall("SORT_KEY", (right,))):
-                return self.of(e.Comparison(operator, left, right))
-            case e.Comparison(operator, left, right) if operator in _MIRRORED:
-                return self._of_side(left, operator, right) or self._of_side(right, _MIRRORED[operator], left)
+                return self._of(e.Comparison(operator, left, right))
+            case e.Comparison(operator, left, right) if operator in MIRRORED:
+                return self._of_side(left, operator, right) or self._of_side(right, MIRRORED[operator], left)
             case e.Logical("OR", left, right):
-                return _union(map(self.of, (left, right)))
+                return _any_of([self._of(left), self._of(right)])
             case e.Logical("AND", left, right):
-                sides = [side for side in map(self.of, (left, right)) if side is not None]
-                return intersection(*sides) if len(sides) == 2 else Ranges(sides[0].parts, False) if sides else None
+                sides = [side for side in map(self._of, (left, right)) if side is not None]
+                return all_of(sides) if sides else None
             case e.Between(operand, low, high):
-                return self.of(e.Logical("AND", e.Comparison(">=", operand, low), e.Comparison("<=", operand, high)))
+                return self._of(e.Logical("AND", e.Comparison(">=", operand, low), e.Comparison("<=", operand, high)))
             case e.InList(operand, values) if self._is_column(operand):
                 return self._listed(values)
             case e.FunctionCall("ANY", (e.Literal("="), operand, array)) if self._is_column(operand):
                 return self._in_array(array)
             case e.IsNull(operand, negated) if self._is_column(operand):
-                return Ranges([(_LOWEST, _NULL) if negated else (_NULL, _NULL + END)], True)
+                ranges = [(_LOWEST, _NULL) if negated else (_NULL, _NULL + END)]
+                return Limit(lambda _: ranges, is_equality=not negated)
             case e.Like(operand, pattern, None | "\\") | e.Arithmetic("~~", operand, pattern) if self._is_column(operand):
                 return self._like(pattern) if self._column.type == t.STRING else None
             case e.Comparison("IS NOT DISTINCT FROM", left, e.Literal(value) as right) if value is not None:
-                return self.of(e.Comparison("=", left, right))
+                return self._of(e.Comparison("=", left, right))
             case e.ColumnRef() | e.Not(e.ColumnRef()) if self._column.type == t.BOOLEAN:
                 flag = condition.operand if isinstance(condition, e.Not) else condition
-                return self.of(e.Comparison("=", flag, e.Literal(flag is condition, t.BOOLEAN)))
+                return self._of(e.Comparison("=", flag, e.Literal(flag is condition, t.BOOLEAN)))
         return None
 
     def _is_column(self, expression: e.Expression) -> bool:
-        return type(expression) is e.ColumnRef and expression.name == self._column.name and expression.source in (None, self._alias)
+        return self._condition.column_of(expression) == self._column.name
 
-    def _of_side(self, side: e.Expression, operator: str, other: e.Expression) -> Ranges | None:
-        """The binder of an ad hoc query writes out the cast of a column to the constant's type."""
+    def _of_side(self, side: e.Expression, operator: str, other: e.Expression) -> Limit | None:
+        """The binder writes out the cast of a column to the constant's type."""
         if isinstance(side, e.Cast) and self._is_column(side.operand) and _keeps_digits(self._column.type, side.type):
-            constant = self._constant(other)
-            found = self._compared(operator, other) if constant and constant[1] == side.type else None
-            return found and Ranges(found.parts, False)
+            known = self._known(other)
+            return self._compared(operator, other) if known and known.type == side.type else None
         return self._compared(operator, other) if self._is_column(side) else None
 
-    def _listed(self, values: Sequence[e.Expression]) -> Ranges | None:
+    def _listed(self, values: Sequence[e.Expression]) -> Limit | None:
         """A list has one type, so a double in it changes how the other values compare."""
-        types = {constant[1] for value in values if (constant := self._constant(value))} - {None}
+        types = {known.type for value in values if (known := self._known(value))} - {None}
         if t.DOUBLE in types and len(types) > 1 and self._column.type != t.DOUBLE:
             return None
-        return _union(self._compared("=", value) for value in values)
+        return _any_of([self._compared("=", value) for value in values])
 
-    def _in_array(self, array: e.Expression) -> Ranges | None:
+    def _in_array(self, array: e.Expression) -> Limit | None:
         is_untyped = isinstance(array, e.Literal) and array.type == t.STRING
-        match self._constant(e.Cast(array, t.ArrayType(self._column.type)) if is_untyped else array):
-            case list(items), t.ArrayType(item_type):
-                found = _union(self._compared("=", e.Cast(e.Literal(item, item_type), item_type)) for item in items)
-                return found and Ranges(found.parts, False)
-        return None
-
-    def _like(self, pattern: e.Expression) -> Ranges | None:
-        match self._constant(pattern):
-            case str(text), t.STRING if prefix := re.split(r"[%_\\]", text, maxsplit=1)[0]:
-                start = self._encode(prefix).removesuffix(b"\0\0")
-                # Unlike `start + END`, this end does not look like that of a single value, which further columns could narrow.
-                return Ranges([(start, start + END + END)], False)
-        return None
-
-    def _compared(self, operator: str, operand: e.Expression) -> Ranges | None:
-        if (constant := self._constant(operand)) is None:
+        known = self._known(e.Cast(array, t.ArrayType(self._column.type)) if is_untyped else array)
+        if known is None or not isinstance(known.type, t.ArrayType):
             return None
-        if constant[0] is None:
-            return Ranges([], False)
-        if (bound := self._bound(operand, *constant)) is None:
-            return None
-        low, high = self._encode(bound.low), self._encode(bound.high) + END
-        start = _LOWEST if operator[0] == "<" else high if operator == ">" and bound.is_exact else low
-        end = _NULL if operator[0] == ">" else low if operator == "<" and bound.is_exact else high
-        # The filter warns if it orders text that holds numbers.
-        return Ranges([(start, end)], bound.is_exact and (operator == "=" or self._column.type != t.STRING))
+        item_type = known.type.item
 
-    def _bound(self, operand: e.Expression, value: Any, given: t.SqlType | None) -> _Bound | None:
-        own = self._column.type
-        if t.units_per_ms(own) > 1 and not all(isinstance(node, e.Literal | e.Cast) for node in e.walk(operand)):
+        def ranges(prefix: t.Row) -> Ranges:
+            items = [e.Cast(e.Literal(item, item_type), item_type) for item in known.evaluate(prefix) or ()]
+            limit = _any_of([self._compared("=", item) for item in items])
+            return None if limit is None else limit.ranges(prefix)
+
+        def own_ranges(prefix: t.Row) -> Ranges:
+            starts = {self._encode(item) for item in known.evaluate(prefix) or () if item is not None}
+            return [(start, start + END) for start in sorted(starts)]
+
+        return Limit(own_ranges if self._is_own_type(item_type) else ranges, is_equality=True)
+
+    def _like(self, pattern: e.Expression) -> Limit | None:
+        known = self._known(pattern)
+        if known is None or known.type != t.STRING:
+            return None
+
+        def ranges(prefix: t.Row) -> Ranges:
+            fixed_text = re.split(r"[%_\\]", known.evaluate(prefix) or "", maxsplit=1)[0]
+            start = self._encode(fixed_text).removesuffix(b"\0\0")
+            # Unlike `start + END`, this end does not look like that of a single value, which further columns could narrow.
+            return [(start, start + END + END)] if fixed_text else None
+
+        return Limit(ranges, is_equality=False)
+
+    def _is_own_type(self, given: t.SqlType | None) -> bool:
+        return given == self._column.type or (self._column.type in _INTEGERS and given in _INTEGERS)
+
+    def _compared(self, operator: str, operand: e.Expression) -> Limit | None:
+        known, own, encode = self._known(operand), self._column.type, self._encode
+        if known is None:
+            return None
+        if known.type is None:
+            return Limit(lambda _: [], operator == "=")
+        if t.units_per_ms(own) > 1 and not all(isinstance(node, e.Literal | e.Cast | e.Parameter) for node in e.walk(operand)):
             # The comparison converts between time units.
             return None
-        if given == own or (own in _INTEGERS and given in _INTEGERS):
-            return _Bound(value, value, own not in (t.DOUBLE, t.NUMERIC))
-        if not self._is_cast_adjacent(value, given) or (cast := self._constant(e.Cast(operand, own))) is None or cast[0] is None:
+        if not self._is_own_type(known.type):
+            return self._converted(operator, operand, known)
+        evaluate, is_exact = known.evaluate, own not in (t.DOUBLE, t.NUMERIC)
+
+        def ranges(prefix: t.Row) -> Ranges:
+            value = evaluate(prefix)
+            if value is None:
+                return []
+            start = encode(value)
+            return _between(operator, start, start + END, is_exact=is_exact)
+
+        return Limit(ranges, operator == "=")
+
+    def _converted(self, operator: str, operand: e.Expression, known: Known) -> Limit | None:
+        own, encode = self._column.type, self._encode
+        cast = self._known(e.Cast(operand, own)) if self._is_cast_adjacent(known.type) else None
+        if cast is None:
             return None
         # Around a change of the offset, local times are not in the order of their instants.
-        is_local = given == t.TIMESTAMP_TZ and self._functions.dialect.zone_name != "UTC" and abs(cast[0]) < 2**62
-        return _Bound(cast[0] - _UNITS_PER_DAY[own], cast[0] + _UNITS_PER_DAY[own]) if is_local else _Bound(cast[0], cast[0])
+        is_local = known.type == t.TIMESTAMP_TZ and self._condition.scope.functions.dialect.zone_name != "UTC"
 
-    def _is_cast_adjacent(self, value: Any, given: t.SqlType | None) -> bool:
+        def ranges(prefix: t.Row) -> Ranges:
+            given = known.evaluate(prefix)
+            if given is None:
+                return []
+            if known.type == t.DOUBLE and not self._is_exact_double(given):
+                return None
+            try:
+                low = high = cast.evaluate(prefix)
+            except SqlError:
+                return None
+            if low is None:
+                return None
+            if is_local and abs(low) < 2**62:
+                low, high = low - _UNITS_PER_DAY[own], high + _UNITS_PER_DAY[own]
+            return _between(operator, encode(low), encode(high) + END, is_exact=False)
+
+        return Limit(ranges, operator == "=" and not is_local)
+
+    def _is_exact_double(self, value: Any) -> bool:
+        own = self._column.type
+        scale = own.scale if isinstance(own, t.DecimalType) else 0
+        return bool(abs(value) < _EXACT_DOUBLE_MAX / 10**scale)
+
+    def _is_cast_adjacent(self, given: t.SqlType | None) -> bool:
         """Whether no value of the column lies between a constant and its cast to the column's type."""
         own = self._column.type
         if given == t.STRING:
             # Text is compared with a window's bounds as a time.
             return self._column.name not in RESERVED_NAMES or own != t.BIGINT
         if given == t.DOUBLE:
-            scale = own.scale if isinstance(own, t.DecimalType) else 0 if own in _INTEGERS else None
-            return scale is not None and abs(value) < _EXACT_DOUBLE_MAX / 10**scale
+            return isinstance(own, t.DecimalType) or own in _INTEGERS
         return (
             all(t.is_number(one) or one == t.NUMERIC for one in (own, given))
             or (own in _INSTANTS and given in _INSTANTS)
             or {own, given} == {t.TIME, t.TIME_US}
         )
 
-    def _constant(self, expression: e.Expression) -> tuple[Any, t.SqlType | None] | None:
-        """Return the value and the type, or None if the expression depends on the row or fails."""
-        if isinstance(expression, e.Literal):
-            return expression.value, expression.type
+    def _known(self, expression: e.Expression) -> Known | None:
         # Under ksqlDB's rules, which some queries over a view follow, these treat NULL differently.
-        if not semantics_of(self._functions).is_always_three_valued and any(map(_has_null_rule, e.walk(expression))):
+        if not semantics_of(self._condition.scope.functions).is_always_three_valued and any(map(_has_null_rule, e.walk(expression))):
             return None
-        scope = Scope(lambda _: None, self._functions, standard=True)
-        try:
-            if isinstance(node := check_value(expression, scope), Constant):
-                return node.value, node.type
-            return None if is_volatile(expression, self._functions) else (compile_value(expression, scope)(()), node.type)
-        except SqlError:
-            return None
+        return self._condition.known(expression)

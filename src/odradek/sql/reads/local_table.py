@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any, Final, final
+from typing import Any, final
 
 from odradek.sql.copies.view_copy import stored_row
 from odradek.sql.running.runner import Running
@@ -13,8 +13,6 @@ from odradek.streams.query.store_follower import StorePartition
 from odradek.streams.stores.indexed import IndexedSpec, IndexedStore, matching_keys
 from odradek.streams.stores.key_value import KeyValueStore
 from odradek.streams.topology.copartitioning import store_source
-
-_TIMESTAMP_BYTES: Final = 8
 
 
 @final
@@ -48,31 +46,35 @@ class LocalTable:
         stores = sorted(self._stores(include_computing=include_computing).items())
         return [StorePartition(store, snapshots.get(number)) for number, store in stores if isinstance(store, IndexedStore)]
 
-    def get(self, key: Row) -> list[Row] | None:
-        serialized = self.codec.encode_key(key)
-        values = self._snapshot_values(serialized) if self.has_snapshots else self._store_values(serialized)
-        if values is None:
-            return None
-        rows = [self._access.row(key, self.codec.decode_value(value)) for value in values]
-        return [row for row in rows if row is not None]
-
-    def _store_values(self, key: bytes) -> list[bytes] | None:
+    def get(self, keys: Sequence[Row]) -> list[Row] | None:
+        """Return the rows of these keys, with their ROWTIME."""
+        if self.has_snapshots:
+            return self._from_snapshots(keys)
         stores = self._stores()
         if not stores:
             return None
-        expected = 0 if len(stores) == 1 else self._partitioner(key, len(stores))
-        if (value := _visible_value(stores.pop(expected), key)) is not None:
-            return [value]
-        # A table that is not repartitioned keeps the partitions of its source, whose producer may not use Java's partitioner.
-        return [value for _, store in sorted(stores.items()) if (value := _visible_value(store, key)) is not None]
+        rows: list[Row] = []
+        for key in keys:
+            serialized = self.codec.encode_key(key)
+            expected = 0 if len(stores) == 1 else self._partitioner(serialized, len(stores))
+            found = [_visible_entry(stores[expected], key, serialized)]
+            if found[0] is None:
+                # A table that is not repartitioned keeps the partitions of its source, whose producer may not use Java's partitioner.
+                found = [_visible_entry(store, key, serialized) for number, store in sorted(stores.items()) if number != expected]
+            for value, timestamp in filter(None, found):
+                row = self._access.row(key, value, timestamp)
+                if row is not None:
+                    rows.append((*row, timestamp))
+        return rows
 
-    def _snapshot_values(self, key: bytes) -> list[bytes] | None:
-        partitions, values = self.partitions(), []
-        for partition in partitions:
-            with partition.visible() as backend:
-                if (stored := backend.get(key)) is not None:
-                    values.append(stored[_TIMESTAMP_BYTES:])
-        return values if partitions else None
+    def _from_snapshots(self, keys: Sequence[Row]) -> list[Row] | None:
+        partitions, rows = self.partitions(), []
+        for serialized in map(self.codec.encode_key, keys):
+            for partition in partitions:
+                with partition.visible() as backend:
+                    if (stored := backend.get(serialized)) is not None:
+                        rows.append(stored_row(self.codec, serialized, stored))
+        return rows if partitions else None
 
     def find(self, index_id: str, ranges: Sequence[tuple[bytes, bytes]], rows_max: int) -> list[Row] | None:
         """Return the rows in an index's ranges, in the order of their keys. None also means too many rows, or an incomplete index."""
@@ -85,6 +87,11 @@ class LocalTable:
                     return None
                 found |= backend.get_many(keys)
         return [stored_row(self.codec, key, found[key]) for key in sorted(found)] if partitions else None
+
+    def has_many(self, index_id: str, ranges: Sequence[tuple[bytes, bytes]], rows_max: int) -> bool:
+        """Whether an index is complete, and has more than this many rows in its ranges."""
+        is_complete = all(partition.store.indexes.progress.get(index_id, b"") is None for partition in self.partitions())
+        return is_complete and not self.is_selective(index_id, ranges, rows_max)
 
     def is_selective(self, index_id: str, ranges: Sequence[tuple[bytes, bytes]], rows_max: int) -> bool:
         """Whether an index is complete, and has at most this many rows in its ranges."""
@@ -99,8 +106,8 @@ class LocalTable:
         return True
 
 
-def _visible_value(store: KeyValueStore[Any, Any], key: bytes) -> bytes | None:
+def _visible_entry(store: KeyValueStore[Any, Any], key: Row, serialized: bytes) -> tuple[Any, int] | None:
     if not isinstance(store, IndexedStore):
-        return store.cache.serialized(key)
-    stored = store.synced().get(key)
-    return None if stored is None else stored[_TIMESTAMP_BYTES:]
+        return store.read(key)
+    stored = store.synced().get(serialized)
+    return None if stored is None else store.cache.decoded(stored)

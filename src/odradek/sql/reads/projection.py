@@ -1,37 +1,59 @@
-"""Compiles the bound projection and filter of a lookup or a follower into functions of a stored row."""
+"""Compiles the bound projection and filter of a column scan or a follower into functions of a stored row."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from dataclasses import replace
 from typing import final
 
-from odradek.sql.binder.table_reads import TableBinder
-from odradek.sql.binder.tree import Scalar, shared_scope
+from odradek.sql.binder import tree
+from odradek.sql.binder.conditions import all_of
 from odradek.sql.catalog.model import Source
 from odradek.sql.codegen.compiler import ErrorHandler, compile_predicate, compile_row
 from odradek.sql.expressions.scope import Scope
 from odradek.sql.functions.registry import Functions
-from odradek.sql.syntax.queries import Select
+from odradek.sql.reads.bound_queries import stored_columns
 from odradek.sql.types.sql_types import Row
 
 
 @final
 class Projection:
-    """The constructor binds and compiles the select list, and raises SqlError. `binder` binds the filters of the same rows."""
+    """`select` only filters and projects `source`. The methods raise SqlError."""
 
-    def __init__(self, select: Select, source: Source, alias: str, functions: Functions, on_error: ErrorHandler) -> None:
-        self.source = source
-        self.binder = TableBinder(source, alias, functions)
-        self.bound = self.binder.projection(select)
-        self.columns = self.bound.columns
-        self.expressions = tuple(output.expression for output in self.bound.outputs)
+    def __init__(self, select: tree.Select, source: Source, functions: Functions, on_error: ErrorHandler) -> None:
+        (item,) = select.sources
+        assert isinstance(item.relation, tree.Scan)
+        self.stored_columns = stored_columns(source)
+        self.outputs = select.outputs
+        positions = {column.name: position for position, column in enumerate(self.stored_columns)}
+        fields = zip(item.fields, item.relation.table.columns, strict=True)
+        self._positions: dict[tree.Input | None, int] = {
+            field: positions[column.name] for field, column in fields if column.name in positions
+        }
+        # For each output, the position of the stored column that it repeats.
+        self.selected_positions = [self._positions.get(output.inputs.get(output.expression)) for output in select.outputs]
         self._functions = functions
         self._on_error = on_error
-        self._index_of = list(self.bound.fields.values()).index
-        self.project = compile_row(self.expressions, shared_scope(self.bound.outputs, functions, self._index_of), on_error)
+        scope = tree.shared_scope(select.outputs, functions, self._positions.__getitem__)
+        self.project = compile_row([output.expression for output in select.outputs], scope, on_error)
 
-    def compile_filter(self, condition: Scalar) -> Callable[[Row], bool]:
+    def used_names(self, values: Sequence[tree.Scalar]) -> set[str]:
+        return {self.stored_columns[self._positions[found]].name for value in values for found in value.inputs.values()}
+
+    def compile_filter(self, condition: tree.Scalar) -> Callable[[Row], bool]:
         return compile_predicate(condition.expression, self.scope_of(condition), self._on_error)
 
-    def scope_of(self, condition: Scalar) -> Scope:
-        return condition.scope(self._functions, self._index_of)
+    def scope_of(self, condition: tree.Scalar) -> Scope:
+        return condition.scope(self._functions, self._positions.__getitem__)
+
+
+def combined(conditions: Sequence[tree.Scalar]) -> tree.Scalar | None:
+    """Return one condition for those of a WHERE clause."""
+    if not conditions:
+        return None
+    return replace(
+        conditions[0],
+        expression=all_of([condition.expression for condition in conditions]),
+        written=all_of([condition.written for condition in conditions]),
+        inputs={node: found for condition in conditions for node, found in condition.inputs.items()},
+    )

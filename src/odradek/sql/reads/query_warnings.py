@@ -79,17 +79,23 @@ class QueryWarnings:
         found += self._view_verdicts((source,))
         for query_id in self._feeding((source,)):
             runner, due_s = self._queries.runners.get(query_id), self._due_s.get(query_id, 0)
-            if runner is None or runner.running is None or runner.has_failed or runner.denial or runner.warnings or self._now_s() >= due_s:
+            if runner is None or runner.running is None or runner.has_failed or runner.denial or self._now_s() >= due_s:
                 return None
-            found += (due_s, runner.running.instance, self._services.processing_log.examples(query_id))
+            found += (due_s, runner.running.instance, tuple(runner.warnings), self._services.processing_log.examples(query_id))
             if runner.view is not None:
                 counts = {}
                 for worker in runner.running.instance.loop_workers():
                     counts.update(worker.offset_values())
-                if not runner.view.is_local(counts):
+                if runner.view.is_backfilling or not runner.view.is_local(counts):
                     return None
                 found.append(counts)
         return found
+
+    def visibility(self, sources: Sequence[str], caller: Caller) -> list[bool]:
+        """Which details of the findings about these sources a user with ACLs may see."""
+        deployments = [self._state.deployments[query_id] for query_id in self._feeding(sources)]
+        found = [sees(caller, deployment) for deployment in deployments for sees in (sees_query, _sees_details)]
+        return found + [reads_all(caller, [origin.topic]) for origin in self._origins_of(sources)]
 
     def staleness_limit_ms(self, sources: Sequence[str]) -> int | None:
         """The shortest limit of the tables behind these sources."""

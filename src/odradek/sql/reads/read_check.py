@@ -39,6 +39,8 @@ class ReadCheck:
         self._needs_latest = settings[CATCH_UP_MS] > 0 or settings[OWN_WRITES]
         self._needs_own_writes = settings[OWN_WRITES]
         self._found: list[Finding] = []
+        # After `attach`, the warnings that any read of these sources would get now. None if there is a fault, or this read had to wait.
+        self.lasting_warnings: list[str] | None = None
         self._tables = databases.watch(sources, self._caller, query)
 
     def add(self, findings: Sequence[Finding]) -> None:
@@ -95,3 +97,5 @@ class ReadCheck:
             if self.rejects_faults or not any(finding.text in text for text in of_queries)
         ]
         rows.report([*map(Finding, of_queries), *found])
+        is_lasting = not self._found and all(finding.sqlstate is None for finding in found)
+        self.lasting_warnings = [*of_queries, *(finding.text for finding in found)] if is_lasting else None

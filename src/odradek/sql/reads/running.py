@@ -21,7 +21,6 @@ from odradek.sql.adhoc.conditions import Bounds
 from odradek.sql.adhoc.execution import Execution
 from odradek.sql.adhoc.json_topic import ColumnsChanged
 from odradek.sql.adhoc.loop_bridge import LoopBridge
-from odradek.sql.adhoc.plans import PlanCache
 from odradek.sql.adhoc.program import Program
 from odradek.sql.adhoc.run import BATCH_ROWS, MEMORY_BYTES_DEFAULT, SPILL_BYTES_DEFAULT, Batch, Run
 from odradek.sql.adhoc.sources import Source, UnknownSource
@@ -34,12 +33,13 @@ from odradek.sql.catalog.catalog import Catalog
 from odradek.sql.catalog.references import expand_views
 from odradek.sql.copies.space import CopySpace
 from odradek.sql.copies.table_copies import TableCopies
-from odradek.sql.dialect import Dialect
 from odradek.sql.duck.storage import rows_of
 from odradek.sql.errors import LimitExceeded, SqlError, nearest
 from odradek.sql.formats.codecs import Formats
 from odradek.sql.functions.registry import Functions
 from odradek.sql.reads.declared_source import CopyAccess, DeclaredSource, StateScan
+from odradek.sql.reads.planning import for_duckdb, translate
+from odradek.sql.reads.plans import PlanCache, Planned
 from odradek.sql.results import Rows
 from odradek.sql.syntax.expressions import ColumnRef
 from odradek.sql.syntax.parameters import with_fixed_clock
@@ -82,6 +82,8 @@ class QueryContext:
     on_progress: Callable[[str], None] | None = None
     # The result of `now()` in the standard dialect, if it is not the time of planning.
     now_us: int | None = None
+    # The plan that has chosen this route, if the planner could find all sources.
+    planned: Planned | None = None
 
 
 async def run_query(query: Query, context: QueryContext) -> Rows:
@@ -164,9 +166,7 @@ class _RunningQuery:
         self._is_arrow = True
 
     def plan(self) -> tuple[Column, ...]:
-        dialect = Dialect.of(self._context.functions.settings)
-        query = expand_views(self._query, self._context.catalog, dialect, lambda name: bool(matching(name, self._topic_names)))
-        query = with_fixed_clock(query, self._context.now_us or time.time_ns() // 1000) if dialect.is_standard else query
+        planned = self._context.planned or self._planned_with_topics()
         while True:
             self._plan_count += 1
             self._run.reset()
@@ -175,7 +175,7 @@ class _RunningQuery:
             program = Program(self._context.functions, self._run)
             sources = cache(self._source)
             try:
-                translated = self._context.plans.translate(query, sources, program, self._context.user)
+                translated = translate(planned, sources, program, self._context.plans)
                 break
             except SqlError as error:
                 if self._plan_count > RESTARTS_MAX or not self._search(error, program):
@@ -185,6 +185,12 @@ class _RunningQuery:
         if self._query.limit != 0:
             self._tables = self._execution.tables()
         return translated.columns
+
+    def _planned_with_topics(self) -> Planned:
+        context, dialect = self._context, self._context.functions.dialect
+        query = expand_views(self._query, context.catalog, dialect, lambda name: bool(matching(name, self._topic_names)))
+        query = with_fixed_clock(query, context.now_us or time.time_ns() // 1000) if dialect.is_standard else query
+        return for_duckdb(query, context.functions, context.plans, context.user)
 
     def _search(self, error: SqlError, program: Program) -> bool:
         """Scan the topics for what their samples lack, in case that caused the error."""

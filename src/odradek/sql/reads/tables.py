@@ -162,7 +162,7 @@ class Tables:
 
     async def batches(self, source: Source, settings: SqlSettings, index: IndexRead | None) -> AsyncIterator[list[Row] | pa.RecordBatch]:
         """Like `scan`, but use the view's copy unless an index finds few rows."""
-        copied = None if await self._finds_few(source, index) else await self.columns(source, index)
+        copied = None if await self.finds_few(source, index) else await self.columns(source, index)
         if copied is None:
             async for rows in self.scan(source, settings, index=index):
                 yield rows
@@ -170,7 +170,7 @@ class Tables:
             for batch in copied:
                 yield batch
 
-    async def _finds_few(self, source: Source, index: IndexRead | None) -> bool:
+    async def finds_few(self, source: Source, index: IndexRead | None) -> bool:
         # A statement that has read the copy must see the same commit again.
         if index is None or (self._snapshots is not None and source.name in self._snapshots.copied):
             return False

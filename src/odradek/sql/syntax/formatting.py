@@ -41,7 +41,7 @@ def format_expression(expression: e.Expression, quote: Quote = bare) -> str:
         case e.Parameter(number):
             return f"${number}"
         case e.ColumnRef(name, source):
-            return quote(name) if source is None else f"{quote(source)}.{quote(name)}"
+            return f"{quote(source)}.{quote(name)}" if source else quote(name)
         case e.LambdaVariable(name):
             return quote(name)
         case e.Lambda(variables, body):

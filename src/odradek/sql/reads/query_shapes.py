@@ -1,7 +1,7 @@
-"""Finds what the queries that can share a plan have in common.
+"""Finds what the queries that can share a plan have in common. The *shape* of a query is all of it except its literals.
 
 A *filter* is a condition of WHERE, between its top-level ANDs, that names a column and has no subquery. Its SELECT must not be inside an
-expression, because the binder merges equal expressions. The *shape* of a query is all of it except the literals of its filters.
+expression, because the binder merges equal expressions.
 """
 
 from __future__ import annotations
@@ -20,28 +20,32 @@ from odradek.sql.syntax.parameters import nodes_of
 
 
 class Shape(NamedTuple):
-    key: Fingerprint
+    """`key` is None if the query must be bound for each run."""
+
+    key: Fingerprint | None
     # The literals that the key omits, and the index of each one by its id.
     literals: Sequence[Literal]
     indexes: dict[int, int]
 
 
-def shape_of(query: ast.Query, functions: Functions) -> Shape | None:
-    """Return None if the query must be bound for each run."""
+def shape_of(query: ast.Query) -> Shape:
+    # One object can be in several places of a tree.
+    by_id = {id(node): node for node in nodes_of(query) if isinstance(node, Literal)}
+    literals = list(by_id.values())
+    indexes = {literal_id: index for index, literal_id in enumerate(by_id)}
+    key = None if fingerprint([literal.value for literal in literals]) is None else fingerprint(query, indexes)
+    return Shape(key, literals, indexes)
+
+
+def filter_shape(query: ast.Query, shape: Shape, functions: Functions) -> Shape | None:
+    """Return the shape with the indexes of only the literals in filters, or None if DuckDB's plan serves only one run."""
     filter_nodes = [node for condition in _filters(query) for node in walk(condition)]
     all_nodes = list(nodes_of(query))
-    # One object can be in several places of a tree.
     elsewhere = Counter(map(id, all_nodes)) - Counter(map(id, filter_nodes))
     for node in all_nodes:
         if _calls_user_function(node, functions) or (id(node) in elsewhere and may_read_clock(node, functions)):
             return None
-    by_id = {id(node): node for node in filter_nodes if isinstance(node, Literal) and id(node) not in elsewhere}
-    literals = list(by_id.values())
-    indexes = {literal_id: index for index, literal_id in enumerate(by_id)}
-    key = fingerprint(query, indexes)
-    if key is None or fingerprint(literals) is None:
-        return None
-    return Shape(key, literals, indexes)
+    return shape._replace(indexes={literal_id: index for literal_id, index in shape.indexes.items() if literal_id not in elsewhere})
 
 
 def may_read_clock(node: Node, functions: Functions) -> bool:

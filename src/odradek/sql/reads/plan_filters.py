@@ -12,7 +12,6 @@ from dataclasses import dataclass
 from typing import Final, NoReturn, final
 
 from odradek.sql.adhoc.program import Program, PythonCall, Sql
-from odradek.sql.adhoc.query_shapes import Shape, may_read_clock
 from odradek.sql.adhoc.run import Run
 from odradek.sql.adhoc.scalars import Scalars
 from odradek.sql.binder import tree
@@ -20,6 +19,7 @@ from odradek.sql.binder.conditions import columns_in
 from odradek.sql.binder.ordered_text import compared_operands
 from odradek.sql.binder.scalars import ScalarBinder
 from odradek.sql.functions.registry import Functions
+from odradek.sql.reads.query_shapes import Shape, may_read_clock
 from odradek.sql.syntax.expressions import Expression, Literal, rewrite, walk
 from odradek.sql.syntax.fingerprints import is_identical
 
@@ -72,11 +72,6 @@ class FilterWriter:
     def __init__(self, shape: Shape) -> None:
         self.filters: list[Filter] = []
         self._shape = shape
-
-    @property
-    def has_all_literals(self) -> bool:
-        found = {index for written in self.filters for index in written.slot.indexes.values()}
-        return len(found) == len(self._shape.literals)
 
     def write(self, condition: tree.Scalar, scalars: Scalars) -> str:
         functions = scalars.program.functions

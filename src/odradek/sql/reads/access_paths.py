@@ -1,0 +1,91 @@
+"""Chooses how a plan reaches the rows of one table without a scan: by whole keys, or else through an index."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import NamedTuple, final
+
+from odradek.sql.catalog.model import Source
+from odradek.sql.reads.index_reads import IndexPath, IndexRead, choose_path
+from odradek.sql.reads.known_values import Condition, Known
+from odradek.sql.reads.lookup_keys import KeyPath, choose_keys
+from odradek.sql.syntax.expressions import Comparison
+from odradek.sql.types.sql_types import BIGINT, INTEGER, Row
+from odradek.sql.views.indexes import IndexLayout
+
+
+class StoredTable(NamedTuple):
+    """A table that has state stores, or a database source's table, which has a copy."""
+
+    source: Source
+    layouts: dict[str, IndexLayout]
+
+
+class KeyRead(NamedTuple):
+    """`times` is the inclusive range of window starts."""
+
+    keys: list[Row]
+    times: tuple[int | None, int | None] = (None, None)
+
+
+@final
+@dataclass(frozen=True, slots=True, eq=False)
+class Access:
+    """One mention of a table. The rows of a copy have the columns with these `names`, and those of a store have all columns."""
+
+    source: Source
+    names: Sequence[str]
+    path: KeyPath | IndexPath
+    # The bounds of WINDOWSTART. They only narrow the read, and the filter still applies.
+    earliest: Known | None = None
+    latest: Known | None = None
+
+    @property
+    def label(self) -> str:
+        return f"read the {'view' if self.source.view else 'table'} {self.source.name} by {self.path.label}"
+
+    @property
+    def is_exact(self) -> bool:
+        return isinstance(self.path, KeyPath) and self.path.is_exact
+
+    def read(self, prefix: Row) -> KeyRead | IndexRead | None:
+        """Return None if the values of this run need a scan."""
+        path = self.path
+        if isinstance(path, IndexPath):
+            return path.read(prefix)
+        keys = path.keys(prefix)
+        if keys is None:
+            return None
+        if self.earliest is None and self.latest is None:
+            return KeyRead(keys)
+        return KeyRead(keys, (_time(self.earliest, prefix), _time(self.latest, prefix)))
+
+
+def choose_access(table: StoredTable, names: Sequence[str], conditions: Sequence[Condition], *, compares_bytes: bool) -> Access | None:
+    source = table.source
+    keys = choose_keys(source.schema.keys, conditions, compares_bytes=compares_bytes)
+    if keys is not None and source.window is not None:
+        return Access(source, names, keys, _window_start(conditions, ">"), _window_start(conditions, "<"))
+    path = keys or choose_path(table.layouts, conditions)
+    return None if path is None else Access(source, names, path)
+
+
+def _window_start(conditions: Sequence[Condition], side: str) -> Known | None:
+    """Return a value that WINDOWSTART equals, or is on this side of."""
+    other_side = "<" if side == ">" else ">"
+    for condition in conditions:
+        test = condition.expression
+        if not isinstance(test, Comparison):
+            continue
+        for column, value, sign in ((test.left, test.right, side), (test.right, test.left, other_side)):
+            if condition.column_of(column) == "WINDOWSTART" and test.operator in ("=", sign, f"{sign}="):
+                known = condition.known(value) if condition.is_given(value) else None
+                if known is not None and known.type in (INTEGER, BIGINT):
+                    return known
+    return None
+
+
+def _time(bound: Known | None, prefix: Row) -> int | None:
+    value: int | None = None if bound is None else bound.evaluate(prefix)
+    return None if value is None else max(value, 0)

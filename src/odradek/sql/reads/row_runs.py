@@ -1,0 +1,114 @@
+"""The state of one run of a row plan: where its rows come from, what it may cost, and what it has to report."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable
+from typing import Final, TypeAlias, final
+
+from odradek.sql.adhoc.run import FAILED_EXPRESSIONS, Run
+from odradek.sql.binder import tree
+from odradek.sql.expressions.text_order import NumericTextWarning
+from odradek.sql.reads.access_paths import Access, KeyRead
+from odradek.sql.reads.index_reads import IndexRead
+from odradek.sql.types.sql_types import Row
+
+# What a plan may read from its tables, and produce in joins, table functions and recursions, before it needs another route.
+ROWS_MAX: Final = 1_000
+
+# Returns at least the rows of a read. The last argument is the most rows that the run accepts.
+Fetch: TypeAlias = Callable[[Access, KeyRead | IndexRead, int], list[Row]]
+
+
+class NotSmall(Exception):
+    """The run has too many rows."""
+
+
+class TooSlow(NotSmall):
+    """The run has passed its deadline."""
+
+
+@final
+class RowRun:
+    """The run ends with TooSlow once `clock` passes `deadline_s`."""
+
+    __slots__ = (
+        "_clock",
+        "_deadline_s",
+        "_fetch",
+        "failure_count",
+        "first_failure",
+        "previous_rows",
+        "rows_left",
+        "text_kinds",
+        "warnings",
+    )
+
+    def __init__(self, fetch: Fetch, clock: Callable[[], float], deadline_s: float, rows_max: int = ROWS_MAX) -> None:
+        self.rows_left = rows_max
+        self.warnings: list[str] = []
+        # How many expressions became NULL, and the message of the first one.
+        self.failure_count = 0
+        self.first_failure = ""
+        # See `NumericText.warnings`.
+        self.text_kinds: set[str] = set()
+        self.previous_rows: dict[tree.PreviousRows, list[Row]] = {}
+        self._fetch = fetch
+        self._clock = clock
+        self._deadline_s = deadline_s
+
+    def read(self, access: Access, prefix: Row) -> list[Row]:
+        read = access.read(prefix)
+        if read is None:
+            raise NotSmall
+        rows = self._fetch(access, read, self.rows_left)
+        self.spend(len(rows))
+        return rows
+
+    def spend(self, row_count: int) -> None:
+        self.rows_left -= row_count
+        if self.rows_left < 0:
+            raise NotSmall
+
+    def check_time(self) -> None:
+        if self._clock() > self._deadline_s:
+            raise TooSlow
+
+    def evaluate(self, function: Callable[[Row], Row | None], rows: list[Row]) -> list[Row]:
+        """Return the results that are not None."""
+        results = []
+        clock, deadline_s = self._clock, self._deadline_s
+        for row in rows:
+            if clock() > deadline_s:
+                raise TooSlow
+            result = function(row)
+            if result is not None:
+                results.append(result)
+        return results
+
+    def failure_warnings(self, *, is_pull: bool) -> list[str]:
+        """ksqlDB's pull queries and ad hoc queries word this differently."""
+        if not self.failure_count:
+            return []
+        if is_pull:
+            return [f"An expression failed and became NULL: {self.first_failure}"]
+        counted = Run()
+        counted.report(FAILED_EXPRESSIONS, self.first_failure, count=self.failure_count)
+        return counted.warnings()
+
+
+class _Current(threading.local):
+    run: RowRun
+
+
+# Compiled code outlives a run, so it finds the run here. A run never waits, so a thread has one at a time.
+current: Final = _Current()
+
+
+def report_to_current_run(message: str, cause: BaseException, row: Row) -> None:
+    run = current.run
+    if not isinstance(cause, NumericTextWarning):
+        run.first_failure = run.first_failure or message
+        run.failure_count += 1
+    elif message not in run.warnings:
+        run.warnings.append(message)
