@@ -8,14 +8,18 @@ read. PostgreSQL's is that of the reader's backend. A figure is the median of th
 """
 
 import argparse
+import os
 import random
 import statistics
+import subprocess
+import tempfile
 import threading
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, Final
+from unittest import mock
 
 import psycopg
 
@@ -72,6 +76,17 @@ def writing(url: str, rate: int) -> Iterator[None]:
     finally:
         is_done.set()
         writer.join()
+
+
+@contextmanager
+def server_with_locale(locale: str) -> Iterator[DatabaseServer]:
+    """The machine needs only the locale's source."""
+    with tempfile.TemporaryDirectory() as folder, mock.patch.dict(os.environ, LOCPATH=folder):
+        Path(folder).chmod(0o755)
+        if locale != "C":
+            subprocess.run(["localedef", f"--inputfile={locale.partition('.')[0]}", "--charmap=UTF-8", f"{folder}/{locale}"], check=True)
+        with DatabaseServer("postgresql") as server:
+            yield server
 
 
 def sql_server_id(follower: Follower) -> int:
@@ -141,7 +156,7 @@ def main() -> None:
     parser.add_argument("--locale", default="en_US.UTF-8")
     parser.add_argument("--odradek", default=DEFAULT_COMMAND, help="the command to measure")
     options = parser.parse_args()
-    with DatabaseServer("postgresql") as server, running_follower(options.odradek) as follower:
+    with running_follower(options.odradek) as follower, server_with_locale(options.locale) as server:
         address = f"postgresql://{server.user}@127.0.0.1:{server.port}"
         with psycopg.connect(f"{address}/postgres", autocommit=True) as connection:
             connection.execute(f"CREATE DATABASE shop TEMPLATE template0 LOCALE '{options.locale}'")

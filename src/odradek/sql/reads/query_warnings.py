@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+from collections import Counter
 from collections.abc import Collection, Sequence
 from contextlib import suppress
-from typing import Final, final
+from typing import Final, TypeAlias, final
 
 from odradek.changes.readability import Action, Verdict, action_of
-from odradek.client import ClientError
+from odradek.client import ClientError, TopicPartition
+from odradek.client.history.table_watch import stored_warnings
 from odradek.sql.ddl.view_query import view_plan_of
 from odradek.sql.faults import INCOMPLETE, Finding
 from odradek.sql.running.persistent import PersistentQueries
@@ -18,6 +20,7 @@ from odradek.sql.server.state import Deployment
 from odradek.sql.server.visibility import reads_all, sees_query
 from odradek.sql.sources.source_health import Origin, SourceHealth, finding_of
 from odradek.sql.sqlstates import sqlstate_of_text
+from odradek.sql.views.problems import faults_of
 from odradek.web.access.caller import Caller
 
 # Warnings that need a request or a snapshot of the tasks can be this old, so that they cost a lookup by key nothing.
@@ -27,6 +30,8 @@ _STALE_WAIT_S: Final = 10.0
 _HIDDEN: Final = "The result may be incomplete or outdated: a query that feeds it {}. Its owner sees the reason in SHOW QUERIES."
 _HIDDEN_SOURCE: Final = "The result may be incomplete or outdated: a topic that feeds it is behind its database. Ask the owner of the view."
 _PAUSED: Final = "the view is paused, so its rows may be outdated."
+
+_TaskCounts: TypeAlias = dict[TopicPartition, dict[str, int]]
 
 
 @final
@@ -39,6 +44,7 @@ class QueryWarnings:
         self._feeders: dict[str, list[str]] = {}
         self._origins: dict[str, list[Origin]] = {}
         self._due_s: dict[str, float] = {}
+        self._faults_by_counts: dict[str, tuple[_TaskCounts, object]] = {}
         self._health = SourceHealth(services.cluster, queries.catalogs)
 
     async def refresh(self, sources: Sequence[str], *, force: bool = False) -> None:
@@ -83,13 +89,24 @@ class QueryWarnings:
                 return None
             found += (due_s, runner.running.instance, tuple(runner.warnings), self._services.processing_log.examples(query_id))
             if runner.view is not None:
-                counts = {}
+                counts: _TaskCounts = {}
                 for worker in runner.running.instance.loop_workers():
                     counts.update(worker.offset_values())
                 if runner.view.is_backfilling or not runner.view.is_local(counts):
                     return None
-                found.append(counts)
+                found.append(self._counted_faults(runner.deployment, counts))
         return found
+
+    def _counted_faults(self, deployment: Deployment, counts: _TaskCounts) -> object:
+        """The counts also have positions, which change with each commit."""
+        known = self._faults_by_counts.get(deployment.query.id)
+        if known is None or known[0] != counts:
+            total: Counter[str] = Counter()
+            for values in counts.values():
+                total.update(values)
+            faults = faults_of(total), stored_warnings(deployment.query.plan.topics, total)
+            known = self._faults_by_counts[deployment.query.id] = counts, faults
+        return known[1]
 
     def visibility(self, sources: Sequence[str], caller: Caller) -> list[bool]:
         """Which details of the findings about these sources a user with ACLs may see."""
@@ -201,6 +218,7 @@ class QueryWarnings:
     def _follow_state(self) -> None:
         if self._state is not self._services.state:
             self._state, self._feeders, self._origins, self._due_s = self._services.state, {}, {}, {}
+            self._faults_by_counts = {}
 
     def _origins_of(self, sources: Sequence[str]) -> list[Origin]:
         self._follow_state()
