@@ -94,17 +94,17 @@ class Database:
             return Outcome("equal" if expected is None else "rejected", answer.message)
         if expected is None:
             return Outcome("different", "PostgreSQL rejects a constant")
-        found = answer.rows
+        found, expected = ([tuple(map(_as_double, row)) for row in rows] for rows in (answer.rows, expected))
         if as_view or not re.search(r"LIMIT \d+$", query):
             found, expected = sorted(found, key=repr), sorted(expected, key=repr)
-        # A real is reported as a double, which prints an exponent only from 1e+15 on.
-        pairs = [pair for pair in zip(found, expected, strict=False) if list(map(_plain, pair[0])) != list(map(_plain, pair[1]))]
+        pairs = [pair for pair in zip(found, expected, strict=False) if pair[0] != pair[1]]
         if pairs or len(found) != len(expected):
             return Outcome("different", f"{len(found)} rows for {len(expected)}; ours and PostgreSQL's: {pairs[:2]}")
         return Outcome("equal")
 
 
-def _plain(text):
+def _as_double(text):
+    """A real is reported as a double, which prints the same number with an exponent only from 1e+15 on."""
     is_short_real = text is not None and re.fullmatch(r"-?\d(\.\d{1,8})?e\+(0[6-9]|1[0-4])", text)
     return repr(float(text)).removesuffix(".0") if is_short_real else text
 

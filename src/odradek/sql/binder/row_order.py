@@ -86,14 +86,15 @@ def input_order(sources: Sequence[tree.FromItem]) -> list[ast.OrderItem]:
     items: list[ast.OrderItem] = []
     for source in sources:
         items += [ast.OrderItem(key.value.written, key.descending, key.nulls_first) for key in source.order]
-        if not source.order or not has_positions(source):
+        if not have_positions([source]):
             break
     return items
 
 
-def has_positions(source: tree.FromItem) -> bool:
-    """Whether the order of a source is that of positions, of which no two are equal."""
-    return not isinstance(source.relation, tree.Scan) and all(column.is_position for column in source.relation.order_columns)
+def have_positions(sources: Sequence[tree.FromItem]) -> bool:
+    """Whether each source has the order of positions, of which no two are equal."""
+    orders = [() if isinstance(source.relation, tree.Scan) else source.relation.order_columns for source in sources]
+    return all(order and all(column.is_position for column in order) for order in orders)
 
 
 def with_input_order(call: ast.AnalyticCall, order: Sequence[ast.OrderItem], functions: Functions) -> ast.AnalyticCall:
@@ -115,10 +116,10 @@ def sources_in_order(select: tree.Select, call: tree.Call) -> list[tree.FromItem
 # Subqueries
 
 
-def position_call(calls: Sequence[Expression], functions: Functions) -> FunctionCall | None:
-    """A table function that numbers the results of the only one among these."""
+def position_call(select: ast.Select, calls: Sequence[Expression], functions: Functions) -> FunctionCall | None:
+    """A table function that numbers the results of the only one among the `calls` of a SELECT."""
     match calls:
-        case [FunctionCall("EXPLODE", (array,)) as call] if functions.dialect.is_standard:
+        case [FunctionCall("EXPLODE", (array,)) as call] if inherits_order(select, functions):
             return replace(call, arguments=(FunctionCall("GENERATE_SUBSCRIPTS", (array, Literal(1, INTEGER)), position=call.position),))
     return None
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Generic, TypeVar, final
 
@@ -154,13 +155,13 @@ class ScalarBinder:
             return Value(read, found.source_type, found.type, has_columns=not isinstance(found, OuterValue | Subquery))
 
         def sql_type_of(node: Expression) -> SqlType | None:
-            try:
-                if not self.functions.dialect.is_standard:
-                    node = lowered(node, scope, converts_text_times=self.converts_text_times)
+            # The check of the whole expression reports an error.
+            with suppress(SqlError):
                 return checker.check(node).type
-            except SqlError:
-                # The check of the whole expression reports it.
-                return None
+            if not self.functions.dialect.is_standard:
+                with suppress(SqlError):
+                    return checker.check(lowered(node, scope, converts_text_times=self.converts_text_times)).type
+            return None
 
         return SourceTyper(self.functions, self.databases, input_value, sql_type_of)
 

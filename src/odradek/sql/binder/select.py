@@ -54,6 +54,19 @@ class SelectBinder:
 
     def bind(self, need: Need = Need.NONE, *, is_outermost: bool = False) -> tree.Select:
         """`need` is the order that the reader of the rows uses. A subquery provides it in `order_columns`."""
+        bound, position = self._clauses(need)
+        bound = self._with_source_keys(bound)
+        order, are_positions = bound.order_by, False
+        if bound.grouping is None and row_order.inherits_order(self._select, self._functions):
+            items = [*row_order.input_order(bound.sources), *([ast.OrderItem(position)] if position else [])]
+            order = self.inputs.scalars("SELECT").plain.sort_keys(items)
+            are_positions = row_order.have_positions(bound.sources) and (position is not None or not bound.table_calls)
+            if is_outermost or bound.limit is not None or bound.offset:
+                bound = replace(bound, order_by=order)
+        return bound if is_outermost or not need else row_order.with_order_columns(bound, order, are_positions=are_positions)
+
+    def _clauses(self, need: Need) -> tuple[tree.Select, Expression | None]:
+        """Also return the call that numbers the rows of a table function, if the reader needs their order."""
         select, references = self._select, self._references
         sources = self.sources.bind_joins(references.bind, self.inputs.scalars("ON"))
         time_window = self._time_window()
@@ -76,17 +89,15 @@ class SelectBinder:
         bound_where = self._conditions(where, "WHERE")
         ordered_text = self._ordered_text(bound_where, [*results, *qualify], sources)
         aggregates = references.calls([*results, *having, *qualify], "aggregate")
-        grouping = self._grouping(keys, aggregates | self._determined_columns(keys, [*results, *having, *qualify]))
-        if sources and sources[0].order and any(row_order.is_unsorted_collection(call, self._functions) for call in aggregates.values()):
-            self.sources.databases.observe(SUBQUERY_ORDER, ())
+        grouping = self._grouping(keys, aggregates | self._determined_columns(keys, [*results, *having, *qualify]), sources)
         bound_having = self._conditions(having, "HAVING")
         input_order = [] if grouping else row_order.input_order(sources)
         window_calls = self._window_calls(references.calls([*results, *qualify], "window"), input_order)
         bound_qualify = self._conditions(qualify, "QUALIFY")
-        is_inheriting = grouping is None and row_order.inherits_order(select, self._functions)
         table_nodes = self._unevaluated_table_calls(results, keys)
-        has_positions = all(source.order and row_order.has_positions(source) for source in sources)
-        position = row_order.position_call(table_nodes, self._functions) if need is Need.ANY and is_inheriting and has_positions else None
+        position = None
+        if need is Need.ANY and grouping is None and row_order.have_positions(sources):
+            position = row_order.position_call(select, table_nodes, self._functions)
         table_calls = self._table_calls([*table_nodes, position] if position else table_nodes)
         if table_calls and distinct_on and order_by:
             self._check_distinct_on(results[len(selected) :])
@@ -119,15 +130,7 @@ class SelectBinder:
             has_subqueries=self.inputs.has_subqueries,
             ordered_text=ordered_text,
         )
-        bound = self._with_source_keys(bound)
-        order = bound.order_by
-        if is_inheriting:
-            order = self.inputs.scalars("SELECT").plain.sort_keys([*input_order, *([ast.OrderItem(position)] if position else [])])
-            bound = replace(bound, order_by=order) if is_outermost or select.limit is not None or select.offset else bound
-        if is_outermost or not need:
-            return bound
-        are_positions = is_inheriting and has_positions and (position is not None or not table_calls)
-        return row_order.with_order_columns(bound, order, are_positions=are_positions)
+        return bound, position
 
     def _with_source_keys(self, select: tree.Select) -> tree.Select:
         """Sort and compare by the keys of source types. Unlike DISTINCT, DISTINCT ON can use expressions that are not selected."""
@@ -214,7 +217,9 @@ class SelectBinder:
             pending += children(node)
         return calls
 
-    def _grouping(self, keys: Sequence[Expression], calls: Mapping[Expression, ast.AnalyticCall]) -> tree.Grouping | None:
+    def _grouping(
+        self, keys: Sequence[Expression], calls: Mapping[Expression, ast.AnalyticCall], sources: Sequence[tree.FromItem]
+    ) -> tree.Grouping | None:
         select, references = self._select, self._references
         if not (keys or calls or select.having or select.grouping_sets):
             if select.window is not None:
@@ -234,6 +239,8 @@ class SelectBinder:
             if key is not value:
                 spellings[node] = self._any_spelling(value, key)
         bound_calls = {node: self._aggregate(call, bound_keys) for node, call in calls.items()}
+        if sources and sources[0].order and any(row_order.is_unsorted_collection(call, self._functions) for call in calls.values()):
+            self.sources.databases.observe(SUBQUERY_ORDER, ())
 
         carried = []
         if not select.grouping_sets:
@@ -339,6 +346,7 @@ class SelectBinder:
 
 
 def _casts_differ(expression: Expression, selected: Sequence[Expression]) -> bool:
+    """Equal expressions can still differ in whether a cast is to text or to varchar."""
     first = selected[selected.index(expression)]
     return any(
         isinstance(own, Cast) and own.is_text != getattr(other, "is_text", None)
