@@ -64,6 +64,22 @@ def test_query_is_bound_again_when_its_plan_would_differ(text, literals):
     assert not any(compared.is_reused(text.format(literal)) for literal in literals)
 
 
+@pytest.mark.parametrize(
+    ("source_type", "condition", "variants"),
+    [
+        ("citext", "s {} ANY (ARRAY['10'])", ("=", "<>")),
+        ("char(4)", "s = {}", ("'9'", "'10 '")),
+        ('enum("100","9","10")', "s {} ANY ('{{9}}')", ("=", "<", ">")),
+        (None, "(a / 10.0)::real = {}", ("'0.1'", "'0.3'")),
+    ],
+)
+def test_reused_filter_applies_source_types_to_its_own_literals(source_type, condition, variants):
+    compared = comparison()
+    compared.table.columns = (*Table.columns[:-1], replace(Table.columns[-1], source_type=source_type))
+    texts = [f"SELECT a FROM t WHERE {condition.format(variant)}" for variant in variants]
+    assert list(map(compared.is_reused, texts)) == [False] + [True] * (len(texts) - 1)
+
+
 def test_each_run_reports_its_own_failed_expressions():
     compared = comparison(is_standard=False)
     assert [compared.is_reused(f"SELECT a / b FROM t WHERE a > {low}") for low in (0, 2, 1)] == [False, True, True]

@@ -11,7 +11,7 @@ from odradek.changes.source_types import SourceType
 from odradek.sql.binder.comparable import require_sortable
 from odradek.sql.binder.conditions import all_of, is_volatile
 from odradek.sql.binder.lowering import lowered
-from odradek.sql.binder.tree import Field, Input, OuterValue, Scalar, SortKey, Subquery
+from odradek.sql.binder.tree import Field, Input, Origin, OuterValue, Scalar, SortKey, Subquery
 from odradek.sql.errors import SqlError
 from odradek.sql.expressions.checker import Checker, check_predicate, type_of
 from odradek.sql.functions.registry import Functions
@@ -110,7 +110,7 @@ class ScalarBinder:
         scalar = self._lowered(resolved)
         if scalar.source_type is not None:
             scalar = self.derived(scalar, comparisons.condition(operand_of(scalar)))
-        scalar = replace(scalar, type=BOOLEAN, source_type=None)
+        scalar = replace(scalar, type=BOOLEAN, source_type=None, origin=Origin(resolved, self.databases))
         if self.functions.dialect.is_standard and isinstance(resolved, Literal) and resolved.type == STRING:
             return replace(scalar, expression=Cast(resolved, BOOLEAN, position=resolved.position))
         return scalar
@@ -178,6 +178,18 @@ class ScalarBinder:
             is_three_valued=self.is_three_valued,
             converts_text_times=self.converts_text_times,
         )
+
+
+def resolved_form(condition: Scalar) -> Expression:
+    assert condition.origin is not None, "only a condition can be bound again"
+    return condition.origin.resolved
+
+
+def rebound(condition: Scalar, resolved: Expression, functions: Functions) -> Scalar:
+    """Bind a variant of `resolved_form(condition)` with the same inputs, as a condition of WHERE. Raises SqlError."""
+    assert condition.origin is not None
+    binder = replace(ScalarBinder.like(condition, functions), databases=condition.origin.databases)
+    return binder.conditions([resolved], "WHERE")[0]
 
 
 def operand_of(scalar: Scalar) -> Value:

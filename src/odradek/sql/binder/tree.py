@@ -19,6 +19,7 @@ from odradek.sql.expressions.typed import Typed
 from odradek.sql.functions.accumulator import Accumulator
 from odradek.sql.functions.aggregate_forms import AggregateForm
 from odradek.sql.functions.registry import Functions
+from odradek.sql.source_types.columns import SourceDatabases
 from odradek.sql.syntax import queries as ast
 from odradek.sql.syntax.expressions import Expression
 from odradek.sql.types.schema import Column
@@ -88,6 +89,13 @@ class AnySubquery(Subquery):
     is_three_valued: bool
 
 
+class Origin(NamedTuple):
+    """A condition before its source types were lowered. How they are lowered can depend on any of its literals."""
+
+    resolved: Expression
+    databases: SourceDatabases | None
+
+
 @dataclass(frozen=True, eq=False, kw_only=True)
 class Scalar:
     """A checked expression. It stays in the form of syntax, because that is what the plan of a view stores."""
@@ -106,6 +114,8 @@ class Scalar:
     is_three_valued: bool = True
     # Whether the operators in the expression read text that holds an ISO time as that time.
     converts_text_times: bool = False
+    # Set for a condition, so that it can be bound again with other literals.
+    origin: Origin | None = None
 
     def scope(self, functions: Functions, index_of: Callable[[Input], int] = lambda _: 0) -> Scope:
         """Return the scope in which to compile the expression. `index_of` gives the position of an input in the executor's row."""

@@ -17,7 +17,7 @@ from odradek.sql.adhoc.scalars import Scalars
 from odradek.sql.binder import tree
 from odradek.sql.binder.conditions import columns_in
 from odradek.sql.binder.ordered_text import compared_operands
-from odradek.sql.binder.scalars import ScalarBinder
+from odradek.sql.binder.scalars import rebound, resolved_form
 from odradek.sql.functions.registry import Functions
 from odradek.sql.reads.query_shapes import Shape, may_read_clock
 from odradek.sql.syntax.expressions import Expression, Literal, rewrite, walk
@@ -57,11 +57,9 @@ class Filter:
         literals = {literal_id: shape.literals[index] for literal_id, index in slot.indexes.items()}
         if not slot.reads_clock and is_identical(list(literals.values()), self.literals):
             return self
-        written = rewrite(first.written, lambda node: literals.get(id(node)))
-        if not is_identical(_probed_operands(written), _probed_operands(first.written)):
+        condition = rebound(first, rewrite(resolved_form(first), lambda node: literals.get(id(node))), functions)
+        if not is_identical(_probed_operands(condition.written), _probed_operands(first.written)):
             return None
-        binder = ScalarBinder(functions, first.inputs.get, first.is_three_valued, first.converts_text_times)
-        (condition,) = binder.conditions([written], "WHERE")
         return _translate(slot, condition, shape, functions)
 
 
@@ -75,15 +73,12 @@ class FilterWriter:
 
     def write(self, condition: tree.Scalar, scalars: Scalars) -> str:
         functions = scalars.program.functions
-        nodes = list(walk(condition.written))
+        nodes = list(walk(resolved_form(condition)))
         indexes = {id(node): self._shape.indexes[id(node)] for node in nodes if id(node) in self._shape.indexes}
         reads_clock = any(may_read_clock(node, functions) for node in nodes)
         if not indexes and not reads_clock:
             return scalars.condition([condition], "WHERE")
         if reads_clock and _reads_clock_elsewhere(condition, functions):
-            scalars.program.is_reusable = False
-        if any(found.source_type and found.source_type.name != "text" for found in condition.inputs.values()):
-            # The type of a literal decides how the binder has lowered its comparison.
             scalars.program.is_reusable = False
         slot = _Slot(
             number=len(self.filters),
