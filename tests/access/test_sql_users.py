@@ -192,6 +192,21 @@ def test_idle_cursors_and_connections_use_only_their_users_share(cluster, sql):
             connection.execute("FETCH c")
 
 
+def test_users_see_and_signal_only_their_own_sessions(cluster, sql):
+    add_team(cluster, sql, "north")
+    add_team(cluster, sql, "south")
+    users = "SELECT DISTINCT usename FROM pg_stat_activity WHERE usename IN ('north', 'south') AND datname IS NOT NULL ORDER BY 1"
+    with sql.postgres("north") as north, sql.postgres("south") as south, sql.postgres("admin") as admin:
+        assert [connection.execute(users).fetchall() for connection in (north, admin)] == [[("north",)], [("north",), ("south",)]]
+        for function in ("pg_cancel_backend", "pg_terminate_backend"):
+            with pytest.raises(psycopg.errors.InsufficientPrivilege, match="of another user"):
+                north.execute(f"SELECT {function}({south.info.backend_pid})")
+        sql.wait_for_audit("north", "TERMINATE", "SESSION", str(south.info.backend_pid), allowed=False)
+
+        assert admin.execute("SELECT pg_terminate_backend(%s)", [south.info.backend_pid]).fetchone() == (True,)
+        eventually(lambda: admin.execute(users).fetchall(), [("north",)])
+
+
 def test_a_hidden_stream_cannot_take_the_place_of_a_topic(cluster, sql):
     add_team(cluster, sql, "first")
     add_team(cluster, sql, "other")

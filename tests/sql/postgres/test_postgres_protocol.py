@@ -193,6 +193,15 @@ def test_connections_are_limited():
             assert b"C53300" in until(second)[-1][1]
 
 
+def test_administrator_can_connect_when_the_connections_are_used_up(tmp_path):
+    with serving(EndlessSession(), users=users("sha256", tmp_path), connections_max=1) as port:
+        options = {"host": "127.0.0.1", "port": port, "password": "pw"}
+        with psycopg.connect(user="reader", **options):
+            with pytest.raises(psycopg.OperationalError, match="too many clients"):
+                psycopg.connect(user="reader", **options)
+            psycopg.connect(user="ada", **options).close()
+
+
 @pytest.mark.parametrize(("algorithm", "method"), [("sha256", "scram-sha-256"), ("scrypt", "password")])
 def test_users_authenticate_and_get_their_permissions(algorithm, method, tmp_path):
     session = EndlessSession()

@@ -18,6 +18,7 @@ from odradek.cli.sql.engine_options import PORT_DEFAULT, context_connect, contex
 from odradek.sql.rest.serving import ServerOptions, access_client, serving_sql
 from odradek.sql.running.garbage_collection import tuned_garbage_collector
 from odradek.sql.server.settings import ADVERTISED_LISTENER, LISTENERS, SERVICE_ID, SqlSettings
+from odradek.storage.files.descriptors import raise_descriptor_limit
 from odradek.streams.assignment.task_id import HostInfo
 from odradek.streams.runtime.time_sharing import quick_thread_switches
 from odradek.supervisor.address_table import psql_url
@@ -32,6 +33,7 @@ _LISTENER_TLS: Final = ("ssl.enabled.protocols", "ssl.cipher.suites")
 
 def run_server(options: argparse.Namespace, on_serving: Callable[[str, str | None], None] | None = None) -> int:
     """Return the exit code. If `on_serving` is set, it receives the addresses and no startup line is printed."""
+    raise_descriptor_limit()
     from_file = read_settings(options.file)
     chosen = engine_settings(options, from_file)
     if chosen[BOOTSTRAP_SERVERS] == options.bootstrap:

@@ -19,6 +19,7 @@ from odradek.sql.expressions.standard_casts import UntypedParameter
 from odradek.sql.functions.standard.text_forms import type_name
 from odradek.sql.postgres import commands, messages
 from odradek.sql.postgres.catalog import query_catalog
+from odradek.sql.postgres.catalog_activity import process_id_oids
 from odradek.sql.postgres.catalog_functions import Identity
 from odradek.sql.postgres.catalog_relations import source_columns
 from odradek.sql.postgres.commands import (
@@ -237,7 +238,7 @@ class Backend:
             if unspecified and (isinstance(statement, statements.InsertValues) or not self.settings.dialect.is_standard):
                 inferred |= inferred_oids(statement, await self._column_types(statement))
         elif isinstance(query, CatalogQuery):
-            inferred |= cast_oids(query.text)
+            inferred |= process_id_oids(query.text) | cast_oids(query.text)
         oids = [inferred.get(number, TEXT_OID) if number in unspecified else oid for number, oid in enumerate(oids, 1)]
         return Prepared(text, command, oids, unspecified)
 
@@ -318,7 +319,7 @@ class Backend:
         if isinstance(prepared.command, CatalogQuery):
             # Unlike an empty string, this text also compares with a number or a boolean.
             values = [Literal("0", STRING) if one == Literal("", STRING) else one for one in portal.values]
-            return (await self._query_catalog(prepared.command, values))[0].columns
+            return (await self._query_catalog(prepared.command, values, only_describes=True))[0].columns
         return await self.columns(portal)
 
     async def _describe_standard(self, prepared: Prepared, command: EngineCommand) -> Sequence[Column] | None:
@@ -340,9 +341,20 @@ class Backend:
         await self._definitions.before_read(statement)
         return await self._session.columns_of(statement)
 
-    async def _query_catalog(self, query: CatalogQuery, values: Sequence[Expression]) -> tuple[Answer, list[SetSetting]]:
+    async def _query_catalog(
+        self, query: CatalogQuery, values: Sequence[Expression], *, only_describes: bool = False
+    ) -> tuple[Answer, list[SetSetting]]:
         schemas = self._search_path.schemas
-        return await query_catalog(query.text, values, self._session, self._identity, self.settings.values, schemas, self._temporary.views)
+        return await query_catalog(
+            query.text,
+            values,
+            self._session,
+            self._identity,
+            self.settings.values,
+            schemas,
+            self._temporary.views,
+            only_describes=only_describes,
+        )
 
     async def columns(self, portal: Portal) -> Sequence[Column] | None:
         """Return the columns of a portal. This starts it if it only reads, so that the columns are those of the actual result."""

@@ -13,6 +13,7 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
+from datetime import datetime, timedelta
 from typing import Any, Final
 
 import pyarrow as pa
@@ -21,6 +22,16 @@ from sqlglot.errors import SqlglotError
 
 from odradek.sql.duck.jobs import MEMORY_BYTES_MIN, Job, JobFailed, run_job
 from odradek.sql.engine.session import EngineSession
+from odradek.sql.functions.standard.intervals import interval
+from odradek.sql.postgres.catalog_activity import (
+    ACTIVITY_TABLE,
+    activity_rows,
+    depends_on_zone,
+    list_sessions,
+    send_signals,
+    take_signals,
+    with_signal_columns,
+)
 from odradek.sql.postgres.catalog_dialect import CatalogTranslation
 from odradek.sql.postgres.catalog_functions import CatalogFunctions, Identity
 from odradek.sql.postgres.catalog_parsing import function_name, parse_catalog_query, required_relations, table_name, uncast, unsupported
@@ -33,7 +44,7 @@ from odradek.sql.results import Answer
 from odradek.sql.syntax.expressions import Expression
 from odradek.sql.syntax.tokens import scan
 from odradek.sql.types.schema import Column
-from odradek.sql.types.sql_types import BIGINT, BOOLEAN, DOUBLE, STRING, ArrayType, Row, SqlType
+from odradek.sql.types.sql_types import BIGINT, BOOLEAN, DOUBLE, INTEGER, INTERVAL, STRING, TIMESTAMP_TZ, ArrayType, Row, SqlType
 
 # This includes the start of a DuckDB process.
 TIME_S_MAX: Final = 30
@@ -56,21 +67,29 @@ async def query_catalog(
     settings: Mapping[str, str],
     schemas: Sequence[str],
     temporary: Mapping[str, TemporaryView],
+    *,
+    only_describes: bool,
 ) -> tuple[Answer, list[SetSetting]]:
-    """Return the result, and the settings that `set_config` assigns. Raises PostgresError."""
+    """Return the result, and the settings that `set_config` assigns. Raises PostgresError and SqlError."""
     loop, is_abandoned = asyncio.get_running_loop(), threading.Event()
     warnings: list[str] = []
     try:
         tree = await loop.run_in_executor(_THREADS, parse_catalog_query, text, values)
         assignments = _take_assignments(tree)
         words = {name_of(token) for token in scan(text)} | {one.name for one in tree.find_all(exp.Literal)}
-        if session.settings.dialect.zone_name != "UTC" and any(map(_ZONED_WORD.fullmatch, words)):
+        reads_activity = ACTIVITY_TABLE in words
+        uses_zone = depends_on_zone(tree) if reads_activity else any(map(_ZONED_WORD.fullmatch, words))
+        if session.settings.dialect.zone_name != "UTC" and uses_zone:
             raise unsupported("it uses the session's time zone. Select times in a separate query")
         if session.settings.dialect.is_standard and _computes_values(tree):
             warnings.append("This query uses the catalog, so its expressions follow DuckDB's rules. Compute values in a separate query.")
+        signals = take_signals(tree)
         needs_relations = any(map(_RELATION_WORD.fullmatch, words))
         relations = await list_relations(session, temporary, words, required_relations(tree), warnings) if needs_relations else []
         tables = catalog_rows(relations, identity.user, identity.database, settings, source_schemas(session.catalog))
+        if reads_activity:
+            sessions = list_sessions(session, identity.user, identity.database)
+            tables[ACTIVITY_TABLE] = await loop.run_in_executor(_THREADS, activity_rows, sessions)
         columns, rows = await loop.run_in_executor(
             _THREADS, _run, tree, tables, CatalogFunctions(tables, relations, identity, schemas), is_abandoned.is_set
         )
@@ -78,7 +97,13 @@ async def query_catalog(
         raise unsupported(str(error).partition("\n")[0]) from None
     finally:
         is_abandoned.set()
-    return Answer(tag="SELECT", columns=columns, rows=rows, warnings=warnings), assignments
+    answer = with_signal_columns(Answer(tag="SELECT", columns=columns, rows=rows, warnings=warnings), signals)
+    if signals and not only_describes:
+        answer = send_signals(answer, signals, session)
+        # A session that has signalled itself must notice it within this statement. Its timeout fires in the loop's next turn.
+        await asyncio.sleep(0)
+        await asyncio.sleep(0)
+    return answer, assignments
 
 
 def _computes_values(tree: exp.Query) -> bool:
@@ -127,12 +152,21 @@ def _run(
             if sum(map(len, parts)) > ROWS_MAX or sum(one.nbytes for one in parts) > RESULT_BYTES_MAX:
                 raise PostgresError(LIMIT_EXCEEDED, f"a catalog query may return {ROWS_MAX:,} rows and {RESULT_BYTES_MAX >> 20} MiB")
     result = pa.concat_tables(parts)
+    column_type = _activity_column_type if ACTIVITY_TABLE in translation.tables else _column_type
     columns = tuple(
-        Column(field.name, STRING if field.name in VECTOR_COLUMNS else _column_type(field.type), label=field.name)
-        for field in result.schema
+        Column(field.name, STRING if field.name in VECTOR_COLUMNS else column_type(field.type), label=field.name) for field in result.schema
     )
     values = [[_converted(one, column.type) for one in array.to_pylist()] for array, column in zip(result.columns, columns, strict=True)]
     return columns, list(zip(*values, strict=True))
+
+
+def _activity_column_type(arrow: pa.DataType) -> SqlType:
+    """Other catalog queries return times as text, as in earlier releases."""
+    if pa.types.is_timestamp(arrow):
+        return TIMESTAMP_TZ
+    if pa.types.is_interval(arrow):
+        return INTERVAL
+    return INTEGER if pa.types.is_int32(arrow) else _column_type(arrow)
 
 
 def _column_type(arrow: pa.DataType) -> SqlType:
@@ -159,4 +193,8 @@ def _converted(value: Any, sql_type: SqlType) -> Any:
         return [_converted(one, sql_type.item) for one in value]
     if isinstance(value, list):
         return " ".join(map(str, value))
-    return int(value) if sql_type == BIGINT else float(value) if sql_type == DOUBLE else str(value)
+    if sql_type == TIMESTAMP_TZ:
+        return (value.replace(tzinfo=None) - datetime(1970, 1, 1)) // timedelta(microseconds=1)
+    if sql_type == INTERVAL:
+        return interval(value.months, value.days, value.nanoseconds // 1_000)
+    return int(value) if sql_type in (INTEGER, BIGINT) else float(value) if sql_type == DOUBLE else str(value)

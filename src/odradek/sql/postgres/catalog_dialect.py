@@ -21,6 +21,10 @@ def _call(name: str, *arguments: Any) -> exp.Anonymous:
     return exp.Anonymous(this=name, expressions=list(arguments))
 
 
+def _now() -> exp.Anonymous:
+    return _call("make_timestamp", _call("epoch_us", _call("now")))
+
+
 @final
 class CatalogTranslation:
     """`text` is the query in DuckDB's syntax, and `tables` has the catalog tables that it reads. Raises PostgresError."""
@@ -50,8 +54,7 @@ class CatalogTranslation:
             case exp.Table():
                 self._rename_table(node)
             case exp.CurrentTimestamp() | exp.CurrentDate():
-                now = _call("make_timestamp", _call("epoch_us", _call("now")))
-                return exp.cast(now, "DATE") if isinstance(node, exp.CurrentDate) else now
+                return exp.cast(_now(), "DATE") if isinstance(node, exp.CurrentDate) else _now()
             case exp.Bracket() if _is_vector(node.this):
                 return _call("list_extract", node.this, _written_subscript(node) + 1)
             case exp.EQ() | exp.NEQ() if node.left.name in ("typreceive", "typsend") and node.right.is_int:
@@ -111,6 +114,10 @@ class CatalogTranslation:
             case "array_upper" | "array_lower", [array, dimension] if dimension.name == "1":
                 upper = _call("nullif", _call("len", array), exp.convert(0))
                 return exp.paren((upper if name == "array_upper" else _call("sign", upper)) - int(_is_vector(array)))
+            case "clock_timestamp" | "statement_timestamp", []:
+                return _now()
+            case "age", [_, _]:
+                return _call(name, *arguments)
             case "pg_get_keywords", []:
                 return _call("unnest", self._functions.call(name, []))
         return _call(name, *arguments) if name in _SAME_IN_DUCKDB else self._functions.call(name, arguments)

@@ -66,6 +66,7 @@ class CatalogFunctions:
             **dict.fromkeys(_ALWAYS_TRUE, True),
             **dict.fromkeys(_ALWAYS_NULL),
             **identity.function_results(schemas),
+            "pg_blocking_pids": [],
             "pg_encoding_to_char": "UTF8",
             "pg_get_keywords": sorted(word.lower() for word in RESERVED),
             "pg_is_in_recovery": False,

@@ -18,6 +18,7 @@ from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import STRING, DecimalType, Row
 
 OWNER_OID: Final = 10
+DATABASE_OID: Final = 1
 PG_CLASS_OID: Final = 1259
 TEMPORARY_SCHEMA_OID: Final = 13_001
 _PG_REWRITE_OID: Final = 2618
@@ -79,7 +80,7 @@ def schema_oid(name: str) -> int:
 _CONSTRAINT: Final = "constraint_catalog constraint_schema constraint_name"
 _TABLE: Final = "table_catalog table_schema table_name"
 # A column is `name` for text that is NULL by default, or `name=default`, whose type follows from the default. `#` is a NULL number,
-# `?` a NULL boolean and `[]` a NULL array.
+# `%` a NULL integer of 32 bits, `@` a NULL time in UTC, `?` a NULL boolean and `[]` a NULL array.
 _FILLED: Final = {
     "pg_namespace": f"oid=# nspname nspowner={OWNER_OID} nspacl=[]",
     "pg_class": f"oid=# relname relkind relnamespace=# relhasindex=? relam=# reltype=0 reloftype=0 relowner={OWNER_OID} relfilenode=0 "
@@ -93,12 +94,15 @@ _FILLED: Final = {
     "typtype='b' typdelim=',' typrelid=0 typnotnull=false typbasetype=0 typtypmod=-1 typndims=0 typcollation=0 typisdefined=true "
     f"typowner={OWNER_OID} typdefault typacl=[]",
     "pg_description": f"objoid=# objsubid=# description classoid={PG_CLASS_OID}",
-    "pg_database": f"datname oid=1 datdba={OWNER_OID} encoding=6 datlocprovider='c' datcollate='C' datctype='C' datistemplate=false "
-    f"datallowconn=true datconnlimit=-1 dattablespace={_TABLESPACE_OID} daticulocale datacl=[]",
+    "pg_database": f"datname oid={DATABASE_OID} datdba={OWNER_OID} encoding=6 datlocprovider='c' datcollate='C' datctype='C' "
+    f"datistemplate=false datallowconn=true datconnlimit=-1 dattablespace={_TABLESPACE_OID} daticulocale datacl=[]",
     "pg_roles": f"rolname oid={OWNER_OID} rolsuper=false rolinherit=true rolcreaterole=false rolcreatedb=false rolcanlogin=true "
     "rolreplication=false rolbypassrls=false rolconnlimit=-1 rolvaliduntil",
     "pg_matviews": "schemaname matviewname matviewowner definition tablespace hasindexes=false ispopulated=true",
     "pg_settings": "name setting",
+    "pg_stat_activity": "datid=# datname pid=% leader_pid=% usesysid=# usename application_name client_addr client_hostname client_port=% "
+    "backend_start=@ xact_start=@ query_start=@ state_change=@ wait_event_type wait_event state backend_xid=# backend_xmin=# query_id=# "
+    "query backend_type",
     "pg_tablespace": f"oid=# spcname spcowner={OWNER_OID} spcacl=[] spcoptions=[]",
     "pg_tables": "tablename tableowner schemaname='public' tablespace hasindexes=false hasrules=false hastriggers=false rowsecurity=false",
     "information_schema.schemata": "catalog_name schema_name schema_owner",
@@ -127,6 +131,8 @@ _EMPTY: Final = {
     "pg_enum": "oid=# enumtypid=# enumsortorder=# enumlabel",
     "pg_extension": "oid=# extname extnamespace=# extversion",
     "pg_inherits": "inhrelid=# inhparent=# inhseqno=# inhdetachpending=?",
+    "pg_locks": "locktype database=# relation=# page=% tuple=% virtualxid transactionid=# classid=# objid=# objsubid=% "
+    "virtualtransaction pid=% mode granted=? fastpath=? waitstart=@",
     "pg_opclass": "oid=# opcname opcdefault=? opcmethod=#",
     "pg_proc": "oid=# proname pronamespace=# prokind prorettype=# proargtypes=#[]",
     "pg_range": "rngtypid=# rngsubtype=# rngmultitypid=#",
@@ -148,7 +154,7 @@ _EMPTY: Final = {
     "information_schema.table_privileges": "grantor grantee table_catalog table_schema table_name privilege_type",
     "information_schema.referential_constraints": f"{_CONSTRAINT} unique_constraint_schema unique_constraint_name update_rule delete_rule",
 }
-_NULL_TYPES: Final = {"": "TEXT", "#": "BIGINT", "?": "BOOLEAN", "[]": "TEXT[]", "#[]": "BIGINT[]"}
+_NULL_TYPES: Final = {"": "TEXT", "#": "BIGINT", "%": "INTEGER", "@": "TIMESTAMP", "?": "BOOLEAN", "[]": "TEXT[]", "#[]": "BIGINT[]"}
 TABLE_NAMES: Final = frozenset([*_FILLED, *_EMPTY])
 # No column has these types, but ADBC looks them up before it writes such values.
 _NARROW_TYPES: Final = (PostgresType("int2", "smallint", 21, 1005, 2, "N"), PostgresType("float4", "real", 700, 1021, 4, "N"))

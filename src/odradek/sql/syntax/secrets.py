@@ -33,7 +33,9 @@ def without_secrets(text: str) -> str:
         elif not first_word or token.key == "CREATE":
             first_word = token.key or token.text
         is_secret_value = operator in ("=", "TO") and is_secret(name.strip("'\"`"))
-        if token.kind in ("string", "unclosed") and (first_word not in _QUERY_WORDS or is_secret_value):
+        is_string = token.kind in ("string", "unclosed")
+        is_hidden = (is_string and is_secret_value) if first_word in _QUERY_WORDS else (is_string or is_secret_value)
+        if is_hidden:
             pieces += [text[copied : token.start], "'...'"]
             copied = token.start + len(token.text)
         name, operator = (name, token.key) if token.key in ("=", "TO") else (token.text, "")
