@@ -37,6 +37,8 @@ RANDOM_ROUNDS = 2
 COMPARE = f"POST /connector/tables?name={OTHER}&verb=compare"
 # This SQL server has no registry, and so no source. tests/sql/sources/test_source_owners.py has real ones.
 FOLLOW, SOURCE = "POST /sql/follow", "GET /sql/source?name=WORK"
+# No client's query is open. tests/console/test_views.py cancels a real one.
+CANCEL = "POST /sql/cancel"
 # The round's topic has no dead letters. tests/console/test_over_http.py has real ones.
 RETRY, DISCARD = (f"POST /topic/{{topic}}/dead-letters/{verb}?group=WORK" for verb in ("retry", "discard"))
 # In a request, WORK stands for the name of the round's topic, group and connector.
@@ -98,6 +100,8 @@ CONSOLE = {
     "POST /schema/register": ("topic:WRITE", SCHEMA),
     "POST /schema/delete?subject=WORK-value": ("topic:DELETE", {"confirm": "WORK-value"}),
     "GET /sql": ("", None),
+    "GET /sources": ("", None),
+    CANCEL: ("other", {"id": "query_1"}),
     "POST /sql/run": ("topic:READ", {"sql": "PRINT `WORK` FROM BEGINNING LIMIT 1;"}),
     "POST /sql/execute": ("topic:DESCRIBE", {"sql": "CREATE STREAM `WORK` (a STRING) WITH (KAFKA_TOPIC='WORK', VALUE_FORMAT='JSON');"}),
     "GET /sql/query?id=QUERY": ("other", None),
@@ -345,6 +349,7 @@ def test_every_route_succeeds_with_all_permissions(site, table, request):
         assert "has no captured tables" in results.pop(COMPARE)[1]
         assert "Schema Registry is not configured" in results.pop(FOLLOW)[1]
         assert "does not exist" in results.pop(SOURCE)[1]
+        assert "No query with id" in results.pop(CANCEL)[1]
         for row in (RETRY, DISCARD):
             assert "The list of dead letters has changed" in results.pop(row)[1]
     # Apache Kafka cannot trace requests.

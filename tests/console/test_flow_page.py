@@ -15,7 +15,7 @@ NODES = ["shop", "orders", "billing", "invoices", "orders-dlq", QUERY, "totals",
 OTHER_PAGES = (
     "topics", "topic/orders/records", "topic/orders/produce", "topic/orders/partitions", "topic/orders/configuration", "groups",
     "group?id=billing", "schemas", "connect", "connector?name=export", "connector?name=export&tab=dlq", "connect/edit?name=export",
-    "streams", "sql", "security", "operations", "trace", "flow?topic=missing",
+    "streams", "sql", "sources", "security", "operations", "trace", "flow?topic=missing",
 )  # fmt: skip
 
 
@@ -185,7 +185,7 @@ def test_chart_follows_updates_and_deletions_of_a_view(pipeline, page):
         page.goto("sql?q=SELECT * FROM doubled ORDER BY n NULLS LAST;&show=bar")
         # A refresh that times out would reload the page, and a hidden page does not refresh.
         page.evaluate("() => { Object.defineProperty(document, 'hidden', {value: true}) }")
-        expect(page.locator(".catalog details", has_text="DOUBLED").locator("dt")).to_have_text(["NAME", "N"])
+        expect(page.locator(".catalog details", has_text="doubled").locator("dt")).to_have_text(["name", "n"])
         expect(page.locator("#sql-dialect :checked")).to_have_text("ksqlDB, the server's default")
         click(page, "Run")
         expect(page.locator(".bars span, .bars b")).to_have_text([HOSTILE, "-10", "b", "NULL"])

@@ -232,6 +232,22 @@ def test_fields_of_values_are_columns_and_nothing_is_omitted_silently(kafka, ses
     assert "<img" not in text
 
 
+def test_change_event_is_shown_as_its_operation_and_columns(kafka, session):
+    def event(operation, before, after):
+        return {"before": before, "after": after, "source": {"table": "orders"}, "op": operation}
+
+    old, new = {"id": 1, "item": "tea"}, {"id": 1, "item": "milk"}
+    values = [event("c", None, old), {"schema": {}, "payload": event("u", old, new)}, event("d", {"id": 1}, None), event("t", None, None)]
+    write(kafka.bootstrap, "changes", list(map(json.dumps, values)))
+
+    text = session.client.get("topic/changes/search?columns=1&start=oldest").text
+    events = {name: json.loads(data) for name, data in re.findall(r"event: (.*)\ndata: (.*)", text)}
+
+    assert re.findall(r'"c-field">(.*?)<', events["head"]) == ["(operation)", "id", "item"]
+    rows = [re.sub(r"<[^>]*>", " ", row).partition(" k")[2].split()[1:] for row in events["rows"].split("</tr>")[:-1]]
+    assert rows == [["insert", "1", "tea"], ["update", "1", "milk"], ["delete", "1"], ["truncate"]]
+
+
 def read_by(kafka, group_id, topic):
     write(kafka.bootstrap, topic, [])
     with Admin(kafka.bootstrap) as admin:

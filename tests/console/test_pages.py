@@ -69,7 +69,7 @@ def test_other_context_explains_its_missing_services_and_its_outage(page):
     page.get_by_role("link", name="gone").click()
     expect(page.locator("main")).to_contain_text("The cluster is not responding")
     expect(page.locator("main code")).to_have_text("odradek doctor --context gone")
-    for path in ("schemas", "connect", "connect/mirrors", "sql"):
+    for path in ("schemas", "connect", "connect/mirrors", "sql", "sources"):
         assert page.goto(f"/c/gone/{path}").status == 200
         expect(page.locator("main")).to_contain_text("is configured")
         check_command(page.locator("main code").text_content())
@@ -192,7 +192,7 @@ def test_sql_editor_confirms_changes_and_shows_live_rows(platform, page):
         click(page, "Run")
         click(page, "Execute 1 statement")
         done(page, "Stream created")
-        click(page, "Query NOTES")
+        click(page, "Query notes")
         expect(page.get_by_role("region", name="Rows")).to_contain_text(HOSTILE)
         write(platform.kafka.bootstrap, "notes-json", ['{"text": "just now"}'])
         expect(page.get_by_role("region", name="Rows")).to_contain_text("just now")

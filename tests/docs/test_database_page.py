@@ -124,7 +124,7 @@ def test_command_takes_names_as_they_are_and_fails_for_a_table_that_cannot_be_re
 def test_console_form_follows_a_database_and_hides_its_password(pipeline):
     url = new_database(pipeline, "crm", "CREATE TABLE deals (id int PRIMARY KEY, name text); INSERT INTO deals VALUES (1, 'desk')")
     with chromium() as browser, tab(browser, f"{pipeline.url(CONSOLE)}/c/local/") as page:
-        page.goto("sql")
+        page.goto("sources")
         click(page, "Follow a database")
         fill(page, {"URL": url.replace("@", ":s3cret@"), "Tables": "nothing"})
         click(page, "Follow")
@@ -174,6 +174,6 @@ def test_views_of_declared_tables_equal_the_database_in_psql_and_in_a_jdbc_sink(
     pipeline.run(f"{TARGET} 'REFRESH MATERIALIZED VIEW revenue'")
     # The lag reaches 0 after the results are visible.
     wait_until(
-        lambda: httpx.get(f"{pipeline.url(CONSOLE)}/c/local/sql", timeout=60).text,
-        accept=lambda page: "REVENUE Running Done 0" in " ".join(re.sub(r"<[^>]*>", " ", page).split()),
+        lambda: httpx.get(f"{pipeline.url(CONSOLE)}/c/local/sources", timeout=60).text,
+        accept=lambda page: "revenue Running Done 0" in " ".join(re.sub(r"<[^>]*>", " ", page).split()),
     )

@@ -29,6 +29,7 @@ from odradek.console.view.formats import counted
 from odradek.sql.dialect import DIALECT_SETTING, TIME_ZONE_SETTING, Dialect
 from odradek.sql.syntax import statements as syntax
 from odradek.sql.syntax.parser import parse
+from odradek.sql.types.sql_types import backquoted
 
 routes: Final = Routes()
 
@@ -47,42 +48,43 @@ def sql_server(page: Page) -> Service:
     return page.access.service("The SQL server", page.cluster.sql)
 
 
-@routes.get("/sql")
-async def editor(page: Page) -> Response:
-    if page.cluster.sql is None:
-        detail = "A SQL server queries topics and runs continuous queries. The console also works with ksqlDB."
-        return page.render(
-            "unconfigured.html",
-            title="No SQL server is configured",
-            detail=detail,
-            line=page.command("console", "--sql", "http://127.0.0.1:8088"),
-        )
-    (queries,) = await sql_server(page).call("POST", "ksql", body={"ksql": "SHOW QUERIES;"}, is_quick=True)
-    catalog = await read_catalog(sql_server(page))
-    views: list[dict[str, Any]] = []
-    # ksqlDB and earlier releases do not have this statement.
-    if any(source.kind == "view" for source in catalog.sources):
-        # It queries the brokers, which is slow while the server is busy with a backfill.
-        views = (await sql_server(page).call("POST", "ksql", body={"ksql": "SHOW VIEWS;"}))[0]["views"]
-    databases = await _database_sources(page)
+def unconfigured(page: Page) -> Response:
     return page.render(
-        "sql/editor.html",
-        catalog=catalog,
-        displays=DISPLAYS,
-        views=views,
-        databases=databases,
-        queries=queries["queries"],
-        hide=redacted_text,
+        "unconfigured.html",
+        title="No SQL server is configured",
+        detail="A SQL server queries topics and runs continuous queries. The console also works with ksqlDB.",
+        line=page.command("console", "--sql", "http://127.0.0.1:8088"),
     )
 
 
-async def _database_sources(page: Page) -> list[dict[str, Any]] | None:
-    """None if the server lacks the statement, as ksqlDB and earlier releases do."""
-    found = await sql_server(page).call("POST", "ksql", body={"ksql": "SHOW SOURCES;"}, accepted=(400,))
-    if not isinstance(found, list):
-        return None
-    sources: list[dict[str, Any]] = found[0]["sources"]
-    return sources
+@routes.get("/sql")
+async def editor(page: Page) -> Response:
+    if page.cluster.sql is None:
+        return unconfigured(page)
+    (listed,) = await sql_server(page).call("POST", "ksql", body={"ksql": "SHOW QUERIES;"}, is_quick=True)
+    # The clients' queries come first, starting with the oldest. Persistent queries have no age.
+    queries = sorted(listed["queries"], key=lambda query: -query.get("ageSeconds", -1))
+    catalog = await read_catalog(sql_server(page))
+    # A link that has a script but no dialect means the server's default.
+    dialect = "standard" if "standard" in catalog.dialects and not page.query.text("q") else catalog.default_dialect
+    return page.render("sql/editor.html", catalog=catalog, dialect=dialect, displays=DISPLAYS, queries=queries, hide=redacted_text)
+
+
+@routes.action("/sql/cancel")
+def cancel_query(page: Page) -> Change:
+    """The server's route ends only a client's query, so a persistent query still needs its name confirmed."""
+    server, query_id = sql_server(page), page.form.required("id")
+
+    async def run() -> str:
+        await server.call("POST", "close-query", body={"queryId": query_id})
+        return f"Cancelled {query_id}."
+
+    return Change(
+        command=command_line("sql", "--server", server.url, "-e", f"TERMINATE {backquoted(query_id)};"),
+        audit=("TERMINATE", "QUERY", query_id),
+        run=run,
+        next_url=page.url("sql"),
+    )
 
 
 @routes.get("/sql/query")

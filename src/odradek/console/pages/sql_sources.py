@@ -1,8 +1,11 @@
-"""The form that follows a database, and the page of such a source. Both run statements on the SQL server."""
+"""The list of database sources and materialized views, the page of a source, and the form that follows a database.
+
+All of them run statements on the SQL server.
+"""
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Any, Final
 
 from starlette.responses import Response
 
@@ -10,13 +13,42 @@ from odradek.base.errors import SettingError
 from odradek.changes.database_url import DatabaseUrl, parse_url
 from odradek.console.errors import Failure
 from odradek.console.http.page import Change, Page, Routes, command_line, option
-from odradek.console.pages.sql import sql_server
+from odradek.console.pages.sql import sql_server, unconfigured
 from odradek.console.redaction import hiding
 from odradek.sql.syntax.source_statement import create_source, default_name, describe_source, table_names
 
 routes: Final = Routes()
 
 _EXAMPLE_URL: Final = "postgresql://USER@HOST/DATABASE"
+# The field of SHOW VIEWS for each order of the list.
+_VIEW_ORDERS: Final = {
+    "name": "name",
+    "lag": "lag",
+    "delay": "delaySeconds",
+    "staleness": "stalenessSeconds",
+    "cpu": "cpuSeconds",
+    "size": "stateBytes",
+}
+
+
+@routes.get("/sources")
+async def sources_and_views(page: Page) -> Response:
+    if page.cluster.sql is None:
+        return unconfigured(page)
+    order = page.query.choice("sort", _VIEW_ORDERS)
+    databases, views = await _listed(page, "sources"), await _listed(page, "views") or []
+    if order != "name":
+        views.sort(key=lambda view: view.get(_VIEW_ORDERS[order]) or 0, reverse=True)
+    return page.render("sql/sources.html", databases=databases, sorted_views=page.sliced(views))
+
+
+async def _listed(page: Page, what: str) -> list[dict[str, Any]] | None:
+    """None if the server lacks the statement, as ksqlDB and earlier releases do."""
+    found = await sql_server(page).call("POST", "ksql", body={"ksql": f"SHOW {what.upper()};"}, accepted=(400,))
+    if not isinstance(found, list):
+        return None
+    entries: list[dict[str, Any]] = found[0][what]
+    return entries
 
 
 @routes.get("/sql/source")

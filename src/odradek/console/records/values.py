@@ -10,6 +10,7 @@ from typing import Final, final
 
 from odradek.base import long_numbers
 from odradek.base.errors import OdradekError
+from odradek.changes.envelopes import DELETE, MESSAGE, TRUNCATE, operation_of
 from odradek.client import ConsumerRecord
 from odradek.client.display.shown_data import Decoded, compact_json
 from odradek.console.view.highlighting import hex_dump
@@ -24,6 +25,9 @@ DETAIL_CHARACTERS: Final = 64 << 10
 FIELDS_MAX: Final = 50
 FIELD_CHARACTERS_MAX: Final = 100
 SPLIT_BYTES_MAX: Final = 1 << 20
+# The column of a change event's operation, and the names of the operations.
+OPERATION_COLUMN: Final = "(operation)"
+_OPERATIONS: Final = {"r": "snapshot", "c": "insert", "u": "update", DELETE: "delete", TRUNCATE: "truncate", MESSAGE: "message"}
 _NUMBER_VIEWS: Final = {"integer": integer_in, "float": float_in}
 _SCHEMA_NAMES: Final = {"AVRO": "Avro", "PROTOBUF": "Protobuf", "JSON": "JSON Schema"}
 
@@ -112,7 +116,17 @@ def _members(value: bytes | Decoded | None) -> dict[str, object]:
         return {}
     if not isinstance(data, dict):
         return {}
-    return {str(name): member for name, member in data.items()}
+    return {str(name): member for name, member in (_change_members(data) or data).items()}
+
+
+def _change_members(value: dict[object, object]) -> dict[object, object] | None:
+    """The operation and the row's columns, if the value is a change event. A delete has the row as it was before."""
+    event = value["payload"] if value.keys() == {"schema", "payload"} else value
+    operation = operation_of(event)
+    if operation is None or not isinstance(event, dict):
+        return None
+    row = event.get({DELETE: "before", MESSAGE: "message"}.get(operation, "after"))
+    return {OPERATION_COLUMN: _OPERATIONS[operation], **(row if isinstance(row, dict) else {})}
 
 
 def _shown_field(data: object) -> Shown:
