@@ -73,7 +73,7 @@ def test_a_view_is_suspended_without_its_owners_acls_and_loses_nothing(cluster, 
     sql.run("payments", create.format(clause))
     eventually(lambda: sql.rows("guest", lookup), [[1]])
     (listed,) = sql.send("guest", "SHOW MATERIALIZED VIEWS").json()[0]["views"]
-    assert (listed["name"], listed["sourceTopics"], listed["lag"]) == ("TOTALS", [], None)
+    assert [listed[key] for key in ("name", "sourceTopics", "lag", "cpuSeconds", "stateBytes")] == ["TOTALS", [], None, None, None]
     assert "one user's share" in sql.send("payments", "CREATE STREAM c WITH (KAFKA_TOPIC='payments-c') AS SELECT * FROM payments").text
 
     cluster.set_acls("payments", acl("payments", "ALL", "payments-totals"))

@@ -114,8 +114,9 @@ def _topics(entity: Entity) -> _Table:
 
 def _views(entity: Entity) -> _Table:
     views = [*entity["views"], *({"name": name, "state": "NOT MATERIALIZED"} for name in entity.get("plainViews", ()))]
-    fields = ("name", "topic", "state", "lag", "backfillPercent", "stalenessSeconds")
-    return "NAME TOPIC STATE LAG BACKFILL_PERCENT STALENESS_SECONDS", (list(map(one.get, fields)) for one in views)
+    fields = ("name", "topic", "state", "lag", "backfillPercent", "stalenessSeconds", "delaySeconds", "cpuSeconds", "stateBytes")
+    names = "NAME TOPIC STATE LAG BACKFILL_PERCENT STALENESS_SECONDS DELAY_SECONDS CPU_SECONDS STATE_BYTES"
+    return names, (list(map(one.get, fields)) for one in views)
 
 
 def _time_left(entry: Entity) -> list[str]:

@@ -24,6 +24,7 @@ from odradek.sql.running.peers import Peers
 from odradek.sql.running.persistent import PersistentQueries
 from odradek.sql.running.runner import Running
 from odradek.sql.running.view_progress import ViewProgress
+from odradek.sql.running.view_usage import ViewUsage
 from odradek.sql.server.activity import OpenQuery
 from odradek.sql.server.connectors import Connectors
 from odradek.sql.server.permissions import Permissions, Reads
@@ -55,6 +56,7 @@ class Descriptions:
         self._host = "embedded:0" if peers is None else str(peers.endpoint)
         # The status of each query by server. None marks a server that did not answer.
         self._remote: dict[str, dict[str, str] | None] = {}
+        self._usages: asyncio.Task[dict[str, ViewUsage]] | None = None
 
     async def other_servers(self) -> set[HostInfo]:
         """The servers that have tasks of a persistent query."""
@@ -340,12 +342,23 @@ class Descriptions:
             is_failed = state != "PAUSED" and self._queries.replacement_problem(deployment)
             state = f"REPLACEMENT {'ERROR' if is_failed else 'SWITCHING' if state == 'RUNNING' else state}"
         names = {"name": query.sink, "topic": plan.sink.topic, "queryId": query.id, "sourceTopics": topics}
+        # These figures tell how much data the view's inputs have.
+        sees_inputs = all(map(self._permissions.sees_topic, plan.topics))
+        usage = await self._usage(query.id) if sees_inputs else None
         return names | {
             "state": state,
-            "lag": lag if all(map(self._permissions.sees_topic, plan.topics)) else None,
+            "lag": lag if sees_inputs else None,
             "backfillPercent": percent,
             "stalenessSeconds": view_staleness_s(progress),
+            "delaySeconds": None if runner is None else progress.delay.seconds,
+            "cpuSeconds": None if usage is None else round(usage.cpu_s, 2),
+            "stateBytes": None if usage is None else usage.state_bytes,
         }
+
+    async def _usage(self, query_id: str) -> ViewUsage | None:
+        """One request to each server serves all views of a statement."""
+        self._usages = self._usages or asyncio.create_task(self._queries.view_usage())
+        return (await self._usages).get(query_id)
 
     async def _record_counts(self, query_id: str, running: Running) -> Entity:
         """What this server's tasks have processed and dropped since they started. ksqlDB has no such field."""

@@ -34,6 +34,7 @@ from odradek.sql.rest.request_sessions import RequestSession
 from odradek.sql.rest.row_streams import row_object, stream_rows
 from odradek.sql.results import ARROW_BATCHES, EARLY_PROGRESS, FEATURES_HEADER, Answer, Rows
 from odradek.sql.running.peers import TableRead
+from odradek.sql.running.view_metrics import view_families
 from odradek.sql.running.visible_commits import await_local_commits
 from odradek.sql.server.cluster import as_sql_errors
 from odradek.sql.server.settings import CATCH_UP_MS, IDLE_TIMEOUT_S, SERVICE_ID, is_overridable
@@ -336,7 +337,7 @@ class Application:
     async def _metrics(self, exchange: Exchange) -> None:
         engine = self._engine
         parts = (engine.health, engine.queries.freshness, engine.services.activity, engine.client_queries.open)
-        sources = [at_hand(part.families) for part in parts]
+        sources = [*(at_hand(part.families) for part in parts), partial(view_families, engine.queries)]
         await exchange.respond(b"".join([part async for part in exposition(sources)]), 200, CONTENT_TYPE)
 
     async def _status(self, exchange: Exchange) -> object:

@@ -246,7 +246,9 @@ class PersistentQueries:
             if not any(one and one.view and one.view.is_backfilling for one in feeders):
                 with suppress(OdradekError, TimeoutError):
                     lag_log.start_check()
+                    view.delay.start_check()
                     await view.catch_up(pause)
+                    view.delay.end_check()
                     lag_log.end_check()
             await self.freshness.await_next_check(view, _VIEW_POLL_S if view.is_backfilling else _VIEW_CHECK_S)
 

@@ -13,6 +13,7 @@ from typing import Final, final
 from odradek.client import ClientError, TopicPartition
 from odradek.sql.ddl.view_query import ViewQueryPlan
 from odradek.sql.faults import INCOMPLETE, Finding
+from odradek.sql.running.view_delay import ViewDelay
 from odradek.sql.server.cluster import Cluster
 from odradek.sql.views.exchange import TOPIC
 from odradek.sql.views.problems import (
@@ -49,6 +50,7 @@ class ViewProgress:
         self.name = plan.sink.name
         self._changes = f"{application_id}-{TOPIC}"
         self._now_s = asyncio.get_running_loop().time
+        self.delay = ViewDelay(self._now_s)
         # The view has processed the records that existed at this time.
         self._complete_s: float | None = None
         # By database source, the time up to which the view has its commits, and a function that returns the same for the view's inputs.
