@@ -11,7 +11,7 @@ import zlib
 from collections.abc import Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, TypeGuard
 
 from sqlglot import exp
 
@@ -148,7 +148,7 @@ def take_signals(tree: exp.Query) -> list[Signal]:
     return signals
 
 
-def _is_signal(node: Any) -> bool:
+def _is_signal(node: Any) -> TypeGuard[exp.Anonymous]:
     return isinstance(node, exp.Anonymous) and function_name(node) in _TERMINATES
 
 

@@ -337,7 +337,8 @@ class Application:
     async def _metrics(self, exchange: Exchange) -> None:
         engine = self._engine
         parts = (engine.health, engine.queries.freshness, engine.services.activity, engine.client_queries.open)
-        sources = [*(at_hand(part.families) for part in parts), partial(view_families, engine.queries)]
+        sources = [at_hand(part.families) for part in parts]
+        sources.append(partial(view_families, engine.queries))
         await exchange.respond(b"".join([part async for part in exposition(sources)]), 200, CONTENT_TYPE)
 
     async def _status(self, exchange: Exchange) -> object:
