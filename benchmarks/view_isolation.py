@@ -1,8 +1,8 @@
 """How a careless view affects the lookups and the delay of an unrelated view on the same server, with the same owner.
 
-    python -m benchmarks.view_isolation [--seconds 15] [--case self-join ...]
+    python -m benchmarks.view_isolation [--seconds 15] [--rate 100] [--case self-join ...]
 
-A PostgreSQL client looks up one key 100 times a second, and a producer updates that key four times a second. A lookup's latency counts from
+A PostgreSQL client looks up one key at a fixed rate, and a producer updates that key four times a second. A lookup's latency counts from
 when it was due. An update's delay lasts until a lookup shows it. Each case starts with its CREATE statement.
 
 The CPU columns have the server's CPU time during the same intervals. They omit the time in which other programs had the cores.
@@ -29,8 +29,7 @@ from odradek.sql.client.connection import Connection
 from tests.support.odradek_node import free_port
 from tests.support.sql_server import ServerProcess
 
-LOOKUPS_PER_S: Final = 100
-LOOKUPS_PER_UPDATE: Final = 25
+UPDATES_PER_S: Final = 4
 WARM_UP_S: Final = 2
 OVERTIME_S_MAX: Final = 30
 LARGE_COUNT: Final = 400_000
@@ -70,7 +69,8 @@ class Samples:
 
 
 class Probe:
-    def __init__(self, client: psycopg.Connection[Any], producer: Producer, process_id: int) -> None:
+    def __init__(self, client: psycopg.Connection[Any], producer: Producer, process_id: int, rate: int) -> None:
+        self._rate = rate
         self._client = client
         self._producer = producer
         # This is what clock_getcpuclockid returns on Linux.
@@ -88,10 +88,11 @@ class Probe:
         samples, start = Samples(), self._now()
         unseen: deque[tuple[int, Times]] = deque()
         count = 0
-        while count < seconds * LOOKUPS_PER_S or unseen:
-            due_s = start.wall_s + count / LOOKUPS_PER_S
+        lookups_per_update = max(self._rate // UPDATES_PER_S, 1)
+        while count < seconds * self._rate or unseen:
+            due_s = start.wall_s + count / self._rate
             time.sleep(max(due_s - time.monotonic(), 0))
-            if count % LOOKUPS_PER_UPDATE == 0 and count < seconds * LOOKUPS_PER_S:
+            if count % lookups_per_update == 0 and count < seconds * self._rate:
                 self._units += 1
                 self._producer.send("stock", b'{"units":%d}' % self._units, key=b"1")
                 unseen.append((self._units, self._now()))
@@ -142,6 +143,7 @@ def table_row(name: str, samples: Samples) -> str:
 def main() -> int:
     parser = argparse.ArgumentParser("benchmarks.view_isolation", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--seconds", type=float, default=15)
+    parser.add_argument("--rate", type=int, default=100, help="lookups per second")
     parser.add_argument("--case", action="append", choices=CASES)
     options = parser.parse_args()
     port = free_port()
@@ -162,7 +164,7 @@ def main() -> int:
                 producer.send("large", b'{"cents":%d}' % (key * 7_919 % 100_003), key=b"%d" % key)
             producer.flush()
             admin.execute("REFRESH MATERIALIZED VIEW available")
-            probe = Probe(client, producer, server.process.pid)
+            probe = Probe(client, producer, server.process.pid, options.rate)
             probe.measure(WARM_UP_S)
             print("| Careless view | Lookup, ms: median | p99 | p99, CPU | max, CPU | Delay, ms: median | max | max, CPU | % of a core |")
             print(f"|---|{'--:|' * 8}")

@@ -35,7 +35,7 @@ class _Report(NamedTuple):
 
 @final
 class TaskThread(Pacer):
-    """Only `pause` is called in the thread. `on_long_call` is called when a call has used a whole slice."""
+    """Only `pause` is called in the thread. `on_long_call` is called when a call pauses after much work."""
 
     def __init__(self, account: TimeAccount, name: str, on_long_call: Callable[[], None]) -> None:
         super().__init__()
@@ -53,7 +53,7 @@ class TaskThread(Pacer):
         self._reports: SimpleQueue[_Report] = SimpleQueue()
         self._has_report: asyncio.Event | None = None
         self._stopped = asyncio.Event()
-        self._was_long = self._is_paused = self._is_abandoned = self._is_closed = False
+        self._was_costly = self._is_paused = self._is_abandoned = self._is_closed = False
         self._reported_cpu_s = 0.0
 
     @property
@@ -64,7 +64,12 @@ class TaskThread(Pacer):
     @property
     def has_long_call(self) -> bool:
         """Whether there is a call that the loop does not wait for."""
-        return self.has_call and (self.is_running or self._was_long)
+        return self.is_running or self._is_paused or self.has_costly_call
+
+    @property
+    def has_costly_call(self) -> bool:
+        """Whether there is a call, and the latest slice has used much CPU time."""
+        return self.has_call and self._was_costly
 
     async def until_stopped(self) -> None:
         """Return when the caller may use the stores, until its next `await`."""
@@ -105,7 +110,7 @@ class TaskThread(Pacer):
     async def _run_slice(self, command: Callable[[], Any] | None) -> _Report:
         sharing = self._sharing
         queued_s = sharing.clock()
-        if self._was_long:
+        if self._was_costly or self._is_paused:
             # The queries that have waited for the previous slice go first.
             await asyncio.sleep(0)
             async with sharing.turn(self._account):
@@ -146,17 +151,18 @@ class TaskThread(Pacer):
 
     def _end_slice(self) -> None:
         self.is_due = True
-        self._on_long_call()
 
     def _finish(self, report: _Report, started_s: float) -> _Report:
         elapsed_s = self._sharing.clock() - started_s
         self.busy_s += elapsed_s
         self._account.charge(elapsed_s, report.cpu_s)
         self._is_paused = not report.is_finished
-        # The elapsed time would make every call long on a busy machine.
-        self._was_long = self._is_paused or report.cpu_s > self._sharing.budgets.loop_s
+        # The elapsed time would make every call costly on a busy machine.
+        self._was_costly = report.cpu_s > self._sharing.budgets.loop_s
         self.is_running = self.is_due = False
         self._stopped.set()
+        if self._is_paused and self._was_costly:
+            self._on_long_call()
         return report
 
     async def _abandon(self) -> None:

@@ -711,7 +711,7 @@ class Worker:
         """Another worker starts a shared commit. Return whether this one will take part."""
         now_s = self._clock()
         is_too_early = now_s - self._committed_s < _EARLY_COMMIT_SHARE * self._settings.commit_interval_ms / 1_000
-        is_computing = self.thread is not None and self.thread.has_long_call
+        is_computing = self.thread is not None and self.thread.has_costly_call
         if is_too_early or is_computing or self._is_writing or not self._can_share() or not self._has_work() or self._has_backlog():
             return False
         self._commit_due_s = min(self._commit_due_s, now_s)
