@@ -81,6 +81,13 @@ class Recorder:
         rows = {_identity(self._decode(one.key)[1]): one.value and self._event(one).row for one in records}
         return [row for row in rows.values() if row]
 
+    def has_one_key_type(self):
+        """`remaining_rows` cannot tell a row under its former key, such as 7, from the same row under '7'."""
+        records = sorted((record for _, record in self.records()), key=lambda record: record.timestamp)
+        values = {record.key: record.value for record in records}
+        keys = [self._decode(key)[1] for key, value in values.items() if key and value]
+        return len({tuple(map(type, key.values())) for key in keys if key}) <= 1
+
     def shows_change_at(self, index, alters_column):
         """Whether a reader can see that more than a write happened before this event. A new schema does not show a swap or a TRUNCATE."""
         if not 0 < index < len(self.events):

@@ -281,7 +281,7 @@ class Playback:
 
         def is_repaired():
             # After a key change, the topic has the right rows before its repair starts, and lacks them halfway through it.
-            has_key = self._has_published_key() or not self._table.rows()
+            has_key = (self._has_published_key() and recorder.has_one_key_type()) or not self._table.rows()
             return has_key and judge_topic().outcome == "equal" and REPAIRING not in str(self._source.tasks())
 
         if self._history.has_repair and not failure:
