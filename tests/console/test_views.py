@@ -50,6 +50,7 @@ def test_new_editor_is_in_the_standard_dialect_and_cancels_a_query(site):
             client.execute("FETCH c")
 
         click(page, "Sources and views", "link")
+        click(page, "total", "link")
         click(page, "Resume total", "link")
         click(page, "Run")
         expect(page.get_by_role("button", name="Execute 1 statement")).to_be_visible()

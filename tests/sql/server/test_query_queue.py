@@ -188,14 +188,15 @@ def test_idle_cursors_free_their_slot_and_keep_their_rows_and_errors(server, que
             connection.execute("FETCH 1 FROM failing")
 
 
-def test_idle_cursor_fails_when_it_blocks_others_and_cannot_be_stored(server, queue, monkeypatch):
+@pytest.mark.parametrize(("query", "limit"), [(PAIRS, "BLOCKING_S_MAX"), (ENDLESS, "STORING_S_MAX")], ids=["large", "slow"])
+def test_idle_cursor_fails_when_it_blocks_others_and_cannot_be_stored(server, queue, monkeypatch, query, limit):
     def full_disk(*_):
         raise OSError("No space left on device")
 
     monkeypatch.setattr(buffered_result._File, "append", full_disk)
-    monkeypatch.setattr(open_queries, "BLOCKING_S_MAX", 0)
+    monkeypatch.setattr(open_queries, limit, 0)
     with postgres(server) as connection, postgres(server, "other") as other:
-        connection.execute(f"DECLARE c CURSOR WITH HOLD FOR {PAIRS}")
+        connection.execute(f"DECLARE c CURSOR WITH HOLD FOR {query}")
 
         assert other.execute(COUNT).fetchall() == [(300,)]
         with pytest.raises(psycopg.Error, match="while other queries waited for its slot"):

@@ -96,6 +96,8 @@ def _aliased(item: Any) -> exp.Alias:
         inner = inner.this
     is_call = isinstance(inner, exp.Func) and not isinstance(inner, exp.Binary)
     name = function_name(inner) if is_call else inner.name if isinstance(inner, exp.Column) else "?column?"
+    if isinstance(inner, exp.TimestampTrunc):
+        name = "date_trunc"
     return exp.Alias(this=item, alias=exp.to_identifier(name, quoted=True))
 
 

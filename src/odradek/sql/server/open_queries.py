@@ -44,6 +44,8 @@ QUIET_IDLE_S: Final = 1.0
 QUIET_BYTES_MAX: Final = 16 << 20
 # While queries wait, a result that cannot be stored fails after its client has not read for this long.
 BLOCKING_S_MAX: Final = 30.0
+# The same for a result that is still being computed and stored. No `statement_timeout` applies to that work.
+STORING_S_MAX: Final = 120.0
 # Each file counts as at least this, which also limits the open files.
 _FILE_BYTES_MIN: Final = 8 << 20
 
@@ -146,18 +148,18 @@ class OpenQueries:
             if result.has_ended:
                 continue
             self._schedule_check()
-            if result.idle_since_s is not None and not result.is_filling:
+            if result.idle_since_s is not None:
                 self._handle_idle(slot, result, now_s - result.idle_since_s)
 
     def _handle_idle(self, slot: Slot, result: BufferedResult, idle_s: float) -> None:
         is_contended = slot.queue.waiting_count > 0
         if idle_s < (_CHECK_INTERVAL_S if is_contended else QUIET_IDLE_S) or result.rows.is_stopped:
             return
-        if result.can_store and self._may_store_more(slot, result):
+        if not result.is_filling and result.can_store and self._may_store_more(slot, result):
             result.read_ahead(partial(self._may_store_more, slot, result))
-        elif is_contended and idle_s >= BLOCKING_S_MAX:
-            message = f"The query was stopped: its client read nothing for {BLOCKING_S_MAX:g} s while other queries waited for its slot."
-            hint = f"The rest of its result could not be stored. Read it sooner, or increase {IDLE_RESULTS_BYTES.name}."
+        elif is_contended and idle_s >= (STORING_S_MAX if result.is_filling else BLOCKING_S_MAX):
+            message = f"The query was stopped: its client read nothing for {idle_s:.0f} s while other queries waited for its slot."
+            hint = f"The rest of its result was too large or too slow to store. Read it sooner, or increase {IDLE_RESULTS_BYTES.name}."
             result.abandon(self._rejection("idle_results", message, hint))
 
     def _may_store_more(self, slot: Slot, result: BufferedResult) -> bool:
