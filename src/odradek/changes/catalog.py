@@ -4,6 +4,7 @@ The topic `PREFIX.catalog` is compacted and has one partition. It has a JSON rec
 the tables of the first listing. A table's topic exists before its record does. The record leaves the state READY before the topic gets an
 event that could make it differ from the table. So a read is right if the record is READY and equal before and after it, and the read
 includes the `ready_offsets` of the topic with the `topic_id`. One more record has the source's progress, and is replaced every few seconds.
+The record of a collation precedes those of the tables that use it.
 
 `source_state` decides what a source writes, and `readability` what a reader does with it. `channels` lists what is not in the catalog.
 """
@@ -21,6 +22,7 @@ ROW_KEY: Final = "__row"
 SOURCE_KEY: Final = b"source"
 PROGRESS_KEY: Final = b"progress"
 _TABLE_KEY_PREFIX: Final = b"table "
+_COLLATION_KEY_PREFIX: Final = b"collation "
 
 
 class TableStatus(StrEnum):
@@ -131,6 +133,20 @@ class CatalogSource(msgspec.Struct, frozen=True):
     time_zone: str = ""
 
 
+class CatalogCollation(msgspec.Struct, frozen=True, omit_defaults=True):
+    """It has a PostgreSQL collation's `order`, a MySQL collation's `weights`, or the `problem` that has prevented them.
+
+    The first two are the packed `SampleOrder` and `Weights` of `odradek.changes.collations`. Release 0.4 did not write this record.
+    """
+
+    name: str
+    order: str = ""
+    weights: str = ""
+    problem: str = ""
+    # Identifies the server that was examined. Another one may have other libraries.
+    server: str = ""
+
+
 class CatalogProgress(msgspec.Struct, frozen=True, omit_defaults=True):
     """The times are those of the Connect worker's clock. Release 0.4 did not write this record."""
 
@@ -156,6 +172,8 @@ class Catalog:
         self.progress: CatalogProgress | None = None
         # By `collection`.
         self.tables: dict[str, CatalogTable] = {}
+        # By name.
+        self.collations: dict[str, CatalogCollation] = {}
 
     def apply(self, key: bytes | None, value: bytes | None) -> None:
         """Other keys are skipped, because a later release may add them. Raises ValueError for an invalid value."""
@@ -169,9 +187,12 @@ class Catalog:
                 self.tables.pop(collection, None)
             else:
                 self.tables[collection] = msgspec.json.decode(value, type=CatalogTable)
+        elif key is not None and key.startswith(_COLLATION_KEY_PREFIX) and value is not None:
+            collation = msgspec.json.decode(value, type=CatalogCollation)
+            self.collations[collation.name] = collation
 
 
-def catalog_record(entry: CatalogTable | CatalogSource | CatalogProgress) -> tuple[bytes, bytes]:
+def catalog_record(entry: CatalogTable | CatalogSource | CatalogProgress | CatalogCollation) -> tuple[bytes, bytes]:
     """The key and the value."""
     match entry:
         case CatalogSource():
@@ -180,6 +201,8 @@ def catalog_record(entry: CatalogTable | CatalogSource | CatalogProgress) -> tup
             key = PROGRESS_KEY
         case CatalogTable():
             key = _TABLE_KEY_PREFIX + entry.collection.encode()
+        case CatalogCollation():
+            key = _COLLATION_KEY_PREFIX + entry.name.encode()
     return key, msgspec.json.encode(entry)
 
 

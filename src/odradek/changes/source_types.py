@@ -4,12 +4,14 @@ Sources publish it as text, such as `char(5)`, `inet[]`, `enum("low","high")` or
 plans of views store that text, so its form is fixed. Any text parses, and an unknown name means a type about which nothing is known.
 
 A PostgreSQL collation is its locale, or `ORDER/CASE` if different locales sort text and change its case. An ICU locale ends in `-x-icu`.
+If the source has described a collation, `#` and the id of that description follow its name, or its `ORDER`.
 """
 
 from __future__ import annotations
 
 import json
 import re
+from collections.abc import Mapping
 from contextlib import suppress
 from functools import lru_cache
 from typing import Final, NamedTuple
@@ -33,6 +35,12 @@ _RANGES: Final = ("int4range", "int8range", "numrange", "daterange", "tsrange", 
 _PROPAGATED_NAMES: Final = {"bpchar": "char"} | {name: name for name in ("citext", "inet", "cidr", "macaddr", "macaddr8", *_RANGES)}
 # PostgreSQL's types that arrive as structs. It compares some of them by their area or their number of points.
 GEOMETRIES: Final = frozenset({"point", "line", "lseg", "box", "path", "polygon", "circle", "geometry", "geography"})
+_DESCRIPTION: Final = re.compile(r"#(?P<id>[0-9a-f]{16})")
+# These MySQL collations are implemented for all characters.
+_BUILT_IN: Final = re.compile(r"(utf8|utf8mb3|utf8mb4|ascii)_((nopad_|0900_)?bin|general_(nopad_)?ci)|latin1_swedish_(nopad_)?ci")
+ICU_SUFFIX: Final = "-x-icu"
+# An ORDER that no source describes.
+UNKNOWN_ORDER: Final = "unknown"
 _CACHED_MAX: Final = 1_024
 
 
@@ -68,7 +76,7 @@ class SourceType(NamedTuple):
     @property
     def shown(self) -> str:
         """The type in a message."""
-        collation = "" if sorts_by_code_point(self.collation) else self.collation.partition("/")[0]
+        collation = "" if sorts_by_code_point(self.collation) else order_name(self.collation)
         return str(self._replace(name=self.name.removeprefix("mysql "), labels=(), collation=collation))
 
 
@@ -87,6 +95,43 @@ def parse_source_type(text: str) -> SourceType:
 def sorts_by_code_point(collation: str) -> bool:
     """For a PostgreSQL collation."""
     return _CODE_POINT_ORDER.fullmatch(collation.partition("/")[0]) is not None
+
+
+def order_name(collation: str) -> str:
+    """The name under which a source describes the order of a collation."""
+    return without_descriptions(collation).partition("/")[0]
+
+
+def description_id(collation: str) -> str | None:
+    found = _DESCRIPTION.search(collation.partition("/")[0])
+    return None if found is None else found["id"]
+
+
+def without_descriptions(collation: str) -> str:
+    return _DESCRIPTION.sub("", collation)
+
+
+def described_collations(source_types: Mapping[str, str]) -> set[str]:
+    """The names of the collations that need a description, given the types of a table."""
+    names = {source_types.get(DATABASE_COLLATION, "")}
+    names |= {parse_source_type(text).collation for field, text in source_types.items() if field != DATABASE_COLLATION}
+    return {order_name(name) for name in names if not (sorts_by_code_point(name) or _BUILT_IN.fullmatch(name))} - {UNKNOWN_ORDER}
+
+
+def with_descriptions(column_type: str | None, ids: Mapping[str, str]) -> str | None:
+    """Make a column's type, and the collation of its database, refer to these descriptions. `ids` is by `order_name`."""
+
+    def described(collation: str) -> str:
+        name = order_name(collation)
+        if name not in ids:
+            return collation
+        _, slash, case_locale = collation.partition("/")
+        return f"{name}#{ids[name]}{slash}{case_locale}"
+
+    source_type, database_collation = split_database_collation(column_type)
+    if source_type is not None and (kind := parse_source_type(source_type)).collation:
+        source_type = str(kind._replace(collation=described(kind.collation)))
+    return with_database_collation(source_type, described(database_collation))
 
 
 def with_database_collation(source_type: str | None, collation: str) -> str | None:

@@ -21,6 +21,7 @@ from odradek.connect.data.errors import DataError
 from odradek.connect.error_redaction import error_redactor
 from odradek.connect.plugin.errors import ConnectError, RetriableError
 from odradek.connect.repair.added_columns import AddedColumns
+from odradek.connect.repair.collations import CollationRecords
 from odradek.connect.repair.first_snapshots import FirstSnapshots
 from odradek.connect.repair.job import Parts
 from odradek.connect.repair.odd_values import OddValues
@@ -55,6 +56,7 @@ class CatalogTopic:
         self._source = CatalogSource(plan.id.connector, settings.database_kind, transaction_topic(settings))
         self._redacted = error_redactor(plan.connector, plan.config, plan.providers)
         self._published = Catalog()
+        self._collations = CollationRecords(parts.capture, self._redacted)
         self._descriptions: dict[str, _Description] = {}
         self.snapshot_rows: dict[str, int] = {}
         # The revision of the watch, `is_settled` and `tables_ahead` that the topic shows. None while a record is held back.
@@ -89,10 +91,12 @@ class CatalogTopic:
         # It also changes between turns.
         tables_ahead = self._state.tables_ahead
         is_shown = self._shown == (self._watch.revision, self._state.is_settled, tables_ahead)
-        if is_shown and not (is_progress_due and self._capture.is_snapshotting):
+        if is_shown and not (is_progress_due and self._capture.is_snapshotting) and not self._collations.is_due:
             return True
         await self._read_time_zone()
         tables = await self._tables()
+        if collations := await self._collations.changed(tables, self._published.collations):
+            await self._send(list(map(catalog_record, collations)))
         if may_become_ready and any(map(self._becomes_ready, tables)):
             # DDL during the last chunk of a repair would otherwise be noticed only by the next probe.
             may_become_ready = await self._watch.verify()
@@ -152,8 +156,10 @@ class CatalogTopic:
         records = [catalog_record(table) for table in tables]
         if self._published.source != self._source and self._watch.shapes.keys() <= self._descriptions.keys():
             records.append(catalog_record(self._source))
-        if not records:
-            return
+        if records:
+            await self._send(records)
+
+    async def _send(self, records: Sequence[tuple[bytes, bytes]]) -> None:
         rows = [(key, value, 0, None, ()) for key, value in records]
         await self._parts.output.send_serialized(self._topic, rows, partition_of(OWN_TOPIC, self._topic), {"is_used": True})
         await self._parts.output.flush()

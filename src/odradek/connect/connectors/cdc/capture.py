@@ -10,6 +10,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Collection, Generator, Mapping, Sequence
 from typing import Any, Final, NamedTuple, Protocol, TypeVar
 
+from odradek.changes.catalog import CatalogCollation
 from odradek.connect.connectors.cdc.column_chunks import ColumnChunk
 from odradek.connect.connectors.cdc.declarations import Declaration
 from odradek.connect.connectors.cdc.envelope import ChangeEvents, UnconvertibleValue, Values
@@ -197,6 +198,10 @@ class Capture(ABC):
     @abstractmethod
     def time_zone(self) -> str:
         """The time zone in which the database's sessions start."""
+
+    @abstractmethod
+    def examine_collations(self, names: Collection[str], known: Mapping[str, CatalogCollation]) -> list[CatalogCollation]:
+        """Describe those that are not `known` from this server. It blocks, but uses its own connection, and raises ConnectError."""
 
     @abstractmethod
     def definitions_version(self) -> object:

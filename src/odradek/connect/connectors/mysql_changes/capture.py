@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, final
 
+from odradek.changes.catalog import CatalogCollation
 from odradek.connect.connectors.cdc.capture import Capture, Details, InThread, LogPosition, Shape, WholeTable, wait_briefly
 from odradek.connect.connectors.cdc.column_chunks import NOT_VISIBLE, ColumnChunk, TableBusy
 from odradek.connect.connectors.cdc.declarations import Declaration
@@ -17,6 +18,7 @@ from odradek.connect.connectors.cdc.selection import Selection, Table
 from odradek.connect.connectors.cdc.signals import Progress
 from odradek.connect.connectors.mysql_changes.cascades import Cascade, Cascades
 from odradek.connect.connectors.mysql_changes.chunks import MySqlChunks, RowsLocked
+from odradek.connect.connectors.mysql_changes.collations import examine_collations
 from odradek.connect.connectors.mysql_changes.migrations import Migrations
 from odradek.connect.connectors.mysql_changes.partition_bounds import PARTITIONS
 from odradek.connect.connectors.mysql_changes.position import file_number
@@ -197,6 +199,9 @@ class MySqlCapture(Capture):
     def time_zone(self) -> str:
         ((configured, of_system),) = self._server.query("SELECT @@GLOBAL.time_zone, @@GLOBAL.system_time_zone")
         return str(of_system if configured == "SYSTEM" else configured)
+
+    def examine_collations(self, names: Collection[str], known: Mapping[str, CatalogCollation]) -> list[CatalogCollation]:
+        return examine_collations(self._server, names, known)
 
     def has_passed(self, position: LogPosition) -> bool:
         return self.binlog is not None and self.binlog.is_between_transactions and self.binlog.reached >= position

@@ -17,10 +17,8 @@ _TYPE: Final = """
         typinput = 'array_in'::regproc AND typdelim = ',',
         ARRAY(SELECT enumlabel::text FROM pg_enum WHERE enumtypid = t.oid ORDER BY enumsortorder)
     FROM pg_type t WHERE oid = %s"""
-# The columns for collations differ between versions.
-_COLUMNS: Final = """
-    SELECT attname, atttypid::bigint, atttypmod, attndims, NOT attnotnull, attgenerated <> '', format_type(atttypid, atttypmod),
-        (SELECT pg_get_expr(adbin, adrelid) FROM pg_attrdef WHERE adrelid = attrelid AND adnum = attnum),
+# The name of the collation `c`, in the form of `odradek.changes.source_types`. The columns for collations differ between versions.
+COLLATION_NAME: Final = """
         CASE
             WHEN c.oid IS NULL THEN ''
             WHEN collprovider = 'd' THEN database_collation
@@ -28,16 +26,20 @@ _COLUMNS: Final = """
             WHEN collprovider = 'i'
                 THEN coalesce(to_jsonb(c) ->> 'colliculocale', to_jsonb(c) ->> 'colllocale', collcollate::text) || '-x-icu'
             ELSE concat_ws('/', collcollate, nullif(collctype, collcollate))
-        END,
-        to_jsonb(c) ->> 'collisdeterministic' IS DISTINCT FROM 'false', database_collation
-    FROM pg_attribute LEFT JOIN pg_collation c ON c.oid = attcollation, (
+        END"""
+DATABASE_COLLATION_TABLE: Final = """(
         SELECT CASE d ->> 'datlocprovider'
             WHEN 'b' THEN d ->> 'datlocale'
             WHEN 'i' THEN coalesce(d ->> 'daticulocale', d ->> 'datlocale') || '-x-icu'
             ELSE concat_ws('/', datcollate, nullif(datctype, datcollate))
         END
         FROM pg_database, to_jsonb(pg_database) AS d WHERE datname = current_database()
-    ) AS own (database_collation)
+    ) AS own (database_collation)"""
+_COLUMNS: Final = f"""
+    SELECT attname, atttypid::bigint, atttypmod, attndims, NOT attnotnull, attgenerated <> '', format_type(atttypid, atttypmod),
+        (SELECT pg_get_expr(adbin, adrelid) FROM pg_attrdef WHERE adrelid = attrelid AND adnum = attnum), {COLLATION_NAME},
+        to_jsonb(c) ->> 'collisdeterministic' IS DISTINCT FROM 'false', database_collation
+    FROM pg_attribute LEFT JOIN pg_collation c ON c.oid = attcollation, {DATABASE_COLLATION_TABLE}
     WHERE attrelid = CAST(%s AS regclass) AND attnum > 0 AND NOT attisdropped ORDER BY attnum"""
 
 

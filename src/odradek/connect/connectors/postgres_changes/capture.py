@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, final
 
+from odradek.changes.catalog import CatalogCollation
 from odradek.connect.connectors.cdc.capture import Capture, InThread, LogPosition, Shape, WholeTable, wait_briefly
 from odradek.connect.connectors.cdc.column_chunks import NOT_VISIBLE, ColumnChunk, TableBusy
 from odradek.connect.connectors.cdc.envelope import ChangeEvents
@@ -12,6 +13,7 @@ from odradek.connect.connectors.cdc.incremental import Window
 from odradek.connect.connectors.cdc.selection import Table
 from odradek.connect.connectors.cdc.signals import Progress, Request
 from odradek.connect.connectors.postgres_changes.chunks import PostgresChunks
+from odradek.connect.connectors.postgres_changes.collations import examine_collations
 from odradek.connect.connectors.postgres_changes.envelope import TableSource
 from odradek.connect.connectors.postgres_changes.large_values import LargeValues
 from odradek.connect.connectors.postgres_changes.offsets import lsn_text
@@ -176,6 +178,9 @@ class PostgresCapture(Capture):
     def time_zone(self) -> str:
         """This session has set another one."""
         return str(self._replication.run("SELECT reset_val FROM pg_settings WHERE name = 'TimeZone'")[0][0])
+
+    def examine_collations(self, names: Collection[str], known: Mapping[str, CatalogCollation]) -> list[CatalogCollation]:
+        return examine_collations(self._replication, names, known)
 
     def has_passed(self, position: LogPosition) -> bool:
         if self.stream is None:

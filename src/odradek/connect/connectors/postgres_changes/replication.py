@@ -105,6 +105,13 @@ class Replication:
             connection.exec_driver_sql("; ".join((*TEXT_SETTINGS, *_READ_COMMITTED)))
             yield connection
 
+    @contextmanager
+    def unlocked_connection(self) -> Iterator[Connection]:
+        """Like `snapshot_connection`, for queries that concern neither the slot nor a table. Any thread may call it."""
+        with own_session(self._database.engine) as connection:
+            connection.exec_driver_sql("; ".join((*TEXT_SETTINGS, *_READ_COMMITTED)))
+            yield connection
+
     def close(self) -> None:
         """Close the connection."""
         self.disconnect()

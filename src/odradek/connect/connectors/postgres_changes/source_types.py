@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterable
 from typing import Final
 
-from odradek.changes.source_types import DATABASE_COLLATION, GEOMETRIES, SourceType, sorts_by_code_point
+from odradek.changes.source_types import DATABASE_COLLATION, GEOMETRIES, UNKNOWN_ORDER, SourceType, sorts_by_code_point
 from odradek.connect.connectors.debezium_types import DOCUMENTED_DECIMAL
 from odradek.connect.connectors.postgres.column_types import ColumnType, TableColumn
 from odradek.connect.data.schema import Schema
@@ -39,7 +39,10 @@ def _scalar_type(kind: ColumnType, schema: Schema, column: TableColumn, money_sc
     # Without a collation, text sorts by code point and changes its case as the database's other text does.
     is_plain = column.collation == column.database_collation and sorts_by_code_point(column.collation)
     match kind.name:
-        case "text" | "varchar" | "name" | "bpchar" | "citext" if not column.is_deterministic:
+        case "bpchar" | "citext" if not column.is_deterministic:
+            # A reader would apply the collation without the padding or the lower case.
+            return SourceType("nondeterministic text", collation=f"{UNKNOWN_ORDER}/{column.collation}")
+        case "text" | "varchar" | "name" if not column.is_deterministic:
             return SourceType("nondeterministic text", collation=column.collation)
         case "text" | "varchar" | "name":
             return None if is_plain or not column.collation else SourceType("text", collation=column.collation)
