@@ -80,11 +80,9 @@ def test_nested_use_works(comparison, kind, query):
     assert outcome.verdict == "equal", outcome
 
 
-def test_unknown_order_is_an_error_with_a_remedy(comparison):
+def test_text_sorts_in_its_locale_unless_collations_are_off(comparison):
     query = case_of(comparison, "postgres", ICU_TEXT, "SELECT id FROM (SELECT id, reverse({c}) AS v FROM {t}) q ORDER BY v, id").query
-    with pytest.raises(psycopg.Error, match="cannot be sorted: it has the type text collate en-x-icu") as error:
-        comparison.sql.execute(comparison.own_query("postgres", query))
-    assert "ksql.source.collations" in error.value.diag.message_hint
+    assert text_rows(comparison.sql, comparison.own_query("postgres", query)) == comparison.source_rows("postgres", query)
 
     with comparison.sql.transaction():
         comparison.sql.execute("SET LOCAL ksql.source.collations = false")
@@ -159,8 +157,8 @@ def test_stored_result_keeps_its_types_and_collation(comparison, kind):
     outcome = comparison.run(Case("icu", "", "", f"SELECT id, upper(word) FROM {name} ORDER BY mood, id LIMIT 30"))
     assert outcome.verdict == "equal", outcome
     for key in ("word", "id::text", "'a' < 'B'"):
-        with pytest.raises(psycopg.Error, match="cannot be sorted: it has the type text collate en-US-x-icu"):
-            comparison.sql.execute(f"SELECT id FROM {name} ORDER BY {key}")
+        outcome = comparison.run(Case("icu", "", "", f"SELECT id, 'a' < 'B' FROM {name} ORDER BY {key}, id LIMIT 30"))
+        assert outcome.verdict == "equal", outcome
 
 
 @pytest.mark.parametrize("name", ["general_ci", "unicode_ci", "unicode_520_ci", "uca1400_ai_ci"])

@@ -11,12 +11,15 @@ import re
 import sys
 from collections import Counter
 from contextlib import contextmanager
+from dataclasses import replace
 from types import SimpleNamespace
 from typing import NamedTuple
 
 import psycopg
 
-from odradek.changes.source_types import sorts_by_code_point, with_database_collation
+from odradek.changes.source_types import sorts_by_code_point, with_database_collation, with_descriptions
+from odradek.connect.connectors.postgres_changes.collations import examine_collation
+from odradek.sql.collations.known import remember
 from odradek.sql.dialect import Dialect
 from odradek.sql.functions.standard import text_forms
 from odradek.sql.types.schema import Column
@@ -58,13 +61,18 @@ class Database:
 
     dialect = Dialect(is_standard=True)
 
-    def __init__(self, connection, locale, generator):
+    def __init__(self, connection, locale, generator, collation_ids):
+        """It adds the collations that it describes to `collation_ids`."""
         self._connection = connection
         definitions = ", ".join(f"{name} {column.declared}" for name, column in COLUMNS.items())
         values = ", ".join(f"({number}, {number % 3}, {', '.join(map(quoted, generator.row()))})" for number in range(ROW_COUNT))
         connection.execute(f"{SETUP}; CREATE TABLE t (id int, g int, {definitions}); INSERT INTO t VALUES {values}")
         columns = [followed_column(name, INTEGER, None, locale) for name in ("id", "g")]
         columns += [captured_column(name, locale) for name in COLUMNS]
+        for name in {locale, "sv-x-icu"} - {"C", "C.utf8", *collation_ids}:
+            description = examine_collation(name, lambda statement, *values: connection.execute(statement, values).fetchall())
+            collation_ids[name] = remember(description)
+        columns = [replace(column, source_type=with_descriptions(column.source_type, collation_ids)) for column in columns]
         parsers = [text_forms.parser(column.type, self.dialect.zone) for column in columns]
         rows = [
             tuple(None if text is None else parse(text) for parse, text in zip(parsers, row, strict=True))
@@ -113,13 +121,13 @@ def _as_double(text):
 def databases(generator, locales=tuple(LOCALES)):
     with DatabaseServer("postgresql") as server:
         address = {"host": "127.0.0.1", "port": server.port, "user": server.user, "autocommit": True, "prepare_threshold": None}
-        connections = {}
+        connections, collation_ids = {}, {}
         try:
             with psycopg.connect(dbname="postgres", **address) as connection:
                 for number, locale in enumerate(locales):
                     connection.execute(f"CREATE DATABASE db{number} TEMPLATE template0 {LOCALES[locale]}")
                     connections[locale] = psycopg.connect(dbname=f"db{number}", options="-c jit=off -c log_min_messages=panic", **address)
-            yield {locale: Database(connection, locale, generator) for locale, connection in connections.items()}
+            yield {locale: Database(connection, locale, generator, collation_ids) for locale, connection in connections.items()}
         finally:
             for connection in connections.values():
                 connection.close()

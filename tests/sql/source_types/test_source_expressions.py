@@ -46,6 +46,20 @@ ORDERS = [
     "SELECT id, sum(id) OVER (ROWS 1 PRECEDING), count(*) OVER (), array_agg(id) OVER () FROM (SELECT id FROM t ORDER BY id DESC) s",
     "SELECT *, (SELECT count(*) FROM t WHERE g = s.g AND id <> 4) FROM (SELECT g FROM t ORDER BY id DESC) s LIMIT 5",
 ]
+LOCALE_ORDERS = [
+    "SELECT g, min(id), max(num), min(txt), max(in_sv), greatest(g, 1), least(min(vch), 'B') FROM t GROUP BY g",
+    "SELECT id FROM t ORDER BY chr, cit DESC, to_char(g, 'FM9'), id LIMIT 9",
+    """SELECT id, rank() OVER (ORDER BY txt COLLATE "sv-x-icu"), rank() OVER (ORDER BY in_sv COLLATE "default") FROM t""",
+    """SELECT id, in_c COLLATE "default" < 'B', upper(in_c COLLATE "en-US-x-icu") > txt, in_sv BETWEEN 'a' AND 'Z' FROM t""",
+    "SELECT string_agg(txt, ',' ORDER BY txt DESC), string_agg(DISTINCT txt, ',' ORDER BY txt) FROM t",
+    "SELECT string_agg(DISTINCT txt, ','), array_agg(DISTINCT in_sv), jsonb_agg(DISTINCT txt) FROM t",
+    "SELECT percentile_disc(0.5) WITHIN GROUP (ORDER BY txt) FROM t",
+    "SELECT DISTINCT txt FROM t ORDER BY txt LIMIT 4",
+    "SELECT DISTINCT ON (g) g, txt FROM t ORDER BY g, txt DESC",
+    "SELECT txt, count(*) FROM t GROUP BY 1 ORDER BY 1 LIMIT 4",
+    "SELECT txt FROM t UNION SELECT 'b' ORDER BY 1 LIMIT 5",
+    "SELECT id, (txt, id) < ('b', 5), txt > ALL (ARRAY['a', 'B']), ARRAY[txt, vch] < ARRAY['b'] FROM t",
+]
 # A view does not support these correlations.
 AD_HOC_ORDERS = [
     "SELECT id, (SELECT string_agg(v, '>') FROM unnest(ARRAY['z', o.txt, 'a', o.vch]) v) FROM t o",
@@ -97,10 +111,18 @@ def test_collation_comes_from_the_operands_or_else_from_the_database(by_locale, 
     assert outcome.verdict == "equal", outcome
 
 
+@pytest.mark.parametrize("as_view", [False, True], ids=["ad hoc", "view"])
+@pytest.mark.parametrize("query", LOCALE_ORDERS, ids=range(len(LOCALE_ORDERS)))
+def test_text_sorts_in_the_locale_of_the_source(by_locale, query, as_view):
+    outcome = by_locale["en-US-x-icu"].compare(query, as_view=as_view)
+    assert outcome.verdict == "equal", outcome
+
+
 @pytest.mark.parametrize(
     ("query", "message"),
     [
         ("SELECT replace(cit, 'a', 'b') FROM t", "it has the type citext"),
+        ('SELECT id FROM t ORDER BY txt COLLATE "fi-x-icu"', "order of the collation fi-x-icu is unknown"),
         ("SELECT addr << net FROM t", "it has the type inet"),
         ("SELECT pg_typeof(md) FROM t", "does not know the name"),
         ("SELECT chr = v FROM t, (VALUES ('a '), ('b')) q (v)", "ends with a space"),

@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any, TypeAlias, final
 
+from odradek.sql.adhoc.collation_keys import for_each_distinct_text
 from odradek.sql.adhoc.native import NativeWriter, NotNative, comparison
 from odradek.sql.adhoc.program import Compute, Program, Sql, Translated
 from odradek.sql.adhoc.standard_native import StandardWriter, numeric_key
@@ -20,6 +21,7 @@ from odradek.sql.codegen.compiler import ErrorHandler, compile_predicate, compil
 from odradek.sql.codegen.table_functions import compile_table_functions
 from odradek.sql.duck.storage import literal, rows_of
 from odradek.sql.expressions.scope import Scope
+from odradek.sql.functions.source.collation_calls import collated_type
 from odradek.sql.functions.standard.ordering import SORT_KEYS
 from odradek.sql.syntax.expressions import Cast, ColumnRef, Comparison, Expression, FunctionCall, Literal
 from odradek.sql.types.sql_types import (
@@ -66,6 +68,8 @@ class Scalars:
             return Sql(literal(None, target), target)
         if target is not None and target != result:
             expression, result = Cast(expression, target, position=expression.position), target
+        if scalar.type == result == STRING and not self.is_probe and (key := self._collation_key(scalar)):
+            return key
         scope, inputs = self._scope(scalar)
         is_probe = self.is_probe
 
@@ -73,6 +77,23 @@ class Scalars:
             return compile_value(expression, scope, (lambda *_: None) if is_probe else on_error)
 
         return self._written(expression, scope, inputs, result, compiled, as_test=False)
+
+    def _collation_key(self, scalar: tree.Scalar) -> Sql | None:
+        call, functions = scalar.expression, self.program.functions
+        kind = collated_type(call)
+        if kind is None or not isinstance(call, FunctionCall) or len(call.arguments) != 2 or call in scalar.inputs:
+            return None
+        operand = scalar.part(call.arguments[0], functions)
+        if operand.type != STRING:
+            return None
+        of_text = field_value(ColumnRef("VALUE"), tree.Field(STRING))
+        keyed = replace(call, arguments=(of_text.expression, call.arguments[1]))
+        scope = of_text.scope(functions, lambda _: 0)
+
+        def build(on_error: ErrorHandler) -> Compute:
+            return for_each_distinct_text(compile_value(keyed, scope, on_error), kind)
+
+        return self.program.call(build(self.program.on_expression_error), [self.value(operand)], STRING, build=build)
 
     def operand(self, operand: tree.Operand) -> Sql:
         return self.value(operand.value, operand.type or STRING)

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 
 import msgspec
 
-from odradek.changes.catalog import catalog_topic
+from odradek.changes.catalog import CatalogCollation, catalog_topic
 from odradek.changes.channels import barrier_topic, default_transaction_topic
 from odradek.changes.database_url import DatabaseUrl
 from odradek.changes.source_config import WHOLE_DATABASE, SourceScope, followed_schemas, source_config
@@ -52,6 +52,7 @@ class SourceChange(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     changed: tuple[TableDefinition, ...] = ()
     removed: tuple[str, ...] = ()
     is_final: bool = False
+    collations: tuple[CatalogCollation, ...] = ()
 
 
 @dataclass(frozen=True)
@@ -78,6 +79,8 @@ class DatabaseSource:
     scope: SourceScope = WHOLE_DATABASE
     # PUBLISH_DEFAULTS. None leaves an existing connector as it is.
     publishes_defaults: bool | None = None
+    # By the name of a collation, the id of its description in `odradek.sql.collations.known`.
+    collation_ids: Mapping[str, str] = field(default_factory=dict)
 
     @property
     def connector(self) -> str:

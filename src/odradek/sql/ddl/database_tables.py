@@ -6,13 +6,21 @@ import json
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
-from odradek.changes.source_types import parse_source_type, split_database_collation
+from odradek.changes.source_types import (
+    UNKNOWN_ORDER,
+    description_id,
+    order_name,
+    parse_source_type,
+    split_database_collation,
+    without_descriptions,
+)
 from odradek.sql.catalog.catalog import Catalog, PersistentQuery
 from odradek.sql.catalog.databases import ColumnDefinition, DatabaseSource, SourceChange, TableDefinition
 from odradek.sql.catalog.model import Source, Upstream
 from odradek.sql.catalog.plan import Read
 from odradek.sql.ddl.change_notices import with_source_types
 from odradek.sql.ddl.declarations import check_column_names
+from odradek.sql.ddl.source_collations import described_source, superseded_collations, with_collations
 from odradek.sql.ddl.view_query import ViewQueryPlan
 from odradek.sql.errors import SqlError
 from odradek.sql.formats.spec import DESCRIBED, MISSING_VALUES, FormatSpec
@@ -25,6 +33,8 @@ from odradek.sql.views.plan import ReadStep
 def changed_catalog(catalog: Catalog, change: SourceChange) -> Catalog:
     if change.is_final:
         return replace(catalog, databases={name: database for name, database in catalog.databases.items() if name != change.source})
+    if change.collations:
+        catalog = with_collations(catalog, catalog.databases[change.source], change.collations)
     database = catalog.databases[change.source]
     tables = {collection: table for collection, table in database.tables.items() if collection not in change.removed}
     return with_tables(catalog, database, tables | {table.collection: table for table in change.changed})
@@ -84,7 +94,7 @@ def _declared(database: DatabaseSource, table: TableDefinition) -> Source:
         has_source_order=True,
         upstream=Upstream(database.name, table.collection, children=children, missing_columns=missing),
     )
-    return with_source_types(source, table.source_types)
+    return described_source(with_source_types(source, table.source_types), database.collation_ids)
 
 
 def _column(column: ColumnDefinition) -> Column:
@@ -102,6 +112,8 @@ def outdated_columns(query: PersistentQuery, catalog: Catalog) -> Iterator[str]:
     """Describe each column that a view uses, and that the database has dropped, renamed or retyped since the view was planned."""
     if not isinstance(query.plan, ViewQueryPlan):
         return
+    for collation in filter(description_id, superseded_collations(query, catalog)):
+        yield f"the order of the collation {order_name(collation)} has changed in the database"
     planned_tables = {step.source.name: step.source for step in query.plan.root.walk() if isinstance(step, Read)}
     for step in query.plan.view.steps:
         if not isinstance(step, ReadStep) or step.source.name not in planned_tables or step.source.name not in catalog.sources:
@@ -124,7 +136,7 @@ def outdated_columns(query: PersistentQuery, catalog: Catalog) -> Iterator[str]:
             elif not _is_same_or_wider(old.type, new.type):
                 yield f"the column {old.standard_name} of {current.name} has changed from {old.type} to {new.type}"
             elif not _has_same_rules(old.source_type, new.source_type):
-                shown = split_database_collation(new.source_type)[0] or str(new.type).lower()
+                shown = without_descriptions(split_database_collation(new.source_type)[0] or str(new.type).lower())
                 yield f"the column {old.standard_name} of {current.name} has changed to the type {shown}"
 
 
@@ -140,6 +152,9 @@ def _has_same_rules(old: str | None, new: str | None) -> bool:
     old, new = split_database_collation(old)[0], split_database_collation(new)[0]
     if old is None or new is None:
         return old == new
-    before, after = parse_source_type(old), parse_source_type(new)
+    before, after = parse_source_type(without_descriptions(old)), parse_source_type(without_descriptions(new))
+    if after.collation == f"{UNKNOWN_ORDER}/{before.collation}":
+        # Release 0.4 did not mark it.
+        after = after._replace(collation=before.collation)
     kept = after.labels[: len(before.labels)] if before.name == "mysql set" else [label for label in after.labels if label in before.labels]
     return before == after._replace(labels=tuple(kept))

@@ -14,6 +14,7 @@ from odradek.sql.ddl.command import Command, NewTopic, command_id, id_part
 from odradek.sql.ddl.database_tables import outdated_columns
 from odradek.sql.ddl.declarations import check_column_names
 from odradek.sql.ddl.replacing import check_input, inherited_sink
+from odradek.sql.ddl.source_collations import superseded_collations
 from odradek.sql.ddl.topics import topic_to_create
 from odradek.sql.ddl.view_query import ViewQueryPlan, view_plan_of
 from odradek.sql.ddl.view_sources import ViewSources
@@ -29,6 +30,7 @@ from odradek.sql.syntax.queries import Query
 from odradek.sql.syntax.statements import CreateView
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import backquoted, is_standard_only
+from odradek.sql.views.collations import require_collations
 from odradek.sql.views.plan import ReadStep, TransactionLog, ViewPlan
 from odradek.sql.views.planning import plan_view, released_plan_fault
 from odradek.sql.views.stored_plan import dump_plan, load_plan
@@ -103,7 +105,7 @@ def _is_same(statement: CreateView, query: PersistentQuery | None, catalog: Cata
     """Spacing and the case of keywords do not count, but the dialect, the time zone and what each name means do."""
     if query is None or Dialect.of(query.settings) != facts.dialect:
         return False
-    if any(outdated_columns(query, catalog)):
+    if any(outdated_columns(query, catalog)) or superseded_collations(query, catalog):
         return False
     known = view_plan_of(query).statement
     return known.properties == statement.properties and known.query == ViewSources(catalog, facts).pin(statement.query)
@@ -184,6 +186,7 @@ def _new_plan(statement: CreateView, clause: WithClause, catalog: Catalog, facts
     view = plan_view(
         sources.expand(statement.query), sources.find, facts.functions, retention_ms=clause.duration_ms("RETENTION"), kept_key=kept_key
     )
+    require_collations(view)
     reads = [step for step in view.steps if isinstance(step, ReadStep)]
     for step in reads:
         step.source.definition.check_captured([column.name for column in step.columns])

@@ -145,6 +145,8 @@ class StandardRules:
                 return applied(name, sql_type, extreme, *nodes, accepts_null=True)
             case "ROW", _:
                 raise SqlError("A row value is supported only in comparisons, in COUNT, and in functions that convert it to JSON.")
+            case ast.COLLATE_IN, _:
+                raise SqlError("This collation is supported only in ad hoc queries and views.", hint='Use COLLATE "C".')
             case ast.SOURCE_CAST, _:
                 hint = "Use double precision or text."
                 raise SqlError("A cast to real, char, citext or uuid is supported only in ad hoc queries and views.", hint=hint)

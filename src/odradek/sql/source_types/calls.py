@@ -208,7 +208,7 @@ def source_cast(node: FunctionCall, value: Value, default: str) -> Value:
     kind = with_collation(target.name, [value], default)
     if kind is None or (value.type is not None and own in COLLATED_TEXTS[1:]):
         raise unsupported(value, "cast to this type")
-    return Value(text_node, kind._replace(length=target.length, is_array=target.is_array), is_explicit=value.is_explicit)
+    return Value(text_node, kind._replace(length=target.length, is_array=target.is_array), explicit_collation=value.explicit_collation)
 
 
 def type_of_call(node: FunctionCall, value: Value) -> Value:

@@ -15,7 +15,7 @@ from odradek.sql.expressions.standard_casts import UntypedParameter
 from odradek.sql.functions.source.behaviors import UNPRINTABLE, Convert, behavior_of, unchanged
 from odradek.sql.functions.standard import text_forms
 from odradek.sql.functions.standard.source_values import PREFIX
-from odradek.sql.source_types.collations import COLLATED_TEXTS, text_type, with_collation, with_one_collation
+from odradek.sql.source_types.collations import COLLATED_TEXTS, holds_text, text_type, with_collation, with_one_collation
 from odradek.sql.source_types.operands import REALS, Value, as_array, call, cast_node, is_null, unsupported, unsupported_among
 from odradek.sql.source_types.operators import CASTS, NUMBERS, PLAIN_TEXT, STRINGS, UNKNOWN, name_of, own_name
 from odradek.sql.syntax.expressions import Cast, Expression, FunctionCall, Literal
@@ -67,9 +67,10 @@ def unified(values: Sequence[Value], default: str) -> tuple[list[Expression], Va
     if "mysql float4" in names:
         names = [UNKNOWN if isinstance(value.node, Literal) else name for name, value in zip(names, values, strict=True)]
     first = next((value for name, value in zip(names, values, strict=True) if name != UNKNOWN), values[0])
-    result = first._replace(is_constant=all(value.is_constant for value in values), is_explicit=values[0].is_explicit)
+    result = first._replace(is_constant=all(value.is_constant for value in values), explicit_collation=values[0].explicit_collation)
     if all(value.is_plain for value in values):
-        kind = None if result.is_constant else text_type(values, default)
+        has_other_type = any(value.sql_type is not None and not holds_text(value.sql_type) for value in values)
+        kind = None if result.is_constant or has_other_type else text_type(values, default)
         return [value.node for value in values], result._replace(type=kind, is_varchar=False if first.is_unknown else first.is_varchar)
     name = _common_name(names, values)
     kind = type_named(name, values, default)

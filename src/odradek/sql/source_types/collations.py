@@ -9,7 +9,8 @@ from collections.abc import Sequence
 from functools import reduce
 from typing import Final
 
-from odradek.changes.source_types import SourceType, sorts_by_code_point
+from odradek.changes.source_types import SourceType, description_id, order_name, sorts_by_code_point, without_descriptions
+from odradek.sql.errors import SqlError
 from odradek.sql.functions.source.letter_case import case_locale, case_rules
 from odradek.sql.source_types.operands import MYSQL_TEXTS, Value, unsupported
 from odradek.sql.types.sql_types import STRING, ArrayType, SqlType, nested_types
@@ -25,10 +26,14 @@ def in_code_point_order(collation: str) -> str:
 
 
 def merged_collation(first: str, second: str) -> str:
-    """The default for a query of two databases. It changes case only where both give the same result."""
+    """The default for a query of two databases. It sorts text and changes its case only where both give the same result."""
     if not first or not second or first == second:
         return first or second
     order = (second if sorts_by_code_point(first) else first).partition("/")[0]
+    if order_name(first) != order_name(second):
+        order = order_name(order)
+    elif description_id(first) is None:
+        order = second.partition("/")[0]
     locales = dict.fromkeys(locale for collation in (first, second) for locale in case_locale(collation).split("+"))
     return f"{order}/{'+'.join(locales)}"
 
@@ -39,8 +44,8 @@ def default_text(default: str) -> SourceType | None:
 
 def text_type(values: Sequence[Value], default: str) -> SourceType | None:
     """The type of text that is computed from these operands. Raises SqlError."""
-    if any(value.is_explicit for value in values):
-        return _IN_C
+    if explicit := explicit_collation(values):
+        return SourceType("text", collation=explicit)
     collated = [value for value in values if value.type is not None and _has_own_collation(value.type, default)]
     kinds = list(dict.fromkeys(_as_text(value.type) for value in collated if value.type is not None))
     if len(kinds) <= 1:
@@ -48,6 +53,9 @@ def text_type(values: Sequence[Value], default: str) -> SourceType | None:
     # The source rejects a conflict wherever it matters, unless C has come from the COLLATE of an aggregate's argument.
     if _IN_C in kinds and not any(kind.is_mysql for kind in kinds):
         return _IN_C
+    if len({(kind.name, without_descriptions(kind.collation)) for kind in kinds}) == 1:
+        # Two sources, or a source and a table that was declared by hand, have described one collation differently.
+        return max(kinds, key=lambda kind: description_id(kind.collation) is not None)
     if any(kind.name != "text" for kind in kinds):
         raise unsupported(min(collated, key=lambda value: value.is_plain), "combined with text of another collation")
     return SourceType("text", collation=reduce(merged_collation, (kind.collation for kind in kinds)))
@@ -70,7 +78,7 @@ def _as_text(kind: SourceType) -> SourceType:
 
 def case_collation(values: Sequence[Value], default: str) -> str:
     """The PostgreSQL collation in which a function changes the case of these operands. Empty for the engine's own."""
-    if not any(value.is_explicit for value in values) and any(value.type and value.type.is_mysql for value in values):
+    if not explicit_collation(values) and any(value.type and value.type.is_mysql for value in values):
         return ""
     kind = text_type(values, default)
     return default if kind is None else kind.collation
@@ -86,18 +94,27 @@ def with_collation(name: str, values: Sequence[Value], default: str) -> SourceTy
     return SourceType(name, collation=text.collation)
 
 
-def with_code_point_order(value: Value) -> Value:
-    """Apply COLLATE "C"."""
+def explicit_collation(values: Sequence[Value]) -> str:
+    """That of a COLLATE clause among the operands, if any. Raises SqlError."""
+    collations = {value.explicit_collation for value in values} - {""}
+    if len(collations) > 1:
+        raise SqlError("The operands have different COLLATE clauses.", values[0].node.position, "Use the same collation for all of them.")
+    return collations.pop() if collations else ""
+
+
+def with_collate(value: Value, collation: str) -> Value:
+    """Apply COLLATE."""
     kind = value.type
     if kind is not None and kind.name in ("char", "citext"):
-        kind = kind._replace(collation="C")
+        kind = kind._replace(collation=collation)
     elif kind is not None and kind.name in (*COLLATED_TEXTS, *MYSQL_TEXTS):
-        kind = _IN_C._replace(is_array=kind.is_array)
-    return value._replace(type=kind, is_explicit=True)
+        kind = SourceType("text", collation=collation, is_array=kind.is_array)
+    return value._replace(type=kind, explicit_collation=collation)
 
 
 def with_one_collation(values: Sequence[Value]) -> Sequence[Value]:
-    return list(map(with_code_point_order, values)) if any(value.is_explicit for value in values) else values
+    explicit = explicit_collation(values)
+    return [with_collate(value, explicit) for value in values] if explicit else values
 
 
 def holds_text(sql_type: SqlType | None) -> bool:
@@ -113,6 +130,6 @@ def fitted(kind: SourceType | None, sql_type: SqlType | None) -> SourceType | No
 
 def final_type(value: Value, default: str) -> SourceType | None:
     """The type of a value that meets no other operand, such as a sort key. Constant text then has the default collation."""
-    if value.type is not None or not (value.is_constant or value.is_explicit) or not holds_text(value.sql_type):
+    if value.type is not None or not (value.is_constant or value.explicit_collation) or not holds_text(value.sql_type):
         return value.type
     return fitted(text_type([value], default), value.sql_type)

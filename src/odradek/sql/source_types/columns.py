@@ -5,12 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Final, TypeAlias, final
 
-from odradek.changes.source_types import SourceType, parse_source_type, split_database_collation
+from odradek.changes.source_types import SourceType, description_id, order_name, parse_source_type, split_database_collation
 from odradek.sql.dialect import COLLATIONS_SETTING
+from odradek.sql.errors import SqlError
 from odradek.sql.functions.registry import Functions
 from odradek.sql.source_types.collations import COLLATED_TEXTS, in_code_point_order, merged_collation
 from odradek.sql.source_types.operands import FLOAT4, Value, call, cast_node
-from odradek.sql.syntax.expressions import Expression
+from odradek.sql.syntax.expressions import Expression, Literal
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import STRING, ArrayType
 
@@ -18,6 +19,8 @@ from odradek.sql.types.sql_types import STRING, ArrayType
 Observer: TypeAlias = Callable[[str, Sequence[Value]], None]
 # The type of a double that must still be rounded to a real, as in a change event.
 UNROUNDED_REAL: Final = SourceType("real")
+# The collation of the standard dialect, which a source does not publish.
+STANDARD_COLLATION: Final = "C.utf8"
 
 
 @final
@@ -30,6 +33,8 @@ class SourceDatabases:
         self.has_late_collation = False
         self._collation = ""
         self._was_collation_used = False
+        # The collations that COLLATE can name, by `_plain_name`.
+        self._named: dict[str, str] = {}
         self._keeps_collations = str(functions.settings.get(COLLATIONS_SETTING)).strip().lower() != "false"
 
     def default_collation(self) -> str:
@@ -37,12 +42,23 @@ class SourceDatabases:
         self._was_collation_used = True
         return self._collation
 
+    def named_collation(self, name: Expression) -> str:
+        """For COLLATE. Raises SqlError."""
+        written = str(name.value) if isinstance(name, Literal) else ""
+        if _plain_name(written) not in self._named:
+            hint = 'Use "C", "default", or the locale of a column in the tables of this query.'
+            raise SqlError(f"The order of the collation {written} is unknown.", name.position, hint)
+        return self._named[_plain_name(written)]
+
     def add_column(self, column: Column) -> SourceType | None:
         """Return the source type of a table's column, and take the default collation from it."""
         if column.source_type is None:
             return None
         text, collation = split_database_collation(column.source_type)
         kind = None if text is None else parse_source_type(text)
+        own_collation = kind.collation if kind is not None and kind.name in ("text", "char", "citext") else ""
+        for described in filter(description_id, (collation, own_collation)):
+            self._named.setdefault(_plain_name(order_name(described)), described)
         if not self._keeps_collations:
             kind = kind and _without_order(kind, collation)
             collation = in_code_point_order(collation)
@@ -52,6 +68,11 @@ class SourceDatabases:
         if kind is not None and kind.name == "enum" and column.has_all_labels:
             return kind._replace(has_all_labels=True)
         return None if kind is not None and kind.name == "text" and not kind.collation else kind
+
+
+def _plain_name(locale: str) -> str:
+    """PostgreSQL has `en_US` and `en_US.utf8` for the locale `en_US.UTF-8`."""
+    return locale.lower().removesuffix(".utf8").removesuffix(".utf-8")
 
 
 def _without_order(kind: SourceType, default: str) -> SourceType | None:

@@ -7,24 +7,35 @@ from dataclasses import replace
 from itertools import islice
 from typing import Final, final
 
-from odradek.changes.source_types import GEOMETRIES
+from odradek.changes.source_types import GEOMETRIES, description_id
 from odradek.sql.errors import SqlError
 from odradek.sql.functions.registry import Functions
+from odradek.sql.functions.standard.source_values import PREFIX
 from odradek.sql.source_types import calls, casts, comparisons
 from odradek.sql.source_types.calls import Call, Lowered
-from odradek.sql.source_types.collations import case_collation, fitted, holds_text, text_type, with_code_point_order
-from odradek.sql.source_types.columns import UNROUNDED_REAL, SourceDatabases, read_column
+from odradek.sql.source_types.collations import case_collation, explicit_collation, fitted, holds_text, text_type, with_collate
+from odradek.sql.source_types.columns import STANDARD_COLLATION, UNROUNDED_REAL, SourceDatabases, read_column
 from odradek.sql.source_types.locales import in_collation
 from odradek.sql.source_types.operands import FLOAT4, Value, as_array, call, cast_node, unsupported_among, with_children
 from odradek.sql.source_types.operators import CONCATENATED, FUNCTIONS, PLAIN_TEXT, STRINGS, UNKNOWN, name_of
 from odradek.sql.syntax import expressions as ast
 from odradek.sql.syntax.expression_parser import chain
-from odradek.sql.syntax.expressions import COLLATE_C, SOURCE_CAST, Expression, FunctionCall, Literal, children, walk
+from odradek.sql.syntax.expressions import (
+    COLLATE_C,
+    COLLATE_DEFAULT,
+    COLLATE_IN,
+    SOURCE_CAST,
+    Expression,
+    FunctionCall,
+    Literal,
+    children,
+    walk,
+)
 from odradek.sql.syntax.queries import AnalyticCall, OrderItem
 from odradek.sql.types.sql_types import BOOLEAN, JSONB, STRING, ArrayType, SqlType
 
 # The calls that need these rules even in a query without a source type. They have no run-time function.
-BINDER_FUNCTIONS: Final = (COLLATE_C, SOURCE_CAST, "EVENT_VALUE", "PG_TYPEOF")
+BINDER_FUNCTIONS: Final = (COLLATE_C, COLLATE_DEFAULT, COLLATE_IN, SOURCE_CAST, "EVENT_VALUE", "PG_TYPEOF")
 ORDERING_OPERATORS: Final = ("<", "<=", ">", ">=")
 _COMPARISONS: Final = ("=", "<>", *ORDERING_OPERATORS)
 _LIKE_OPERATORS: Final = ("~~", "!~~", "~~*", "!~~*")
@@ -52,6 +63,7 @@ class SourceTyper:
     ) -> None:
         self._functions = functions
         self._default = databases.default_collation()
+        self._named_collation = databases.named_collation
         self._observe = databases.observe
         self._input_value = input_value
         self._sql_type_of = sql_type_of
@@ -112,7 +124,7 @@ class SourceTyper:
             type=fitted(kind, sql_type),
             sql_type=sql_type,
             has_columns=any(operand.has_columns for operand in operands),
-            is_explicit=holds_text(sql_type) and (result.is_explicit or any(operand.is_explicit for operand in operands)),
+            explicit_collation=explicit_collation([result, *operands]) if holds_text(sql_type) else "",
         )
 
     def _in_locale(self, node: Expression, operands: Sequence[Value]) -> Expression:
@@ -125,7 +137,7 @@ class SourceTyper:
 
     def _function(self, node: FunctionCall, values: Sequence[Value]) -> Value:
         self._observe(node.name, values)
-        if is_binder_function(node, self._functions) and len(values) == 1 + (node.name == SOURCE_CAST):
+        if is_binder_function(node, self._functions) and len(values) == 1 + (node.name in (SOURCE_CAST, COLLATE_IN)):
             return self._binder_function(node, values[0])
         match node.arguments:
             case (Literal(str(sign)), _, _) if node.name in ("ANY", "ALL"):
@@ -137,7 +149,11 @@ class SourceTyper:
 
     def _binder_function(self, node: FunctionCall, value: Value) -> Value:
         if node.name == COLLATE_C:
-            return with_code_point_order(value)
+            return with_collate(value, "C")
+        if node.name == COLLATE_DEFAULT:
+            return with_collate(value, self._default or STANDARD_COLLATION) if self._default or value.type else value
+        if node.name == COLLATE_IN:
+            return with_collate(value, self._named_collation(node.arguments[1]))
         if node.name == SOURCE_CAST:
             return calls.source_cast(node, value, self._default)
         return calls.type_of_call(node, value) if node.name == "PG_TYPEOF" else Value(value.node)
@@ -273,18 +289,23 @@ class SourceTyper:
 
     def _like(self, node: ast.Like, subject: Value, pattern: Value) -> Expression:
         self._observe("LIKE", [subject, pattern])
-        _, left, right = self._matched("~~", subject, pattern)
+        _, left, right = self._matched("~~", subject, pattern, node.escape or "")
+        if isinstance(right, FunctionCall) and right.name == f"{PREFIX}LIKE_PATTERN":
+            return replace(node, operand=left, pattern=right, escape="\\")
         if left is not subject.node and (node.escape or "").isalpha():
             raise unsupported_among([subject, pattern], "matched with a pattern")
         return _with_nodes(node, [left, right])
 
-    def _matched(self, sign: str, subject: Value, pattern: Value) -> tuple[str, Expression, Expression]:
+    def _matched(self, sign: str, subject: Value, pattern: Value, escape: str = "\\") -> tuple[str, Expression, Expression]:
         subject, pattern, folding = comparisons.matched(subject, pattern, self._default)
         if folding is None:
             return sign, subject.node, pattern.node
         if sign in _LIKE_OPERATORS:
             patterns = as_array(pattern) if pattern.is_array else pattern
-            return sign, call("LIKE_KEY", subject.node, folding), call("LIKE_KEY", patterns.node, folding)
+            text = call("LIKE_KEY", subject.node, folding)
+            if folding.is_mysql and description_id(folding.collation):
+                return sign, text, call("LIKE_PATTERN", patterns.node, Literal(escape, STRING), folding)
+            return sign, text, call("LIKE_KEY", patterns.node, folding)
         if folding.name != "citext":
             raise unsupported_among([subject, pattern], "matched with a regular expression")
         return sign.removesuffix("*") + "*", subject.node, pattern.node

@@ -50,8 +50,8 @@ class Value(NamedTuple):
     is_constant: bool = False
     # Whether it reads the rows of its SELECT.
     has_columns: bool = True
-    # Whether it has COLLATE "C", which overrides the collations of the other operands.
-    is_explicit: bool = False
+    # That of its COLLATE clause, which overrides the collations of the other operands.
+    explicit_collation: str = ""
     # For plain text. None for a column, because a source publishes text and varchar alike.
     is_varchar: bool | None = None
 

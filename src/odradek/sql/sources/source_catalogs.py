@@ -29,7 +29,7 @@ from odradek.sql.server.command_log import is_fenced
 from odradek.sql.server.errors import Unavailable
 from odradek.sql.server.services import Services
 from odradek.sql.server.state import DATABASE_RECORD_VERSION, CommandRecord, replay
-from odradek.sql.sources.table_definitions import next_change, table_version
+from odradek.sql.sources.table_definitions import collation_change, next_change, table_version
 
 log = logging.getLogger("odradek.sql")
 
@@ -164,7 +164,8 @@ class SourceCatalog:
             if collection not in self._versions or self._versions[collection][0] is not table:
                 self._versions[collection] = table, table_version(table)
         versions = {collection: version for collection, (_, version) in self._versions.items()}
-        change = next_change(database, state.catalog, self.published.tables, versions)
+        change = collation_change(database, self.published.collations)
+        change = change or next_change(database, state.catalog, self.published.tables, versions)
         if change is None:
             self._compared = self._record_count, state
         return change

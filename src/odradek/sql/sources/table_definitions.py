@@ -9,13 +9,15 @@ from typing import Final
 
 import msgspec
 
-from odradek.changes.catalog import ROW_KEY, CatalogTable, TableStatus
+from odradek.changes.catalog import ROW_KEY, CatalogCollation, CatalogTable, TableStatus
+from odradek.changes.collations.packing import PACKED_LENGTH_MAX
 from odradek.schema.parsed_schema import SchemaType
 from odradek.serde.errors import SerdeError
 from odradek.serde.formats.codec import open_codec
 from odradek.serde.registered_schema import Schema
 from odradek.sql.catalog.catalog import Catalog
 from odradek.sql.catalog.databases import ColumnDefinition, DatabaseSource, SourceChange, TableDefinition
+from odradek.sql.collations.known import id_of
 from odradek.sql.ddl.database_tables import unused_former_tables
 from odradek.sql.errors import SqlError
 from odradek.sql.formats.adaptation import declarable
@@ -32,6 +34,15 @@ def table_version(table: CatalogTable) -> str:
     """It changes with everything that the table's definition depends on, and not with its state or progress."""
     parts = (table.topic, table.columns, table.key, table.value_schema, table.source_types, table.children, table.columns or table.problem)
     return hashlib.sha256(msgspec.json.encode(parts, order="sorted")).hexdigest()[:_VERSION_LENGTH]
+
+
+def collation_change(database: DatabaseSource, described: Mapping[str, CatalogCollation]) -> SourceChange | None:
+    """The command for the next new or changed description. Each needs its own, because of its size."""
+    for name, description in sorted(described.items()):
+        is_too_large = len(description.order) + len(description.weights) > PACKED_LENGTH_MAX
+        if database.collation_ids.get(name) != id_of(description) and not is_too_large:
+            return SourceChange(source=database.name, collations=(description,))
+    return None
 
 
 def next_change(

@@ -13,6 +13,9 @@ from odradek.sql.types.sql_types import SqlType
 
 # The function that `x COLLATE "C"` becomes. It changes only a value with the collation of a source database.
 COLLATE_C: Final = "COLLATE_C"
+# The same for "default", and for any other collation, whose name is the second argument.
+COLLATE_DEFAULT: Final = "COLLATE_DEFAULT"
+COLLATE_IN: Final = "COLLATE_IN"
 # The function that a cast to a type of source databases becomes, such as `real`. Its second argument is a `SourceType` as text.
 SOURCE_CAST: Final = "CAST_TO"
 

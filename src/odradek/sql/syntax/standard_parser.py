@@ -79,7 +79,7 @@ class StandardParser(ExpressionParser):
         match node:
             case ast.ColumnRef(name) | ast.Dereference(_, name):
                 return getattr(node, "label", None) or t.unfolded(name), True
-            case ast.Subscript(base) | FunctionCall("ARRAY_SLICE" | ast.COLLATE_C, (base, *_)):
+            case ast.Subscript(base) | FunctionCall("ARRAY_SLICE" | ast.COLLATE_C | ast.COLLATE_DEFAULT | ast.COLLATE_IN, (base, *_)):
                 return self._label(base)
             case FunctionCall(name) if name not in ("ANY", "ALL"):
                 return name.lower(), True
@@ -161,10 +161,12 @@ class StandardParser(ExpressionParser):
             return FunctionCall("TIMEZONE", (self._value(_SIGN), left))
         if cursor.accept("COLLATE"):
             cursor.accept("PG_CATALOG", ".")
-            collation = cursor.name()
-            if collation not in ("C", "POSIX", "DEFAULT"):
-                raise cursor.error('Only the collation "C" is supported')
-            return left if collation == "DEFAULT" else FunctionCall(ast.COLLATE_C, (left,))
+            position, collation = cursor.position, cursor.name()
+            if collation in ("C", "POSIX"):
+                return FunctionCall(ast.COLLATE_C, (left,))
+            if collation == "DEFAULT":
+                return FunctionCall(ast.COLLATE_DEFAULT, (left,))
+            return FunctionCall(ast.COLLATE_IN, (left, Literal(t.unfolded(collation), t.STRING, position=position)), position=position)
         sign, count = self._operator()
         cursor.index += count
         sign = "<>" if sign == "!=" else sign

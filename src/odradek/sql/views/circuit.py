@@ -11,6 +11,7 @@ from typing import Final, final
 
 from odradek.sql.rows.change_rows import declared_copy
 from odradek.sql.views.bulk_start import SKIPPED_INPUT, Skipped
+from odradek.sql.views.collations import check_collation_keys
 from odradek.sql.views.encoding import unpack
 from odradek.sql.views.exchange import Exchange, View, assembled
 from odradek.sql.views.loader import Loader
@@ -83,6 +84,7 @@ class Circuit:
                 "drop the view and create it again"
             )
         self._starts, self._pieces = state.section(0, TaskSection.SOURCE_STARTS), state.section(0, TaskSection.PIECES)
+        check_collation_keys(view.plan, node.context.offset_metadata)
         check_zone_rules(view.plan, view.env.functions, node.context.offset_metadata)
         self._gate = Gate(view, view.plan.transactions, node, state, publish) if view.plan.transactions else None
         publish = self._gate.hold if self._gate else publish

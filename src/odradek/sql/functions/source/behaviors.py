@@ -9,8 +9,8 @@ from functools import lru_cache, partial
 from typing import Final, NamedTuple, TypeAlias
 from uuid import UUID
 
-from odradek.changes.source_types import GEOMETRIES, SourceType, sorts_by_code_point
-from odradek.sql.functions.source import letter_case
+from odradek.changes.source_types import GEOMETRIES, SourceType, description_id, sorts_by_code_point
+from odradek.sql.functions.source import described_collations, letter_case
 from odradek.sql.functions.source.mysql_collations import collation_named
 
 # Raises ValueError for a value that it cannot convert.
@@ -54,21 +54,23 @@ def behavior_of(kind: SourceType) -> Behavior:
     """The behavior of an array is that of its elements."""
     if kind.is_mysql and kind.name != "mysql float4":
         return _mysql_behavior(kind)
-    is_ordered = sorts_by_code_point(kind.collation)
     match kind.name:
         case "bit text":
             return Behavior(unchanged, unchanged, unchanged, is_canonical=True)
         case "text":
-            return Behavior(unchanged, unchanged if is_ordered else None, unchanged, like_key=unchanged, is_canonical=True, is_text=True)
+            return Behavior(unchanged, _sort_key(kind.collation, unchanged), unchanged, like_key=unchanged, is_canonical=True, is_text=True)
+        case "nondeterministic text" if description_id(kind.collation):
+            key = partial(described_collations.locale_key, kind.collation)
+            return Behavior(key, key, unchanged, is_text=True)
         case "nondeterministic text":
             return Behavior(constant=unchanged, is_text=True)
         case "char":
             padded = partial(_padded, kind.length or 0)
-            sort_key = _trimmed if is_ordered else None
+            sort_key = _sort_key(kind.collation, _trimmed)
             return Behavior(padded, sort_key, unchanged, _trimmed, unchanged, is_canonical=kind.length is not None, is_text=True)
         case "citext":
             lower = partial(letter_case.lower, collation=kind.collation)
-            return Behavior(lower, lower if is_ordered else None, unchanged, like_key=lower, is_text=True)
+            return Behavior(lower, _sort_key(kind.collation, lower), unchanged, like_key=lower, is_text=True)
         case "enum":
             return Behavior(unchanged, _ranking(kind.labels), unchanged, like_key=unchanged, is_canonical=True, is_text=True)
         case "uuid":
@@ -94,6 +96,15 @@ def behavior_of(kind: SourceType) -> Behavior:
     return Behavior(is_canonical=kind.name in _PRINTED_UNIQUELY)
 
 
+def _sort_key(collation: str, compared_text: Convert) -> Convert | None:
+    """For a PostgreSQL collation, and a type that converts its values before it compares them."""
+    if sorts_by_code_point(collation):
+        return compared_text
+    if description_id(collation) is None:
+        return None
+    return lambda text: described_collations.deterministic_key(collation, compared_text(text))
+
+
 def _mysql_behavior(kind: SourceType) -> Behavior:
     if kind.name == "mysql uuid":
         # MariaDB orders the segments of some versions from the right.
@@ -102,16 +113,23 @@ def _mysql_behavior(kind: SourceType) -> Behavior:
         return Behavior(_network_key, _network_key)
     if kind.name not in ("mysql text", "mysql enum", "mysql set"):
         return Behavior(as_text=None, is_canonical=kind.name == "mysql bit bytes")
-    collation = collation_named(kind.collation)
-    if collation is None:
-        return Behavior(constant=unchanged, is_text=True)
-    text_key = collation.sort_key if collation.sort_weights else None
-    text = Behavior(collation.equality_key, text_key, unchanged, like_key=collation.like_key, is_text=True)
-    if kind.name == "mysql text":
+    text = _mysql_text_behavior(kind.collation)
+    if kind.name == "mysql text" or text.equality_key is None:
         return text
     # ORDER BY uses the positions of the members, but comparisons use their text.
     sort_key = _ranking(("", *kind.labels)) if kind.name == "mysql enum" else partial(_set_key, kind.labels)
-    return text._replace(sort_key=sort_key if kind.labels and text_key else None, is_canonical=True)
+    return text._replace(sort_key=sort_key if kind.labels and text.sort_key else None, is_canonical=True)
+
+
+def _mysql_text_behavior(name: str) -> Behavior:
+    if description_id(name):
+        key = partial(described_collations.mysql_key, name)
+        return Behavior(key, key, unchanged, like_key=partial(described_collations.mysql_like_key, name), is_text=True)
+    collation = collation_named(name)
+    if collation is None:
+        return Behavior(constant=unchanged, is_text=True)
+    sort_key = collation.sort_key if collation.sort_weights else None
+    return Behavior(collation.equality_key, sort_key, unchanged, like_key=collation.like_key, is_text=True)
 
 
 def _trimmed(text: str) -> str:

@@ -7,6 +7,7 @@ from enum import Enum, auto
 from functools import lru_cache
 from typing import Final, NamedTuple
 
+from odradek.changes.source_types import without_descriptions
 from odradek.sql.functions.standard import strings
 
 _ASCII_LOWER: Final = {code: code + 32 for code in range(ord("A"), ord("Z") + 1)}
@@ -40,7 +41,7 @@ class CaseRules(NamedTuple):
 
 
 def case_locale(collation: str) -> str:
-    return collation.rpartition("/")[2]
+    return without_descriptions(collation).rpartition("/")[2]
 
 
 @lru_cache(maxsize=_CACHED_MAX)

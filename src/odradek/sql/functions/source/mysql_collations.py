@@ -1,4 +1,8 @@
-"""MySQL's and MariaDB's common collations. Views store the keys, so the results of these functions must not change."""
+"""MySQL's and MariaDB's common collations, for text whose source has not described its weights.
+
+The Unicode Collation Algorithm is incomplete here, and serves tables that are declared by hand and the views of release 0.4.
+Views store the keys, so the results of these functions must not change.
+"""
 
 from __future__ import annotations
 
@@ -148,5 +152,6 @@ def _uca_weights(collation: str, version: int, character: str) -> str:
 def _unknown_character(collation: str, character: str) -> ValueError:
     return ValueError(
         f"the weight of the character U+{ord(character):04X} in the source's collation {collation} is unknown. "
-        'To compare text by code point, write COLLATE "C" after the column, or set ksql.source.collations to false'
+        "Read the table of a CREATE SOURCE, and renew a view of an earlier release with CREATE OR REPLACE. "
+        'To compare text by code point instead, write COLLATE "C" after the column, or set ksql.source.collations to false'
     )

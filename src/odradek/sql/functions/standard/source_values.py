@@ -12,10 +12,10 @@ from typing import Any, Final
 
 from odradek.base.java.numbers import shortest_float32, to_float32
 from odradek.changes.source_types import parse_source_type
-from odradek.sql.functions.source import letter_case
+from odradek.sql.functions.source import described_collations, letter_case
 from odradek.sql.functions.source.behaviors import Convert, behavior_of, minor_units
 from odradek.sql.functions.standard.library import define
-from odradek.sql.syntax.expressions import COLLATE_C
+from odradek.sql.syntax.expressions import COLLATE_C, COLLATE_DEFAULT
 
 # Every dialect has the functions with this prefix.
 PREFIX: Final = "SOURCE_"
@@ -50,6 +50,10 @@ def _ranked(value: str, type_text: str) -> str:
 def _null_if(value: str | None, other: str | None, type_text: str) -> str | None:
     key = _conversion("equality_key", type_text)
     return None if value is None or (other is not None and key(value) == key(other)) else value
+
+
+def _like_pattern(pattern: str, escape: str, type_text: str) -> str:
+    return described_collations.mysql_like_pattern(parse_source_type(type_text).collation, pattern, escape)
 
 
 def _exact_real(number: float) -> float:
@@ -107,6 +111,7 @@ _define_with_arrays("bit_text", "bytea", ", int", "text", _bit_text)
 _define_with_arrays("flag_text", "bool", "", "text", lambda flag: str(int(flag)))
 _define_with_arrays("hstore_text", "text", "", "text", _hstore_text)
 _define_with_arrays("lower", "text", ", text", "text", letter_case.lower)
+_define_with_arrays("like_pattern", "text", ", text, text", "text", _like_pattern)
 define(f"{PREFIX}upper", "text, text -> text", letter_case.upper)
 define(f"{PREFIX}initcap", "text, text -> text", letter_case.initcap)
 define(f"{PREFIX}matched_text", "text, text, text, text -> text", letter_case.matched_text)
@@ -121,5 +126,5 @@ define(f"{PREFIX}ranked", "text, text -> text", _ranked)
 define(f"{PREFIX}unranked", "text -> text", lambda ranked: ranked.partition(" ")[2])
 define(f"{PREFIX}null_if", "text, text, text -> text", _null_if, accepts_null=True)
 # For streaming queries, which do not use the binder.
-define(COLLATE_C, "text -> text", str)
-define(COLLATE_C, "text[] -> text[]", list)
+define(f"{COLLATE_C} {COLLATE_DEFAULT}", "text -> text", str)
+define(f"{COLLATE_C} {COLLATE_DEFAULT}", "text[] -> text[]", list)
