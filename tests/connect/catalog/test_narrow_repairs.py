@@ -12,6 +12,7 @@ from odradek.client.history.source_watch import SourceWatch
 from odradek.connect.connectors.cdc.incremental import Windows
 from odradek.connect.connectors.postgres_changes.wal_stream import WalStream
 from odradek.connect.repair import default_fills, job
+from odradek.connect.repair.catalog_topic import CatalogTopic
 from odradek.connect.repair.missing_value_encoding import decoded_constant
 from odradek.connect.repair.narrow_jobs import FillJob, RangeJob
 from odradek.connect.repair.row_keys import RowCounts
@@ -71,6 +72,38 @@ def test_a_changed_column_reads_the_table_once_and_the_others_stay_ready(shop, r
     # The name stays, but its values change.
     assert rows_read("ALTER TABLE t DROP COLUMN n, ADD n int DEFAULT 3") == 200
     assert shop.assert_equal("t")["t"].offsets_for({"ID"}) != offsets
+
+
+@only_postgres
+def test_a_column_that_came_and_went_leaves_no_values_to_a_new_one_of_its_name(shop):
+    shop.sql("CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t VALUES (1)")
+    shop.start()
+    shop.settled()
+    shop.sql("ALTER TABLE t ADD c int; UPDATE t SET c = 7; ALTER TABLE t DROP c; ALTER TABLE t ADD c int")
+    shop.assert_equal("t")
+
+
+@only_mariadb
+def test_a_table_is_described_again_after_a_definition_that_no_check_has_seen(shop, monkeypatch):
+    describe, has_raced = CatalogTopic._describe, threading.Event()
+
+    def racing_describe(catalog, shapes):
+        if has_raced.is_set():
+            return describe(catalog, shapes)
+        has_raced.set()
+        shop.sql("ALTER TABLE t DROP c")
+        found = describe(catalog, shapes)
+        shop.sql("ALTER TABLE t ADD c int")
+        return found
+
+    shop.sql("CREATE TABLE t (id int PRIMARY KEY)")
+    shop.start()
+    shop.settled()
+    monkeypatch.setattr(CatalogTopic, "_describe", racing_describe)
+    shop.sql("ALTER TABLE t ADD c int")
+    wait_until(has_raced.is_set)
+    shop.settled()
+    assert [column.name for column in shop.settled()["t"].columns] == ["id", "c"]
 
 
 @only_postgres

@@ -56,9 +56,8 @@ def test_bounds_that_only_the_database_can_compare_give_no_range(type_name, boun
 
 def shape(*facts, key=("id",), **columns):
     of_columns = [fact for own in columns.values() for fact in own]
-    return Outline.of(
-        Shape(Table(1, "s", "t"), list(columns), key, [*facts, *of_columns], (), column_facts=columns, column_count=len(columns))
-    )
+    numbers = {"column_count": len(columns), "column_numbers": range(1, len(columns) + 1)}
+    return Outline.of(Shape(Table(1, "s", "t"), list(columns), key, [*facts, *of_columns], (), column_facts=columns, **numbers))
 
 
 @pytest.mark.parametrize(

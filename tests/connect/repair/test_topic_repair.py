@@ -48,6 +48,7 @@ OF_POSTGRES = {
     "wider": "ALTER TABLE {0} ALTER id TYPE bigint; DELETE FROM {0} WHERE id = 1; UPDATE {0} SET n = 0 WHERE id = 2",
     "rekeyed": "ALTER TABLE {0} DROP CONSTRAINT {0}_pkey; INSERT INTO {0} VALUES (1, 1); ALTER TABLE {0} ADD PRIMARY KEY (id, n)",
     "scaled": "ALTER TABLE {0} ALTER n TYPE int USING n * 100",
+    "reused": "BEGIN;ALTER TABLE {0} ADD c int;UPDATE {0} SET c = 1;ALTER TABLE {0} DROP c;ALTER TABLE {0} ADD c int;COMMIT",
 }
 OF_MYSQL = {
     "wider": "ALTER TABLE {0} MODIFY id bigint; DELETE FROM {0} WHERE id = 1; UPDATE {0} SET n = 0 WHERE id = 2",

@@ -195,7 +195,7 @@ class CatalogTopic:
             previous=None if published is None else published.status,
             obstacle=shape.problem or self._redacted(table.problem or state.problem),
             repair_reason=self._redacted(state.reason) if state.is_pending else None,
-            is_described=description.version == _version(shape),
+            is_described=description.version == self._version(shape),
             is_ahead=table.collection in self._state.tables_ahead,
         )
         status, problem = self._state.table_status(facts)
@@ -228,9 +228,15 @@ class CatalogTopic:
             topic_id=self._watch.topic_infos[table.collection].topic_id.hex(),
         )
 
+    def _version(self, shape: Shape) -> object:
+        """MySQL's shape is the same after a column is dropped and added again, but a description from in between lacks the column."""
+        details = _details(shape)
+        alteration_count = self._watch.alteration_counts[str(shape.table).lower()]
+        return shape.table.id, details.version, shape.key, shape.problem, details.children, details.column_problems, alteration_count
+
     def _undescribed(self) -> list[Shape]:
         known = self._descriptions
-        return [shape for name, shape in self._watch.shapes.items() if name not in known or known[name].version != _version(shape)]
+        return [shape for name, shape in self._watch.shapes.items() if name not in known or known[name].version != self._version(shape)]
 
     def _without_columns(self) -> list[Shape]:
         """A table may have been missing while it was described, and then have been replaced by one with the same definition."""
@@ -241,7 +247,7 @@ class CatalogTopic:
         """It blocks."""
         descriptions = {}
         for shape in shapes:
-            name, version = str(shape.table), _version(shape)
+            name, version = str(shape.table), self._version(shape)
             table = CatalogTable(shape.table.schema, shape.table.name, self._watch.topic_of[name], TableStatus.SNAPSHOTTING)
             try:
                 builder = self._capture.builder(shape.table)
@@ -263,11 +269,6 @@ def _with_missing_values(columns: Sequence[CatalogColumn], added: AddedColumns) 
 def _details(shape: Shape) -> Details:
     assert shape.details is not None, "the source has a catalog"
     return shape.details
-
-
-def _version(shape: Shape) -> object:
-    details = _details(shape)
-    return shape.table.id, details.version, shape.key, shape.problem, details.children, details.column_problems
 
 
 def _with_columns(table: CatalogTable, details: Details, builder: ChangeEvents) -> CatalogTable:

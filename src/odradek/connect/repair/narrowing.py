@@ -16,7 +16,7 @@ from odradek.connect.repair.scope import Scope
 
 def scope_of_change(old: Outline, new: Outline, old_ms: int, added: AddedColumns = NO_COLUMNS) -> Scope | None:
     """The table still had the old outline at `old_ms`, which is 0 if that is unknown. None if it needs a whole repair."""
-    if old.problem or new.problem:
+    if old.problem or new.problem or _has_unseen_columns(old, new):
         return None
     known = old.facts | old.additions
     # A row key is a digest of all columns, so nothing is a harmless addition.
@@ -52,11 +52,20 @@ def scope_of_columns(table: Shape | Outline, columns: Collection[str]) -> Scope 
     return Scope(columns=names)
 
 
+def has_other_columns(old: Outline, new: Shape) -> bool:
+    return old.declarations != new.declarations or old.column_count != new.column_count
+
+
+def _has_unseen_columns(old: Outline, new: Outline | Shape) -> bool:
+    """Whether PostgreSQL has numbered a column that is gone again. Events may have its values, under a name that a later column gets."""
+    appended_count = sum(number > old.column_count for number in new.column_numbers)
+    return appended_count != new.column_count - old.column_count
+
+
 def new_constants(old: Outline, new: Shape) -> dict[str, str | None]:
     """By lower-case name, the text that all older rows have in each of PostgreSQL's new columns."""
     appended = [name for name, declared in new.declarations.items() if declared.number > old.column_count]
-    # Otherwise a column was added and dropped in between, and events may have its values under the same name.
-    if len(appended) != new.column_count - old.column_count:
+    if _has_unseen_columns(old, new):
         return {}
     constants = {}
     for name in appended:

@@ -32,6 +32,7 @@ class Outline(msgspec.Struct, frozen=True):
     storages: dict[int, Storage]
     declarations: dict[str, Declaration]
     column_count: int
+    column_numbers: list[int] = []
 
     @classmethod
     def of(cls, shape: Shape) -> Outline:
@@ -44,6 +45,7 @@ class Outline(msgspec.Struct, frozen=True):
             dict(shape.storages),
             dict(shape.declarations),
             shape.column_count,
+            list(shape.column_numbers),
         )
 
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
+from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any, Final, final
 
@@ -22,7 +23,7 @@ from odradek.connect.plugin.errors import ConnectError, RetriableError
 from odradek.connect.repair.added_columns import AddedColumns, Constant
 from odradek.connect.repair.announcements import Announced, Announcements
 from odradek.connect.repair.missing_value_encoding import constants_of
-from odradek.connect.repair.narrowing import new_constants, scope_of_change, scope_of_columns
+from odradek.connect.repair.narrowing import has_other_columns, new_constants, scope_of_change, scope_of_columns
 from odradek.connect.repair.outlines import Outline, Outlines, Sighting
 from odradek.connect.repair.requirements import RecordFormat
 from odradek.connect.repair.scope import DEFAULTS, Scope
@@ -73,6 +74,8 @@ class Watch:
         self.topic_infos: dict[str, TopicInfo] = {}
         # It grows whenever the states or the shapes may have changed.
         self.revision = 0
+        # By lower-case name, how often the log has shown DDL that changes a table's rows. Two checks can miss a definition between them.
+        self.alteration_counts: Counter[str] = Counter()
         self._due_s, self._is_flushed = 0.0, True
         self._has_catalog = capture.settings.table_catalog
         # Whether `first_snapshots` replaces the initial snapshot of the source.
@@ -231,6 +234,9 @@ class Watch:
         reasons = {
             str(one.table).lower(): "its definition has changed" for one in versions if is_watching and not self._matches_catalog(one)
         } | reasons
+        if has_ddl:
+            self.alteration_counts.update(reasons.keys() | changed_columns.keys())
+            self.revision += 1
         for name, state in self.states.items() if reasons or has_gap else ():
             reason = "the log has a gap" if has_gap else reasons.get(name.lower())
             is_blocked_at_start = state.problem and state.phase == Phase.WAITING
@@ -432,7 +438,7 @@ class Watch:
             reason = "the topic is older than the snapshot" if topic and any((await self._topics.ends(topic)).values()) else ""
         elif not known:
             reason = state.reason if state.is_pending else "it has not been checked before"
-        elif not facts <= known <= current or (last is not None and last.outline.declarations != shape.declarations):
+        elif not facts <= known <= current or (last is not None and has_other_columns(last.outline, shape)):
             if last is not None:
                 scope = await self._scope_since(name, last)
             reason = _change_reason(scope)

@@ -89,6 +89,8 @@ class Shape(NamedTuple):
     # Only PostgreSQL has these: the last number that a column got, and by column and storage, the text that older rows have in it.
     column_count: int = 0
     missing_texts: Mapping[str, Mapping[int, str | None]] = {}
+    # The numbers of PostgreSQL's current columns, including excluded ones.
+    column_numbers: Sequence[int] = ()
 
     @property
     def has_row_keys(self) -> bool:

@@ -93,6 +93,7 @@ class PostgresCapture(Capture):
             self._tables_by_id = {shape.table.id: shape.table for shape in found}
         else:
             found = [self._with_omissions(shapes.of(one), one) for one in captured if not self._selection.is_signal_table(one.table)]
+            found = list(map(shapes.with_dropped_count, found))
         self.must_reconnect |= self.settings.topic_repair and shapes.key_labels != self._key_labels
         self._key_labels = shapes.key_labels
         if set("cud") <= set(self._publication.definition().operations):

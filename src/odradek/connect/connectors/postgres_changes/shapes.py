@@ -87,6 +87,12 @@ class Shapes:
         unlogged = [one.name for one in self._columns[table.id] if one.is_generated and one.name not in sent]
         return Shape(table, names, key, facts, additions, unlogged, problem, column_facts=column_facts)
 
+    def with_dropped_count(self, shape: Shape) -> Shape:
+        """It reveals a column that was added and dropped between two checks. Events may have its values under a later column's name."""
+        columns = self._columns[shape.table.id]
+        dropped_count = max((column.column_count for column in columns), default=0) - len(columns)
+        return shape._replace(additions=[*shape.additions, f"dropped columns {dropped_count}"])
+
     def narrowable(self, shape: Shape, captured: CapturedTable) -> Shape:
         """The shape with everything that can narrow a repair."""
         table_id = captured.table.id
@@ -101,6 +107,7 @@ class Shapes:
             declarations={column.name: Declaration(column.declaration, column.attnum) for column in columns},
             column_count=max((column.column_count for column in columns), default=0),
             missing_texts=missing_texts,
+            column_numbers=[column.attnum for column in self._columns[table_id]],
         )
 
     def _storages(self, captured: CapturedTable) -> dict[int, Storage]:
@@ -149,7 +156,7 @@ class Shapes:
                 kept = facts if column.name in filled else additions
                 kept.append(f"{column.definition} {column.members}")
                 additions += column.labels
-        return shape._replace(facts=facts, additions=additions)
+        return self.with_dropped_count(shape._replace(facts=facts, additions=additions))
 
     def details(self, table: Table) -> Details:
         columns = self._columns[table.id]
