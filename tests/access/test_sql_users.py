@@ -110,7 +110,9 @@ def test_a_busy_persistent_query_does_not_block_other_users(cluster, sql, monkey
     threads = "SET 'ksql.streams.num.stream.threads' = '2'"
     query = f"SELECT k, SUM(REDUCE(ARRAY[n], 0, (a, b) => a + b)) AS n FROM {team} GROUP BY k"
     sql.run(team, f"{threads}; CREATE {kind} {team}_sums WITH (KAFKA_TOPIC='{team}-sums') AS {query}")
-    wait_until(lambda: "num.stream.threads has no effect" in sql.send(team, "SHOW QUERIES").text)
+    # The workers of a view share its time slices instead.
+    if kind == "TABLE":
+        wait_until(lambda: "num.stream.threads has no effect" in sql.send(team, "SHOW QUERIES").text)
     sql.run(team, f"INSERT INTO {team} VALUES ('b', 1)")
     eventually(lambda: sql.rows(team, lookup), [[1]])
 
