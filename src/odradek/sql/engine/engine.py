@@ -43,6 +43,7 @@ from odradek.sql.server.writer import Change, Writer, perform, plan_change
 from odradek.sql.sources.source_catalogs import SourceCatalogs
 from odradek.sql.syntax.parser import parse, parse_statement
 from odradek.sql.syntax.statements import ControlQuery, Define, DropSource, SetProperty
+from odradek.streams.runtime.worker import Worker
 from odradek.web.access.access import Access
 from odradek.web.access.caller import Caller
 from odradek.web.periodic import repeating
@@ -154,8 +155,9 @@ class Engine:
         # One user's costly query must neither delay the health check nor fail it.
         parts: dict[str, Mapping[TopicPartition, int | None]] = {}
         for name, runner in list(self.queries.runners.items()):
-            if runner.running is not None and not runner.may_be_busy:
-                parts |= {f"query {name} {task}": offsets for task, offsets in (await runner.running.instance.positions()).items()}
+            if not runner.may_be_busy:
+                for tasks in await runner.call_unless_busy(Worker.positions):
+                    parts |= {f"query {name} {task}": offsets for task, offsets in tasks.items()}
         return {"the command topic": self.services.commands.positions(), **parts}
 
     def _problems(self) -> list[str]:

@@ -223,9 +223,13 @@ class QueryRunner:
 
     async def call_unless_busy(self, function: Callable[[Worker], T]) -> list[T]:
         """Like `Instance.call`, for work on behalf of all users, which must not wait for this query's thread."""
-        with suppress(TimeoutError):
-            async with asyncio.timeout(_BUSY_S if self.may_be_busy else None):
-                return await self.running.instance.call(function) if self.running else []
+        while self.running is not None:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(_BUSY_S):
+                    return await self.running.instance.call(function)
+            # Otherwise the whole event loop was stalled.
+            if self.may_be_busy:
+                break
         return []
 
     def usage(self) -> ViewUsage:
