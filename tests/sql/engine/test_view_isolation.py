@@ -10,6 +10,7 @@ from types import SimpleNamespace
 import pytest
 
 from odradek.sql import connect
+from odradek.sql.running import runner
 from odradek.sql.running.lag_log import REPEAT_S, LagLog
 from odradek.sql.running.view_progress import BEHIND_S
 from odradek.sql.server import services
@@ -91,6 +92,28 @@ def test_a_stuck_view_delays_no_other_view_and_no_reader(broker, service, tmp_pa
         assert [row[0] for row in views.sql.execute("SHOW VIEWS")] == ["CARELESS", "QUIET"]
 
 
+def test_dropping_a_view_ends_its_batch(broker, service, tmp_path, monkeypatch):
+    has_started, has_ended = threading.Event(), threading.Event()
+
+    def endless_work(join, job):
+        has_started.set()
+        try:
+            while not has_ended.wait(0.01):
+                join._pacer.offer_pause()
+        finally:
+            has_ended.set()
+
+    monkeypatch.setattr(Join, "work", endless_work)
+    monkeypatch.setattr(runner, "_DROPPED_CLOSE_S", 0)
+    prefix = service["ksql.service.id"]
+    with sql_server(broker.bootstrap, tmp_path, service) as server, connect(server.url) as sql:
+        sql.execute(SOURCES.format(prefix))
+        Views(sql, prefix).add_order()
+        assert has_started.wait(TIMEOUT_S)
+        sql.execute("DROP MATERIALIZED VIEW careless")
+        assert has_ended.wait(TIMEOUT_S)
+
+
 def test_views_spread_over_the_servers_and_each_server_reports_the_usage_of_all(broker, service, tmp_path):
     prefix = service["ksql.service.id"]
 
@@ -98,7 +121,7 @@ def test_views_spread_over_the_servers_and_each_server_reports_the_usage_of_all(
         return asyncio.run_coroutine_threadsafe(function(server.engine.queries), server.engine.services.loop).result(TIMEOUT_S)
 
     async def task_counts(queries):
-        instances = [runner.running.instance for runner in queries.runners.values() if runner.running]
+        instances = [query.running.instance for query in queries.runners.values() if query.running]
         return sorted([len(worker.assignment.active) for instance in instances for worker in await instance.status()])
 
     with sql_server(broker.bootstrap, tmp_path / "first", service) as first, connect(first.url) as sql:

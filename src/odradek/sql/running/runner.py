@@ -77,6 +77,8 @@ _HEALTHY_CHECKS: Final = 3
 # Lambdas and table functions multiply the work for one record.
 _COSTLY: Final = re.compile(r"=>|EXPLODE|UNNEST|GENERATE_SERIES", re.IGNORECASE)
 _BUSY_S: Final = 1.0
+# A dropped view gets this long to finish a batch, whose result is no longer needed.
+_DROPPED_CLOSE_S: Final = 3.0
 
 T = TypeVar("T")
 LATE_RECORDS: Final = "records were dropped because their window had closed. A longer GRACE PERIOD would include them."
@@ -420,8 +422,17 @@ class QueryRunner:
             for one in waits:
                 one.cancel()
             await asyncio.gather(*waits, return_exceptions=True)
+            await instance.close(timeout_s=self._close_timeout_s(instance))
+
+    def _close_timeout_s(self, instance: Instance) -> float:
+        services = self._services
+        if services.commands.is_outdated:
             # Offsets from before a restore must not be committed.
-            await instance.close(timeout_s=0 if services.commands.is_outdated else services.settings[SHUTDOWN_TIMEOUT_MS] / 1_000)
+            return 0
+        timeout_s: float = services.settings[SHUTDOWN_TIMEOUT_MS] / 1_000
+        if instance.has_long_call and self.deployment.application_id in services.state.retired:
+            return min(timeout_s, _DROPPED_CLOSE_S)
+        return timeout_s
 
     async def _is_still_wanted(self, loop: asyncio.AbstractEventLoop) -> bool:
         """A replacement switches when the groups are empty. A server that joins one later must learn of that before it writes."""
