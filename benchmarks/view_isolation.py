@@ -5,7 +5,8 @@
 A PostgreSQL client looks up one key at a fixed rate, and a producer updates that key four times a second. A lookup's latency counts from
 when it was due. An update's delay lasts until a lookup shows it. Each case starts with its CREATE statement.
 
-The CPU columns have the server's CPU time during the same intervals. They omit the time in which other programs had the cores.
+The CPU columns have the CPU time of all the server's threads during a request or a delay. On a busy machine, run this with `taskset -c 0`.
+The careless view then cannot run on another core while the client waits for its own.
 """
 
 from __future__ import annotations
