@@ -89,14 +89,11 @@ def compare_with_oracle(rng, count, oracle, best, others=()):
 
 
 def compare_ksqldb(rng, count, best, duckdb):
-    """Only ad hoc queries can take both routes, because ksqlDB's pull queries have their own rules."""
+    """ksqlDB's pull queries have their own rules, and never use DuckDB. OFFSET makes a query an ad hoc one."""
     differences = []
-    while count:
+    for _ in range(count):
         statement = statements.statement(rng)
-        if not statement.is_ordered and "(" not in statement.template.partition("FROM")[0]:
-            continue
-        count -= 1
-        template = statement.template.replace("FROM orders", "FROM public.orders")
+        template = statement.template if statement.is_ordered else f"{statement.template} OFFSET 0"
         for _ in range(2):
             text = template.format(*statements.literals_of(rng, statement.kinds))
             found, expected = ((client.run(text, None, is_ordered=statement.is_ordered), client.warnings) for client in (best, duckdb))

@@ -7,13 +7,15 @@ from types import SimpleNamespace
 import psycopg
 import pytest
 
+from odradek.sql import connect
+from odradek.sql.errors import SqlError
 from odradek.sql.reads import client_queries, plans
 from odradek.sql.reads.row_runs import ROWS_MAX
 from odradek.testing import Kafka
 from tests.sampling import random_seed
 from tests.sql.reads.route_comparison import compare_views
 from tests.sql.standard.conftest import oracle  # noqa: F401
-from tests.support.polling import wait_until
+from tests.support.polling import eventually, wait_until
 from tests.support.sql_server import BROKER_SETTINGS, sql_server
 
 pytestmark = pytest.mark.timeout(600)
@@ -61,6 +63,8 @@ def without_parsing(server, read):
     queries = server.engine.client_queries
 
     def attempt():
+        # After a pause, the first read refreshes the checks.
+        read()
         before = queries.at_hand_count, queries.parse.cache_info()
         result = read()
         return queries.at_hand_count > before[0] and queries.parse.cache_info() == before[1] and [result]
@@ -164,7 +168,7 @@ def test_plan_follows_settings_and_definitions(server, client):
 
 
 def test_warning_of_a_view_reaches_every_read(server, client):
-    client.execute("CREATE TABLE expiring (id INT PRIMARY KEY) WITH (KAFKA_TOPIC='expiring', FORMAT='JSON', PARTITIONS=1)")
+    client.execute("CREATE TABLE expiring (id INT PRIMARY KEY, n INT) WITH (KAFKA_TOPIC='expiring', FORMAT='JSON', PARTITIONS=1)")
     client.execute("CREATE MATERIALIZED VIEW warned AS SELECT * FROM expiring; REFRESH MATERIALIZED VIEW warned")
     (runner,) = (runner for runner in server.engine.queries.runners.values() if runner.view and runner.view.name == "WARNED")
     notices = []
@@ -183,3 +187,43 @@ def test_warning_of_a_view_reaches_every_read(server, client):
     assert read() == without_parsing(server, read) == ["it is doubtful"]
     runner.warnings = []
     assert read() == []
+
+
+@pytest.fixture(scope="module")
+def ksqldb(server):
+    with connect(server.url) as sql:
+        sql.execute("CREATE TABLE k_rows (id INT PRIMARY KEY, n INT, KSQL_COL_0 INT) WITH (KAFKA_TOPIC='k', FORMAT='JSON', PARTITIONS=1)")
+        sql.execute("INSERT INTO k_rows VALUES (1, 5, 6), (2, 0, 0)")
+        sql.execute("SET 'auto.offset.reset' = 'earliest'")
+        sql.execute("CREATE TABLE k AS SELECT * FROM k_rows")
+        eventually(lambda: len(list(sql.execute("SELECT * FROM k"))), 2)
+        yield sql
+
+
+@pytest.mark.parametrize(
+    ("text", "message"),
+    [
+        ("* FROM k WHERE id = NULL", "Primary key columns can not be NULL: ID"),
+        ("* FROM k WHERE id IN (2, 'x')", "'x' can not be converted to the type of the key column: ID INTEGER KEY"),
+        ("* FROM k WHERE id = 1 AND n = 'x'", "Error in WHERE expression: Cannot compare N (INTEGER) to 'x' (STRING) with EQUAL."),
+        ("* FROM k WHERE id = 1 AND missing = 1", "Error in WHERE expression: Column 'MISSING' cannot be resolved."),
+        ("`id` FROM k", "Column 'id' cannot be resolved."),
+        ("x.id FROM k", "'X' is not a valid stream/table name or alias."),
+        ("*, n FROM k", "Duplicate value columns found in schema: `N`"),
+        ("NULL FROM k", "Can't infer a type of null. Please explicitly cast it to a required type."),
+        ("WINDOWSTART FROM k", "Cannot use WINDOWSTART/WINDOWEND on non-windowed source"),
+    ],
+)
+def test_pull_query_has_ksqldbs_errors(ksqldb, text, message):
+    with pytest.raises(SqlError) as error:
+        list(ksqldb.execute(f"SELECT {text}"))
+    assert error.value.message == message
+
+
+def test_pull_query_has_ksqldbs_names_and_warnings(ksqldb):
+    result = ksqldb.execute("SELECT n + 1, k.id, x.KSQL_COL_0, n * 2 FROM k x WHERE id = 1")
+    assert [column.name for column in result.columns] == ["KSQL_COL_1", "ID", "KSQL_COL_0", "KSQL_COL_2"]
+    assert list(result) == [(6, 1, 6, 10)]
+    for key, warnings in ((1, []), (2, ["Error evaluating predicate ((ID = 2) AND ((10 / N) > 9)): / by zero"])):
+        result = ksqldb.execute(f"SELECT id FROM k WHERE id = {key} AND 10 / n > 9")
+        assert (list(result), result.warnings) == ([], [f"An expression failed and became NULL: {text}" for text in warnings])

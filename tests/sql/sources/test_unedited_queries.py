@@ -1,7 +1,10 @@
 """An application's queries and drivers work unchanged on a followed database, which is the oracle."""
 
 import asyncio
+import os
+import random
 from datetime import date
+from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 from urllib.parse import urlsplit
@@ -11,6 +14,8 @@ import psycopg
 import pytest
 import sqlalchemy
 
+from tests.sampling import random_seed
+from tests.sql.reads import route_comparison, statements
 from tests.sql.sources import test_real_databases
 from tests.sql.tools.test_driver_times import NODE_MODULES, PGJDBC, output_of
 from tests.sql.tools.test_sessions import outcome
@@ -162,3 +167,17 @@ def test_every_driver_passes_parameters_to_every_executor(shop, run, needed):
     if needed is not None and not needed.exists():
         pytest.skip("the driver is not installed: run tests/system/conformance/setup")
     assert list(map(int, run(shop.copy))) == [100] * len(QUERIES)
+
+
+def test_generated_small_reads_equal_those_of_the_database(platform):
+    rng = random.Random(random_seed())
+    database, url = test_real_databases.new_database(platform, "small", "SELECT 1")
+    server = f"postgresql://me@127.0.0.1:{platform.postgres_port}"
+    with database, psycopg.connect(f"{server}/standard", autocommit=True) as connection:
+        route_comparison.fill(database, statements.inserts(rng))
+        connection.execute(f"CREATE SOURCE small FROM '{url}'")
+        with psycopg.connect(f"{server}/small", autocommit=True) as copy:
+            assert "Route: lookup" in str(copy.execute(f"EXPLAIN SELECT * FROM accounts WHERE token = '{'A' * 32}'").fetchall())
+            client = route_comparison.Client(copy, None, "best")
+            oracle = partial(route_comparison.outcome, database)
+            assert route_comparison.compare_with_oracle(rng, int(os.environ.get("STATEMENTS", 12)), oracle, client) == []

@@ -114,7 +114,8 @@ def result_columns(select: ast.Select, bound: tree.Select, source: Source, funct
         if column.name not in given_names and column.name != getattr(output.written, "name", None):
             # The binder has added a number.
             name = column.name.rpartition("_")[0]
-            raise SqlError(f"Duplicate value columns found in schema: `{name}`", output.written.position, "Give one of them an alias.")
+            first = bound.outputs[[other.name for other in bound.columns].index(name)]
+            raise SqlError(f"Duplicate value columns found in schema: `{name}`", first.written.position, "Give one of them an alias.")
         if output.type is None and not functions.dialect.is_standard:
             raise SqlError("Can't infer a type of null. Please explicitly cast it to a required type.", output.written.position)
     return tuple(replace(column, part="key" if column.name in key_names else "value") for column in bound.columns)
