@@ -171,7 +171,7 @@ def main() -> None:
             with writing(f"{address}/shop", options.rate):
                 time.sleep(IDLE_S)
                 own.measure_idle()
-                print(f"{machine()}\nWithout reads, the SQL server uses {own.idle_share:.1%} of a core.\n")
+                print(f"{machine.description()}\nWithout reads, the SQL server uses {own.idle_share:.1%} of a core.\n")
                 compare(own, peer, options.rounds, options.statements)
 
 
