@@ -1,7 +1,6 @@
 """An application's queries and drivers work unchanged on a followed database, which is the oracle."""
 
 import asyncio
-import os
 import random
 from datetime import date
 from functools import partial
@@ -180,4 +179,4 @@ def test_generated_small_reads_equal_those_of_the_database(platform):
             assert "Route: lookup" in str(copy.execute(f"EXPLAIN SELECT * FROM accounts WHERE token = '{'A' * 32}'").fetchall())
             client = route_comparison.Client(copy, None, "best")
             oracle = partial(route_comparison.outcome, database)
-            assert route_comparison.compare_with_oracle(rng, int(os.environ.get("STATEMENTS", 12)), oracle, client) == []
+            assert route_comparison.compare_with_oracle(rng, 12, oracle, client) == []

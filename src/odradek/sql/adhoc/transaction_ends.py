@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Sequence
+from functools import lru_cache
 from typing import Any, Final, NamedTuple, final
 
 from odradek.changes.channels import default_transaction_topic
+from odradek.changes.envelopes import Part
 from odradek.changes.transactions import transaction_id
 from odradek.client import ConsumerRecord
+from odradek.records.record import Header
 from odradek.sql.adhoc.conditions import Bounds, Span
 from odradek.sql.adhoc.run import Run
 from odradek.sql.adhoc.topics import Topics
@@ -28,6 +31,12 @@ class _Position(NamedTuple):
     time_ms: int
 
 
+@lru_cache(maxsize=256)
+def _decoder(formats: Formats, spec: FormatSpec, topic: str) -> Callable[[bytes, Sequence[Header]], Part]:
+    """A new decoder parses its Avro schemas again, which costs nearly as much as the rest of a copy's update."""
+    return formats.part_reader(spec, topic, False)
+
+
 @final
 class TransactionEnds:
     """`formats` must be allowed to decode the transaction topic, which the reader of one table need not be."""
@@ -39,8 +48,8 @@ class TransactionEnds:
         self._transaction_topic = default_transaction_topic(table.topic.partition(".")[0])
         self._topics, self._run = topics, run
         self.has_timed_out = False
-        self._decode_event = formats.part_reader(table.value_format, table.topic, False)
-        self._decode_boundary = formats.part_reader(FormatSpec(table.value_format.name), self._transaction_topic, False)
+        self._decode_event = _decoder(formats, table.value_format, table.topic)
+        self._decode_boundary = _decoder(formats, FormatSpec(table.value_format.name), self._transaction_topic)
 
     def completed(self, scan: Iterator[list[ConsumerRecord]]) -> Iterator[list[ConsumerRecord]]:
         """Yield the records of a whole scan, and then the rest of its last transaction. The topic must have one partition."""
