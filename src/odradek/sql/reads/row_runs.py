@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import threading
+import time
 from collections.abc import Callable
 from typing import Final, TypeAlias, final
 
@@ -15,6 +16,7 @@ from odradek.sql.types.sql_types import Row
 
 # What a plan may read from its tables, and produce in joins, table functions and recursions, before it needs another route.
 ROWS_MAX: Final = 1_000
+_CHECK_INTERVAL_S: Final = 0.001
 
 # Returns at least the rows of a read. The last argument is the most rows that the run accepts.
 Fetch: TypeAlias = Callable[[Access, KeyRead | IndexRead, int], list[Row]]
@@ -25,17 +27,21 @@ class NotSmall(Exception):
 
 
 class TooSlow(NotSmall):
-    """The run has passed its deadline."""
+    """The run has used up its CPU time."""
 
 
 @final
 class RowRun:
-    """The run ends with TooSlow once `clock` passes `deadline_s`."""
+    """The run ends with TooSlow once it has used `cpu_s_max`, which is counted from the end of its first millisecond.
+
+    Most runs end before that, and so never read the CPU clock, which takes a system call.
+    """
 
     __slots__ = (
-        "_clock",
-        "_deadline_s",
+        "_cpu_deadline_s",
+        "_cpu_s_max",
         "_fetch",
+        "_next_check_s",
         "failure_count",
         "first_failure",
         "previous_rows",
@@ -44,7 +50,7 @@ class RowRun:
         "warnings",
     )
 
-    def __init__(self, fetch: Fetch, clock: Callable[[], float], deadline_s: float, rows_max: int = ROWS_MAX) -> None:
+    def __init__(self, fetch: Fetch, cpu_s_max: float, rows_max: int = ROWS_MAX) -> None:
         self.rows_left = rows_max
         self.warnings: list[str] = []
         # How many expressions became NULL, and the message of the first one.
@@ -54,8 +60,9 @@ class RowRun:
         self.text_kinds: set[str] = set()
         self.previous_rows: dict[tree.PreviousRows, list[Row]] = {}
         self._fetch = fetch
-        self._clock = clock
-        self._deadline_s = deadline_s
+        self._cpu_s_max = cpu_s_max
+        self._cpu_deadline_s: float | None = None
+        self._next_check_s = time.monotonic() + _CHECK_INTERVAL_S
 
     def read(self, access: Access, prefix: Row) -> list[Row]:
         read = access.read(prefix)
@@ -71,16 +78,22 @@ class RowRun:
             raise NotSmall
 
     def check_time(self) -> None:
-        if self._clock() > self._deadline_s:
+        """Elapsed time must not end the run, or a busy machine would send small reads down a costlier route."""
+        now_s = time.monotonic()
+        if now_s < self._next_check_s:
+            return
+        self._next_check_s, cpu_s = now_s + _CHECK_INTERVAL_S, time.thread_time()
+        if self._cpu_deadline_s is None:
+            self._cpu_deadline_s = cpu_s + self._cpu_s_max
+        elif cpu_s > self._cpu_deadline_s:
             raise TooSlow
 
     def evaluate(self, function: Callable[[Row], Row | None], rows: list[Row]) -> list[Row]:
         """Return the results that are not None."""
         results = []
-        clock, deadline_s = self._clock, self._deadline_s
         for row in rows:
-            if clock() > deadline_s:
-                raise TooSlow
+            if time.monotonic() >= self._next_check_s:
+                self.check_time()
             result = function(row)
             if result is not None:
                 results.append(result)

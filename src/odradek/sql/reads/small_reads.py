@@ -7,7 +7,6 @@ runs again with their rows. A join takes one such round for each table.
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Hashable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
@@ -45,8 +44,8 @@ from odradek.sql.views.encoding import END
 
 # A response from rows at hand is written without backpressure.
 AT_HAND_ROWS_MAX: Final = 100
-# A run that takes longer leaves the event loop. One that takes this much CPU time in the user's thread needs another route.
-_LOOP_S_MAX: Final = 0.02
+# A run that exceeds the first limit leaves the event loop for the user's thread. One that exceeds the second needs another route.
+_LOOP_CPU_S_MAX: Final = 0.01
 _THREAD_CPU_S_MAX: Final = 0.25
 _ROUNDS_MAX: Final = 16
 
@@ -69,7 +68,7 @@ def run_at_hand(plan: RowPlan, literals: Row, arguments: Row, tables: Mapping[st
             raise NotSmall
         return rows
 
-    return plan.run(RowRun(fetch, time.monotonic, time.monotonic() + _LOOP_S_MAX, AT_HAND_ROWS_MAX), literals, arguments)
+    return plan.run(RowRun(fetch, _LOOP_CPU_S_MAX, AT_HAND_ROWS_MAX), literals, arguments)
 
 
 def _from_copy(snapshot: TableSnapshot, access: Access, read: _Read, rows_max: int, *, may_verify: bool) -> list[Row]:
@@ -195,8 +194,8 @@ class _Rounds:
         """Return None if reads are missing."""
         if self._is_light:
             with suppress(TooSlow):
-                return self._attempt(RowRun(self._fetch, time.monotonic, time.monotonic() + _LOOP_S_MAX))
-        return await thread.run(lambda: self._attempt(RowRun(self._fetch, time.thread_time, time.thread_time() + _THREAD_CPU_S_MAX)))
+                return self._attempt(RowRun(self._fetch, _LOOP_CPU_S_MAX))
+        return await thread.run(lambda: self._attempt(RowRun(self._fetch, _THREAD_CPU_S_MAX)))
 
     def _attempt(self, run: RowRun) -> Result | None:
         self.missing = {}

@@ -160,7 +160,7 @@ class _Evaluation:
         self.thread = thread
         self.warnings: list[str] = []
         self._is_pull = is_pull
-        self._run = RowRun(_no_fetch, float, math.inf)
+        self._run = RowRun(_no_fetch, math.inf)
 
     async def results(self, stored: list[Row], function: RowFunction, check: Callable[[], None] = lambda: None) -> list[Row]:
         found: list[Row] = []
