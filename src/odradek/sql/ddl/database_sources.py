@@ -58,7 +58,14 @@ def _create(statement: CreateDatabaseSource, catalog: Catalog, new_id: str) -> C
 
     if existing.is_dropping:
         raise SqlError(f"The source {name} is being dropped.", hint=f"Run DROP SOURCE {name} to complete that.")
-    updated = replace(wanted, id=existing.id, tables=existing.tables, problems=existing.problems, table_topics=existing.table_topics)
+    updated = replace(
+        wanted,
+        id=existing.id,
+        tables=existing.tables,
+        problems=existing.problems,
+        table_topics=existing.table_topics,
+        collation_ids=existing.collation_ids,
+    )
     if updated == existing or statement.if_not_exists:
         message = f"The source {name} {'already exists' if statement.if_not_exists else 'is unchanged'}."
         return Command(catalog, identifier, message, message)
