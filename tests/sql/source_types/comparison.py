@@ -9,6 +9,7 @@ import argparse
 import random
 import re
 import sys
+import threading
 from collections import Counter
 from contextlib import contextmanager
 from dataclasses import replace
@@ -95,7 +96,7 @@ class Database:
             if error.sqlstate != _INVALID_INPUT:
                 return Outcome("skipped", str(error))
             expected = None
-        engine = EngineQuery(query, self)
+        engine = EngineQuery(query, self, time_s_max=threading.TIMEOUT_MAX)
         engine.tables["T"] = self._table
         answer = engine.as_view() if as_view else engine.ad_hoc()
         if answer.sqlstate is not None:

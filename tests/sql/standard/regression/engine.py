@@ -34,7 +34,8 @@ _KEY = Column("(row)", INTEGER, "key")
 class EngineQuery:
     """`tables` collects the tables that the query reads."""
 
-    def __init__(self, text, oracle):
+    def __init__(self, text, oracle, time_s_max=QUERY_TIME_S_MAX):
+        self._time_s_max = time_s_max
         self.tables = {}
         self._text, self._oracle, self._dialect = text, oracle, oracle.dialect
         self._functions = Functions(self._dialect.settings)
@@ -73,7 +74,7 @@ class EngineQuery:
         program = Program(self._functions, Run())
         translated = translate_query(query, self._source, program)
         types = [column.type for column in translated.columns]
-        timer = threading.Timer(QUERY_TIME_S_MAX, program.run.cancel)
+        timer = threading.Timer(self._time_s_max, program.run.cancel)
         timer.start()
         try:
             execution = Execution(translated, program, 1 << 28, user="regress")
