@@ -102,6 +102,9 @@ def test_correlated_function_keeps_the_order_of_its_rows(by_locale, query):
         "SELECT v FROM (SELECT upper('é') AS v) q, t",
         "SELECT upper('ß'), (SELECT count(*) FROM t)",
         "SELECT id FROM t ORDER BY txt || in_c, id LIMIT 20",
+        "SELECT id, p < in_sv FROM (SELECT id, coalesce(in_c, in_sv) AS p, in_sv FROM t) q",
+        """SELECT g, max(txt COLLATE "C") < min(in_sv) FROM t GROUP BY g""",
+        """SELECT txt COLLATE "C" FROM t UNION SELECT in_sv FROM t UNION SELECT 'b' COLLATE "C" ORDER BY 1 LIMIT 9""",
         """SELECT id, upper(in_c || txt), (cit COLLATE "C") = 'É', (cit COLLATE "C") LIKE 'É' FROM t""",
     ],
 )
@@ -123,6 +126,7 @@ def test_text_sorts_in_the_locale_of_the_source(by_locale, query, as_view):
     [
         ("SELECT replace(cit, 'a', 'b') FROM t", "it has the type citext"),
         ('SELECT id FROM t ORDER BY txt COLLATE "fi-x-icu"', "order of the collation fi-x-icu is unknown"),
+        ("SELECT p < in_c FROM (SELECT coalesce(in_sv, in_c) AS p, in_c FROM t) q", "cannot be sorted"),
         ("SELECT addr << net FROM t", "it has the type inet"),
         ("SELECT pg_typeof(md) FROM t", "does not know the name"),
         ("SELECT chr = v FROM t, (VALUES ('a '), ('b')) q (v)", "ends with a space"),

@@ -34,9 +34,11 @@ class LoweredCall(Generic[_Call]):
     call: _Call
     source_type: SourceType | None = None
     is_ranked: bool = False
+    explicit_collation: str = ""
 
     def result(self, sql_type: SqlType) -> Field:
-        return Field(sql_type, source_type=fitted(self.source_type, sql_type), is_ranked=self.is_ranked)
+        kind = fitted(self.source_type, sql_type)
+        return Field(sql_type, source_type=kind, explicit_collation=self.explicit_collation if kind else "", is_ranked=self.is_ranked)
 
 
 @final
@@ -98,7 +100,7 @@ class ScalarBinder:
             return LoweredCall(resolved)
         value, is_ranked = self._typer(inputs).call(resolved)
         assert isinstance(value.node, type(resolved))
-        return LoweredCall(value.node, value.type, is_ranked)
+        return LoweredCall(value.node, value.type, is_ranked, value.explicit_collation)
 
     def unchecked_call(self, written: FunctionCall) -> Scalar:
         """Bind the arguments of an aggregate or a table function. The caller resolves the overload, which checks them."""
@@ -120,7 +122,8 @@ class ScalarBinder:
         scalar = self._untyped(resolved, resolved, inputs)
         if has_source_types:
             value = self._typer(inputs).value(resolved)
-            scalar = replace(scalar, written=value.node, source_type=final_type(value, self.default_collation))
+            kind = final_type(value, self.default_collation)
+            scalar = replace(scalar, written=value.node, source_type=kind, explicit_collation=value.explicit_collation)
         expression = lowered(scalar.written, scalar.scope(self.functions), converts_text_times=self.converts_text_times)
         return replace(scalar, expression=expression)
 
@@ -152,7 +155,8 @@ class ScalarBinder:
             if found is None:
                 return None
             read = call("UNRANKED", node) if found.is_ranked else node
-            return Value(read, found.source_type, found.type, has_columns=not isinstance(found, OuterValue | Subquery))
+            has_columns = not isinstance(found, OuterValue | Subquery)
+            return Value(read, found.source_type, found.type, has_columns=has_columns, explicit_collation=found.explicit_collation)
 
         def sql_type_of(node: Expression) -> SqlType | None:
             # The check of the whole expression reports an error.
@@ -194,9 +198,15 @@ def rebound(condition: Scalar, resolved: Expression, functions: Functions) -> Sc
 
 def operand_of(scalar: Scalar) -> Value:
     """A bound value as an operand of the rules for source types."""
-    if isinstance(scalar.written, Literal) and scalar.written.type == STRING and scalar.source_type != SourceType("text", collation="C"):
-        return Value(scalar.written, sql_type=STRING, is_constant=True, has_columns=False)
-    return Value(scalar.written, scalar.source_type, scalar.type, is_constant=not scalar.inputs, has_columns=bool(scalar.inputs))
+    is_quoted = isinstance(scalar.written, Literal) and scalar.written.type == STRING
+    return Value(
+        scalar.written,
+        None if is_quoted else scalar.source_type,
+        scalar.type,
+        is_constant=not scalar.inputs,
+        has_columns=bool(scalar.inputs),
+        explicit_collation=scalar.explicit_collation,
+    )
 
 
 def require_repeatable(scalar: Scalar, key: Scalar, functions: Functions) -> None:

@@ -235,7 +235,9 @@ class SelectBinder:
         for node, value in values.items():
             require_comparable(value.type)
             key = value if value.source_type is None or self.sources.is_whole_key(node) else scalars.grouped_by(value)
-            bound_keys[node] = Computed(Field(key.type or STRING, source_type=key.source_type), key)
+            bound_keys[node] = Computed(
+                Field(key.type or STRING, source_type=key.source_type, explicit_collation=key.explicit_collation), key
+            )
             if key is not value:
                 spellings[node] = self._any_spelling(value, key)
         bound_calls = {node: self._aggregate(call, bound_keys) for node, call in calls.items()}
@@ -264,7 +266,9 @@ class SelectBinder:
             raise unsupported(operand_of(value), "used in a grouping set")
         require_repeatable(value, key, self._functions)
         bound = bind_aggregate(any_spelling(operand_of(value)), self.inputs.scalars("GROUP BY", is_argument=True).plain)
-        return replace(bound, result=Field(STRING, source_type=value.source_type, is_ranked=True))
+        return replace(
+            bound, result=Field(STRING, source_type=value.source_type, explicit_collation=value.explicit_collation, is_ranked=True)
+        )
 
     def _aggregate(self, call: ast.AnalyticCall, keys: Mapping[Expression, Computed]) -> tree.AggregateCall | tree.GroupingCall:
         if call.name == "GROUPING" and self._functions.kind(call.name) is None:

@@ -50,6 +50,8 @@ class Input:
 
     type: SqlType
     source_type: SourceType | None = field(default=None, kw_only=True)
+    # That of a COLLATE clause within a call or a grouping key. It does not reach beyond its SELECT.
+    explicit_collation: str = field(default="", kw_only=True)
     # Whether it is text that `SOURCE_RANKED` has made from the value.
     is_ranked: bool = field(default=False, kw_only=True)
 
@@ -108,6 +110,7 @@ class Scalar:
     type: SqlType | None
     # The type and collation in the source database, unless `type` determines how the value compares.
     source_type: SourceType | None = None
+    explicit_collation: str = ""
     # The subexpressions that the executor provides: every column, grouping key, subquery, and call that is not scalar.
     inputs: Mapping[Expression, Input]
     # Whether a comparison with NULL is unknown. Under ksqlDB's rules, it is false.

@@ -50,9 +50,6 @@ def text_type(values: Sequence[Value], default: str) -> SourceType | None:
     kinds = list(dict.fromkeys(_as_text(value.type) for value in collated if value.type is not None))
     if len(kinds) <= 1:
         return kinds[0] if kinds else default_text(default)
-    # The source rejects a conflict wherever it matters, unless C has come from the COLLATE of an aggregate's argument.
-    if _IN_C in kinds and not any(kind.is_mysql for kind in kinds):
-        return _IN_C
     if len({(kind.name, without_descriptions(kind.collation)) for kind in kinds}) == 1:
         # Two sources, or a source and a table that was declared by hand, have described one collation differently.
         return max(kinds, key=lambda kind: description_id(kind.collation) is not None)

@@ -96,7 +96,8 @@ class SourceTyper:
             ordered = self.value(node.order_by[0].expression)
             self._observe(node.name, [ordered])
             return calls.ordered_set(call_node, ordered, self._default)
-        return calls.lowered_call(self._with_clauses(node), values, self._default)
+        value, is_ranked = calls.lowered_call(self._with_clauses(node), values, self._default)
+        return Lowered(value._replace(explicit_collation=explicit_collation(values)), is_ranked)
 
     def _with_clauses(self, node: Call) -> Call:
         if isinstance(node, FunctionCall):
