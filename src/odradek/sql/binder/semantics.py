@@ -20,13 +20,25 @@ class Semantics:
     uses_session_zone: bool
     # Whether a comparison with NULL is unknown in every scalar. Each scalar otherwise specifies its rule.
     is_always_three_valued: bool
+    # Whether the setting that forbids table scans applies to any filter of one table. It otherwise applies only to pull queries.
+    restricts_table_scans: bool
 
 
 _STANDARD: Final = Semantics(
-    errors_end_query=True, orders_nan=True, has_postgres_operators=True, uses_session_zone=True, is_always_three_valued=True
+    errors_end_query=True,
+    orders_nan=True,
+    has_postgres_operators=True,
+    uses_session_zone=True,
+    is_always_three_valued=True,
+    restricts_table_scans=True,
 )
 _KSQLDB: Final = Semantics(
-    errors_end_query=False, orders_nan=False, has_postgres_operators=False, uses_session_zone=False, is_always_three_valued=False
+    errors_end_query=False,
+    orders_nan=False,
+    has_postgres_operators=False,
+    uses_session_zone=False,
+    is_always_three_valued=False,
+    restricts_table_scans=False,
 )
 
 

@@ -119,7 +119,7 @@ class TableScan:
     def _scan(self, reader: Tables, compiled: _Compiled, evaluation: _Evaluation, index: IndexRead | None, settings: SqlSettings) -> Rows:
         source, limit = self._source, self._select.limit
         where = None if compiled.where is None else compiled.where.written
-        is_restricted = self._is_pull or self._functions.dialect.is_standard
+        is_restricted = self._is_pull or semantics_of(self._functions).restricts_table_scans
         if is_restricted and not (index or settings[TABLE_SCANS] or (settings[RANGE_SCANS] and _is_key_range(where, source.schema.keys))):
             raise SqlError(
                 "WHERE clause missing key column for disjunct." if where else "Missing WHERE clause.",
