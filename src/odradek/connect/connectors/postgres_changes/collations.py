@@ -35,7 +35,9 @@ _SORTED_CHARACTERS: Final = f"""
                 THEN -code ELSE code END AS signed_code
         FROM ({{codes}}) AS codes (code) WINDOW sorted AS (ORDER BY chr(code) {{collate}}, code)
     ) AS characters"""
-_SORTED_TEXTS: Final = 'SELECT array_agg(sample ORDER BY sample {collate}, sample COLLATE "C") FROM unnest(CAST(%s AS text[])) AS sample'
+# PostgreSQL 18 would ignore the second key if it were `sample COLLATE "C"`.
+_SORTED_TEXTS: Final = """
+    SELECT array_agg(sample ORDER BY sample {collate}, convert_to(sample, 'UTF8')) FROM unnest(CAST(%s AS text[])) AS sample"""
 
 
 def examine_collations(replication: Replication, names: Collection[str], known: Mapping[str, CatalogCollation]) -> list[CatalogCollation]:
