@@ -60,6 +60,7 @@ def test_released_source_and_its_views_can_be_sorted_once_the_locale_is_describe
 
     describe(platform, "old", locale(LOCALE, bundled_keys().key))
     assert [rows(platform, query) for query in queries] == [[(True, None)]] * 2
+    assert "unchanged" in platform.sql.execute("CREATE SOURCE old FROM 'postgresql://app@db.example/old'").message
 
 
 def test_released_view_keeps_its_keys_until_it_is_replaced(platform):
