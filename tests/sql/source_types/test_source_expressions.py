@@ -54,6 +54,8 @@ LOCALE_ORDERS = [
     "SELECT string_agg(txt, ',' ORDER BY txt DESC), string_agg(DISTINCT txt, ',' ORDER BY txt) FROM t",
     "SELECT string_agg(DISTINCT txt, ','), array_agg(DISTINCT in_sv), jsonb_agg(DISTINCT txt) FROM t",
     "SELECT percentile_disc(0.5) WITHIN GROUP (ORDER BY txt) FROM t",
+    "SELECT id, rank() OVER (ORDER BY ARRAY[txt, vch]), rank() OVER (ORDER BY ARRAY['B', 'a', txt] DESC) FROM t",
+    "SELECT id FROM t ORDER BY string_to_array(txt, 'a'), id LIMIT 9",
     "SELECT DISTINCT txt FROM t ORDER BY txt LIMIT 4",
     "SELECT DISTINCT ON (g) g, txt FROM t ORDER BY g, txt DESC",
     "SELECT txt, count(*) FROM t GROUP BY 1 ORDER BY 1 LIMIT 4",

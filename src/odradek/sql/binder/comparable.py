@@ -35,6 +35,6 @@ def require_comparable(sql_type: SqlType | None) -> None:
 
 def require_sortable(sql_type: SqlType | None, position: Position | None) -> None:
     item = sql_type.item if isinstance(sql_type, ArrayType) else sql_type
-    if is_container(item) or sql_type == ArrayType(STRING):
+    if is_container(item):
         raise SqlError(f"Cannot order by a value of type {sql_type}.", position, "Order by one of its fields or elements.")
     require_comparable(sql_type)
