@@ -2,6 +2,7 @@
 
     python -m tools.generate_collation_table
 
+The weights are those of ISO 14651, as the GNU C Library publishes them without a claim of copyright.
 It needs `localedef` and the sources of the locales, of glibc 2.28 or later. Views store keys from this table, so it must not change.
 """
 
