@@ -15,6 +15,7 @@ from odradek.client.blocking import Admin, Producer
 from odradek.sql import SqlError, connect
 from odradek.sql.copies.view_copy import ViewCopy
 from odradek.sql.reads import tables
+from odradek.sql.reads.local_table import LocalTable
 from odradek.sql.views.publisher import Publisher
 from odradek.sql.views.transactions import gate
 from tests.support.polling import eventually, wait_until
@@ -194,6 +195,15 @@ def test_index_returns_only_committed_rows(server, sql, connector, monkeypatch):
 
     fetched, published, held, released = [], [], threading.Event(), threading.Event()
     decode, write, commit = tables._rows, Publisher._write, client.Producer.commit_transaction
+    find = LocalTable.find
+
+    def counting_find(*arguments):
+        rows = find(*arguments)
+        fetched.extend(rows or ())
+        return rows
+
+    # A repeated query finds its rows without waiting.
+    monkeypatch.setattr(LocalTable, "find", counting_find)
     monkeypatch.setattr(tables, "_rows", lambda running, entries: fetched.extend(entries) or decode(running, entries))
     monkeypatch.setattr(gate, "_WARNING_AFTER_MS", 0)
     start(sql, connector)

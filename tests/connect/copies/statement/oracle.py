@@ -13,6 +13,7 @@ import pymysql
 from tests.connect.copies.columns import comparable
 from tests.support.polling import Deadline
 
+ZERO_DATE = "0000-00-00"
 DATABASE_ERRORS = (psycopg.Error, pymysql.MySQLError)
 SETTLE_S = 180
 # Reads mostly go to the results that are still changing. The others could regress after a kill, so some continue.
@@ -163,6 +164,9 @@ class Oracle:
         result = self._checker.until_accepted(query)
         if result == expected:
             self.counts["final states equal"] += 1
+        elif not isinstance(result, Result) and f"such as {ZERO_DATE}" in str(result) and f"'{ZERO_DATE}" in str(expected):
+            # MySQL gives this value to a row that omits a required column.
+            self.counts["final reads rejected for a zero date"] += 1
         else:
             symptom = "a final state differs" if isinstance(result, Result) else "a final read fails"
             self.faults.append((symptom, f"{query}\n      read     {result}\n      expected {expected}"))
