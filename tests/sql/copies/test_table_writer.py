@@ -186,4 +186,4 @@ def test_random_keys_are_rewritten_a_few_times_and_found_in_a_few_blocks(monkeyp
     later = snapshot.changes(["ID"], after=snapshot.layout.stored_key((keys[0],)))
     assert [key for batch in later for key in batch.columns[0].to_pylist()] == sorted(key for key in latest if key > keys[0])
     for key in rng.sample(range(4_000), 100):
-        assert writer.snapshot.get((key,), ["N"]) == ([(latest[key],)] if key in latest and key >= 2_000 else [])
+        assert writer.snapshot.get((key,), ["N"], may_verify=True) == ([(latest[key],)] if key in latest and key >= 2_000 else [])
