@@ -60,17 +60,26 @@ def play(seed, faults):
     workload.check_order(view.results, results, f"seed {seed}, {query}")
 
 
+def use_small_batches(monkeypatch):
+    monkeypatch.setattr(copied_rows, "SLICE_ROWS", 2)
+    monkeypatch.setattr(scheduling, "ROWS_PER_RUN", 3)
+    monkeypatch.setattr(sequencer, "BATCH_EVENTS", 4)
+    monkeypatch.setattr(gate, "STEP_BYTES", 1)
+
+
 @pytest.mark.parametrize("has_small_batches", [False, True])
 @pytest.mark.parametrize("faults", ["none", "kills", "compaction", "retention", "markers compaction retention"])
 @pytest.mark.parametrize("start", ["topics", "copies"])
 def test_view_publishes_only_results_of_commits_in_order(start, faults, has_small_batches, monkeypatch):
     if has_small_batches:
-        monkeypatch.setattr(copied_rows, "SLICE_ROWS", 2)
-        monkeypatch.setattr(scheduling, "ROWS_PER_RUN", 3)
-        monkeypatch.setattr(sequencer, "BATCH_EVENTS", 4)
-        monkeypatch.setattr(gate, "STEP_BYTES", 1)
+        use_small_batches(monkeypatch)
     for seed in range(random_seed(), random_seed() + HISTORIES):
         play(seed, f"{start} {faults}")
+
+
+def test_tombstone_of_a_transaction_whose_end_was_deleted_is_not_shown_alone(monkeypatch):
+    use_small_batches(monkeypatch)
+    play(321726749, "copies markers compaction retention")
 
 
 @pytest.mark.parametrize("later_count", [0, 2])

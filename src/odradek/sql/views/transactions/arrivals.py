@@ -102,7 +102,11 @@ class Arrivals:
         state, commit = self.state, self.commits.first
         if commit is None and not state.is_in_transaction:
             return False
-        return commit.begin_ms <= state.tombstone_ms if commit else state.copied_ms <= state.boundary_ms <= state.tombstone_ms
+        if commit is None and state.copied_ms > state.boundary_ms:
+            return False
+        begin_ms, gap_ms = (state.boundary_ms, state.gap_ms) if commit is None else (commit.begin_ms, commit.gap_ms)
+        # After a gap, the tombstone may also belong to an earlier transaction whose END was deleted, and whose events still wait.
+        return begin_ms <= state.tombstone_ms or (gap_ms is not None and state.tombstone_ms >= 0)
 
     def note_gap(self, step: int, written_ms: int) -> None:
         table = self.state.tables[step]
