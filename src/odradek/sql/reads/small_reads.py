@@ -148,7 +148,7 @@ class SmallReads:
                 rows_left -= len(results[-1])
             return results
 
-        thread = ThreadPoolExecutor(1, "odradek sql lookup")
+        thread = ThreadPoolExecutor(1, "sql-lookup")
         try:
             async with self._copy_locks.setdefault(source.name, asyncio.Lock()):
                 return await self._services.loop.run_in_executor(thread, fetch)
