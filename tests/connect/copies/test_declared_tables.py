@@ -99,6 +99,8 @@ def test_described_table_gets_no_notice(shop):
         "SELECT count(*) FROM people a JOIN people b USING (email)",
         "SELECT id FROM people WHERE address < '10.0.0.10'",
         "SELECT address::text FROM people ORDER BY id",
+        "SELECT mode() WITHIN GROUP (ORDER BY rating), mode() WITHIN GROUP (ORDER BY rating DESC) FROM people",
+        "SELECT id, language = name FROM people ORDER BY id",
     ],
 )
 def test_query_has_the_result_of_the_source(shop, query):
@@ -110,9 +112,7 @@ def test_query_has_the_result_of_the_source(shop, query):
     [
         ("SELECT id FROM people WHERE replace(email, 'a', 'b') = ''", "citext"),
         ("SELECT email FROM people INTERSECT SELECT email FROM people", "citext"),
-        ("SELECT mode() WITHIN GROUP (ORDER BY rating) FROM people", "enum"),
         ("SELECT length(address) FROM people", "inet"),
-        ("SELECT id FROM people WHERE language = name", r"char\(8\)"),
     ],
 )
 def test_use_that_could_differ_from_the_source_is_an_error(shop, query, source_type):
