@@ -105,8 +105,9 @@ def result_columns(select: ast.Select, bound: tree.Select, source: Source, funct
     """`select` is the result of `for_binder`. Raises SqlError."""
     visible = _visible_columns(source)
     if [type(item) for item in select.items] == [ast.AllColumns]:
-        # Only a bare star marks header columns as such.
-        return tuple(visible)
+        # Only a bare star marks header columns as such. The binder converts the form in which events have some source types.
+        pairs = zip(visible, bound.columns, strict=True)
+        return tuple(stored if stored.type == shown.type else replace(shown, part=stored.part) for stored, shown in pairs)
     aliases = {item.alias for item in select.items if isinstance(item, ast.SelectExpression)}
     given_names = aliases | {column.name for column in stored_columns(source)}
     key_names = {column.name for column in source.schema.keys} | (WINDOW_NAMES if source.window else set())
