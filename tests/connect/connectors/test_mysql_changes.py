@@ -127,22 +127,25 @@ def test_an_interrupted_snapshot_resumes_after_its_key(shop):
 
 
 @pytest.mark.parametrize("uses_gtids", [True, False])
-def test_a_crash_after_any_record_repeats_and_loses_nothing(shop, uses_gtids):
+def test_a_crash_after_any_record_loses_nothing_and_repeats_only_the_delete_of_a_tombstone(shop, uses_gtids):
     shop.sql("CREATE TABLE t (id INT PRIMARY KEY)")
     assert [one.topic for one in shop.read(1, snapshot_mode="no_data")] == ["__debezium-heartbeat.db"]
     shop.sql(
         "BEGIN", "INSERT INTO t VALUES (1), (2)", "UPDATE t SET id = 3 WHERE id = 1", "COMMIT", "FLUSH LOGS", "DELETE FROM t WHERE id = 2"
     )
     records = []
-    for _ in range(7):
+    for stored_count in (1, 1, 1, 2, 1, 1, 2):
         ((partition, offset),) = shop.offsets
         # With GTIDs the file is irrelevant, as after a failover.
         if uses_gtids:
             shop.offsets = [(partition, offset | {"file": "other.000009"})]
         else:
             shop.offsets = [(partition, {name: one for name, one in offset.items() if name != "gtids"})]
-        records += shop.read(1, keep=1)
-    assert events(records) == [("c", {"id": 1}), ("c", {"id": 2}), ("d", {"id": 1}), None, ("c", {"id": 3}), ("d", {"id": 2}), None]
+        records += shop.read(stored_count, keep=stored_count)
+    first_delete, second_delete = ("d", {"id": 1}), ("d", {"id": 2})
+    assert events(records) == [
+        ("c", {"id": 1}), ("c", {"id": 2}), first_delete, first_delete, None, ("c", {"id": 3}), second_delete, second_delete, None,
+    ]  # fmt: skip
 
 
 def test_rows_have_the_columns_of_their_time_and_ddl_is_published(shop):

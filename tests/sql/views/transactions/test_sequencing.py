@@ -43,7 +43,11 @@ def play(seed, faults):
         if "kills" in faults and rng.random() < 0.2:
             # Only some partitions get their last records, and the connector continues at an earlier offset.
             reached = {(topic, one) for topic in (LOG, *workload.TABLES) for one in range(PARTITIONS) if rng.random() < 0.6}
-            position = stored = rng.randint(stored, position - len(sent))
+            position = rng.randint(stored, position - len(sent))
+            # No connector repeats a tombstone without its delete event.
+            if records[position][2] is None:
+                position -= 1
+            stored = position
             view.write(record for record in sent if (record[0], record[1] % PARTITIONS) in reached)
             view.settle()
         else:
@@ -80,6 +84,11 @@ def test_view_publishes_only_results_of_commits_in_order(start, faults, has_smal
 def test_tombstone_of_a_transaction_whose_end_was_deleted_is_not_shown_alone(monkeypatch):
     use_small_batches(monkeypatch)
     play(321726749, "copies markers compaction retention")
+
+
+def test_repeated_delete_of_a_row_that_was_inserted_again_is_not_shown(monkeypatch):
+    use_small_batches(monkeypatch)
+    play(1468772987, "topics kills")
 
 
 @pytest.mark.parametrize("later_count", [0, 2])

@@ -2,8 +2,8 @@
 
 The task notes the binlog position, takes a snapshot of the existing rows, and then streams from that position. A row that changes during
 the snapshot appears in both, the change last, so the topic ends with the current state. A snapshot offset has the last primary key, and a
-streaming offset has the start of the transaction and how far each of its tables was delivered, so neither repeats a record.
-The counts are per table, so that they stay valid if the set of captured tables changes in between.
+streaming offset has the start of the transaction and how far each of its tables was delivered, so neither repeats a record, except the
+delete event of a tombstone that is still due. The counts are per table, so that they stay valid if the set of captured tables changes.
 """
 
 from __future__ import annotations
@@ -383,6 +383,9 @@ class MySqlChanges(CdcSource[MySqlSettings]):
     def _undelivered(self, table: str, records: Sequence[ConnectRecord], binlog: Binlog) -> list[ConnectRecord]:
         """Set the offsets of one change's records, and drop those that were delivered before the connection started."""
         (change, delivered), found = self._next_change(table, binlog), []
+        # A delete event is repeated with its tombstone. Alone, the tombstone would look like a new delete of a row that was inserted since.
+        if delivered == [change, 1] and len(records) > 1 and records[1].value is None:
+            delivered = [change, 0]
         self._counts = self._counts | {table: [change, 0]}
         for count, record in enumerate(records, 1):
             self._counts = self._counts | {table: [change, count]}
