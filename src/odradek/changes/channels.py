@@ -26,6 +26,8 @@ UNSETTLED_HEADER: Final = "__odradek.unsettled"
 NEW_KEY_HEADER: Final = "__odradek.key.columns"
 # Lists the columns in which an event has null or zero instead of a value that does not fit its type, such as NaN.
 SUBSTITUTES_HEADER: Final = "__odradek.substitutes"
+# The same for the event's former row.
+BEFORE_SUBSTITUTES_HEADER: Final = "__odradek.substitutes.before"
 # Lists the large values that an event has from the table instead of the row's previous event. They may be those of a later change.
 RESELECTED_HEADER: Final = "__odradek.reselected"
 

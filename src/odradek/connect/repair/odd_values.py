@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from typing import Final, final
 
 from odradek.changes.catalog import ROW_KEY
-from odradek.changes.channels import SUBSTITUTES_HEADER
+from odradek.changes.channels import BEFORE_SUBSTITUTES_HEADER, SUBSTITUTES_HEADER
 from odradek.connect.connectors.cdc.capture import Capture
 from odradek.connect.connectors.cdc.envelope import OddRow
 from odradek.connect.core.source_offsets import Fields
@@ -73,10 +73,14 @@ class OddValues:
     def note(self, records: Sequence[ConnectRecord]) -> None:
         """Call it and then `store` before the records are sent."""
         for record in records:
-            row = record.value and record.value.get("after")
-            if not self._tables and not isinstance(row, OddRow):
+            event = record.value or {}
+            row, former_row = event.get("after"), event.get("before")
+            if isinstance(former_row, OddRow):
+                _mark_substitutes(record, BEFORE_SUBSTITUTES_HEADER, former_row)
+            if isinstance(row, OddRow):
+                _mark_substitutes(record, SUBSTITUTES_HEADER, row)
+            elif not self._tables:
                 continue
-            _mark_substitutes(record)
             name = self._watch.table_of(record.topic)
             if name is not None and (name in self._tables or isinstance(row, OddRow)):
                 self._note_row(name, record, row.reasons if isinstance(row, OddRow) else {})
@@ -138,12 +142,10 @@ class OddValues:
         await self._output.flush()
 
 
-def _mark_substitutes(record: ConnectRecord) -> None:
+def _mark_substitutes(record: ConnectRecord, header_name: str, row: OddRow) -> None:
     """The header is for consumers that do not read the catalog."""
-    row = record.value and record.value.get("after")
-    if isinstance(row, OddRow):
-        others = [header for header in record.headers if header.key != SUBSTITUTES_HEADER]
-        record.headers = (*others, ConnectHeader(SUBSTITUTES_HEADER, ",".join(row.reasons), STRING))
+    others = [header for header in record.headers if header.key != header_name]
+    record.headers = (*others, ConnectHeader(header_name, ",".join(row.reasons), STRING))
 
 
 @final
