@@ -74,13 +74,10 @@ class OddValues:
         """Call it and then `store` before the records are sent."""
         for record in records:
             event = record.value or {}
-            row, former_row = event.get("after"), event.get("before")
-            if isinstance(former_row, OddRow):
-                _mark_substitutes(record, BEFORE_SUBSTITUTES_HEADER, former_row)
-            if isinstance(row, OddRow):
-                _mark_substitutes(record, SUBSTITUTES_HEADER, row)
-            elif not self._tables:
+            row = event.get("after")
+            if not self._tables and not isinstance(row, OddRow) and not isinstance(event.get("before"), OddRow):
                 continue
+            _mark_substitutes(record)
             name = self._watch.table_of(record.topic)
             if name is not None and (name in self._tables or isinstance(row, OddRow)):
                 self._note_row(name, record, row.reasons if isinstance(row, OddRow) else {})
@@ -142,10 +139,13 @@ class OddValues:
         await self._output.flush()
 
 
-def _mark_substitutes(record: ConnectRecord, header_name: str, row: OddRow) -> None:
-    """The header is for consumers that do not read the catalog."""
-    others = [header for header in record.headers if header.key != header_name]
-    record.headers = (*others, ConnectHeader(header_name, ",".join(row.reasons), STRING))
+def _mark_substitutes(record: ConnectRecord) -> None:
+    """The headers are for consumers that do not read the catalog."""
+    for field, header_name in (("before", BEFORE_SUBSTITUTES_HEADER), ("after", SUBSTITUTES_HEADER)):
+        row = record.value and record.value.get(field)
+        if isinstance(row, OddRow):
+            others = [header for header in record.headers if header.key != header_name]
+            record.headers = (*others, ConnectHeader(header_name, ",".join(row.reasons), STRING))
 
 
 @final
