@@ -41,10 +41,7 @@ def apply_when_ready(
     """`urls` has each service's address. Prints the plan. Raises OdradekError."""
     context = {**login, BOOTSTRAP_SERVERS: bootstrap, **{SETTING_BY_SERVICE[name]: url for name, url in urls.items()}}
     for name, url in urls.items():
-        address, tls = urlsplit(url), ServiceContext(context).tls(SETTING_BY_SERVICE[name], url)
-        client = HttpClient(address.hostname or "", address.port, is_tls=address.scheme == "https", timeout_s=READY_S_MAX, tls=tls)
-        # A stalled connector fails Connect's /readyz, and the folder may be what repairs it.
-        _wait_until_ready(client, url, "/health/ready" if name == "connect" else "/readyz")
+        wait_for_service(name, url, context)
     # A node without authentication has no users whom ACLs could distinguish.
     # The lock would leave a group and the offsets topic in the new cluster of a test.
     options = Options(
@@ -65,7 +62,12 @@ def _print_notes(notes: Sequence[str]) -> None:
         print(f"note: {note}", file=sys.stderr)
 
 
-def _wait_until_ready(client: HttpClient, url: str, probe: str) -> None:
+def wait_for_service(name: str, url: str, context: Mapping[str, str]) -> None:
+    """`context` has the settings for TLS. Raises ApplyError."""
+    address, tls = urlsplit(url), ServiceContext(context).tls(SETTING_BY_SERVICE[name], url)
+    client = HttpClient(address.hostname or "", address.port, is_tls=address.scheme == "https", timeout_s=READY_S_MAX, tls=tls)
+    # A stalled connector fails Connect's /readyz, and the folder may be what repairs it.
+    probe = "/health/ready" if name == "connect" else "/readyz"
     deadline = time.monotonic() + READY_S_MAX
     while time.monotonic() < deadline:
         with suppress(OSError, HTTPException):

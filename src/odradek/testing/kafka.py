@@ -22,6 +22,7 @@ from odradek.config.broker.settings_file import load_broker_settings
 from odradek.config.value_text import given_text
 from odradek.supervisor.free_ports import free_node_ports
 from odradek.supervisor.node_defaults import SINGLE_NODE_PROPERTIES, replication_properties
+from odradek.supervisor.server_kinds import CONNECT, CONSOLE, REGISTRY, REST, SQL
 from odradek.testing.asking import TIMEOUT_S, ask
 from odradek.testing.faults import Faults
 from odradek.testing.fillable_disk import FillableDisk
@@ -198,14 +199,49 @@ class KafkaCluster:
 
     def apply(self, folder: str | PathLike[str], variables: Mapping[str, object] | None = None) -> Mapping[str, str]:
         """Apply a folder as `odradek apply` does. Returns the URLs of the services that it needs: `registry`, `connect` and `sql`."""
+        services = self._started_services()
+        services.apply(Path(folder), {name: given_text(name, value) for name, value in (variables or {}).items()})
+        return services.urls
+
+    @property
+    def registry_url(self) -> str:
+        """The schema registry's URL. Like the other services, it starts in a child process when its URL is first used."""
+        return self._started_services().ready_url(REGISTRY)
+
+    @property
+    def connect_url(self) -> str:
+        """The Connect worker's URL."""
+        return self._started_services().ready_url(CONNECT)
+
+    @property
+    def sql_url(self) -> str:
+        """The SQL server's URL, for `odradek.sql.connect`."""
+        return self._started_services().ready_url(SQL)
+
+    @property
+    def postgres_url(self) -> str:
+        """The SQL server's URL for PostgreSQL clients."""
+        return self._started_services().postgres_url()
+
+    @property
+    def rest_url(self) -> str:
+        """The REST proxy's URL."""
+        return self._started_services().ready_url(REST)
+
+    @property
+    def console_url(self) -> str:
+        """The web console's URL."""
+        return self._started_services().ready_url(CONSOLE)
+
+    def _started_services(self) -> Services:
         from odradek.testing.services import Services
 
-        self._services = self._services or Services(",".join(self._inner_addresses()))
-        self._services.apply(Path(folder), {name: given_text(name, value) for name, value in (variables or {}).items()})
-        return dict(self._services.urls)
+        if self._services is None:
+            self._services = Services(",".join(self._inner_addresses()))
+        return self._services
 
     def stop_services(self) -> None:
-        """Stop the services that `apply` has started. Leaving the `with` block does this too."""
+        """Stop the services that `apply` or the use of a URL has started. Leaving the `with` block does this too."""
         services, self._services = self._services, None
         if services is not None:
             services.stop()
