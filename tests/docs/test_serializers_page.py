@@ -16,7 +16,8 @@ PRINTED = re.compile(r"^It prints `(.*?)`", re.MULTILINE)
 
 def test_examples_of_the_page_on_serializers_print_what_it_says() -> None:
     text = guide_and_reference("serializers.md")
-    examples = EXAMPLE.findall(text)
+    # tests/serde/test_change_serde.py runs the example that needs a database.
+    examples = [example for example in EXAMPLE.findall(text) if "ChangeSerde" not in example]
     assert len(examples) == 4
 
     with Kafka() as kafka, ScriptedRegistry() as registry:

@@ -7,6 +7,7 @@ from odradek.base.structured_log import show_fields_of
 
 if TYPE_CHECKING:
     from odradek.serde.avro_serde import AvroSerde
+    from odradek.serde.change_serde import Change, ChangeSerde
     from odradek.serde.class_types import Digits
     from odradek.serde.errors import (
         MissingLibrary,
@@ -28,6 +29,8 @@ else:
         __name__,
         {
             "AvroSerde": "odradek.serde.avro_serde",
+            "Change": "odradek.serde.change_serde",
+            "ChangeSerde": "odradek.serde.change_serde",
             "Digits": "odradek.serde.class_types",
             "FrameSerializer": "odradek.serde.frame_serializer",
             "JsonSchemaSerde": "odradek.serde.json_schema_serde",
@@ -51,6 +54,8 @@ show_fields_of("odradek.serde")
 
 __all__ = [
     "AvroSerde",
+    "Change",
+    "ChangeSerde",
     "Digits",
     "FrameSerializer",
     "JsonSchemaSerde",

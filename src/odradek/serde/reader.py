@@ -11,6 +11,7 @@ from contextlib import suppress
 from typing import Final, Generic, Protocol, TypeVar, final
 from uuid import UUID
 
+from odradek.base.dependency_errors import WouldWait
 from odradek.base.errors import OdradekError, ProtocolViolation
 from odradek.config.client.load import Given
 from odradek.records.record import Header
@@ -29,7 +30,7 @@ from odradek.serde.substitutes import report_substitutes
 T = TypeVar("T")
 SCHEMAS_MAX: Final = 1_000
 # Errors that already have a message, or that are not caused by the record.
-_PASSED_ON: Final = (OdradekError, ImportError, MemoryError, OSError)
+_PASSED_ON: Final = (OdradekError, ImportError, MemoryError, OSError, WouldWait)
 
 
 class SchemaSource(Protocol):

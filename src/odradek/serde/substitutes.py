@@ -12,10 +12,10 @@ from odradek.records.record import Header
 log = logging.getLogger("odradek.serde")
 
 
-def substituted_columns(headers: Iterable[Header]) -> str:
+def substituted_columns(headers: Iterable[Header], header_name: str = SUBSTITUTES_HEADER) -> str:
     """The names, separated by commas."""
     for name, value in headers:
-        if name == SUBSTITUTES_HEADER and value:
+        if name == header_name and value:
             return bytes(value).decode(errors="replace")
     return ""
 

@@ -19,7 +19,7 @@ import pytest
 
 import odradek.sql
 from odradek.client import blocking
-from odradek.serde import AvroSerde, RegistryClient, SerdeError
+from odradek.serde import AvroSerde, ChangeSerde, RegistryClient, SerdeError
 from odradek.streams.serdes.registry import avro
 from odradek.streams.serdes.serde import SerdeUse
 from tests.connect.column_types.comparison import ROW_COUNT, Comparison, quoted
@@ -216,6 +216,26 @@ def test_typed_serde_returns_the_drivers_values(table, make_class, is_streams):
                     read(data)
             else:
                 assert comparable(column.type, getattr(read(data).after, column.name)) == expected
+
+
+def with_json_text(value):
+    if isinstance(value, list):
+        return list(map(with_json_text, value))
+    return json.dumps(value) if isinstance(value, dict) else value
+
+
+@pytest.mark.parametrize("make_class", [None, dataclasses.make_dataclass, model], ids=["dict", "dataclass", "pydantic"])
+def test_change_serde_returns_the_drivers_values(table, make_class):
+    fields = [(column.name, Any) for column in table.columns]
+    serde = ChangeSerde(table.registry, dict if make_class is None else make_class("Row", fields))
+    rows = [serde.deserialize(table.topic, data).row for data in table.events]
+    found = []
+    for column in table.columns:
+        values = [row[column.name] if make_class is None else getattr(row, column.name) for row in rows]
+        if column.type.startswith(("bit(", "hstore", "interval")):
+            values = [decoded(table.database, column.type, with_json_text(value)) for value in values]
+        found += differences(column, values)[:2]
+    assert found == []
 
 
 def pandas_rows(result):
