@@ -141,8 +141,8 @@ class OddValues:
 
 def _mark_substitutes(record: ConnectRecord) -> None:
     """The headers are for consumers that do not read the catalog."""
-    for field, header_name in (("before", BEFORE_SUBSTITUTES_HEADER), ("after", SUBSTITUTES_HEADER)):
-        row = record.value and record.value.get(field)
+    for image, header_name in (("before", BEFORE_SUBSTITUTES_HEADER), ("after", SUBSTITUTES_HEADER)):
+        row = record.value and record.value.get(image)
         if isinstance(row, OddRow):
             others = [header for header in record.headers if header.key != header_name]
             record.headers = (*others, ConnectHeader(header_name, ",".join(row.reasons), STRING))
