@@ -14,6 +14,9 @@ from odradek.sql.types.sql_types import STRING
 Entity: TypeAlias = dict[str, Any]
 _Table: TypeAlias = tuple[str, Iterable[Sequence[object]]]
 
+# Programs unpack whole rows, so a released statement keeps its columns. Further ones appear with EXTENDED.
+_PLAIN_COLUMN_COUNTS: Final = {"views": 5, "database_sources": 7, "database_source": 5}
+
 
 def answer_of(tag: str, entity: Entity | None) -> Answer:
     if entity is None:
@@ -23,7 +26,10 @@ def answer_of(tag: str, entity: Entity | None) -> Answer:
         return Answer(tag=tag, entity=entity, message=_message(entity), warnings=warnings)
     names, rows = _TABLES[kind](entity)
     columns = tuple(Column(name, STRING) for name in names.split())
-    return Answer(tag=tag, entity=entity, columns=columns, rows=[tuple(map(_text, row)) for row in rows], warnings=warnings)
+    if not entity.get("extended"):
+        columns = columns[: _PLAIN_COLUMN_COUNTS.get(kind)]
+    texts = [tuple(map(_text, row[: len(columns)])) for row in rows]
+    return Answer(tag=tag, entity=entity, columns=columns, rows=texts, warnings=warnings)
 
 
 def _text(value: object) -> str | None:
@@ -86,6 +92,8 @@ def _source(source: Entity) -> Iterable[Sequence[object]]:
 
 def _query(query: Entity) -> Iterable[Sequence[object]]:
     lines = [f"{query['id']}: {query['state']}"] if query.get("state") else []
+    if "ageSeconds" in query:
+        lines.append(f"User: {query['user'] or 'none'}, pid: {query['pid'] or 'none'}, age: {query['ageSeconds']} s")
     lines += ["Columns: " + ", ".join(f"{name} {kind}" for name, kind in _fields(query["fields"])), *query["executionPlan"].splitlines()]
     lines += [f"Error: {one['errorMessage']}" for one in query["queryErrors"]]
     return [(line,) for line in lines]
@@ -160,11 +168,7 @@ _TABLES: Final[dict[str, Callable[[Entity], _Table]]] = {
     "database_source": _database_source,
     "plain_view": lambda entity: ("FIELD TYPE", [*_fields(entity["fields"]), ("(query)", entity["definition"])]),
     "indexes": _listed("indexes", "NAME VIEW COLUMNS", "name", "view", "columns"),
-    "queries": _listed(
-        "queries",
-        "ID TYPE STATE SINK STATEMENT USER AGE_SECONDS PID",
-        *("id", "queryType", "state", "sinks", "queryString", "user", "ageSeconds", "pid"),
-    ),
+    "queries": _listed("queries", "ID TYPE STATE SINK STATEMENT", "id", "queryType", "state", "sinks", "queryString"),
     "function_names": _listed("functions", "NAME TYPE CATEGORY", "name", "type", "category"),
     "properties": _listed("properties", "NAME VALUE", "name", "value"),
     "variables": _listed("variables", "NAME VALUE", "name", "value"),

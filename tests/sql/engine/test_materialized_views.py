@@ -81,9 +81,7 @@ def test_views_are_read_like_tables_on_every_server(sql, server, broker, service
         assert list(sql.execute("SELECT g FROM totals WHERE g >= 'a'")) == [("a",)]
         other.execute("SET 'ksql.query.pull.table.scan.enabled' = 'false'")
         assert list(other.execute("SELECT * FROM totals WHERE g IN ('a', 'b') OR g IS NULL")) == [(3, "a"), (4, None)]
-        assert [(row[0], *row[2:6]) for row in sql.execute("SHOW VIEWS")] == [
-            (name, "RUNNING", "0", "100", None) for name in ("SIGNS", "TOTALS")
-        ]
+        assert [(row[0], *row[2:]) for row in sql.execute("SHOW VIEWS")] == [(name, "RUNNING", "0", "100") for name in ("SIGNS", "TOTALS")]
         assert list(sql.execute("DESCRIBE signs")) == [("POSITIVE", "BOOLEAN")]
         assert re.fullmatch(r"VIEW_TOTALS_\d+: RUNNING", next(iter(sql.execute("EXPLAIN totals")))[0])
         with connect(bootstrap=broker.bootstrap, settings=service | {"state.dir": str(tmp_path)}) as embedded:

@@ -1,6 +1,7 @@
 """Queries wait for a slot, can be cancelled while they wait, and do not keep a slot while their clients are idle."""
 
 import json
+import re
 import socket
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -80,7 +81,10 @@ def occupied(server, queue):
 
 def listed(connection):
     cursor = connection.execute("SHOW QUERIES")
-    return [dict(zip((column.name for column in cursor.description), row, strict=True)) for row in cursor]
+    rows = [dict(zip((column.name for column in cursor.description), row, strict=True)) for row in cursor]
+    details = "\n".join(line for (line,) in connection.execute("SHOW QUERIES EXTENDED"))
+    origins = {found["id"]: found.groupdict() for found in re.finditer(r"(?P<id>.+): \w+\nUser: (?P<user>.*), pid: (?P<pid>\w+)", details)}
+    return [row | origins.get(row["id"], {}) for row in rows]
 
 
 def metric(server, name, **labels):

@@ -26,7 +26,7 @@ def test_costs_are_in_show_views_and_in_the_metrics(tmp_path):
     with Kafka(BROKER_SETTINGS) as kafka, sql_server(kafka.bootstrap, tmp_path) as server, connect(server.url) as sql:
         sql.execute("CREATE STREAM s (n INT) WITH (KAFKA_TOPIC='s', FORMAT='JSON', PARTITIONS=1); INSERT INTO s VALUES (1)")
         sql.execute("CREATE MATERIALIZED VIEW total AS SELECT SUM(n) AS n FROM s; REFRESH MATERIALIZED VIEW total")
-        (shown,) = sql.execute("SHOW VIEWS").dicts()
+        (shown,) = sql.execute("SHOW VIEWS EXTENDED").dicts()
         text = httpx.get(f"{server.url}/metrics", trust_env=False, timeout=TIMEOUT_S).text
 
     samples = [sample for family in text_string_to_metric_families(text) for sample in family.samples]

@@ -41,7 +41,7 @@ def advance(shop, clock, seconds, *, staleness_s):
 
 
 def shown(shop, statement):
-    return [row["STALENESS_SECONDS"] for row in shop.run(statement).dicts()]
+    return [row["STALENESS_SECONDS"] for row in shop.run(f"{statement} EXTENDED").dicts()]
 
 
 def test_tables_and_views_fail_while_a_running_source_is_behind(shop, clock, platform):
@@ -164,3 +164,18 @@ def test_a_read_of_own_writes_waits_for_its_confirmation(shop, clock, platform, 
             # A source that is behind confirms the first request after it was repeated.
             shop.publish(CatalogProgress(SourcePhase.STREAMING, clock.ms, "0/1", clock.ms, confirmed=(requests[0].value.decode(),)))
         assert len(read.result()) == 1
+
+
+@pytest.mark.parametrize(
+    ("statement", "released_columns"),
+    [
+        ("SHOW VIEWS", "NAME TOPIC STATE LAG BACKFILL_PERCENT"),
+        ("SHOW SOURCES", "NAME URL STATE TABLES SNAPSHOT_PERCENT RETAINED_WAL_BYTES PROBLEM"),
+        ("DESCRIBE SOURCE @ ", "NAME STATE SNAPSHOT_PERCENT DETAILS PROBLEM"),
+        ("SHOW QUERIES", "ID TYPE STATE SINK STATEMENT"),
+    ],
+)
+def test_statement_without_extended_has_the_columns_of_release_0_4(shop, clock, statement, released_columns):
+    result = shop.run(statement)
+    assert list(result.names) == released_columns.split()
+    assert {len(row) for row in result} <= {len(result.names)}

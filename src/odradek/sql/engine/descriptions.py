@@ -85,9 +85,9 @@ class Descriptions:
                 visible = [one for one in self._services.state.deployments.values() if one.query.sink in self._catalog.sources]
                 views = [view for view in await asyncio.gather(*map(self._view, visible)) if view]
                 views.sort(key=lambda view: view["name"])
-                return {"@type": "views", "views": views, "plainViews": sorted(self._catalog.plain_views)} | await self._warnings(
-                    view["queryId"] for view in views if view["queryId"] in self._state.deployments
-                )
+                listed_views = {"views": views, "plainViews": sorted(self._catalog.plain_views), "extended": statement.extended}
+                warnings = await self._warnings(view["queryId"] for view in views if view["queryId"] in self._state.deployments)
+                return {"@type": "views"} | listed_views | warnings
             case "INDEXES":
                 indexes = [
                     {"name": name, "view": one.view, "columns": list(one.columns)} for name, one in sorted(self._catalog.indexes.items())

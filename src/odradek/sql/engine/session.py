@@ -314,9 +314,9 @@ class EngineSession:
             case s.Show(what="VARIABLES"):
                 return {"@type": "variables", "variables": [{"name": name, "value": value} for name, value in self.variables.items()]}
             case s.Show(what="SOURCES"):
-                return await DatabaseStatus(parts.catalogs, settings, self.permissions).show()
+                return await DatabaseStatus(parts.catalogs, settings, self.permissions).show() | {"extended": statement.extended}
             case s.Describe(what="DATABASE", name=str(name)):
-                return await DatabaseStatus(parts.catalogs, settings, self.permissions).describe(name)
+                return await DatabaseStatus(parts.catalogs, settings, self.permissions).describe(name) | {"extended": statement.extended}
             case s.Show():
                 return await parts.descriptions(self.permissions).show(statement, settings)
             case s.Describe():

@@ -311,11 +311,11 @@ class StatementParser:
         if cursor.accept("CONNECTOR", "PLUGINS"):
             return ast.Show("CONNECTOR PLUGINS")
         if cursor.accept("SOURCES"):
-            return ast.Show("SOURCES")
+            return ast.Show("SOURCES", cursor.accept("EXTENDED"))
         if cursor.accept("INDEXES"):
             return ast.Show("INDEXES")
         if cursor.accept("VIEWS") or cursor.accept("MATERIALIZED", "VIEWS"):
-            return ast.Show("VIEWS")
+            return ast.Show("VIEWS", cursor.accept("EXTENDED"))
         scope = cursor.take().key if cursor.peek().key in ("ALL", "SOURCE", "SINK") else None
         if scope:
             what = cursor.one_of("TOPICS" if scope == "ALL" else "CONNECTORS")
@@ -329,7 +329,7 @@ class StatementParser:
             return ast.Describe(cursor.take().key, cursor.name())
         if cursor.at("SOURCE") and cursor.at_name(1) and cursor.peek(1).key != "EXTENDED":
             cursor.take()
-            return ast.Describe("DATABASE", cursor.name().upper())
+            return ast.Describe("DATABASE", cursor.name().upper(), cursor.accept("EXTENDED"))
         if cursor.peek().key in ("STREAMS", "TABLES"):
             return ast.Describe(cursor.take().key, None, cursor.accept("EXTENDED"))
         # Older ksqlDB releases put EXTENDED first.
