@@ -49,7 +49,8 @@ if TYPE_CHECKING:
     from odradek.client.history.core.position import LogPosition
     from odradek.client.metrics.core.statistics import Statistics
     from odradek.client.processing.core.retry import Retry
-    from odradek.client.processing.errors import ProcessingFailed
+    from odradek.client.processing.core.statistics import ProcessingStatistics
+    from odradek.client.processing.errors import ProcessingFailed, RetryAfter
     from odradek.client.producer.block_delivery import BlockDelivery
     from odradek.client.producer.consumed_batch import ConsumedBatch
     from odradek.client.producer.core.librdkafka_partitioner import librdkafka_partitioner
@@ -119,6 +120,7 @@ else:
             "PatternType": "odradek.security.acl",
             "Permission": "odradek.security.acl",
             "ProcessingFailed": "odradek.client.processing.errors",
+            "ProcessingStatistics": "odradek.client.processing.core.statistics",
             "Producer": "odradek.client.producer.producer",
             "RecordDeserializer": "odradek.client.serialization",
             "RecordMetadata": "odradek.client.producer.delivery",
@@ -130,6 +132,7 @@ else:
             "ResourceKind": "odradek.security.acl",
             "ResourceType": "odradek.config.resource_type",
             "Retry": "odradek.client.processing.core.retry",
+            "RetryAfter": "odradek.client.processing.errors",
             "ScramMechanism": "odradek.client.admin.core.credential_calls",
             "SettingError": "odradek.base.errors",
             "ShareConsumer": "odradek.client.share.consumer",
@@ -212,6 +215,7 @@ __all__ = [
     "PatternType",
     "Permission",
     "ProcessingFailed",
+    "ProcessingStatistics",
     "Producer",
     "RecordDeserializer",
     "RecordMetadata",
@@ -223,6 +227,7 @@ __all__ = [
     "ResourceKind",
     "ResourceType",
     "Retry",
+    "RetryAfter",
     "ScramMechanism",
     "SettingError",
     "ShareConsumer",

@@ -14,7 +14,7 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, suppress
 from functools import partial
 from types import TracebackType
-from typing import TYPE_CHECKING, Generic, Self, TypeVar, final, overload
+from typing import TYPE_CHECKING, Any, Generic, Self, TypeVar, final, overload
 
 from odradek.base.errors import Misuse
 from odradek.base.identifiers import TopicPartition
@@ -40,8 +40,18 @@ from odradek.client.keywords import (
     SecurityProtocol,
 )
 from odradek.client.metrics.core.statistics import Statistics
-from odradek.client.processing.core.options import BUFFER_BYTES, BUFFER_RECORDS, DEFAULT_RETRY, Order, ProcessOptions, check_handler
+from odradek.client.processing.core.options import (
+    BATCH_WAIT_S,
+    BUFFER_BYTES,
+    BUFFER_RECORDS,
+    DEFAULT_RETRY,
+    OUTAGE_LIMIT_S,
+    Order,
+    ProcessOptions,
+    check_handler,
+)
 from odradek.client.processing.core.retry import Retry
+from odradek.client.processing.core.statistics import ProcessingStatistics
 from odradek.client.record_types import KeyOrBytes, ValueOrBytes
 from odradek.client.serialization import Deserializer, RecordDeserializer
 from odradek.config.client.load import Given
@@ -282,6 +292,7 @@ class Consumer(Generic[KeyOrBytes, ValueOrBytes]):
 
     # Handlers
 
+    @overload
     def process(
         self,
         handler: Callable[[ConsumerRecord[KeyOrBytes, ValueOrBytes]], object],
@@ -293,6 +304,54 @@ class Consumer(Generic[KeyOrBytes, ValueOrBytes]):
         dead_letter: str | None = None,
         buffer_records: int = BUFFER_RECORDS,
         buffer_bytes: int = BUFFER_BYTES,
+        pause_on_outage: bool = False,
+        outage_limit_s: float | None = OUTAGE_LIMIT_S,
+        rate: float | None = None,
+        batch_size: None = None,
+        batch_wait_s: float = BATCH_WAIT_S,
+        stop_timeout_s: float | None = None,
+        until_caught_up: bool = False,
+    ) -> None: ...
+
+    @overload
+    def process(
+        self,
+        handler: Callable[[list[ConsumerRecord[KeyOrBytes, ValueOrBytes]]], object],
+        *,
+        concurrency: int = 1,
+        order: Order = "key",
+        retry: Retry | None = DEFAULT_RETRY,
+        timeout_s: float | None = None,
+        dead_letter: str | None = None,
+        buffer_records: int = BUFFER_RECORDS,
+        buffer_bytes: int = BUFFER_BYTES,
+        pause_on_outage: bool = False,
+        outage_limit_s: float | None = OUTAGE_LIMIT_S,
+        rate: float | None = None,
+        batch_size: int,
+        batch_wait_s: float = BATCH_WAIT_S,
+        stop_timeout_s: float | None = None,
+        until_caught_up: bool = False,
+    ) -> None: ...
+
+    def process(
+        self,
+        handler: Callable[[Any], object],
+        *,
+        concurrency: int = 1,
+        order: Order = "key",
+        retry: Retry | None = DEFAULT_RETRY,
+        timeout_s: float | None = None,
+        dead_letter: str | None = None,
+        buffer_records: int = BUFFER_RECORDS,
+        buffer_bytes: int = BUFFER_BYTES,
+        pause_on_outage: bool = False,
+        outage_limit_s: float | None = OUTAGE_LIMIT_S,
+        rate: float | None = None,
+        batch_size: int | None = None,
+        batch_wait_s: float = BATCH_WAIT_S,
+        stop_timeout_s: float | None = None,
+        until_caught_up: bool = False,
     ) -> None:
         """Call `handler` for each record, in up to `concurrency` threads, until `stop` is called. Only finished records are committed.
 
@@ -312,6 +371,13 @@ class Consumer(Generic[KeyOrBytes, ValueOrBytes]):
             dead_letter=dead_letter,
             buffer_records=buffer_records,
             buffer_bytes=buffer_bytes,
+            pause_on_outage=pause_on_outage,
+            outage_limit_s=outage_limit_s,
+            rate=rate,
+            batch_size=batch_size,
+            batch_wait_s=batch_wait_s,
+            stop_timeout_s=stop_timeout_s,
+            until_caught_up=until_caught_up,
         )
         bridge = self._started_bridge()
         if bridge.is_in_callback:
@@ -332,6 +398,14 @@ class Consumer(Generic[KeyOrBytes, ValueOrBytes]):
             self._consumer.stop()
         else:
             self._bridge.post(self._consumer.stop)
+
+    def processing_statistics(self) -> ProcessingStatistics | None:
+        """The progress of `process`, or None while it is not running. Any thread may call this, and it never waits for the event loop.
+
+        >>> consumer.processing_statistics() is None
+        True
+        """
+        return self._consumer.processing_statistics()
 
     # Choosing partitions
 

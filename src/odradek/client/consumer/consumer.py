@@ -497,6 +497,9 @@ class Consumer(RecordProcessing[KeyOrBytes, ValueOrBytes], ReadingPositions, Par
     def _is_evicted(self) -> bool:
         return self._member is not None and self._member.membership.is_lost
 
+    def _has_joined(self) -> bool:
+        return self._member is None or (self._member.coordinator_id is not None and not self._is_evicted())
+
     def _session_share_left(self) -> float:
         if self._member is None:
             return 1.0

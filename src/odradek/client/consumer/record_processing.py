@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from abc import abstractmethod
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, overload
 
 from odradek.base.errors import Misuse
 from odradek.client.connection.connector import Connector
@@ -15,8 +15,18 @@ from odradek.client.consumer.core.positions import Positions
 from odradek.client.consumer.group_topics import WatchedTopics
 from odradek.client.consumer.rebalancing import ConsumerRebalancing
 from odradek.client.consumer.record_stream import RecordStream
-from odradek.client.processing.core.options import BUFFER_BYTES, BUFFER_RECORDS, DEFAULT_RETRY, Order, ProcessOptions, check_handler
+from odradek.client.processing.core.options import (
+    BATCH_WAIT_S,
+    BUFFER_BYTES,
+    BUFFER_RECORDS,
+    DEFAULT_RETRY,
+    OUTAGE_LIMIT_S,
+    Order,
+    ProcessOptions,
+    check_handler,
+)
 from odradek.client.processing.core.retry import Retry
+from odradek.client.processing.core.statistics import ProcessingStatistics
 from odradek.client.record_types import KeyOrBytes, ValueOrBytes
 from odradek.config.client.consumer_settings import AUTO_COMMIT_INTERVAL_MS
 from odradek.config.settings import Settings
@@ -41,6 +51,7 @@ class RecordProcessing(RecordStream[KeyOrBytes, ValueOrBytes]):
     _tracing: Tracing | None
     _time_ns: Callable[[], int]
     _max_poll_interval_s: float
+    _is_committed_only: bool
     # Set while `process` runs.
     _run: ProcessingRun | None = None
     _is_stop_pending = False
@@ -50,6 +61,10 @@ class RecordProcessing(RecordStream[KeyOrBytes, ValueOrBytes]):
         """Whether the consumer has lost its partitions, and has not joined the group again."""
 
     @abstractmethod
+    def _has_joined(self) -> bool:
+        """Whether the consumer is a member of its group, or needs no group."""
+
+    @abstractmethod
     def _session_share_left(self) -> float:
         """The share of the session timeout for which the consumer is sure to keep its partitions."""
 
@@ -57,6 +72,7 @@ class RecordProcessing(RecordStream[KeyOrBytes, ValueOrBytes]):
     def _wake(self) -> None:
         """Make the fetcher and a waiting poll check the partitions again."""
 
+    @overload
     async def process(
         self,
         handler: Callable[[ConsumerRecord[KeyOrBytes, ValueOrBytes]], object],
@@ -68,12 +84,66 @@ class RecordProcessing(RecordStream[KeyOrBytes, ValueOrBytes]):
         dead_letter: str | None = None,
         buffer_records: int = BUFFER_RECORDS,
         buffer_bytes: int = BUFFER_BYTES,
+        pause_on_outage: bool = False,
+        outage_limit_s: float | None = OUTAGE_LIMIT_S,
+        rate: float | None = None,
+        batch_size: None = None,
+        batch_wait_s: float = BATCH_WAIT_S,
+        stop_timeout_s: float | None = None,
+        until_caught_up: bool = False,
+    ) -> None: ...
+
+    @overload
+    async def process(
+        self,
+        handler: Callable[[list[ConsumerRecord[KeyOrBytes, ValueOrBytes]]], object],
+        *,
+        concurrency: int = 1,
+        order: Order = "key",
+        retry: Retry | None = DEFAULT_RETRY,
+        timeout_s: float | None = None,
+        dead_letter: str | None = None,
+        buffer_records: int = BUFFER_RECORDS,
+        buffer_bytes: int = BUFFER_BYTES,
+        pause_on_outage: bool = False,
+        outage_limit_s: float | None = OUTAGE_LIMIT_S,
+        rate: float | None = None,
+        batch_size: int,
+        batch_wait_s: float = BATCH_WAIT_S,
+        stop_timeout_s: float | None = None,
+        until_caught_up: bool = False,
+    ) -> None: ...
+
+    async def process(
+        self,
+        handler: Callable[[Any], object],
+        *,
+        concurrency: int = 1,
+        order: Order = "key",
+        retry: Retry | None = DEFAULT_RETRY,
+        timeout_s: float | None = None,
+        dead_letter: str | None = None,
+        buffer_records: int = BUFFER_RECORDS,
+        buffer_bytes: int = BUFFER_BYTES,
+        pause_on_outage: bool = False,
+        outage_limit_s: float | None = OUTAGE_LIMIT_S,
+        rate: float | None = None,
+        batch_size: int | None = None,
+        batch_wait_s: float = BATCH_WAIT_S,
+        stop_timeout_s: float | None = None,
+        until_caught_up: bool = False,
     ) -> None:
         """Call `handler` for each record, up to `concurrency` at a time, until `stop` is called. Only finished records are committed.
 
         `order` selects the records that run one after the other: those with the same key, those of a partition, or none.
         An exception, or an attempt that exceeds `timeout_s`, is retried by `retry`. After the last attempt, the record is written to the
         topic `dead_letter`, as is a record that cannot be deserialized. `buffer_records` and `buffer_bytes` limit the unfinished records.
+
+        With `pause_on_outage`, failures use no attempts while no call succeeds, for up to `outage_limit_s`. `rate` limits the calls per
+        second. With `batch_size`, the handler takes a list of up to that many records, and a shorter list waits `batch_wait_s` for more.
+
+        `stop_timeout_s` limits the time from `stop` to the return, even if a handler hangs. With `until_caught_up`, the call also returns
+        when the records that each partition had at its assignment have finished and are committed.
         Cancelling this call cancels the handlers, and commits what has finished.
 
         Raises:
@@ -93,6 +163,13 @@ class RecordProcessing(RecordStream[KeyOrBytes, ValueOrBytes]):
             dead_letter=dead_letter,
             buffer_records=buffer_records,
             buffer_bytes=buffer_bytes,
+            pause_on_outage=pause_on_outage,
+            outage_limit_s=outage_limit_s,
+            rate=rate,
+            batch_size=batch_size,
+            batch_wait_s=batch_wait_s,
+            stop_timeout_s=stop_timeout_s,
+            until_caught_up=until_caught_up,
         )
         await self._process(handler, options, is_threaded=False)
 
@@ -107,6 +184,15 @@ class RecordProcessing(RecordStream[KeyOrBytes, ValueOrBytes]):
             self._is_stop_pending = True
         else:
             self._run.stop()
+
+    def processing_statistics(self) -> ProcessingStatistics | None:
+        """The progress of `process`, or None while it is not running. Any thread may call this, and it never waits for the event loop.
+
+        >>> consumer.processing_statistics() is None
+        True
+        """
+        run = self._run
+        return None if run is None else run.statistics()
 
     async def _process(self, function: Callable[[ConsumerRecord[Any, Any]], object], options: ProcessOptions, *, is_threaded: bool) -> None:
         from odradek.client.processing.run import ProcessingRun
@@ -155,8 +241,10 @@ class RecordProcessing(RecordStream[KeyOrBytes, ValueOrBytes]):
             await_records=self._await_records,
             wake_fetcher=self._wake,
             is_evicted=self._is_evicted,
+            has_joined=self._has_joined,
             session_share_left=self._session_share_left,
             group_id=self._group_id,
+            is_committed_only=self._is_committed_only,
             commit_interval_s=self._settings[AUTO_COMMIT_INTERVAL_MS] / 1_000,
             max_poll_interval_s=self._max_poll_interval_s,
             max_poll_records=self._max_poll_records,

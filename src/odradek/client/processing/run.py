@@ -26,6 +26,7 @@ from odradek.client.consumer.record_delivery import RecordDelivery
 from odradek.client.errors import BrokerError, ClientError
 from odradek.client.processing.core.backlog import Backlog, PartitionBacklog
 from odradek.client.processing.core.options import ProcessOptions
+from odradek.client.processing.core.statistics import ProcessingStatistics
 from odradek.client.processing.workers import Handler, Workers
 from odradek.client.runtime.signals import first_of
 
@@ -64,8 +65,10 @@ class ConsumerParts:
     await_records: Callable[[float], Awaitable[bool]]
     wake_fetcher: Callable[[], None]
     is_evicted: Callable[[], bool]
+    has_joined: Callable[[], bool]
     session_share_left: Callable[[], float]
     group_id: str | None
+    is_committed_only: bool
     commit_interval_s: float
     max_poll_interval_s: float
     max_poll_records: int
@@ -88,7 +91,40 @@ class ProcessingRun:
         self._periodic_commit: asyncio.Task[bool] | None = None
         self._close_deadline_s = math.inf
         self._is_session_expiring = False
+        self._polled_s = self._clock()
         self.ended = asyncio.Event()
+
+    def statistics(self) -> ProcessingStatistics:
+        """Any thread may call this. It changes nothing, and copies each collection in one step."""
+        now_s = self._clock()
+        workers = self.workers
+        start_times_s = list(workers.started_s.values())
+        return ProcessingStatistics(
+            succeeded=workers.succeeded_count,
+            dead_letters=workers.dead_letter_count,
+            calls=workers.call_count,
+            failed_attempts=workers.call_count - workers.succeeded_count,
+            handler_seconds=workers.handler_seconds,
+            running=len(start_times_s),
+            oldest_running_s=max(now_s - min(start_times_s, default=now_s), 0.0),
+            buffered=sum(len(partition.jobs) for partition in list(self.backlog.partitions.values())),
+            lag=self.lag(),
+            is_paused_for_outage=False,
+            has_joined=self._parts.has_joined(),
+            last_poll_age_s=max(now_s - self._polled_s, 0.0),
+        )
+
+    def lag(self) -> dict[TopicPartition, int]:
+        """The unfinished records of each partition, and the offsets from its position to its end."""
+        lag = {}
+        for name, state in self._parts.positions.items():
+            end = state.last_stable_offset if self._parts.is_committed_only else state.high_watermark
+            position = state.position
+            if end is not None and position is not None:
+                partition = self.backlog.partitions.get(name)
+                unfinished_count = 0 if partition is None else len(partition.jobs)
+                lag[name] = unfinished_count + max(end - position, 0)
+        return lag
 
     def stop(self) -> None:
         """Start no more handlers, and make `run` return when the running ones have ended."""
@@ -154,6 +190,7 @@ class ProcessingRun:
     # Polling
 
     async def _poll(self) -> None:
+        self._polled_s = self._clock()
         self._check_session()
         for partition in list(self._full):
             self.resume_if_possible(partition)

@@ -99,6 +99,9 @@ class Workers:
         self.running: dict[RecordJob, asyncio.Task[None]] = {}
         # The calls in other threads. One that was cancelled or timed out stays here, with its slot and its lane, until it returns.
         self.threads: dict[RecordJob, asyncio.Future[object]] = {}
+        self.started_s: dict[RecordJob, float] = {}
+        self.succeeded_count = self.call_count = 0
+        self.handler_seconds = 0.0
         self._backlog = backlog
         self._scheduler = backlog.scheduler
         self._handler = handler
@@ -117,7 +120,7 @@ class Workers:
         self._retry_timers: dict[RecordJob, asyncio.TimerHandle] = {}
         self._dependency_failures = 0
         self._retry_log = RetryLog(log)
-        self._dead_letter_count = 0
+        self.dead_letter_count = 0
         self._next_dead_letter_warning_s = 0.0
         self._warns_of_blocking = not handler.is_threaded and (options.concurrency > 1 or options.timeout_s is not None)
         # Takes a job, and returns what the handler returns or an awaitable of that.
@@ -193,6 +196,7 @@ class Workers:
                 job = scheduler.start_next()
                 continue
             running[job] = task
+            self.started_s[job] = clock()
             retry_delay_s = None
             try:
                 try:
@@ -204,6 +208,7 @@ class Workers:
                 else:
                     if returned is not None or self._cancelled:
                         self._check_success(task, returned)
+                    self.succeeded_count += 1
                     if backlog.finish(job):
                         self._owner.resume_if_possible(job.partition)
             except (asyncio.CancelledError, GeneratorExit):
@@ -215,6 +220,8 @@ class Workers:
                 self._owner.fail(error)
             finally:
                 del running[job]
+                self.call_count += 1
+                self.handler_seconds += clock() - self.started_s.pop(job)
                 if retry_delay_s is None and not self.threads and not job.partition.is_released:
                     scheduler.finish(job)
                 else:
@@ -403,11 +410,11 @@ class Workers:
         self._log_dead_letter(f"{_position(job)} {problem}", topic.name, error)
 
     def _log_dead_letter(self, description: str, topic: str, error: Exception) -> None:
-        self._dead_letter_count += 1
+        self.dead_letter_count += 1
         now_s = self._loop.time()
         if now_s >= self._next_dead_letter_warning_s:
             self._next_dead_letter_warning_s = now_s + WARNING_INTERVAL_S
-            count = self._dead_letter_count
+            count = self.dead_letter_count
             log.warning("a record was written to the dead-letter topic %s (%d so far): %s", topic, count, description, exc_info=error)
 
 

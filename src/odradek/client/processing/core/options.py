@@ -15,6 +15,8 @@ Order: TypeAlias = Literal["key", "partition", "none"]
 DEFAULT_RETRY: Final = Retry()
 BUFFER_RECORDS: Final = 20_000
 BUFFER_BYTES: Final = 64 << 20
+BATCH_WAIT_S: Final = 0.1
+OUTAGE_LIMIT_S: Final = 900.0
 
 
 @final
@@ -29,6 +31,13 @@ class ProcessOptions:
     dead_letter: str | None
     buffer_records: int
     buffer_bytes: int
+    pause_on_outage: bool = False
+    outage_limit_s: float | None = OUTAGE_LIMIT_S
+    rate: float | None = None
+    batch_size: int | None = None
+    batch_wait_s: float = BATCH_WAIT_S
+    stop_timeout_s: float | None = None
+    until_caught_up: bool = False
 
     def __post_init__(self) -> None:
         for name in ("concurrency", "buffer_records", "buffer_bytes"):
@@ -38,12 +47,37 @@ class ProcessOptions:
         if self.order not in get_args(Order):
             raise Misuse(f"order must be 'key', 'partition' or 'none', not {self.order!r}")
         check_retry(self.retry)
-        if self.timeout_s is not None and not (isinstance(self.timeout_s, int | float) and 0 < self.timeout_s < math.inf):
-            raise Misuse(f"timeout_s must be a positive number of seconds, or None; not {self.timeout_s!r}")
+        for name in ("timeout_s", "stop_timeout_s", "outage_limit_s"):
+            seconds = getattr(self, name)
+            if seconds is not None and not _is_positive(seconds):
+                raise Misuse(f"{name} must be a positive number of seconds, or None; not {seconds!r}")
+        if self.rate is not None and not _is_positive(self.rate):
+            raise Misuse(f"rate must be a positive number of handler calls a second, or None; not {self.rate!r}")
+        for name in ("pause_on_outage", "until_caught_up"):
+            if not isinstance(getattr(self, name), bool):
+                raise Misuse(f"{name} must be True or False, not {getattr(self, name)!r}")
+        if not self.pause_on_outage and self.outage_limit_s != OUTAGE_LIMIT_S:
+            raise Misuse("outage_limit_s has no effect without pause_on_outage=True")
         if self.dead_letter is not None and not (isinstance(self.dead_letter, str) and self.dead_letter):
             raise Misuse(f"dead_letter must be the name of a topic, or None; not {self.dead_letter!r}")
         if self.buffer_records < 2 * self.concurrency - 1:
             raise Misuse(f"buffer_records ({self.buffer_records}) cannot fill {self.concurrency} slots; make it twice the concurrency")
+        self._check_batches()
+
+    def _check_batches(self) -> None:
+        if self.batch_wait_s != 0 and not _is_positive(self.batch_wait_s):
+            raise Misuse(f"batch_wait_s must be a number of seconds that is not negative, not {self.batch_wait_s!r}")
+        if self.batch_size is None:
+            if self.batch_wait_s != BATCH_WAIT_S:
+                raise Misuse("batch_wait_s has no effect without batch_size")
+        elif type(self.batch_size) is not int or self.batch_size < 1:
+            raise Misuse(f"batch_size must be an integer of at least 1, or None; not {self.batch_size!r}")
+        elif self.buffer_records < 4 * self.batch_size:
+            raise Misuse(f"buffer_records ({self.buffer_records}) cannot fill a batch of {self.batch_size}; make it four times batch_size")
+
+
+def _is_positive(number: object) -> bool:
+    return isinstance(number, int | float) and 0 < number < math.inf
 
 
 def check_handler(handler: object) -> None:
