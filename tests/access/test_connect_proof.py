@@ -30,7 +30,7 @@ NEEDS = {
     **{f"PUT {ONE}/{part}": set() for part in ("pause", "resume", "stop", "topics/reset")},
     **{f"POST {ONE}/{part}": set() for part in ("restart", "tasks/{task}/restart")},
     **dict.fromkeys(("POST /connectors", f"PUT {ONE}/config", f"PATCH {ONE}/config", f"POST {PLUGIN}/try"), RUNS),
-    **{f"GET {ONE}/{name}": {"read dlq"} for name in ("dlq", "letters")},
+    **{f"GET {ONE}/{name}": {"read dlq"} for name in ("dlq", "letters", "dlq/state")},
     **{f"POST {ONE}/{name}/retry": {"read dlq", *RUNS} for name in ("dlq", "letters")},
     **{f"POST {ONE}/{name}/discard": {"read dlq"} for name in ("dlq", "letters")},
     **{f"GET {path}": {"describe cluster"} for path in ("/metrics", "/admin/loggers", "/admin/loggers/{logger}")},

@@ -11,6 +11,7 @@ from unittest.mock import AsyncMock, Mock
 import httpx
 import pytest
 
+from odradek.cli.main import main
 from odradek.client import ConsumerRecord, Header, TopicPartition
 from odradek.client.blocking import Admin, Consumer, Producer
 from odradek.client.processing.core.dead_letter import Stage, dead_letter_headers
@@ -323,3 +324,25 @@ def test_discarding_a_full_list_reveals_the_next_dead_letters(kafka, session):
     session.post("topic/scans.dead/dead-letters/discard?group=scanner", {"records": ",".join(others), "confirm": "scanner"})
 
     assert waiting(session, "scans", "scanner") == [oldest, f"0:{LETTERS_MAX}"]
+
+
+def test_page_counts_all_open_dead_letters_by_error_and_agrees_with_the_command(kafka, session, capsys):
+    write_dead_letters(kafka, "faxes", ["faxer"] * 1_200)
+
+    def page():
+        return session.client.get("topic/faxes.dead/dead-letters", params={"group": "faxer"}).text
+
+    text = wait_until(page, accept=lambda text: "<h2>1,200 open dead letters" in text)
+    assert "faxes.dead deletes open dead letters after 7 days" in text
+    assert "<img" not in text
+    assert main(["dlq", "discard", "faxes.dead", "0:1-100", "--yes", "-b", kafka.bootstrap]) == 0
+    session.post("topic/faxes.dead/dead-letters/discard?group=faxer", {"records": "0:101", "confirm": "faxer"}).raise_for_status()
+    write_dead_letters(kafka, "faxes", ["faxer"])
+    capsys.readouterr()
+
+    assert main(["dlq", "errors", "faxes.dead", "-o", "json", "-b", kafka.bootstrap]) == 0
+    counted = json.loads(capsys.readouterr().out)
+    assert counted["records"] == 1_100
+    assert counted["kind"] in wait_until(page, accept=lambda text: "<h2>1,100 open dead letters" in text)
+    read_by(kafka, "faxer", "faxes")
+    wait_until(lambda: "faxer has 1,100 dead letters" in session.client.get("").text)

@@ -176,6 +176,7 @@ def test_connector_is_tried_created_and_its_dlq_retried_without_showing_secrets(
         done(page, "Saved the connector")
         assert httpx.get(f"{worker}/connectors/out/config", trust_env=False).json()["db.password"] == "hunter2"
         click(page, "Dead letter queue", "link")
+        assert "1 open dead letter" in page.inner_text("main")
         click(page, "Retry all")
         click(page, "Retry")
         done(page, "Delivered 1 of 1")

@@ -4,4 +4,4 @@ variables:
 
 topics:
   entries: {partitions: 3}
-  ledger-dlq: {partitions: 3}
+  ledger-dlq: {partitions: 3, config: {retention.ms: -1}}

@@ -35,6 +35,18 @@ async def test_bad_records_go_to_the_dead_letter_topic_and_take_no_others_with_t
     assert (letters[b"three"]["mine"], letters[b"three"]["__streams.errors.topic"]) == (b"kept", kafka.source.encode())
 
 
+@in_loop
+async def test_missing_dead_letter_topic_is_created_without_expiry(kafka):
+    dead = f"dead.{kafka.name}"
+    await kafka.create()
+    app = kafka.app(SKIP_ALL | {"errors.dead.letter.queue.topic.name": dead})
+    app.stream(kafka.source, value=str).to(kafka.sink, value=str)
+    await kafka.write([b"\xff", b"1"])
+    async with app.start() as instance, instance.admin() as admin:
+        assert await kafka.values(1) == ["1"]
+        assert (await admin.topic_settings([dead], ["retention.ms"])).single()["retention.ms"].value == "-1"
+
+
 @pytest.mark.parametrize(("bad", "error"), [(b"\xff", DeserializationError), (b"x", ProcessingError), (b"2000000", FatalError)])
 @in_loop
 async def test_a_bad_record_stops_the_application_and_is_not_committed(kafka, bad, error):

@@ -29,6 +29,7 @@ from odradek.config.broker.share_group_settings import (
     ERRORS_DEADLETTERQUEUE_AUTO_CREATE_TOPICS_ENABLE,
     ERRORS_DEADLETTERQUEUE_TOPIC_NAME_PREFIX,
 )
+from odradek.config.topic.dead_letter_retention import KEEPING_SETTINGS
 from odradek.config.topic.table import ERRORS_DEADLETTERQUEUE_GROUP_ENABLE, MAX_MESSAGE_BYTES, MESSAGE_TIMESTAMP_TYPE, topic_values
 from odradek.metadata.partition_registration import NO_LEADER
 from odradek.metadata.topics import TopicImage
@@ -144,6 +145,7 @@ class DeadLetterQueue:
         topic = automatic_topic(node.settings, name, len(node.metadata.image.cluster.brokers))
         topic.configs.append(CreatableTopicConfig(ERRORS_DEADLETTERQUEUE_GROUP_ENABLE.name, "true"))
         topic.configs.append(CreatableTopicConfig(MESSAGE_TIMESTAMP_TYPE.name, "CreateTime"))
+        topic.configs.extend(CreatableTopicConfig(setting, value) for setting, value in KEEPING_SETTINGS.items())
         try:
             response = await self._parts.controller.decide(CreateTopicsRequest(topics=[topic]), CreateTopicsRequest.VERSION_MAX)
         except RequestRefused as error:

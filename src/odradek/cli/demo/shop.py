@@ -27,6 +27,7 @@ from odradek.cli.problems import CommandFailed
 from odradek.client import AcknowledgeType, Admin, NewTopic, Producer, ShareConsumer
 from odradek.client.admin.core.config_calls import Resource
 from odradek.config.resource_type import ResourceType
+from odradek.config.topic.dead_letter_retention import KEEPING_SETTINGS
 from odradek.serde.avro_serde import AvroSerde
 from odradek.streams import Streams
 from odradek.supervisor.server_kinds import CONNECT, REGISTRY, SQL
@@ -78,9 +79,9 @@ class Shop:
             "orders": NewTopic(partition_count=3),
             "shipments": NewTopic(partition_count=3),
             PAYMENTS: NewTopic(partition_count=3),
-            DEAD_LETTERS: NewTopic(partition_count=1),
+            DEAD_LETTERS: NewTopic(partition_count=1, settings=KEEPING_SETTINGS),
             "customer-spend": NewTopic(partition_count=3, settings={"cleanup.policy": "compact"}),
-            DLQ: NewTopic(partition_count=1, settings={"errors.deadletterqueue.group.enable": "true"}),
+            DLQ: NewTopic(partition_count=1, settings={"errors.deadletterqueue.group.enable": "true", **KEEPING_SETTINGS}),
         }
         group = {
             "share.auto.offset.reset": "earliest",

@@ -12,6 +12,7 @@ from odradek.client.admin.admin import Admin
 from odradek.client.admin.core.topic_calls import NewTopic
 from odradek.client.connection.connector import Connector
 from odradek.client.consumer.core.consumer_record import ConsumerRecord
+from odradek.client.dead_letters.retention import create_dlq_topic
 from odradek.client.errors import BrokerError, BufferFull
 from odradek.client.processing.core.dead_letter import SHORT_TEXT_BYTES_MAX, TEXT_BYTES_MAX, Stage, dead_letter_headers
 from odradek.client.producer.producer import Producer
@@ -49,7 +50,7 @@ class DeadLetterTopic:
         self._producer: Producer | None = None
 
     async def ensure_exists(self) -> None:
-        """Create the topic with the broker's defaults if it is missing. A wrong name then fails before any record does."""
+        """Create the topic, without a retention limit, if it is missing. A wrong name then fails before any record does."""
         async with Admin(settings=self._shared_settings(ADMIN_SETTINGS), connector=self._connector, rng=self._rng) as admin:
             described = (await admin.describe_topics([self.name])).topics.get(self.name)
             code = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION if described is None else described.error_code
@@ -58,11 +59,10 @@ class DeadLetterTopic:
             if code != ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
                 return
             try:
-                (await admin.create_topics({self.name: NewTopic()})).all()
+                await create_dlq_topic(admin, self.name, NewTopic())
             except BrokerError as error:
-                if error.code != ErrorCode.TOPIC_ALREADY_EXISTS:
-                    problem = f"the dead-letter topic {self.name!r} does not exist, and could not be created; create it: {error.message}"
-                    raise BrokerError(error.code, problem) from error
+                problem = f"the dead-letter topic {self.name!r} does not exist, and could not be created; create it: {error.message}"
+                raise BrokerError(error.code, problem) from error
 
     async def send(self, record: ConsumerRecord, error: Exception, stage: Stage, attempts: int) -> None:
         """Return when all in-sync replicas have the dead letter. Raises ClientError."""

@@ -6,24 +6,22 @@ before it is retried, so that after a crash an operator can decide whether it wa
 
 from __future__ import annotations
 
-import hashlib
-import re
 from bisect import bisect_right
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final, final
 
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
+from odradek.client.dead_letters.core.letter import NO_REASON, error_kind
+from odradek.client.dead_letters.core.offset_set import OffsetSet
 from odradek.client.processing.core.dead_letter import HEADER_PREFIX
 from odradek.records.record import Header
 
 NAME_PREFIX: Final = "odradek.letters:"
 SETTLED: Final = "settled"
 BEING_TRIED: Final = "being tried"
-NO_REASON: Final = "unknown; errors.deadletterqueue.context.headers.enable=true adds the reason to new records"
-_REASON_LENGTH: Final = 6
-# The parts of an error message that vary between records with the same cause.
-_PARTICULARS: Final = re.compile(r"""b?'(?:[^'\\]|\\.)*'|b?"(?:[^"\\]|\\.)*"|\{.*\}|\d+""")
+# A state with more ranges is stored as a bitmap, so that it fits into a record.
+RANGES_MAX: Final = 10_000
 
 
 @final
@@ -51,8 +49,7 @@ class Letter:
     @property
     def kind(self) -> str:
         """A short hash that is the same for all DLQ records with the same cause."""
-        general = f"{self.stage} {_PARTICULARS.sub('…', self.reason)}"
-        return hashlib.sha256(general.encode()).hexdigest()[:_REASON_LENGTH]
+        return error_kind(self.stage, self.reason)
 
 
 def letter_of(record: ConsumerRecord, topics: Sequence[str]) -> Letter:
@@ -137,23 +134,27 @@ class OffsetRanges:
 class Marks:
     """The resolution state of one DLQ partition."""
 
-    settled: OffsetRanges = field(default_factory=OffsetRanges)
+    settled: OffsetSet = field(default_factory=OffsetSet)
     being_tried: OffsetRanges = field(default_factory=OffsetRanges)
 
     @classmethod
     def read(cls, fields: Mapping[str, Any]) -> Marks:
         """An unreadable state counts as empty, so its DLQ records are listed again."""
         try:
-            return cls(OffsetRanges.read(str(fields.get(SETTLED, ""))), OffsetRanges.read(str(fields.get(BEING_TRIED, ""))))
+            return cls(OffsetSet.parse(str(fields.get(SETTLED, ""))), OffsetRanges.read(str(fields.get(BEING_TRIED, ""))))
         except ValueError:
             return cls()
 
     def fields(self) -> dict[str, str]:
-        return {SETTLED: str(self.settled), BEING_TRIED: str(self.being_tried)}
+        return {SETTLED: self.settled.text(RANGES_MAX), BEING_TRIED: str(self.being_tried)}
 
     def tried(self, offsets: Iterable[int]) -> Marks:
         return Marks(self.settled, self.being_tried.joined(OffsetRanges.of(offsets)))
 
     def ended(self, tried: Iterable[int], settled: Iterable[int]) -> Marks:
         """Finish a retry. `settled` is the subset of `tried` that is now resolved."""
-        return Marks(self.settled.joined(OffsetRanges.of(settled)), self.being_tried.without(tried))
+        resolved = OffsetSet()
+        resolved.update(self.settled)
+        for offset in settled:
+            resolved.add(offset)
+        return Marks(resolved, self.being_tried.without(tried))

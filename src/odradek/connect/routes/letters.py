@@ -22,8 +22,9 @@ class LetterRoutes:
 
     def routes(self) -> list[Endpoint]:
         handlers = (("GET", "", self.waiting), ("POST", "/retry", self.retry), ("POST", "/discard", self.discard))
+        state = Endpoint("GET", "/connectors/{connector:segment}/dlq/state", self.state, Need.READ, is_costly=True)
         # `letters` is the former name.
-        return [
+        return [state] + [
             Endpoint(
                 method,
                 f"/connectors/{{connector:segment}}/{name}{action}",
@@ -37,6 +38,9 @@ class LetterRoutes:
 
     async def waiting(self, request: Request) -> object:
         return await self._letters.listed(request.path_params["connector"], caller_of(request))
+
+    async def state(self, request: Request) -> object:
+        return await self._letters.state(request.path_params["connector"], caller_of(request))
 
     async def retry(self, request: Request) -> object:
         return await self._letters.retry(request.path_params["connector"], _ids(request), caller_of(request))

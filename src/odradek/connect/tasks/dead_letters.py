@@ -6,11 +6,11 @@ import logging
 from collections.abc import Callable
 from typing import final
 
-from odradek.base.error_codes import ErrorCode
 from odradek.client.admin.admin import Admin
 from odradek.client.admin.core.topic_calls import NewTopic
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
-from odradek.client.errors import ClientError, Refused
+from odradek.client.dead_letters.retention import create_dlq_topic
+from odradek.client.errors import ClientError
 from odradek.client.producer.producer import Producer
 from odradek.connect.client_settings import ClientSettings
 from odradek.connect.core.connector_settings import LETTERS_TOPIC, SinkSettings
@@ -55,11 +55,7 @@ class DeadLetters:
             brokers = len((await admin.describe_cluster()).brokers)
             if self._replicas > brokers:
                 log.warning("the DLQ topic has fewer replicas than configured", extra={"topic": self._topic, "brokers": brokers})
-            try:
-                (await admin.create_topics({self._topic: NewTopic(1, min(self._replicas, brokers))})).single()
-            except Refused as error:
-                if error.code != ErrorCode.TOPIC_ALREADY_EXISTS:
-                    raise
+            await create_dlq_topic(admin, self._topic, NewTopic(1, min(self._replicas, brokers)))
 
     async def close(self) -> None:
         if self._producer is not None:

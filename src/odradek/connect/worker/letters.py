@@ -6,6 +6,7 @@ Connectors can share a DLQ topic. Each sees the records that name it in their he
 from __future__ import annotations
 
 import asyncio
+import re
 from collections import defaultdict
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
@@ -23,7 +24,7 @@ from odradek.connect.converters.choice import converter_for
 from odradek.connect.core.configs import Config
 from odradek.connect.core.connector_settings import LETTERS_TOPIC, SinkSettings
 from odradek.connect.core.isolation import calls_in_process
-from odradek.connect.core.letters import NAME_PREFIX, Letter, Marks, letter_of
+from odradek.connect.core.letters import NAME_PREFIX, RANGES_MAX, Letter, Marks, letter_of
 from odradek.connect.plugin.connector import SinkConnector
 from odradek.connect.plugin.errors import ConnectError
 from odradek.connect.plugin.settings import settings_from
@@ -44,6 +45,7 @@ READ_S: Final = 5.0
 PARTITION: Final = "partition"
 TOPIC: Final = "topic"
 TOPIC_ID: Final = "id"
+_ID: Final = re.compile("([0-9]{1,18}):([0-9]{1,18})")
 
 
 @final
@@ -100,7 +102,8 @@ class LetterBox:
             return _Box(name, topic, "", 0)
         return _Box(name, topic, str(found.topic_id), len(found.partitions))
 
-    async def _waiting(self, box: _Box) -> list[Letter]:
+    async def _waiting(self, box: _Box, ids: frozenset[str] | None = None) -> list[Letter]:
+        """The oldest open records. With `ids`, only those, wherever they are in the topic."""
         if not box.partition_count:
             return []
         config, marks, found = self._connectors.config(box.connector), self._marks(box), list[Letter]()
@@ -110,18 +113,30 @@ class LetterBox:
             async with Consumer(settings=settings) as consumer:
                 await consumer.assign([TopicPartition(box.topic, index) for index in range(box.partition_count)])
                 ends = await consumer.offsets_at(LATEST_TIMESTAMP)
-                while len(found) < LETTERS_MAX and any(consumer.positions().get(one, 0) < end for one, end in ends.items()):
+                spans = {partition: _span(partition.partition, marks[partition.partition], ids, end) for partition, end in ends.items()}
+                for partition, span in spans.items():
+                    if span.start:
+                        consumer.seek(partition, span.start)
+                while len(found) < LETTERS_MAX and any(consumer.positions().get(key, 0) < span.stop for key, span in spans.items()):
+                    records = await consumer.get_many(timeout_s=READ_S)
+                    letters = (letter_of(record, topics) for record in records if record.offset not in marks[record.partition].settled)
                     found += [
-                        letter
-                        for one in await consumer.get_many(timeout_s=READ_S)
-                        if one.offset not in marks[one.partition].settled
-                        and (letter := letter_of(one, topics)).connector in (None, box.connector)
+                        letter for letter in letters if letter.connector in (None, box.connector) and (ids is None or letter.id in ids)
                     ]
         except ClientError as error:
             raise HttpRefusal(500, f"The topic {box.topic} cannot be read: {error}") from error
         return sorted(found[:LETTERS_MAX], key=lambda one: (one.timestamp_ms, one.partition, one.offset))
 
     # Resolution state
+
+    async def state(self, name: str, caller: Caller) -> JsonObject:
+        """The resolved offsets, with which `odradek dlq` and the console find the open records of a topic of any size."""
+        box = await self._box(name, caller)
+        partitions: JsonObject = {
+            str(partition): {"resolved": marks.settled.text(RANGES_MAX), "being_tried": str(marks.being_tried)}
+            for partition, marks in self._marks(box).items()
+        }
+        return {"topic": box.topic, "topic_id": box.topic_id, "partitions": partitions}
 
     def _marks(self, box: _Box) -> defaultdict[int, Marks]:
         found: defaultdict[int, Marks] = defaultdict(Marks)
@@ -180,7 +195,7 @@ class LetterBox:
             return {"written": len(written), "failed": {**trial.failed}, "untried": [*trial.untried]}
 
     async def _chosen(self, box: _Box, ids: Collection[str]) -> list[Letter]:
-        waiting = {one.id: one for one in await self._waiting(box)}
+        waiting = {one.id: one for one in await self._waiting(box, frozenset(ids))}
         missing = [one for one in ids if one not in waiting]
         if missing:
             raise HttpRefusal(
@@ -193,6 +208,16 @@ class LetterBox:
         for partition, offsets in _by_partition(tried).items():
             marks[partition] = marks[partition].ended(offsets, settled_by.get(partition, []))
         await self._save(box, marks)
+
+
+def _span(partition: int, marks: Marks, ids: Collection[str] | None, end: int) -> range:
+    """The offsets to search for open records."""
+    if ids is None:
+        return range(min(marks.settled.floor, end), end)
+    offsets = [int(parts[2]) for parts in map(_ID.fullmatch, ids) if parts and int(parts[1]) == partition and int(parts[2]) < end]
+    if not offsets:
+        return range(end, 0)
+    return range(min(offsets), max(offsets) + 1)
 
 
 def _by_partition(letters: Sequence[Letter]) -> dict[int, list[int]]:

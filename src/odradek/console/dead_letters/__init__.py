@@ -1,1 +1,1 @@
-"""The dead letters of groups: their headers, the topics that hold them, and which of them a user has resolved."""
+"""What the console remembers about dead letters between requests. `client/dead_letters` decides which of them are open."""

@@ -8,10 +8,10 @@ from dataclasses import replace
 from typing import Final
 
 from odradek.client.admin.core.group_description import SHARE
+from odradek.client.dead_letters.resolution import GROUP_SUFFIX
 from odradek.console.cluster.group_names import is_internal_topic, query_id
 from odradek.console.cluster.sample import GroupSample
 from odradek.console.dead_letters.finder import GroupQueue
-from odradek.console.dead_letters.resolution import GROUP_SUFFIX
 from odradek.console.flow.model import DLQ, Drop, Kind, Step
 from odradek.console.view.formats import counted
 

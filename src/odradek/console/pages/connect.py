@@ -14,10 +14,14 @@ from typing import Any, Final
 
 from starlette.responses import Response
 
+from odradek.client import ClientError
+from odradek.client.dead_letters.core.queue import connector_queue
+from odradek.client.dead_letters.retention import read_expiry
 from odradek.config.redaction import HIDDEN, redacted_config, redacted_text, secrets_of
 from odradek.console.cluster.connector_secrets import password_settings
 from odradek.console.cluster.services import Service
 from odradek.console.cluster.visibility import limited_view
+from odradek.console.dead_letters.counter import COUNT_WAIT_S
 from odradek.console.errors import Failure
 from odradek.console.http.page import Change, Page, Routes, command_line
 from odradek.console.records.config_topics import reject_config_topics
@@ -104,7 +108,22 @@ async def connector_page(page: Page) -> Response:
         with hiding(secrets):
             records = await _extension(page, "GET", "connectors", name, "dlq") if has_dlq else []
         values |= {"has_dlq": has_dlq, "value_of": _dlq_value, "records": None if records is None else page.sliced(records)}
+        values |= {"count": None, "expiry": None}
+        if records:
+            # Workers of earlier releases do not report their state, and the list is useful without the counts.
+            with suppress(Failure, ClientError):
+                values |= await _dlq_summary(page, name)
     return page.render(f"connect/{tab}.html", name=name, connector=status, **values)
+
+
+async def _dlq_summary(page: Page, name: str) -> dict[str, object]:
+    state = await _worker(page).call("GET", "connectors", name, "dlq", "state")
+    queue = connector_queue(name, state)
+    topic = (await page.admin.describe_topics([queue.topic])).topics[queue.topic]
+    if str(topic.topic_id) != state["topic_id"]:
+        return {}
+    count = await page.access.dead_letters.counter.count(page.admin, topic, queue, wait_s=COUNT_WAIT_S)
+    return {"count": count, "expiry": await read_expiry(page.admin, topic.name)}
 
 
 @routes.get("/connect/edit")

@@ -14,9 +14,9 @@ from starlette.responses import Response
 from odradek.base.identifiers import LATEST_TIMESTAMP
 from odradek.client import ConsumerRecord, TopicPartition
 from odradek.client.connection.core.cluster import NO_LEADER, TopicDescription
+from odradek.client.dead_letters.core.letter import OwnerKind, dead_letter_of
 from odradek.client.processing.core.dead_letter import HEADER_PREFIX, TEXT_BYTES_MAX
 from odradek.console.cluster.services import without_credentials
-from odradek.console.dead_letters.origin import origin_of
 from odradek.console.errors import Failure
 from odradek.console.http.fields import INT64_MAX
 from odradek.console.http.page import Page, Routes, option
@@ -30,6 +30,7 @@ from odradek.console.records.scan import Scan
 from odradek.console.records.search import MODES, STARTS, VIEWS, Search, cursor_text, parse_search
 from odradek.console.records.values import PREVIEW_CHARACTERS, Row, shown_bytes
 from odradek.console.view.formats import compact, counted, iso_time, number
+from odradek.records.record import Record
 
 routes: Final = Routes()
 
@@ -182,6 +183,7 @@ async def record_detail(page: Page) -> Response:
             )
             for one in record.headers[:HEADERS_SHOWN_MAX]
         ]
+        letter = dead_letter_of(TopicPartition(record.topic, record.partition), Record(record.offset, headers=record.headers))
         traceback = dict(record.headers).get(f"{HEADER_PREFIX}exception.stacktrace") or b""
         return page.render(
             "records/detail.html" if "x-fragment" in page.request.headers else "records/record.html",
@@ -192,7 +194,7 @@ async def record_detail(page: Page) -> Response:
                 ("value", value, reader.decoder.schema_of(record, is_key=False)),
             ],
             headers=headers,
-            origin=origin_of(record.headers),
+            dead_letter=letter if letter.owner.kind is OwnerKind.GROUP and letter.owner.name else None,
             traceback=traceback[-TEXT_BYTES_MAX:].decode(errors="replace"),
             views=VIEWS,
             view=page.query.choice("view", VIEWS),

@@ -3,17 +3,34 @@
 from __future__ import annotations
 
 import traceback
+from contextlib import suppress
 from typing import Final, Literal, final
 
-from odradek.client import Header
+from odradek.client import AdminClient, BrokerError, ErrorCode, Header, NewTopic
+from odradek.client.dead_letters.retention import create_dlq_topic
 from odradek.streams.errors import ErrorHandler, RecordError, fail
 from odradek.streams.records import OutputRecord
 from odradek.streams.runtime.status import WorkerCounters
-from odradek.streams.settings import DEAD_LETTER_TOPIC, DESERIALIZATION_HANDLER, PROCESSING_HANDLER, PRODUCTION_HANDLER, StreamsSettings
+from odradek.streams.settings import (
+    DEAD_LETTER_TOPIC,
+    DESERIALIZATION_HANDLER,
+    PROCESSING_HANDLER,
+    PRODUCTION_HANDLER,
+    REPLICATION_FACTOR,
+    StreamsSettings,
+)
 
 _HEADER_PREFIX: Final = "__streams.errors."
 # The limit on the message and on the stack trace, which must leave space for the record.
 _TEXT_BYTES_MAX: Final = 8_192
+
+
+async def ensure_dead_letter_topic(admin: AdminClient, settings: StreamsSettings) -> None:
+    """Create the topic before the broker does so with its default retention. A denial is not an error, as Java needs no Create on it."""
+    name = settings[DEAD_LETTER_TOPIC]
+    if name and (await admin.describe_topics([name])).topics[name].error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
+        with suppress(BrokerError):
+            await create_dlq_topic(admin, name, NewTopic(replication_factor=settings[REPLICATION_FACTOR]))
 
 
 class ProductionError(RecordError):

@@ -32,7 +32,7 @@ from odradek.streams.runtime.changelog_reader import UNCOMMITTED_BYTES_MAX, Chan
 from odradek.streams.runtime.classic_membership import ClassicMembership
 from odradek.streams.runtime.clients import Clients
 from odradek.streams.runtime.cohort import SHARED_BYTES_MAX, SHARED_RECORDS_MAX, CohortMember
-from odradek.streams.runtime.error_handling import ErrorHandlers
+from odradek.streams.runtime.error_handling import ErrorHandlers, ensure_dead_letter_topic
 from odradek.streams.runtime.global_stores import GlobalStores
 from odradek.streams.runtime.handover import Handover, is_sender
 from odradek.streams.runtime.history_guard import HistoryGuard, WritesLost
@@ -274,6 +274,7 @@ class Worker:
     async def _check_sinks(self, admin: AdminClient) -> None:
         """A missing topic is not an error, because the broker may create it on the first write."""
         sinks = {topic for part in self._factory.parts.values() for topic in part.sink_topics} - self._repartition_topics
+        await ensure_dead_letter_topic(admin, self._settings)
         if names := sorted(sinks | set(filter(None, [self._settings[DEAD_LETTER_TOPIC], self._settings[LATE_TOPIC]]))):
             for name, topic in (await admin.describe_topics(names)).topics.items():
                 if not topic.partitions:

@@ -1,0 +1,1 @@
+"""The decisions about dead letters, without I/O."""
