@@ -67,8 +67,10 @@ class Shapes:
         facts, additions = [f"key {key}", *(storage for _, storage, *_ in self._storage[table.id])], list[str]()
         leaf_ids = [leaf.id for leaf, *_ in captured.lineages]
         for leaf_id in leaf_ids:
-            for _, storage, was_created_empty, *_ in self._storage[leaf_id]:
-                kept = additions if was_created_empty else facts
+            for _, storage, was_created_empty, *_, file_id in self._storage[leaf_id]:
+                # The stream omits the TRUNCATE of a partition. Only the first file of a table has the table's OID.
+                has_only_streamed_rows = was_created_empty and file_id == leaf_id
+                kept = additions if has_only_streamed_rows else facts
                 kept += _leaf_facts(captured, leaf_id, storage)
         column_facts = {}
         filled = {one.name for leaf_id in leaf_ids for one in self._columns[leaf_id] if one.fills_rows}
