@@ -68,6 +68,15 @@ def without_waiting() -> Iterator[None]:
         _IS_IN_LOOP.reset(token)
 
 
+def call_without_waiting(function: Callable[[Any], Value], argument: object) -> Value:
+    """Like `without_waiting`, but cheap enough to use for each record."""
+    token = _IS_IN_LOOP.set(True)
+    try:
+        return function(argument)
+    finally:
+        _IS_IN_LOOP.reset(token)
+
+
 def check_may_wait() -> None:
     """Call this before a blocking operation. Raises WouldWait if the operation would block the event loop."""
     if _IS_IN_LOOP.get():

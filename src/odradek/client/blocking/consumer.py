@@ -355,8 +355,9 @@ class Consumer(Generic[KeyOrBytes, ValueOrBytes]):
     ) -> None:
         """Call `handler` for each record, in up to `concurrency` threads, until `stop` is called. Only finished records are committed.
 
-        The arguments are those of the asyncio consumer. A thread cannot be cancelled, so an attempt that exceeds `timeout_s` is not
-        retried, and its key waits until the thread returns. Ctrl-C stops as `stop` does, and a second one abandons the handlers.
+        The arguments are those of the asyncio consumer. A thread cannot be cancelled, so the key of an attempt that exceeds `timeout_s`
+        waits until the thread returns. Only with `pause_on_outage` is that attempt then retried.
+        Ctrl-C stops as `stop` does, and a second one abandons the handlers.
 
         >>> consumer.process(lambda record: consumer.stop(), concurrency=8)
         """

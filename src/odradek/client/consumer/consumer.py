@@ -16,6 +16,7 @@ import random
 import time
 from collections.abc import Callable, Coroutine, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
+from dataclasses import replace
 from types import TracebackType
 from typing import Any, Final, Self, TypeVar, final
 
@@ -449,7 +450,7 @@ class Consumer(RecordProcessing[KeyOrBytes, ValueOrBytes], ReadingPositions, Par
         return deadline_s is None or self._yielded_s + TIMER_S < deadline_s
 
     def statistics(self) -> Statistics:
-        """What was read so far, how much is buffered, and the lag.
+        """What was read so far, how much is buffered, and the lag. With `process`, a record counts as read when it has finished.
 
         >>> record = await consumer.get()
         >>> consumer.statistics().records
@@ -457,7 +458,12 @@ class Consumer(RecordProcessing[KeyOrBytes, ValueOrBytes], ReadingPositions, Par
         """
         self._delivery.window.sync()
         queued_bytes = sum(len(part.data) for state in self._positions.states() for part in state.parts)
-        return self._fetcher.counters.statistics(queued_bytes, self.lag())
+        statistics = self._fetcher.counters.statistics(queued_bytes, self.lag())
+        if self._run is None:
+            return statistics
+        return replace(
+            statistics, records=statistics.records + self._run.finished_count, queued_bytes=queued_bytes + self._run.backlog.size
+        )
 
     def processing(self, record: ConsumerRecord) -> AbstractContextManager[None]:
         """`with consumer.processing(record):` records an OpenTelemetry span around the processing, if tracing is set up.
@@ -499,6 +505,10 @@ class Consumer(RecordProcessing[KeyOrBytes, ValueOrBytes], ReadingPositions, Par
 
     def _has_joined(self) -> bool:
         return self._member is None or (self._member.coordinator_id is not None and not self._is_evicted())
+
+    def _is_assignment_changing(self) -> bool:
+        member = self._member
+        return self._rebalancing.is_running or (member is not None and (member.is_rebalancing or member.changed.is_set))
 
     def _session_share_left(self) -> float:
         if self._member is None:

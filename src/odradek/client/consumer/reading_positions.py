@@ -212,12 +212,15 @@ class ReadingPositions(ABC):
         >>> await consumer.position(TopicPartition("orders", 0))
         0
         """
-        position = self._state(partition).position
+        position = self._reported_position(self._state(partition))
         return position if position is not None else await self._request(self._find_position(partition))
+
+    def _reported_position(self, state: PartitionState) -> int | None:
+        return state.position if self._run is None else self._run.log_ends.finished_position(state)
 
     async def _find_position(self, partition: TopicPartition) -> int:
         deadline = Deadline.after(self._timeout_s)
-        while (position := (state := self._state(partition)).position) is None:
+        while (position := self._reported_position(state := self._state(partition))) is None:
             if (error := state.error) is not None:
                 state.error = None
                 raise error
@@ -230,21 +233,27 @@ class ReadingPositions(ABC):
     def positions(self) -> dict[TopicPartition, int]:
         """The offset of the next record of each partition whose position is known. It never passes a record that was not received.
 
+        While `process` runs, it is the offset of the first unfinished record.
+
         >>> record = await consumer.get()
         >>> consumer.positions()
         {TopicPartition(topic='orders', partition=0): 1}
         """
-        return {partition: position for partition, state in self._positions.items() if (position := state.position) is not None}
+        positions = {partition: self._reported_position(state) for partition, state in self._positions.items()}
+        return {partition: position for partition, position in positions.items() if position is not None}
 
     def lag(self) -> dict[TopicPartition, int]:
         """The number of offsets between the position and the end of each partition, as of the latest fetch.
 
         The end is the high watermark, or with `isolation.level=read_committed` the last stable offset.
+        While `process` runs, the lag includes the unfinished records.
 
         >>> record = await consumer.get()
         >>> consumer.lag()
         {TopicPartition(topic='orders', partition=0): 2}
         """
+        if self._run is not None:
+            return self._run.log_ends.lag()
         found = {}
         for partition, state in self._positions.items():
             end = state.last_stable_offset if self._is_committed_only else state.high_watermark

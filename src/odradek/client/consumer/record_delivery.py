@@ -166,7 +166,6 @@ class RecordDelivery:
                 raise locate_malformed(part.partition, part.data, part.next_offset, error) from error
             if count is not None:
                 part.advance(count)
-                self._fetcher.counters.records += count
                 if state.took(part):
                     self._fetcher.on_consumed(state)
 

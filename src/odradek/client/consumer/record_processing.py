@@ -4,15 +4,20 @@ from __future__ import annotations
 
 from abc import abstractmethod
 from collections.abc import Callable
+from functools import partial
 from typing import TYPE_CHECKING, Any, overload
 
+from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import Misuse
+from odradek.base.identifiers import LATEST_TIMESTAMP
 from odradek.client.connection.connector import Connector
-from odradek.client.connection.requester import Requester
+from odradek.client.connection.requester import Deadline, Requester
 from odradek.client.consumer.committing import OffsetCommitter
 from odradek.client.consumer.core.consumer_record import ConsumerRecord
 from odradek.client.consumer.core.positions import Positions
+from odradek.client.consumer.fetcher import Fetcher
 from odradek.client.consumer.group_topics import WatchedTopics
+from odradek.client.consumer.position_finder import PositionFinder
 from odradek.client.consumer.rebalancing import ConsumerRebalancing
 from odradek.client.consumer.record_stream import RecordStream
 from odradek.client.processing.core.options import (
@@ -43,6 +48,9 @@ class RecordProcessing(RecordStream[KeyOrBytes, ValueOrBytes]):
     _settings: Settings
     _group_id: str | None
     _positions: Positions
+    _finder: PositionFinder
+    _fetcher: Fetcher
+    _timeout_s: float
     _topics: WatchedTopics
     _committer: OffsetCommitter
     _rebalancing: ConsumerRebalancing
@@ -63,6 +71,10 @@ class RecordProcessing(RecordStream[KeyOrBytes, ValueOrBytes]):
     @abstractmethod
     def _has_joined(self) -> bool:
         """Whether the consumer is a member of its group, or needs no group."""
+
+    @abstractmethod
+    def _is_assignment_changing(self) -> bool:
+        """Whether the consumer is joining its group, or has a rebalance to complete."""
 
     @abstractmethod
     def _session_share_left(self) -> float:
@@ -194,9 +206,9 @@ class RecordProcessing(RecordStream[KeyOrBytes, ValueOrBytes]):
         run = self._run
         return None if run is None else run.statistics()
 
-    async def _process(self, function: Callable[[ConsumerRecord[Any, Any]], object], options: ProcessOptions, *, is_threaded: bool) -> None:
+    async def _process(self, function: Callable[[Any], object], options: ProcessOptions, *, is_threaded: bool) -> None:
+        from odradek.client.processing.handler import Handler
         from odradek.client.processing.run import ProcessingRun
-        from odradek.client.processing.workers import Handler
 
         self._check_can_process(options)
         if self._is_stop_pending:
@@ -214,6 +226,7 @@ class RecordProcessing(RecordStream[KeyOrBytes, ValueOrBytes]):
             await run.run()
         finally:
             self._run = self._rebalancing.processing = self._committer.finished_offsets = None
+            self._fetcher.counters.records += run.finished_count
             run.ended.set()
             if dead_letters is not None:
                 await dead_letters.close()
@@ -242,6 +255,9 @@ class RecordProcessing(RecordStream[KeyOrBytes, ValueOrBytes]):
             wake_fetcher=self._wake,
             is_evicted=self._is_evicted,
             has_joined=self._has_joined,
+            is_rebalancing=self._is_assignment_changing,
+            is_group_stable=self._is_group_stable,
+            end_offsets=partial(self._finder.offsets_at, timestamp=LATEST_TIMESTAMP),
             session_share_left=self._session_share_left,
             group_id=self._group_id,
             is_committed_only=self._is_committed_only,
@@ -250,6 +266,25 @@ class RecordProcessing(RecordStream[KeyOrBytes, ValueOrBytes]):
             max_poll_records=self._max_poll_records,
             rng=self._requester.pool.rng,
         )
+
+    async def _is_group_stable(self) -> bool:
+        """Whether a consumer without partitions will get none: other members have them, or its topics do not exist."""
+        from odradek.client.admin.core.group_calls import DescribeGroups
+
+        subscription = self._topics.subscription
+        if subscription is None or self._group_id is None:
+            return True
+        described = await self._requester.ask(DescribeGroups(), [self._group_id], Deadline.after(self._timeout_s))
+        group = described.single()
+        if group.state != "Stable":
+            return False
+        if len(group.members) > 1 and any(member.assignment for member in group.members):
+            return True
+        # The coordinator resolves a pattern, and learns of a new topic, after the group has become stable.
+        names = None if subscription.pattern is not None else sorted(subscription.names)
+        cluster = await self._requester.cluster(names, Deadline.after(self._timeout_s))
+        existing = {name for name, topic in cluster.topics.items() if topic.error_code == ErrorCode.NONE}
+        return existing.isdisjoint(subscription.topics_of(existing))
 
     def _dead_letter_topic(self, name: str) -> DeadLetterTopic:
         from odradek.client.processing.dead_letter_topic import DeadLetterTopic

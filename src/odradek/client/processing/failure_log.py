@@ -4,9 +4,18 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from typing import Final, final
+import math
+from typing import TYPE_CHECKING, Final, final
+
+from odradek.client.processing.core.dead_letter import error_text
+
+if TYPE_CHECKING:
+    from odradek.client.processing.core.outage import OutageDetector
 
 WARNING_INTERVAL_S: Final = 1.0
+# A shorter pause is only a few failures in a row.
+_OUTAGE_REPORT_DELAY_S: Final = 0.3
+_OUTAGE_REPORT_INTERVAL_S: Final = 60.0
 
 
 @final
@@ -34,4 +43,62 @@ class RetryLog:
             error,
             delay_s,
             others,
+        )
+
+
+@final
+class DeadLetterLog:
+    def __init__(self, logger: logging.Logger) -> None:
+        self._logger = logger
+        self._next_warning_s = 0.0
+
+    def note(self, description: str, topic: str, count: int, error: Exception) -> None:
+        now_s = asyncio.get_running_loop().time()
+        if now_s >= self._next_warning_s:
+            self._next_warning_s = now_s + WARNING_INTERVAL_S
+            self._logger.warning(
+                "a record was written to the dead-letter topic %s (%d so far): %s", topic, count, description, exc_info=error
+            )
+
+
+@final
+class OutageLog:
+    """Reports an outage when it starts, once a minute while it lasts, and when it ends."""
+
+    def __init__(self, logger: logging.Logger, outage: OutageDetector | None) -> None:
+        self._logger = logger
+        self._outage = outage
+        self._last_failure = ""
+        # Infinite unless an outage was reported.
+        self._next_warning_s = math.inf
+
+    def note(self, subject: str, error: Exception) -> None:
+        """A record was parked."""
+        self._last_failure = f"{subject} raised {type(error).__name__}: {error_text(error)}"
+
+    def check(self, now_s: float) -> None:
+        outage = self._outage
+        if outage is None:
+            return
+        is_reported = self._next_warning_s < math.inf
+        if not outage.is_waiting:
+            if is_reported:
+                self._next_warning_s = math.inf
+                self._logger.warning("processing has resumed: no record waits for the end of an outage any more")
+        elif now_s >= (self._next_warning_s if is_reported else outage.start_s + _OUTAGE_REPORT_DELAY_S):
+            self._next_warning_s = now_s + _OUTAGE_REPORT_INTERVAL_S
+            self._warn(outage, now_s)
+
+    def _warn(self, outage: OutageDetector, now_s: float) -> None:
+        waiting = "all records wait" if outage.is_paused else f"{len(outage.parked)} of the records wait"
+        limit = ""
+        if outage.release_s < math.inf:
+            limit = f" Without a success, records will fail for good in {max(outage.release_s - now_s, 0):.0f} s."
+        self._logger.warning(
+            "processing is paused for an outage, and probes use no attempts: no call has succeeded for %.0f s, so %s; %s.%s "
+            "If this error means a bad record, list it in Retry(final=...)",
+            now_s - outage.start_s,
+            waiting,
+            self._last_failure,
+            limit,
         )

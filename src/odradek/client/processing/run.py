@@ -25,9 +25,13 @@ from odradek.client.consumer.errors import CommitFailed, ConsumerClosed
 from odradek.client.consumer.record_delivery import RecordDelivery
 from odradek.client.errors import BrokerError, ClientError
 from odradek.client.processing.core.backlog import Backlog, PartitionBacklog
+from odradek.client.processing.core.dispatcher import Call
 from odradek.client.processing.core.options import ProcessOptions
 from odradek.client.processing.core.statistics import ProcessingStatistics
-from odradek.client.processing.workers import Handler, Workers
+from odradek.client.processing.handler import Handler
+from odradek.client.processing.hung_handlers import HungHandlers
+from odradek.client.processing.log_ends import LogEnds
+from odradek.client.processing.workers import Workers
 from odradek.client.runtime.signals import first_of
 
 if TYPE_CHECKING:
@@ -46,6 +50,10 @@ _SESSION_SHARE_TO_RUN: Final = 0.05
 _CLEANUP_S: Final = 5.0
 # The last commit is retried for this long while the group is rebalancing.
 _LAST_COMMIT_S: Final = 30.0
+# The shares of `stop_timeout_s` after which the last commit starts, that commit is abandoned, and cancelled handlers are abandoned.
+_STOP_SHARE_FOR_HANDLERS: Final = 0.8
+_STOP_SHARE_FOR_COMMIT: Final = 0.92
+_STOP_SHARE_FOR_CLEANUP: Final = 0.96
 # A full partition is resumed when this share of its records is left, so that it is not paused and resumed for each record.
 _RESUME_SHARE: Final = 0.75
 _LOST: Final = "the member has lost their partitions"
@@ -66,6 +74,10 @@ class ConsumerParts:
     wake_fetcher: Callable[[], None]
     is_evicted: Callable[[], bool]
     has_joined: Callable[[], bool]
+    is_rebalancing: Callable[[], bool]
+    # Asks the coordinator whether other members have all partitions that the consumer could get.
+    is_group_stable: Callable[[], Awaitable[bool]]
+    end_offsets: Callable[[list[TopicPartition]], Awaitable[dict[TopicPartition, int]]]
     session_share_left: Callable[[], float]
     group_id: str | None
     is_committed_only: bool
@@ -82,58 +94,77 @@ class ProcessingRun:
     def __init__(self, parts: ConsumerParts, handler: Handler, options: ProcessOptions, dead_letters: DeadLetterTopic | None) -> None:
         self.backlog = Backlog(options, parts.positions)
         self.workers = Workers(self.backlog, handler, options, dead_letters, parts.rng, self)
+        self.log_ends = LogEnds(
+            parts.positions,
+            self.backlog,
+            look_up=parts.end_offsets,
+            is_group_stable=parts.is_group_stable,
+            is_committed_only=parts.is_committed_only,
+            until_caught_up=options.until_caught_up,
+        )
+        self._hung_handlers = HungHandlers(self.workers, options.timeout_s, parts.max_poll_interval_s)
         self._parts = parts
+        self._options = options
         self._dead_letters = dead_letters
         self._clock = asyncio.get_running_loop().time
         self._full: dict[PartitionBacklog, None] = {}
         self._error: BaseException | None = None
         self._commit_due_s = self._clock() + parts.commit_interval_s
         self._periodic_commit: asyncio.Task[bool] | None = None
-        self._close_deadline_s = math.inf
+        self._has_commit_failed = False
+        self._is_closing = False
+        # When a stop or a close no longer waits for running handlers, and when it no longer waits for cancelled ones.
+        self._handlers_deadline_s = math.inf
+        self._cleanup_deadline_s = math.inf
+        # Surrounds the polls and the last commit while they run.
+        self._stop_timeout: asyncio.Timeout | None = None
         self._is_session_expiring = False
         self._polled_s = self._clock()
         self.ended = asyncio.Event()
 
+    @property
+    def finished_count(self) -> int:
+        return self.workers.dispatcher.succeeded_count + self.workers.dispatcher.dead_letter_count
+
     def statistics(self) -> ProcessingStatistics:
         """Any thread may call this. It changes nothing, and copies each collection in one step."""
         now_s = self._clock()
-        workers = self.workers
-        start_times_s = list(workers.started_s.values())
+        dispatcher = self.workers.dispatcher
+        start_times_s = [call.started_s for call in list(dispatcher.running)]
         return ProcessingStatistics(
-            succeeded=workers.succeeded_count,
-            dead_letters=workers.dead_letter_count,
-            calls=workers.call_count,
-            failed_attempts=workers.call_count - workers.succeeded_count,
-            handler_seconds=workers.handler_seconds,
+            succeeded=dispatcher.succeeded_count,
+            dead_letters=dispatcher.dead_letter_count,
+            calls=dispatcher.call_count,
+            failed_attempts=dispatcher.failed_call_count,
+            handler_seconds=dispatcher.handler_seconds,
             running=len(start_times_s),
             oldest_running_s=max(now_s - min(start_times_s, default=now_s), 0.0),
-            buffered=sum(len(partition.jobs) for partition in list(self.backlog.partitions.values())),
-            lag=self.lag(),
-            is_paused_for_outage=False,
+            buffered=self.backlog.record_count,
+            lag=self.log_ends.lag(),
+            is_paused_for_outage=dispatcher.outage is not None and dispatcher.outage.is_waiting,
             has_joined=self._parts.has_joined(),
             last_poll_age_s=max(now_s - self._polled_s, 0.0),
         )
 
-    def lag(self) -> dict[TopicPartition, int]:
-        """The unfinished records of each partition, and the offsets from its position to its end."""
-        lag = {}
-        for name, state in self._parts.positions.items():
-            end = state.last_stable_offset if self._parts.is_committed_only else state.high_watermark
-            position = state.position
-            if end is not None and position is not None:
-                partition = self.backlog.partitions.get(name)
-                unfinished_count = 0 if partition is None else len(partition.jobs)
-                lag[name] = unfinished_count + max(end - position, 0)
-        return lag
-
     def stop(self) -> None:
-        """Start no more handlers, and make `run` return when the running ones have ended."""
+        """Start no more handlers, and make `run` return when the running ones have ended or `stop_timeout_s` has passed."""
+        if self.workers.is_halted:
+            return
         self.workers.is_halted = True
+        self._hung_handlers.on_stop()
+        timeout_s = self._options.stop_timeout_s
+        if timeout_s is not None and self._stop_timeout is not None:
+            now_s = self._clock()
+            self._handlers_deadline_s = now_s + _STOP_SHARE_FOR_HANDLERS * timeout_s
+            self._stop_timeout.reschedule(now_s + _STOP_SHARE_FOR_COMMIT * timeout_s)
+            self._cleanup_deadline_s = now_s + _STOP_SHARE_FOR_CLEANUP * timeout_s
 
     def close_by(self, deadline_s: float) -> None:
         """The consumer is closing, and cancels the handlers that are still running at this time."""
         self.stop()
-        self._close_deadline_s = deadline_s
+        self._is_closing = True
+        self._handlers_deadline_s = min(self._handlers_deadline_s, deadline_s)
+        self._cleanup_deadline_s = min(self._cleanup_deadline_s, deadline_s + _CLEANUP_S)
 
     def may_start(self) -> bool:
         return self._parts.session_share_left() > _SESSION_SHARE_TO_START
@@ -147,31 +178,67 @@ class ProcessingRun:
 
     async def run(self) -> None:
         """Process records until `stop` or an error."""
-        is_committed = False
+        needs_commit = True
+        self._hung_handlers.start()
         try:
-            if self._dead_letters is not None:
-                await self._dead_letters.ensure_exists()
-            while not self.workers.is_halted or (self.workers.running and self._clock() < self._close_deadline_s):
-                await self._poll()
-                self._commit_if_due()
-            await self._commit_last()
-            is_committed = True
+            async with asyncio.timeout(None) as self._stop_timeout:
+                await self._process()
+            needs_commit = False
+        except TimeoutError:
+            if self._stop_timeout is None or not self._stop_timeout.expired():
+                raise
+            needs_commit = False
+            self._warn_of_commit("stop_timeout_s has passed")
         finally:
-            await self._end(is_committed=is_committed)
+            self._stop_timeout = None
+            await self._end(needs_commit=needs_commit)
         if self._error is not None:
             raise self._error
 
-    async def _end(self, *, is_committed: bool) -> None:
+    async def _process(self) -> None:
+        if self._dead_letters is not None:
+            await self._dead_letters.ensure_exists()
+        while not self.workers.is_halted or (self.workers.is_busy and self._clock() < self._handlers_deadline_s):
+            await self._poll()
+            self._commit_if_due()
+            if self._options.until_caught_up and not self.workers.is_halted:
+                await self._stop_if_caught_up()
+        await self._commit_last()
+
+    async def _stop_if_caught_up(self) -> None:
+        if self._parts.is_rebalancing() or not self.log_ends.is_caught_up():
+            return
+        if await self._commit() and not self._has_commit_failed:
+            self.stop()
+
+    async def _end(self, *, needs_commit: bool) -> None:
         try:
-            await self.workers.close()
-            if not is_committed:
+            if self._options.stop_timeout_s is not None:
+                # The run may have been cancelled without a stop.
+                self._cleanup_deadline_s = min(self._cleanup_deadline_s, self._clock() + self._options.stop_timeout_s)
+            if not needs_commit:
+                self._hung_handlers.report_unfinished()
+            await self._wait_for_cleanup(self.workers.cancel_all())
+            if needs_commit:
                 with suppress(TimeoutError):
                     async with asyncio.timeout(_CLEANUP_S):
                         await self._commit()
         finally:
+            self.workers.close()
+            self._hung_handlers.close()
+            self.log_ends.close()
             if self._periodic_commit is not None:
                 self._periodic_commit.cancel()
             self._return_unfinished()
+
+    async def _wait_for_cleanup(self, cancelled: list[asyncio.Task[None]]) -> None:
+        while cancelled:
+            left_s = self._cleanup_deadline_s - self._clock()
+            await asyncio.wait(cancelled, timeout=min(max(left_s, 0), _POLL_S))
+            if left_s <= _POLL_S:
+                return
+            cancelled = [task for task in cancelled if not task.done()]
+            self._hung_handlers.check()
 
     def _return_unfinished(self) -> None:
         partitions = list(self.backlog.partitions.values())
@@ -191,11 +258,18 @@ class ProcessingRun:
 
     async def _poll(self) -> None:
         self._polled_s = self._clock()
+        self._hung_handlers.check()
+        self.workers.outage_log.check(self._polled_s)
         self._check_session()
         for partition in list(self._full):
             self.resume_if_possible(partition)
+        deadline_s = self._polled_s + _POLL_S
+        if self._polled_s < self._handlers_deadline_s:
+            deadline_s = min(deadline_s, self._handlers_deadline_s)
         try:
-            await self._parts.await_records(self._clock() + _POLL_S)
+            if not self.workers.is_halted:
+                self.log_ends.refresh_if_due()
+            await self._parts.await_records(deadline_s)
             # That also times out while a rebalance waits for handlers, and the partitions that stay must not wait for those.
             if self._parts.positions.has_news and not self._parts.is_evicted():
                 self._parts.delivery.take_raw(self._take)
@@ -216,7 +290,7 @@ class ProcessingRun:
         self._is_session_expiring = bool(self.backlog.partitions) and self._parts.session_share_left() < _SESSION_SHARE_TO_RUN
         if self._is_session_expiring and not was_expiring:
             log.warning("handlers are suspended until the group coordinator is reachable again: group %s", self._parts.group_id)
-            self._cancel_handlers([job.partition for job in (*self.workers.running, *self.workers.threads)], _UNREACHABLE)
+            self._cancel_handlers(self.workers.calls_of(None), _UNREACHABLE)
         self.workers.wake()
 
     def _take(self, state: PartitionState, part: FetchedPart) -> int | None:
@@ -273,7 +347,7 @@ class ProcessingRun:
         deadline_s = self._clock() + _LAST_COMMIT_S
         while not await self._commit():
             # A consumer that is closing cannot poll.
-            if self._clock() >= deadline_s or self._close_deadline_s < math.inf:
+            if self._clock() >= deadline_s or self._is_closing:
                 self._warn_of_commit("the group is rebalancing")
                 return
             await self._poll()
@@ -281,6 +355,7 @@ class ProcessingRun:
     async def _commit(self) -> bool:
         """Return False if a rebalance has prevented the commit. Other failures are logged, and a later commit covers their offsets."""
         committer = self._parts.committer
+        has_failed = False
         while committer is not None and (offsets := committer.automatic_offsets()):
             try:
                 await committer.automatic_calls.run(committer.commit(offsets))
@@ -292,11 +367,13 @@ class ProcessingRun:
                 if isinstance(error, BrokerError) and error.code == ErrorCode.OFFSET_METADATA_TOO_LARGE:
                     self._shorten_metadata(max(len(offset.metadata) for offset in offsets.values()))
                     continue
+                has_failed = True
                 if error.retriable:
                     self._warn_of_commit(str(error))
                 else:
                     self.fail(error)
             break
+        self._has_commit_failed = has_failed
         return True
 
     def _shorten_metadata(self, rejected_length: int) -> None:
@@ -335,11 +412,13 @@ class ProcessingRun:
             self._release(gone)
         for partition in gone:
             self._drop(partition)
+        self.log_ends.on_assignment()
 
     def _drop(self, partition: PartitionBacklog) -> None:
         self._full.pop(partition, None)
         partition.state.set_full(is_full=False)
         self.backlog.drop(partition)
+        self.workers.dispatcher.on_partition_dropped()
 
     def _release_assigned(self, names: Collection[TopicPartition]) -> list[PartitionBacklog]:
         partitions = [self.backlog.of(state) for state in self._parts.positions.states() if state.partition in names]
@@ -348,33 +427,32 @@ class ProcessingRun:
 
     def _release(self, partitions: Collection[PartitionBacklog]) -> None:
         self.backlog.release(partitions)
-        self.workers.cancel_retries()
+        self.workers.dispatcher.forget_released()
 
     async def _wait_for_handlers(self, partitions: Collection[PartitionBacklog], deadline_s: float) -> bool:
         """Return False if some are still running at the deadline, or when the member is evicted."""
         workers = self.workers
         awaited = {partition.state for partition in partitions}
-        while any(job.partition.state in awaited for job in (*workers.running, *workers.threads)):
-            if self._clock() >= min(deadline_s, self._close_deadline_s) or self._parts.is_evicted():
+        while workers.calls_of(awaited):
+            if self._clock() >= min(deadline_s, self._handlers_deadline_s) or self._parts.is_evicted():
                 return False
-            workers.job_ended.clear()
-            await first_of([workers.job_ended], _POLL_S)
+            workers.call_ended.clear()
+            await first_of([workers.call_ended], _POLL_S)
         return True
 
     async def _end_handlers(self, partitions: Collection[PartitionBacklog], reason: str) -> None:
-        if tasks := self._cancel_handlers(partitions, reason):
-            await asyncio.wait(tasks, timeout=_CLEANUP_S)
+        calls = self.workers.calls_of({partition.state for partition in partitions})
+        if tasks := self._cancel_handlers(calls, reason):
+            await asyncio.wait(tasks, timeout=min(_CLEANUP_S, max(self._cleanup_deadline_s - self._clock(), 0)))
 
-    def _cancel_handlers(self, partitions: Collection[PartitionBacklog], reason: str) -> list[asyncio.Task[None]]:
-        cancelled = {partition.state for partition in partitions}
-        threads = {job for job in self.workers.threads if job.partition.state in cancelled}
-        # A thread keeps running, and its result still counts if the partition stays.
-        continuing = {job for job in threads if not job.partition.is_released}
-        tasks = [task for job, task in self.workers.running.items() if job.partition.state in cancelled and job not in continuing]
+    def _cancel_handlers(self, calls: list[Call], reason: str) -> list[asyncio.Task[None]]:
+        workers = self.workers
+        threads = [call for call in calls if workers.is_threaded and call in workers.running]
+        # A thread keeps running, and its result still counts for the partitions that stay.
+        continuing = {call for call in threads if not all(job.partition.is_released for job in call.jobs)}
+        tasks = [task for call in calls if call not in continuing and (task := workers.cancel(call)) is not None]
         if threads:
             log.warning("handlers cannot be cancelled, and the next owner may run their keys too: %d threads; %s", len(threads), reason)
         elif tasks:
             log.warning("handlers were cancelled, and their records will be repeated: %d of them; %s", len(tasks), reason)
-        for task in tasks:
-            self.workers.cancel(task)
         return tasks

@@ -26,16 +26,39 @@ _HEADER_BYTES: Final = 128
 
 
 @final
+class FailureHistory:
+    """What the earlier calls of a record mean for its next one. A record that never fails has none."""
+
+    __slots__ = ("batch_size_max", "deferral_count", "first_call", "has_failed_alone", "is_refunded")
+
+    def __init__(self) -> None:
+        # The number of the first call that failed, or -1.
+        self.first_call = -1
+        self.has_failed_alone = False
+        self.is_refunded = False
+        # The largest batch that may contain the record, or 0 if none of its batches has failed.
+        self.batch_size_max = 0
+        # How often its handler has raised `RetryAfter`.
+        self.deferral_count = 0
+
+
+@final
 class RecordJob(Job):
     """A raw record. `size` is what it counts towards `buffer_bytes`."""
 
-    __slots__ = ("partition", "record", "size")
+    __slots__ = ("history", "partition", "record", "size")
 
     def __init__(self, lane: Hashable, record: ConsumerRecord, size: int, partition: PartitionBacklog) -> None:
         Job.__init__(self, lane)
         self.record = record
         self.size = size
         self.partition = partition
+        self.history: FailureHistory | None = None
+
+    def ensure_history(self) -> FailureHistory:
+        if self.history is None:
+            self.history = FailureHistory()
+        return self.history
 
 
 @final
@@ -76,6 +99,9 @@ class PartitionBacklog:
         # The epoch of a later record also reveals a truncation below the offset.
         return OffsetAndMetadata(progress.start, metadata, None if leader_epoch == NO_EPOCH else leader_epoch)
 
+    def first_unfinished_offset(self) -> int | None:
+        return next(iter(self.jobs)).record.offset if self.jobs else None
+
     def metadata_size_bound(self, added_count: int) -> int:
         """The size that the metadata can reach after this many more records are taken."""
         if not self.jobs:
@@ -91,14 +117,15 @@ class Backlog:
 
     def __init__(self, options: ProcessOptions, assignment: Sized) -> None:
         self._assignment = assignment
-        self.scheduler = Scheduler[RecordJob](options.concurrency)
+        # Each lane of a batch takes one of the scheduler's slots. The dispatcher limits the calls.
+        self.scheduler = Scheduler[RecordJob](options.concurrency * (options.batch_size or 1))
         self.partitions: dict[TopicPartition, PartitionBacklog] = {}
         self.metadata_characters_max = METADATA_CHARACTERS_MAX
         self._order = options.order
         self._records_max = options.buffer_records
         self._bytes_max = options.buffer_bytes
-        self._record_count = 0
-        self._size = 0
+        self.record_count = 0
+        self.size = 0
 
     def of(self, state: PartitionState) -> PartitionBacklog:
         if state.partition not in self.partitions:
@@ -107,9 +134,9 @@ class Backlog:
 
     def allowance(self, partition: PartitionBacklog, count_max: int) -> int:
         """How many more records the partition may take now, up to `count_max`. `take` also applies the limit for bytes."""
-        if partition.is_released or self._space(partition.size, self._size, self._bytes_max) <= 0:
+        if partition.is_released or self._space(partition.size, self.size, self._bytes_max) <= 0:
             return 0
-        count = min(self._space(len(partition.jobs), self._record_count, self._records_max), count_max)
+        count = min(self._space(len(partition.jobs), self.record_count, self._records_max), count_max)
         capacity = finished.metadata_capacity(self.metadata_characters_max)
         # If the broker accepts no useful metadata, waiting would not prevent repeats.
         while count > 0 and capacity > finished.size_bound(0, 0) and partition.metadata_size_bound(count) > capacity:
@@ -130,7 +157,7 @@ class Backlog:
         topic_partition = partition.state.partition
         is_by_key = self._order == "key"
         lane: Hashable = topic_partition if self._order == "partition" else None
-        size_max = self._space(partition.size, self._size, self._bytes_max)
+        size_max = self._space(partition.size, self.size, self._bytes_max)
         jobs = partition.jobs
         count_before = len(jobs)
         taken_count = taken_size = 0
@@ -152,8 +179,8 @@ class Backlog:
             if taken_size >= size_max:
                 break
         partition.size += taken_size
-        self._size += taken_size
-        self._record_count += len(jobs) - count_before
+        self.size += taken_size
+        self.record_count += len(jobs) - count_before
         return taken_count
 
     def finish(self, job: RecordJob) -> bool:
@@ -165,8 +192,8 @@ class Backlog:
             return False
         del jobs[job]
         partition.size -= job.size
-        self._size -= job.size
-        self._record_count -= 1
+        self.size -= job.size
+        self.record_count -= 1
         return len(jobs) == partition.resume_count
 
     def hold(self, job: RecordJob) -> None:
@@ -192,8 +219,8 @@ class Backlog:
 
     def clear(self, partition: PartitionBacklog) -> None:
         """Let commits pass the unfinished records of a released partition."""
-        self._size -= partition.size
-        self._record_count -= len(partition.jobs)
+        self.size -= partition.size
+        self.record_count -= len(partition.jobs)
         partition.size = 0
         partition.jobs.clear()
 

@@ -52,11 +52,16 @@ class Retry:
         """
         if self.attempts is not None and failed_attempts >= self.attempts:
             return None
-        if self._is_final(error):
+        if self.is_final(error):
             return None
         return Backoff(float(self.backoff_s), float(self.backoff_max_s)).jittered(failed_attempts - 1, rng)
 
-    def _is_final(self, error: Exception) -> bool:
+    def is_final(self, error: Exception) -> bool:
+        """Whether `final` selects this error.
+
+        >>> Retry(final=KeyError).is_final(KeyError("amount"))
+        True
+        """
         if isinstance(self.final, type | tuple):
             return isinstance(error, self.final)
         return bool(self.final(error))

@@ -9,6 +9,8 @@ from typing import Final
 
 # The delay if the service sent no header, or an invalid one. That is not the record's fault.
 DEFAULT_DELAY_S: Final = 1.0
+# The shortest wait before a call is repeated, so that a delay of 0 causes no busy loop.
+REPEAT_DELAY_S_MIN: Final = 0.1
 # A wrong clock or unit at the service must not stop a worker for days.
 DELAY_S_MAX: Final = 3_600.0
 

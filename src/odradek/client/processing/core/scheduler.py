@@ -56,6 +56,21 @@ class Scheduler(Generic[AnyJob]):
         """The number of jobs that `start_next` would return in a row."""
         return min(len(self._ready), self.free_slots)
 
+    @property
+    def ready_count(self) -> int:
+        return len(self._ready)
+
+    @property
+    def next_sequence(self) -> int:
+        """The sequence number that the next added job gets."""
+        return self._next_sequence
+
+    def ready_jobs(self) -> list[AnyJob]:
+        return list(self._ready.values())
+
+    def oldest_ready(self) -> AnyJob | None:
+        return self._ready[self._ready_sequences[0]] if self._ready_sequences else None
+
     def add(self, job: AnyJob) -> None:
         """Queue a job behind all earlier jobs of its lane."""
         job.sequence = self._next_sequence
@@ -76,6 +91,38 @@ class Scheduler(Generic[AnyJob]):
         job = self._ready.pop(heappop(self._ready_sequences))
         self._running[job] = None
         return job
+
+    def start(self, job: AnyJob) -> bool:
+        """Give a slot to a ready or suspended job, out of turn. Return False for any other job, or if there is no free slot."""
+        if not self.free_slots:
+            return False
+        if job in self._suspended:
+            del self._suspended[job]
+        elif job.sequence in self._ready:
+            del self._ready[job.sequence]
+            self._ready_sequences = sorted(self._ready)
+        else:
+            return False
+        self.free_slots -= 1
+        self._running[job] = None
+        return True
+
+    def take_successor(self, holder: AnyJob) -> AnyJob:
+        """Remove the next job from the lane of a running one. It runs in the same batch, and finishes with `holder`."""
+        job: AnyJob = holder.successor
+        holder.successor = job.successor
+        job.successor = None
+        if holder.successor is None:
+            self._last_by_lane[holder.lane] = holder
+        return job
+
+    def restore_successors(self, holder: AnyJob, jobs: list[AnyJob]) -> None:
+        """Undo `take_successor` for these jobs, which are in the order in which they were taken."""
+        for job in reversed(jobs):
+            if holder.successor is None:
+                self._last_by_lane[holder.lane] = job
+            job.successor = holder.successor
+            holder.successor = job
 
     def finish(self, job: AnyJob) -> None:
         """Free the slot and the lane of a running job."""

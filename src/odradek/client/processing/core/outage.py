@@ -1,0 +1,292 @@
+"""Distinguishes an outage of the handler's service from bad records, for `pause_on_outage`.
+
+Only a success proves that the service works. A record's failure is *explained* once a call that started after its first one has
+succeeded. Until the next success, two rules protect good records:
+
+- When `FAILED_RECORDS_TO_PAUSE` records have failed, the worker *pauses*: only probes start.
+- With less traffic, a record is *parked* instead of failing its last attempt, if a failure is unexplained. Other records still start.
+
+A parked record keeps its lane, and its failures use no attempts. The attempts that it used since the last success are refunded, once.
+Probes alternate between parked records and untried ones, so a good record ends a pause that a run of bad ones has caused.
+
+If all records are bad, or a bad one blocks the only lane, no success can come. After `outage_limit_s`, some probes are therefore a
+record's last attempt. Their number grows slowly, so that a long outage causes few dead letters and a long run of bad records still ends.
+"""
+
+from __future__ import annotations
+
+import math
+import sys
+from enum import Enum, auto
+from random import Random
+from typing import Final, final
+
+from odradek.base.backoff import Backoff
+from odradek.base.dependency_errors import DependencyUnavailable
+from odradek.client.processing.core.backlog import Backlog, RecordJob
+from odradek.client.processing.core.options import ProcessOptions
+
+FAILED_RECORDS_TO_PAUSE: Final = 10
+PROBE_BACKOFF: Final = Backoff(0.5, 10.0)
+# After the limit, one record is failed this many times in each period of `outage_limit_s`. In each further period, twice as many are.
+RELEASES_PER_LIMIT: Final = 15
+# With `until_caught_up`, no new record will end a pause, so data errors are trusted sooner.
+CAUGHT_UP_DATA_LIMIT_S: Final = 30.0
+_DATA_ERRORS: Final = (LookupError, ValueError, TypeError, AttributeError, ArithmeticError, AssertionError)
+# The limit on the causes and group members of an error that are inspected.
+_RELATED_ERRORS_MAX: Final = 32
+
+
+class ErrorKind(Enum):
+    """What an exception's class suggests. It matters only where no other record can show whether the service works."""
+
+    CONNECTION = auto()
+    DATA = auto()
+    OTHER = auto()
+
+
+class Verdict(Enum):
+    # The failure uses an attempt.
+    COUNT = auto()
+    # The record waits for a probe or a success.
+    PARK = auto()
+    # The call started during an outage that has ended since.
+    REPEAT = auto()
+    GIVE_UP = auto()
+
+
+def error_kind(error: BaseException) -> ErrorKind:
+    """HTTP clients and drivers wrap the OSError of their socket, and a timeout is an OSError too."""
+    related = [error]
+    for candidate in related:
+        if isinstance(candidate, OSError | DependencyUnavailable):
+            return ErrorKind.CONNECTION
+        cause = candidate.__cause__ or candidate.__context__
+        if cause is not None:
+            related.append(cause)
+        if isinstance(candidate, BaseExceptionGroup):
+            related.extend(candidate.exceptions)
+        del related[_RELATED_ERRORS_MAX:]
+    return ErrorKind.DATA if isinstance(error, _DATA_ERRORS) else ErrorKind.OTHER
+
+
+@final
+class _Streak:
+    """What has happened since the last success."""
+
+    def __init__(self) -> None:
+        self.failed_record_count = 0
+        # The attempts that each unfinished record has used.
+        self.used_attempts: dict[RecordJob, int] = {}
+        self.has_unexplained_failure = False
+        self.has_only_data_errors = True
+        self.last_failure_s = -math.inf
+        # When the first record was parked.
+        self.start_s = math.inf
+        self.probe_count = 0
+        self.next_probe_s = math.inf
+        self.newest_probed = -1
+        self.release_count = 0
+        self.next_release_s = math.inf
+        # How many more probes may be a record's last attempt, and those that have started.
+        self.last_attempts_left = 0
+        self.last_attempts: set[RecordJob] = set()
+
+
+@final
+class OutageDetector:
+    """Calls are identified by their numbers, which count up in the order in which they start."""
+
+    def __init__(self, options: ProcessOptions, backlog: Backlog, rng: Random) -> None:
+        self.is_paused = False
+        # A record stays here while it is a probe. The one that was probed longest ago is first.
+        self.parked: dict[RecordJob, None] = {}
+        self._backlog = backlog
+        self._scheduler = backlog.scheduler
+        self._rng = rng
+        self._is_finite = options.until_caught_up
+        retries_forever = options.retry is not None and options.retry.attempts is None
+        self._limit_s = math.inf if retries_forever or options.outage_limit_s is None else options.outage_limit_s
+        self._streak: _Streak | None = None
+        self._last_success = -1
+        self._first_call_after_pause = 0
+        # Jobs before this sequence number may belong to a run of bad records, and their failures cause no further pause.
+        self._bad_run_end = 0
+
+    @property
+    def is_waiting(self) -> bool:
+        """Whether any record waits for the service to recover."""
+        return self.is_paused or bool(self.parked)
+
+    @property
+    def start_s(self) -> float:
+        return math.inf if self._streak is None else self._streak.start_s
+
+    @property
+    def release_s(self) -> float:
+        """When probes next become last attempts."""
+        streak = self._streak
+        if streak is None:
+            return math.inf
+        if streak.release_count:
+            return streak.next_release_s
+        if self._is_finite and streak.has_only_data_errors and self._limit_s < math.inf:
+            return streak.start_s + min(self._limit_s, CAUGHT_UP_DATA_LIMIT_S)
+        return streak.start_s + self._limit_s
+
+    @property
+    def probe_s(self) -> float:
+        """When the next probe is due."""
+        streak = self._streak
+        if streak is None or not self.is_waiting:
+            return math.inf
+        if streak.last_attempts_left:
+            return -math.inf
+        return min(streak.next_probe_s, self.release_s)
+
+    # Outcomes
+
+    def on_success(self, call_number: int, next_call_number: int, *, had_failed: bool) -> None:
+        if call_number > self._last_success:
+            self._last_success = call_number
+        if had_failed:
+            self._bad_run_end = 0
+        if self._streak is None:
+            return
+        if self.is_paused:
+            self._first_call_after_pause = next_call_number
+            if not had_failed:
+                self._bad_run_end = self._scheduler.next_sequence
+        for job in self.parked:
+            self._scheduler.resume(job)
+        self.parked.clear()
+        self.is_paused = False
+        self._streak = None
+
+    def on_failure(self, job: RecordJob, kind: ErrorKind, call_number: int, now_s: float, *, is_last_attempt: bool) -> Verdict:
+        """A record has failed alone, with an error that is not final."""
+        if call_number < self._first_call_after_pause:
+            return Verdict.REPEAT
+        streak = self._continue_streak(kind, now_s)
+        if job in streak.last_attempts:
+            return Verdict.GIVE_UP
+        is_explained = self._last_success > job.ensure_history().first_call
+        may_be_outage = kind is ErrorKind.CONNECTION or (kind is ErrorKind.OTHER and not self._is_finite)
+        if may_be_outage and not is_explained:
+            streak.has_unexplained_failure = True
+        if job not in streak.used_attempts:
+            streak.used_attempts[job] = 0
+            if job.sequence >= self._bad_run_end and (kind is ErrorKind.CONNECTION or not is_explained):
+                streak.failed_record_count += 1
+        if streak.failed_record_count >= FAILED_RECORDS_TO_PAUSE and not self.is_paused:
+            self.is_paused = True
+            for failed in streak.used_attempts:
+                self._refund(failed, streak)
+        if self.is_paused or job in self.parked or (is_last_attempt and may_be_outage and streak.has_unexplained_failure):
+            self._park(job, streak, now_s)
+            return Verdict.PARK
+        streak.used_attempts[job] += 1
+        return Verdict.COUNT
+
+    def _continue_streak(self, kind: ErrorKind, now_s: float) -> _Streak:
+        streak = self._streak
+        if streak is None or (not self.is_waiting and now_s - streak.last_failure_s > self._limit_s):
+            streak = self._streak = _Streak()
+        streak.last_failure_s = now_s
+        if kind is not ErrorKind.DATA and streak.has_only_data_errors:
+            streak.has_only_data_errors = False
+            streak.release_count = streak.last_attempts_left = 0
+            streak.last_attempts.clear()
+        return streak
+
+    def _park(self, job: RecordJob, streak: _Streak, now_s: float) -> None:
+        self._refund(job, streak)
+        self.parked.pop(job, None)
+        self.parked[job] = None
+        if streak.start_s == math.inf:
+            streak.start_s = now_s
+            streak.next_probe_s = now_s + PROBE_BACKOFF.jittered(0, self._rng)
+
+    def _refund(self, job: RecordJob, streak: _Streak) -> None:
+        """A second refund would let a bad record among other bad ones fail without end."""
+        history = job.ensure_history()
+        if streak.used_attempts[job] and not history.is_refunded:
+            history.is_refunded = True
+            job.failed_attempts -= streak.used_attempts[job]
+            streak.used_attempts[job] = 0
+
+    def forget(self, job: RecordJob) -> None:
+        """The record has failed for good, or its partition was released."""
+        self.parked.pop(job, None)
+        if self._streak is not None:
+            self._streak.used_attempts.pop(job, None)
+            self._streak.last_attempts.discard(job)
+
+    def forget_released(self) -> None:
+        if self._streak is not None:
+            for job in [job for job in self._streak.used_attempts if job.partition.is_released]:
+                self.forget(job)
+
+    def resume_if_idle(self) -> None:
+        """End a pause that has no records left. The streak continues, so that a rebalance does not restart the limit."""
+        if self.is_paused and self._streak is not None and not self._backlog.record_count:
+            self.is_paused = False
+            self._streak.failed_record_count = 0
+
+    # Probes
+
+    def start_probe(self, now_s: float) -> RecordJob | None:
+        """Start a job in the scheduler, if a probe is due and a record is available."""
+        streak = self._streak
+        if streak is None or now_s < self.probe_s:
+            return None
+        if now_s >= self.release_s:
+            self._release(streak, now_s)
+        if streak.last_attempts_left:
+            return self._start_last_attempt(streak)
+        if streak.probe_count % 2 == 0:
+            job = self._start_untried(streak) or self._start_parked()
+        else:
+            job = self._start_parked() or self._start_untried(streak)
+        if job is not None:
+            # The next probe does not wait for this one, which may hang.
+            streak.probe_count += 1
+            streak.next_probe_s = now_s + PROBE_BACKOFF.jittered(streak.probe_count, self._rng)
+        return job
+
+    def _release(self, streak: _Streak, now_s: float) -> None:
+        periods = streak.release_count // RELEASES_PER_LIMIT
+        streak.last_attempts_left = sys.maxsize if streak.has_only_data_errors else Backoff(1, sys.maxsize).delay(periods)
+        streak.release_count += 1
+        streak.next_release_s = now_s + self._limit_s / RELEASES_PER_LIMIT
+
+    def _start_last_attempt(self, streak: _Streak) -> RecordJob | None:
+        job = self._start_parked()
+        while job is None and self.is_paused and (job := self._scheduler.start_next()) is not None and job.partition.is_paused:
+            self._backlog.hold(job)
+            job = None
+        if job is not None:
+            streak.last_attempts_left -= 1
+            streak.last_attempts.add(job)
+        return job
+
+    def _start_parked(self) -> RecordJob | None:
+        for job in self.parked:
+            if not job.partition.is_paused and self._scheduler.start(job):
+                return job
+        return None
+
+    def _start_untried(self, streak: _Streak) -> RecordJob | None:
+        """The newest record is the most likely one to be past a run of bad records. Without a new one, any may be."""
+        if not self.is_paused:
+            return None
+        jobs = [job for job in self._scheduler.ready_jobs() if not job.partition.is_paused]
+        if not jobs:
+            return None
+        job = max(jobs, key=lambda job: job.sequence)
+        if job.sequence > streak.newest_probed:
+            streak.newest_probed = job.sequence
+        else:
+            job = self._rng.choice(jobs)
+        self._scheduler.start(job)
+        return job
