@@ -349,6 +349,8 @@ class TransactionLog:
     collections: Mapping[str, str]
     # Older events belong to the backfill, and are not counted.
     history_ms: int
+    # Whether the connector has never written these records elsewhere, so that no transaction precedes offset 0.
+    is_original: bool = False
 
 
 @dataclass(frozen=True, eq=False)

@@ -68,13 +68,13 @@ def _transaction(number, changes, is_postgres):
 class Simulation:
     """`results` has the rows of the view's topic after each commit that wrote to it."""
 
-    def __init__(self, query, rng, history_ms=-1):
+    def __init__(self, query, rng, history_ms=-1, is_original=True):
         engine = MemoryEngine()
         for table in TABLES:
             engine.run(f"CREATE TABLE {table} ({COLUMNS}) WITH (KAFKA_TOPIC='{table}', PARTITIONS=1, FORMAT='JSON', ENVELOPE='DEBEZIUM');")
         engine.run(f"CREATE MATERIALIZED VIEW v WITH (CONSISTENCY = 'TRANSACTION') AS {query};")
         plan = engine.catalog.materializing("V").plan
-        log = TransactionLog(LOG, JSON, {table: f"shop.{table}" for table in plan.topics}, history_ms)
+        log = TransactionLog(LOG, JSON, {table: f"shop.{table}" for table in plan.topics}, history_ms, is_original)
         built = replace(plan, view=replace(plan.view, transactions=log)).build("v", {}, engine.environment, log=print)
         built.view.fences.request = self._request
         built.view.start.request = self._open_copy

@@ -91,6 +91,17 @@ def test_repeated_delete_of_a_row_that_was_inserted_again_is_not_shown(monkeypat
     play(1468772987, "topics kills")
 
 
+def test_events_that_were_written_before_a_sources_first_begin_wait_for_their_end():
+    play(600539242, "topics kills")
+
+
+def test_events_whose_end_is_in_a_former_topic_do_not_wait():
+    results, (snapshot, first, second) = capture(TOTAL, [RAISE] * 2)
+    view = Simulation(TOTAL, random.Random(0), is_original=False)
+    view.write(snapshot + [record for record in first if record[0] != LOG] + second)
+    assert (view.settle(), view.results) == (CAUGHT_UP, results[-1:])
+
+
 @pytest.mark.parametrize("later_count", [0, 2])
 def test_repeated_transactions_from_before_the_start_are_not_shown(later_count):
     results, (snapshot, *batches) = capture(TOTAL, [RAISE] * (6 + later_count))

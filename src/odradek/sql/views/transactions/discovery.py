@@ -59,7 +59,10 @@ def find_transaction_log(plan: ViewPlan, topic: str | None, facts: Facts) -> Tra
             raise SqlError(f"{_OPTION} needs transaction metadata, but the newest changes in {name} have none.", hint=_ENABLE)
     history_ms = last.timestamp_ms - _COUNTED_MS if last else max(one.newest_ms for one in origins.values())
     history_ms = max(history_ms, _unordered_until_ms(records, info.partitions))
-    return TransactionLog(topic, spec, {name: one.collection for name, one in origins.items()}, history_ms)
+    collections = {name: origin.collection for name, origin in origins.items()}
+    # CREATE SOURCE never configures another topic.
+    is_original = all(source.upstream is not None for source in sources)
+    return TransactionLog(topic, spec, collections, history_ms, is_original)
 
 
 def _decoded(records: Sequence[ConsumerRecord], spec: FormatSpec, formats: Formats) -> Iterator[tuple[ConsumerRecord, dict[str, Any]]]:

@@ -42,7 +42,7 @@ class Gate:
         assert view.fences.request is not None, "the server answers fences"
         self._node, self._context, self._publish = node, node.context, publish
         self._topics = {step.number + 1: step.source.topic for step in view.plan.steps if isinstance(step, ReadStep)}
-        self.sequencer = Sequencer(state, self._topics, log.history_ms, view.fences.request)
+        self.sequencer = Sequencer(state, self._topics, log, view.fences.request)
         self._decode_key = row_decoder(column.type for column in view.plan.schema.keys)
         self._decode_values = row_decoder(column.type for column in view.plan.schema.values)
         # The unpublished changes by packed key: those of this Kafka transaction, and the earlier ones.

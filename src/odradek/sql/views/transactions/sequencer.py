@@ -18,6 +18,7 @@ import msgspec
 
 from odradek.sql.views.encoding import pack, typed_decoder
 from odradek.sql.views.operators.change_table import VERSIONS_KEY
+from odradek.sql.views.plan import TransactionLog
 from odradek.sql.views.state import TaskSection, ViewState
 from odradek.sql.views.transactions.arrivals import Arrivals, ArrivalState, Lane
 from odradek.sql.views.transactions.fence import Fence
@@ -58,14 +59,19 @@ class _State(msgspec.Struct, array_like=True):
 _decode_state: Final = typed_decoder(_State)
 
 
+def _first_state(log: TransactionLog) -> _State:
+    """Without a known start, the first record counts as the end of a gap, and older events do not wait for their END."""
+    return _State(log.history_ms + 1, ArrivalState(next_offset=0 if log.is_original else None))
+
+
 @final
 class Sequencer:
-    def __init__(self, state: ViewState, topics: Mapping[int, str], history_ms: int, request_fence: Callable[[Fence], object]) -> None:
-        """`topics` has the topic of each table step. Events up to `history_ms` are not counted."""
+    def __init__(self, state: ViewState, topics: Mapping[int, str], log: TransactionLog, request_fence: Callable[[Fence], object]) -> None:
+        """`topics` has the topic of each table step."""
         self._topics, self._request_fence = topics, request_fence
         self._saved = state.section(0, TaskSection.SEQUENCER)
         self._stored = self._saved.get(self._saved.prefix)
-        self._state: _State = _decode_state(self._stored) if self._stored else _State(history_ms + 1)
+        self._state: _State = _decode_state(self._stored) if self._stored else _first_state(log)
         self.arrivals = Arrivals(self._state.arrivals, state.section(0, TaskSection.QUEUED), topics)
         self._finished = FinishedTransactions(state.section(0, TaskSection.FINISHED), state.section(0, TaskSection.FINISHED_ORDER))
         self._rewound = sum(lane.state.is_rewound for lanes in self.arrivals.lanes.values() for lane in lanes.values())
