@@ -201,6 +201,6 @@ def test_each_form_has_either_a_signature_or_an_accumulator():
 def test_no_consumer_of_the_tree_tests_the_dialect():
     root = Path(odradek.sql.__file__).parent
     consumers = [*root.glob("views/**/*.py"), *root.glob("reads/row_*.py")]
-    consumers += [root / "reads" / name for name in ("table_scans.py", "following.py", "projection.py")]
+    consumers += [root / "reads" / name for name in ("table_scans.py", "following.py", "followed_rows.py", "projection.py")]
     consumers += [path for path in root.glob("adhoc/*.py") if re.search(r"binder(\.| import )tree", path.read_text(encoding="utf-8"))]
     assert [path.name for path in consumers if "dialect.is_standard" in path.read_text(encoding="utf-8")] == []

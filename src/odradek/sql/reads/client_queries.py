@@ -136,7 +136,7 @@ class ClientQueries:
     def _new_functions(self, arithmetic: str, dialect: Dialect, keeps_collations: bool) -> Functions:
         return self._services.functions.with_settings({ARITHMETIC.name: arithmetic, COLLATIONS.name: keeps_collations, **dialect.settings})
 
-    def _functions(self, settings: SqlSettings) -> Functions:
+    def functions(self, settings: SqlSettings) -> Functions:
         return self._cached_functions(settings[ARITHMETIC].lower(), settings.dialect, settings[COLLATIONS])
 
     def _planner(self, settings: SqlSettings, permissions: Permissions) -> Planner:
@@ -145,7 +145,7 @@ class ClientQueries:
         return Planner(
             catalog=permissions.visible().catalog,
             whole_catalog=self.state.catalog if draft is None else draft.state.catalog,
-            functions=self._functions(settings),
+            functions=self.functions(settings),
             is_stored=partial(self._is_stored, self.state.catalog),
             plans=self.plans,
             owner=(permissions.caller.principal, self.plans.generation) if draft is None else None,
@@ -179,7 +179,7 @@ class ClientQueries:
 
     async def _ksqldb_source(self, statement: _Statement) -> Source | None:
         permissions = statement.reads.permissions
-        find = partial(ksqldb_source, statement.query, permissions.visible().catalog, self._functions(statement.settings))
+        find = partial(ksqldb_source, statement.query, permissions.visible().catalog, self.functions(statement.settings))
         return await permissions.thread.run_if(not statement.is_light, find)
 
     async def _pulled_stream(self, statement: _Statement) -> Source | None:
@@ -367,7 +367,7 @@ class ClientQueries:
             return await self._streaming_query(query, settings, reads, is_bounded=False)
         await reads.read(source.topic)
         query_id = f"transient_{source.name}_{random.getrandbits(_ID_BITS)}"
-        arguments = self._services, reads.permissions, query, source, settings, self._functions(settings), query_id
+        arguments = self._services, reads.permissions, query, source, settings, self.functions(settings), query_id
         return await reads.permissions.thread.run(Follower, *arguments)
 
     async def _streaming_query(self, query: Query, settings: SqlSettings, reads: Reads, *, is_bounded: bool) -> PushQuery:
@@ -448,7 +448,7 @@ class ClientQueries:
 
     def _duckdb_context(self, statement: _Statement, planned: Planned, tables: Tables) -> QueryContext:
         services, settings, permissions = self._services, statement.settings, statement.reads.permissions
-        catalog, functions = permissions.visible().catalog, self._functions(settings)
+        catalog, functions = permissions.visible().catalog, self.functions(settings)
 
         def scan_table(name: str, bounds: Bounds) -> StateScan:
             source = catalog.sources[name]
