@@ -3,24 +3,27 @@
 from __future__ import annotations
 
 import base64
+import socket
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from datetime import tzinfo
+from functools import partial
 from http.client import HTTPConnection, HTTPException, HTTPResponse, HTTPSConnection, IncompleteRead
 from importlib.util import find_spec
 from itertools import chain
 from ssl import SSLContext
 from typing import Any, Final, final
-from urllib.parse import SplitResult, urlsplit
+from urllib.parse import urlsplit
 
 import msgspec
 
-from odradek.net.renewing_tls import trusting_context
 from odradek.net.server_choice import choose_server, split_urls
 from odradek.sql.answers import answer_of
 from odradek.sql.client.result import Result
+from odradek.sql.client.server_address import ServerUnreachable as ServerUnreachable
+from odradek.sql.client.server_address import checked_tls, credential_headers, error_of, port_of
 from odradek.sql.dialect import Dialect, zone_named
-from odradek.sql.errors import Position, SqlError
+from odradek.sql.errors import SqlError
 from odradek.sql.folders.messages import Export, Folder, FolderPlan
 from odradek.sql.json_values import decode, encode, row_from_json
 from odradek.sql.results import ARROW_BATCHES, EARLY_PROGRESS, FEATURES_HEADER, Answer, Tombstone
@@ -34,10 +37,6 @@ _CONNECT_TIMEOUT_S: Final = 10.0
 _READ_BYTES: Final = 1 << 16
 # The first query after a change waits this long for the persistent queries, so that it sees the change.
 _CATCH_UP_MS: Final = 10_000
-
-
-class ServerUnreachable(SqlError):
-    """No server answered, or the connection was lost."""
 
 
 @final
@@ -55,23 +54,10 @@ class Remote:
         self._properties = dict(properties)
         self._sequence_number: int | None = None
         self._has_changed = False
-        try:
-            addresses = [urlsplit(server) for server in split_urls(url)]
-            if any(
-                server.scheme not in ("http", "https") or not server.hostname or server.username or not _port_of(server)
-                for server in addresses
-            ):
-                raise ValueError("expected http[s]://HOST[:PORT], without credentials")
-            self._tls: SSLContext | None = None
-            if any(address.scheme == "https" for address in addresses):
-                self._tls = tls_ca if isinstance(tls_ca, SSLContext) else trusting_context(tls_ca)
-        except (ValueError, OSError) as error:
-            raise SqlError(f"The server's URL or CA file is invalid: {error}") from error
+        self._tls = checked_tls(url, tls_ca)
         self._headers = {"Content-Type": "application/vnd.ksql.v1+json", "Accept": "application/vnd.ksql.v1+json"}
         self._headers[FEATURES_HEADER] = f"{EARLY_PROGRESS} {ARROW_BATCHES}" if find_spec("pyarrow") else EARLY_PROGRESS
-        if token is not None or user is not None:
-            basic = base64.b64encode(":".join(user or ()).encode()).decode()
-            self._headers["Authorization"] = f"Bearer {token}" if token is not None else f"Basic {basic}"
+        self._headers |= credential_headers(user, token)
 
     @property
     def is_standard(self) -> bool:
@@ -133,10 +119,10 @@ class Remote:
         except (OSError, HTTPException, msgspec.DecodeError) as error:
             raise ServerUnreachable(f"The SQL server at {self.url} is not available: {error}") from error
 
-    def _send(self, path: str, body: object) -> tuple[HTTPConnection, HTTPResponse]:
+    def _send(self, path: str, body: object) -> tuple[HTTPConnection, HTTPResponse, socket.socket]:
         self.url = choose_server(self._urls, self._tls)
         address = urlsplit(self.url)
-        host, port, timeout_s = address.hostname or "", _port_of(address), _CONNECT_TIMEOUT_S
+        host, port, timeout_s = address.hostname or "", port_of(address), _CONNECT_TIMEOUT_S
         connection = (
             HTTPSConnection(host, port, timeout=timeout_s, context=self._tls)
             if address.scheme == "https"
@@ -145,30 +131,33 @@ class Remote:
         try:
             with self._reporting():
                 connection.connect()
-                connection.sock.settimeout(timeout_s if body is None else None)
+                # The connection forgets its socket if the response is the last one.
+                connected = connection.sock
+                connected.settimeout(timeout_s if body is None else None)
                 headers = self._headers | {"X-Odradek-Catch-Up-Ms": str(_CATCH_UP_MS if self._has_changed else 0)}
                 target = address.path.rstrip("/") + path
                 connection.request("GET" if body is None else "POST", target, None if body is None else encode(body), headers)
                 response = connection.getresponse()
                 if response.status != 200:
-                    raise _error(decode(response.read()))
+                    raise error_of(decode(response.read()))
         except BaseException:
             connection.close()
             raise
-        return connection, response
+        return connection, response, connected
 
     def _call(self, path: str, body: object) -> Any:
-        connection, response = self._send(path, body)
+        connection, response, _ = self._send(path, body)
         with closing(connection), self._reporting():
             return msgspec.json.decode(response.read())
 
     def _query(self, text: str, *, is_text: bool) -> Result:
-        connection, response = self._send("/query", self._request(text))
+        connection, response, connected = self._send("/query", self._request(text))
+        new_result = partial(Result, close=connection.close, interrupt=partial(_shut_down, connected))
         self._has_changed = False
         lines, warnings = self._lines(response), list[str]()
         if is_text:
             batches = ([(line.decode(),) for line in batch] for batch in lines)
-            return Result([Column("RECORD", STRING)], batches, close=connection.close, is_push=True, is_text=True)
+            return new_result([Column("RECORD", STRING)], batches, is_push=True, is_text=True)
         elements = self._elements(lines, warnings)
         try:
             first, *rest = next(filter(None, elements))
@@ -181,11 +170,9 @@ class Remote:
         columns = [Column(one.name, one.type) for one in declared.columns]
         zone = zone_named(header.get("timeZone", "UTC"))
         if header.get("encoding") == ARROW_BATCHES:
-            return _arrow_result(columns, chain(rest, chain.from_iterable(elements)), connection.close, warnings, zone)
+            return _arrow_result(columns, chain(rest, chain.from_iterable(elements)), new_result, warnings, zone)
         is_push = any(token.text.upper() == "EMIT" for token in scan(text))
-        return Result(
-            columns, _rows(columns, chain([rest], elements)), close=connection.close, warnings=warnings, is_push=is_push, zone=zone
-        )
+        return new_result(columns, _rows(columns, chain([rest], elements)), warnings=warnings, is_push=is_push, zone=zone)
 
     def _lines(self, response: HTTPResponse) -> Iterator[list[bytes]]:
         pending: list[bytes] = []
@@ -209,7 +196,7 @@ class Remote:
             for element in map(_element, batch):
                 if "errorMessage" in element:
                     yield others
-                    raise _error(element["errorMessage"])
+                    raise error_of(element["errorMessage"])
                 if "warning" in element:
                     warnings.append(element["warning"])
                 elif "progress" not in element:
@@ -219,8 +206,10 @@ class Remote:
             yield others
 
 
-def _port_of(address: SplitResult) -> int:
-    return address.port or (443 if address.scheme == "https" else 80)
+def _shut_down(connected: socket.socket) -> None:
+    """End a read in another thread. The method of a TLS socket would also discard the session that this read uses."""
+    with suppress(OSError):
+        socket.socket.shutdown(connected, socket.SHUT_RDWR)
 
 
 def _rows(columns: list[Column], elements: Iterator[list[Any]]) -> Iterator[list[Row]]:
@@ -229,7 +218,9 @@ def _rows(columns: list[Column], elements: Iterator[list[Any]]) -> Iterator[list
         yield [convert(Tombstone(row["columns"]) if row.get("tombstone") else row["columns"]) for one in batch if (row := one.get("row"))]
 
 
-def _arrow_result(columns: list[Column], elements: Iterator[Any], close: Callable[[], None], warnings: list[str], zone: tzinfo) -> Result:
+def _arrow_result(
+    columns: list[Column], elements: Iterator[Any], new_result: Callable[..., Result], warnings: list[str], zone: tzinfo
+) -> Result:
     # Arrow is slow to import, and other statements do not need it.
     import pyarrow as pa
 
@@ -247,17 +238,9 @@ def _arrow_result(columns: list[Column], elements: Iterator[Any], close: Callabl
             table.validate(full=True)
             yield [table] if is_arrow else rows_of(table, types)
 
-    return Result(columns, batches(), close=close, warnings=warnings, use_arrow=use_arrow, zone=zone)
+    return new_result(columns, batches(), warnings=warnings, use_arrow=use_arrow, zone=zone)
 
 
 def _element(line: bytes) -> Any:
     """Each line has one object of a JSON array."""
     return decode(line.strip(b"[], \r") or b"{}")
-
-
-def _error(body: Any) -> SqlError:
-    position = body.get("position")
-    message, _, hint = str(body.get("message")).partition("\n") if position else (str(body.get("message")), "", "")
-    error = SqlError(message, Position(*position) if position else None, hint or None)
-    error.sqlstate = body.get("sqlstate")
-    return error

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import threading
 import warnings
 from collections.abc import Callable, Iterator, Sequence
 from datetime import UTC, tzinfo
@@ -10,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Final, Self, final
 
 from odradek.base.errors import Misuse
 from odradek.base.install_hint import import_hint
+from odradek.sql.errors import SqlError
 from odradek.sql.json_values import row_to_python
 from odradek.sql.results import Answer, Tombstone
 from odradek.sql.types.schema import Column
@@ -35,6 +37,7 @@ class Result:
         batches: Iterator[list[Row]],
         *,
         close: Callable[[], None] = lambda: None,
+        interrupt: Callable[[], None] | None = None,
         warnings: list[str] | None = None,
         is_push: bool = False,
         is_text: bool = False,
@@ -51,6 +54,11 @@ class Result:
         self._use_arrow = use_arrow
         self._batches = batches
         self._close: Callable[[], None] | None = close
+        # Ends the wait for a batch, if `close` must not run during it.
+        self._interrupt = interrupt
+        # It is reentrant because a signal handler may call `close`.
+        self._lock = threading.RLock()
+        self._is_reading = self._is_closed = False
 
     @classmethod
     def of(cls, answer: Answer) -> Result:
@@ -65,10 +73,28 @@ class Result:
     def raw_batches(self) -> Iterator[list[Row]]:
         """Yield rows in the engine's representation, where times are numbers. A batch of a push query can be empty."""
         try:
-            while self._close is not None and (batch := next(self._batches, None)) is not None:
+            while (batch := self._next_batch()) is not None:
                 yield batch
         finally:
             self.close()
+
+    def _next_batch(self) -> list[Row] | None:
+        with self._lock:
+            if self._is_closed:
+                return None
+            self._is_reading = True
+        try:
+            batch = next(self._batches, None)
+        except SqlError:
+            if not self._is_closed:
+                raise
+            batch = None
+        finally:
+            with self._lock:
+                self._is_reading = False
+        if self._is_closed and not self.is_push:
+            raise SqlError("The result was closed while it was being read, so it is incomplete.")
+        return batch
 
     def __iter__(self) -> Iterator[Row]:
         """A row that deletes a table's key is a `Tombstone`."""
@@ -138,7 +164,14 @@ class Result:
         return import_module("polars").from_arrow(without_wide_decimals(self.to_arrow(tombstones=tombstones)))
 
     def close(self) -> None:
-        close, self._close = self._close, None
+        """Cancel the query. If another thread is waiting for rows, a push query ends there, and any other raises SqlError."""
+        with self._lock:
+            self._is_closed = True
+            if self._is_reading and self._interrupt is not None:
+                # The reader releases the connection.
+                self._interrupt()
+                return
+            close, self._close = self._close, None
         if close is not None:
             close()
 
