@@ -195,6 +195,10 @@ churn: $(VENV)/.development $(VENV)/.compiled
 	PYTHONPATH=src:. $(BIN)/python -m tests.system.integration.churn --seconds $(or $(SECONDS),120) \
 	  $(if $(SEED),--seed $(SEED)) $(if $(PROTOCOL),--protocol $(PROTOCOL)) $(if $(AGAINST),--against $(AGAINST))
 
+.PHONY: subscriptions
+subscriptions: $(VENV)/.development $(VENV)/.compiled
+	$(BIN)/python -m tests.sql.subscriptions.histories --count $(or $(COUNT),30) $(if $(SEED),--first $(SEED))
+
 .PHONY: handlers
 handlers: $(VENV)/.development $(VENV)/.compiled
 	$(BIN)/python -m tests.system.integration.handler_histories --count $(or $(COUNT),200) $(if $(SEED),--first $(SEED)) $(if $(AGAINST),--against $(AGAINST))

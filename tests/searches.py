@@ -69,6 +69,7 @@ SEARCHES = {
         "superset": Search("Apache Superset browses, adds and charts every kind of object"),
         "sql-cache": Search("cached and uncached queries of topics in 30 histories (15 minutes)", count="COUNT"),
         "sql-reads": Search("the same for views and captured tables, in 20 histories each", count="COUNT"),
+        "subscriptions": Search("subscribers through cuts, kills, compaction and replaced views in 30 histories", "SEED", "COUNT"),
         "sql-release": Search("800 ad hoc queries compared with the release in RELEASE_PYTHON=", "SEED"),
         "released-views": Search("continue 200 views from the state that the release in CHECKOUT= writes", "SEED"),
     },

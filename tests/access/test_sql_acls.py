@@ -12,6 +12,7 @@ from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from urllib.parse import quote
 
+import httpx
 import psycopg
 import pytest
 from confluent_kafka import KafkaException, Producer, TopicCollection
@@ -29,7 +30,7 @@ from tests.access.cluster import acl, login
 from tests.access.sql_service import add_service_user, sql_service
 from tests.registry.registry_server import RegistryServer
 from tests.sampling import SAMPLE, random_seed
-from tests.support.polling import wait_until
+from tests.support.polling import TIMEOUT_S, wait_until
 
 TOPICS = ("shop-orders", "shop-totals", "shop-mine", "shop-new")
 LOG = "default_ksql_processing_log"
@@ -128,6 +129,7 @@ ROUTES = {
     "/definitions/export": ("", "{}"),
     "/definitions/plan": ("", '{"files": {"a.sql": "CREATE VIEW plain AS SELECT * FROM cards"}, "prefixes": [""], "prune": true}'),
     "/metrics": ("DESCRIBE:cluster", None),
+    "/subscribe": ("READ:totals", None),
     "/inserts-stream": ("WRITE:orders", '{"target": "orders"}\n{"k": "c", "n": 3}\n'),
 }
 POSTGRES = {
@@ -226,6 +228,17 @@ def statement_results(sql):
                 sql.run("admin" if "DELETE TOPIC" in undo else "tester", undo)
 
 
+def first_snapshot(url):
+    """Whether a subscription succeeds, and its text until then."""
+    with httpx.stream("GET", url, auth=login("tester"), trust_env=False, timeout=TIMEOUT_S) as response:
+        text = ""
+        for line in response.iter_lines():
+            text += line
+            if line.startswith("id: "):
+                return True, text
+    return False, text
+
+
 def route_results(sql):
     (open_id,) = (one["id"] for one in sql.queries("zebra") if one["queryType"] == "PUSH")
     for (method, path), (need, _) in Application(sql.server.engine).routes.items():
@@ -236,8 +249,11 @@ def route_results(sql):
                 first = connection.recv()
             yield path, needs, first.startswith("["), first
             continue
-        target = path + "/linger.ms" * (path == "/is_valid_property")
+        target = path + {"/is_valid_property": "/linger.ms", "/subscribe": "/totals?allow_incomplete=true"}.get(path, "")
         assert need is Need.NOTHING or sql.http.request(method, target).status_code in (401, 403), path
+        if path == "/subscribe":
+            yield path, needs, *first_snapshot(sql.server.url + target)
+            continue
         response = sql.http.request(method, target, content=body and body.replace("OPEN", open_id), auth=login("tester"))
         yield path, needs, not response.is_error, response.text
 

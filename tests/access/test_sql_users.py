@@ -8,6 +8,7 @@ import pytest
 from confluent_kafka import Producer
 
 from odradek.base.errors import OdradekError
+from odradek.sql import subscribe
 from odradek.sql.errors import SqlError
 from odradek.sql.functions import limits
 from odradek.sql.running.peers import KEY_HEADER, PEER_HEADER
@@ -16,6 +17,7 @@ from odradek.web.access import kafka_access
 from odradek.web.login import password_hash
 from tests.access.cluster import acl, login, secured_cluster, token
 from tests.access.sql_service import add_service_user, sql_service
+from tests.sql.subscriptions.support import next_batch
 from tests.support.polling import TIMEOUT_S, eventually, wait_until
 from tests.support.sql_server import sql_server
 
@@ -313,3 +315,30 @@ def test_the_view_of_another_user_follows_a_rename_and_survives_cascade(cluster,
     sql.run("analyst", "DROP VIEW report")
     sql.run("admin", "DROP MATERIALIZED VIEW zebras")
     sql.wait_for_audit("base", "CREATE", "INDEX", "SUMS_N_IDX", allowed=True)
+
+
+@pytest.mark.parametrize("loss", ["acl", "user"])
+def test_subscription_ends_for_only_the_user_who_loses_access(cluster, sql, loss):
+    owner, reader = f"owner_{loss}", f"reader_{loss}"
+    add_team(cluster, sql, owner)
+    sql.run(owner, f"CREATE MATERIALIZED VIEW {owner}_v WITH (KAFKA_TOPIC='{owner}-v') AS SELECT k, SUM(n) AS n FROM {owner} GROUP BY k")
+    cluster.add_user(reader)
+    for user, message in ((None, "(?i)unauthorized"), (login(reader), "does not exist")):
+        with pytest.raises(SqlError, match=message):
+            next_batch(subscribe(sql.server.url, f"{owner}_v", user=user))
+    cluster.set_acls(reader, acl(reader, "READ", f"{owner}-v"))
+    sql.wait_for_acls(cluster)
+
+    revoked, other = (subscribe(sql.server.url, f"{owner}_v", user=login(user)) for user in (reader, owner))
+    with revoked, other:
+        assert next_batch(revoked).inserted == next_batch(other).inserted == [{"k": "a", "n": 1}]
+        sql.wait_for_audit(reader, "READ", "TOPIC", f"{owner}-v", allowed=True)
+        if loss == "acl":
+            cluster.set_acls(reader)
+        else:
+            cluster.delete_user(reader)
+        with pytest.raises(SqlError, match="may not read" if loss == "acl" else "(?i)unauthorized"):
+            next_batch(revoked)
+        sql.run(owner, f"INSERT INTO {owner} VALUES ('b', 2)")
+        assert next_batch(other).inserted == [{"k": "b", "n": 2}]
+    sql.run(owner, f"DROP MATERIALIZED VIEW {owner}_v")

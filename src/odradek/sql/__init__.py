@@ -5,8 +5,10 @@ from typing import TYPE_CHECKING
 from odradek.base.lazy_exports import lazy_exports
 
 if TYPE_CHECKING:
+    from odradek.sql.client.batches import Batch, Update
     from odradek.sql.client.connection import Connection, connect
     from odradek.sql.client.result import Result
+    from odradek.sql.client.subscription import Subscription, subscribe
     from odradek.sql.errors import SqlError
     from odradek.sql.functions.user_functions import aggregate_function, scalar_function, table_function
     from odradek.sql.results import Tombstone
@@ -14,16 +16,33 @@ else:
     __getattr__ = lazy_exports(
         __name__,
         {
+            "Batch": "odradek.sql.client.batches",
             "Connection": "odradek.sql.client.connection",
             "Result": "odradek.sql.client.result",
             "SqlError": "odradek.sql.errors",
+            "Subscription": "odradek.sql.client.subscription",
             "Tombstone": "odradek.sql.results",
+            "Update": "odradek.sql.client.batches",
             "connect": "odradek.sql.client.connection",
             "aggregate_function": "odradek.sql.functions.user_functions",
             "scalar_function": "odradek.sql.functions.user_functions",
+            "subscribe": "odradek.sql.client.subscription",
             "table_function": "odradek.sql.functions.user_functions",
         },
         extra="sql",
     )
 
-__all__ = ["Connection", "Result", "SqlError", "Tombstone", "aggregate_function", "connect", "scalar_function", "table_function"]
+__all__ = [
+    "Batch",
+    "Connection",
+    "Result",
+    "SqlError",
+    "Subscription",
+    "Tombstone",
+    "Update",
+    "aggregate_function",
+    "connect",
+    "scalar_function",
+    "subscribe",
+    "table_function",
+]

@@ -120,17 +120,7 @@ class Rows:
     @property
     def shown_columns(self) -> tuple[Column, ...]:
         """The columns under their dialect's names. JSON objects and data frames need unique ones, so a repeated name gets a suffix."""
-        if not self.dialect.is_standard:
-            return self.columns
-        labels = {column.standard_name for column in self.columns}
-        shown: dict[str, Column] = {}
-        for column in self.columns:
-            name, suffix = column.standard_name, 0
-            while name in shown or (suffix and name in labels):
-                suffix += 1
-                name = f"{column.standard_name}_{suffix}"
-            shown[name] = replace(column, name=name)
-        return tuple(shown.values())
+        return unique_standard_names(self.columns) if self.dialect.is_standard else self.columns
 
     def report(self, findings: Sequence[Finding]) -> None:
         """Add the findings to the warnings. Raises IncompleteResult for a fault, unless the reader accepts those."""
@@ -209,6 +199,18 @@ class Rows:
 
     async def __aexit__(self, *_: object) -> None:
         await self.close()
+
+
+def unique_standard_names(columns: Sequence[Column]) -> tuple[Column, ...]:
+    labels = {column.standard_name for column in columns}
+    shown: dict[str, Column] = {}
+    for column in columns:
+        name, suffix = column.standard_name, 0
+        while name in shown or (suffix and name in labels):
+            suffix += 1
+            name = f"{column.standard_name}_{suffix}"
+        shown[name] = replace(column, name=name)
+    return tuple(shown.values())
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -4,6 +4,7 @@ import asyncio
 import os
 import subprocess
 import sys
+from collections import Counter
 from contextlib import ExitStack, closing, suppress
 from types import SimpleNamespace
 
@@ -18,7 +19,8 @@ from odradek.cli.main import main
 from odradek.client import TopicPartition
 from odradek.client.blocking import Admin
 from odradek.client.history.event_readers import topics_with_readers
-from odradek.sql import SqlError, connect
+from odradek.sql import SqlError, connect, subscribe
+from tests.sql.subscriptions.support import Copy, next_batch
 from tests.support.database_server import DatabaseServer, missing_reason
 from tests.support.odradek_node import free_port
 from tests.support.polling import eventually, wait_until
@@ -344,3 +346,38 @@ def test_an_odd_value_fails_only_the_reads_of_its_column(platform):
         database.execute("UPDATE t SET score = 5")
         wait_until(lambda: outcome(sql, "SELECT * FROM odd_scores"), accept=lambda rows: rows == [(10,)])
         sql.execute("DROP SOURCE odd CASCADE")
+
+
+def test_subscription_to_a_table_has_its_commits_and_a_snapshot_after_a_repair(platform):
+    script = "CREATE TABLE wallets (id int PRIMARY KEY, cents int, at timestamp(3)); INSERT INTO wallets SELECT generate_series(1, 3), 500"
+    sql, (database, url) = platform.sql, new_database(platform, "bank", script)
+    sql.execute(f"CREATE SOURCE bank FROM '{url}'")
+    copy = Copy()
+
+    def run(statements):
+        database.execute(statements)
+        return database.execute("SELECT * FROM wallets").fetchall()
+
+    with database, subscribe(platform.urls["sql"], "bank.wallets") as subscription:
+        assert [batch.key for batch in copy.follow_until(subscription, run("SELECT 1"))] == [("id",)]
+        # The first transaction takes several polls of the connector and of the reader.
+        states = [run("INSERT INTO wallets SELECT generate_series(4, 5000), 0, '2024-02-29 01:02:03.456'")]
+        states.append(run("DELETE FROM wallets WHERE id > 4"))
+        transfer = "UPDATE wallets SET cents = cents - 1 WHERE id = 1; UPDATE wallets SET cents = cents + 1 WHERE id = 2"
+        states += [run(transfer) for _ in range(20)]
+        states.append(run("UPDATE wallets SET id = 9 WHERE id = 3"))
+        for state in states:
+            copy.apply(next_batch(subscription))
+            assert copy.rows == Counter(state)
+
+        before_repair = copy.position
+        for statements in (
+            "ALTER TABLE wallets ALTER cents TYPE bigint USING cents * 2",
+            "TRUNCATE wallets; INSERT INTO wallets VALUES (1, 1)",
+            "ALTER TABLE wallets ADD note text DEFAULT 'new'; INSERT INTO wallets VALUES (2, 2)",
+        ):
+            batches = copy.follow_until(subscription, run(statements))
+            assert next(batch for batch in batches if batch.inserted or batch.updated or batch.deleted).is_snapshot
+        with subscribe(platform.urls["sql"], "bank.wallets", after=before_repair) as resumed:
+            assert next_batch(resumed).is_snapshot
+    sql.execute("DROP SOURCE bank")

@@ -12,13 +12,14 @@ from odradek.client import Admin, NewTopic, TopicPartition, blocking
 from odradek.client.admin.admin_client import wall_clock_ms
 from odradek.client.history.source_barrier import READING
 from odradek.client.history.source_groups.heartbeats import Heartbeat, write_heartbeat
-from odradek.sql import SqlError
+from odradek.sql import SqlError, subscribe
 from odradek.sql.reads import database_reads, fresh_reads
 from odradek.sql.sources import source_catalogs, source_health
 from tests.sql.sources.scripted_connect import table
 from tests.sql.sources.test_source_statements import COLUMNS
 from tests.sql.sources.test_source_statements import platform as platform
 from tests.sql.sources.test_source_statements import shop as shop
+from tests.sql.subscriptions.support import next_batch
 from tests.support.polling import eventually, wait_until
 
 pytestmark = pytest.mark.timeout(300)
@@ -179,3 +180,15 @@ def test_statement_without_extended_has_the_columns_of_release_0_4(shop, clock, 
     result = shop.run(statement)
     assert list(result.names) == released_columns.split()
     assert {len(row) for row in result} <= {len(result.names)}
+
+
+def test_subscription_fails_or_warns_once_its_source_is_behind(shop, clock, platform):
+    strict, lenient = (subscribe(platform.servers[0].url, f"{shop.name}.orders", allow_incomplete=allows) for allows in (False, True))
+    with strict, lenient:
+        assert next_batch(strict).warnings == next_batch(lenient).warnings == []
+        advance(shop, clock, 50, staleness_s=11)
+        with pytest.raises(SqlError, match=r"is behind its database.*limit of 10 s"):
+            next_batch(strict)
+        assert "is behind its database" in str(next_batch(lenient).warnings)
+        advance(shop, clock, 1, staleness_s=1)
+        wait_until(lambda: not next_batch(lenient).warnings)

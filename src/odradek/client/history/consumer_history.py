@@ -6,7 +6,7 @@ is checked once before the first fetch from each `FetchSource`. Records of two h
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple, final
 
 from odradek.base.errors import Misuse
@@ -18,6 +18,7 @@ from odradek.client.consumer.core.fetched_part import FetchedPart
 from odradek.client.consumer.core.positions import PartitionState, Positions
 from odradek.client.history.checking import check_once
 from odradek.client.history.core.position import LogPosition
+from odradek.records.header import BatchHeader
 
 
 class FetchSource(NamedTuple):
@@ -41,6 +42,8 @@ class ConsumerHistory:
         self._pool = pool
         self._leaders = leaders
         self._wake = wake
+        # Receives the headers of each fetch before its records are delivered, including those of markers and aborted batches.
+        self.on_batches: Callable[[TopicPartition, Sequence[BatchHeader]], None] | None = None
 
     def seek(self, partition: TopicPartition, position: LogPosition) -> None:
         """Continue at a stored position, or at `LogDiverged.resume`. It is checked before any record is delivered."""
@@ -87,7 +90,10 @@ class ConsumerHistory:
 
     def on_fetched(self, state: PartitionState, part: FetchedPart, source: FetchSource) -> None:
         known = state.history or LogPosition(state.fetch_offset, source.topic_id)
-        state.history, state.checked_source = known.with_batches(batch.header for batch in part.left()[1]), source
+        headers = [batch.header for batch in part.left()[1]]
+        state.history, state.checked_source = known.with_batches(headers), source
+        if self.on_batches is not None:
+            self.on_batches(state.partition, headers)
 
     async def check(self, sources: Mapping[PartitionState, FetchSource]) -> list[TopicPartition]:
         """Check the fetch offsets of these partitions, and return those that have to be retried with new metadata."""

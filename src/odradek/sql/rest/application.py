@@ -32,6 +32,7 @@ from odradek.sql.rest.inserts import insert_stream
 from odradek.sql.rest.progress import Progress
 from odradek.sql.rest.request_sessions import RequestSession
 from odradek.sql.rest.row_streams import row_object, stream_rows
+from odradek.sql.rest.subscribing import SUBSCRIBE_PATH, subscribe
 from odradek.sql.results import ARROW_BATCHES, EARLY_PROGRESS, FEATURES_HEADER, Answer, Rows
 from odradek.sql.running.peers import TableRead
 from odradek.sql.running.view_metrics import view_families
@@ -40,6 +41,7 @@ from odradek.sql.server.cluster import as_sql_errors
 from odradek.sql.server.settings import CATCH_UP_MS, IDLE_TIMEOUT_S, SERVICE_ID, is_overridable
 from odradek.sql.server.usage import sql_usage
 from odradek.sql.server.visibility import sees_query
+from odradek.sql.subscriptions.readers import Readers
 from odradek.sql.syntax.statements import Print, QueryStatement
 from odradek.sql.syntax.tokens import StatementText
 from odradek.web.access.caller import Need
@@ -50,6 +52,7 @@ OWN_CLIENT_HEADER: Final = "x-odradek-catch-up-ms"
 # Clients choose features by this version, so it is that of the API and not of Odradek.
 API_VERSION: Final = "8.0.0"
 _PROBES: Final = ("/healthcheck", "/chc/live", "/chc/ready")
+_PATHS_WITH_NAMES: Final = ("/status/", "/is_valid_property/", f"{SUBSCRIBE_PATH}/")
 _HEALTH_S: Final = 5.0
 _REASON_BYTES_MAX: Final = 123
 _WRONG_ENDPOINT: Final = "The following statement types should be issued to the websocket endpoint '/query':\n\t* PRINT\n\t* SELECT"
@@ -82,6 +85,7 @@ class Application:
 
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
+        self.subscriptions = Readers(engine)
         self._stall_s = engine.settings[IDLE_TIMEOUT_S]
         self._health: tuple[float, bool] = (-_HEALTH_S, False)
         self.routes: dict[tuple[str, str], tuple[Need, Callable[[Exchange], Awaitable[object]]]] = {
@@ -99,6 +103,7 @@ class Application:
                 ("POST", "/query"): (Need.READ, self._query),
                 ("POST", "/query-stream"): (Need.READ, self._query),
                 ("websocket", "/ws/query"): (Need.READ, self._websocket),
+                ("GET", SUBSCRIBE_PATH): (Need.READ, partial(subscribe, engine, self.subscriptions)),
                 ("POST", "/inserts-stream"): (Need.WRITE, partial(insert_stream, engine)),
                 ("POST", "/close-query"): (Need.READ, self._close_query),
                 ("POST", "/ksql/terminate"): (Need.ADMIN, self._terminate),
@@ -336,7 +341,7 @@ class Application:
 
     async def _metrics(self, exchange: Exchange) -> None:
         engine = self._engine
-        parts = (engine.health, engine.queries.freshness, engine.services.activity, engine.client_queries.open)
+        parts = (engine.health, engine.queries.freshness, engine.services.activity, engine.client_queries.open, self.subscriptions)
         sources = [at_hand(part.families) for part in parts]
         sources.append(partial(view_families, engine.queries))
         await exchange.respond(b"".join([part async for part in exposition(sources)]), 200, CONTENT_TYPE)
@@ -400,7 +405,7 @@ class Application:
 
 def _route_key(scope: Scope) -> tuple[str, str]:
     path: str = scope["path"]
-    route = "/" + path.split("/")[1] if path.startswith(("/status/", "/is_valid_property/")) else path.rstrip("/") or "/"
+    route = "/" + path.split("/")[1] if path.startswith(_PATHS_WITH_NAMES) else path.rstrip("/") or "/"
     return scope["method"].upper() if scope["type"] == "http" else scope["type"], route
 
 

@@ -96,8 +96,10 @@ async def serving_sql(settings: SqlSettings, options: ServerOptions) -> AsyncIte
             origin_headers=settings[ALLOWED_HEADERS] or ORIGIN_HEADERS,
         )
         engine = Engine(settings, peers, access)
-        host = Host(Application(engine), hosting, access)
+        application = Application(engine)
+        host = Host(application, hosting, access)
         await stack.enter_async_context(engine)
+        stack.push_async_callback(application.subscriptions.close)
         await stack.enter_async_context(repeating(_state_replicas(engine).complete, REPLICAS_CHECK_S))
         postgres_port = None
         if options.postgres_port is not None:

@@ -123,6 +123,8 @@ class OpenQuery:
         self.started_s = time.monotonic()
         self.rows: Rows | None = None
         self.is_queued = False
+        # A subscription has no `rows`, and stays inside the `with` block.
+        self.is_subscription = False
         # Whether the rest of the result is stored, so that the query holds no slot.
         self.is_buffered = False
         # Raises SqlError once the user may no longer run the query.
@@ -140,7 +142,7 @@ class OpenQuery:
 
     @property
     def is_push(self) -> bool:
-        return self.rows is not None and self.rows.is_push
+        return self.is_subscription or (self.rows is not None and self.rows.is_push)
 
     def __enter__(self) -> Self:
         task = asyncio.current_task()

@@ -10,7 +10,7 @@ from odradek.sql.server.errors import Interrupted, TooManyPushQueries, TooManyQu
 
 Outcome: TypeAlias = Literal["succeeded", "failed", "cancelled", "rejected"]
 # The limits that reject a query or a connection.
-Limit: TypeAlias = Literal["push_queries", "pull_rate", "queue_size", "queue_timeout", "idle_results", "connections"]
+Limit: TypeAlias = Literal["push_queries", "pull_rate", "queue_size", "queue_timeout", "idle_results", "connections", "subscriptions"]
 
 PROTOCOLS: Final = ("postgres", "http")
 STATEMENTS: Final = Metric("odradek_sql_statements_total", ("protocol", "outcome"), "The statements that have ended.", COUNTER)

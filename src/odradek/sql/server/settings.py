@@ -77,6 +77,7 @@ INSERTS_ENABLED = boolean("ksql.insert.into.values.enabled", True, "Whether INSE
 PULL_ENABLED = boolean("ksql.pull.queries.enable", True, "Whether SELECT without EMIT works.")
 PERSISTENT_MAX = integer("ksql.query.persistent.active.limit", 200, "The most persistent queries.", minimum=0)
 PUSH_MAX = integer("ksql.max.push.queries", 100, "The most concurrent push queries and PRINT statements per server.", minimum=0)
+SUBSCRIPTIONS_MAX = integer("ksql.max.subscriptions", 5_000, "The most subscriptions per server.", minimum=0)
 PULL_MAX = integer("ksql.query.pull.max.concurrent.requests", 256, "The most concurrent pull queries per server.", minimum=1)
 PULL_RATE_MAX = integer("ksql.query.pull.max.qps", _INT_MAX, "The most pull queries per second and server.", minimum=1)
 ADHOC_MAX = integer("ksql.query.adhoc.max.concurrent", 8, "The most concurrent ad hoc queries per server.", minimum=1)
