@@ -4,6 +4,7 @@
 
 Each contender reads 100-byte records with 1,000 keys from four partitions, with a concurrency of 256. A handler that sleeps for 10 ms gives
 the share of the ideal rate, and an empty one gives the CPU time per record. Each process warms up with the same work first.
+The contenders whose names end in `-json` have the guide's settings: `json.loads`, `timeout_s` and `pause_on_outage`. The others get bytes.
 """
 
 from __future__ import annotations
@@ -31,6 +32,8 @@ PROGRAMS: Final = Path(__file__).with_name("handler_jobs")
 FASTSTREAM: Final = "faststream[kafka]==0.7.8"
 PARALLEL_CONSUMER: Final = "io.confluent.parallelconsumer:parallel-consumer-core:0.5.3.3"
 RECORD_COUNT: Final = 100_000
+# 100 bytes of JSON.
+VALUE: Final = json.dumps({"order": 123_456, "amount": 12.5, "currency": "EUR", "note": "x" * 36}).encode()
 KEY_COUNT: Final = 1_000
 PARTITIONS: Final = 4
 CONCURRENCY: Final = 256
@@ -50,6 +53,8 @@ def _java_command(_: str) -> list[str]:
 CONTENDERS: Final[Mapping[str, Callable[[str], list[str]]]] = {
     "odradek": _python_command,
     "odradek-threads": _python_command,
+    "odradek-json": _python_command,
+    "odradek-threads-json": _python_command,
     "aiokafka": _python_command,
     "faststream": _python_command,
     "parallel-consumer": _java_command,
@@ -60,7 +65,7 @@ def _fill(address: str, topic: str) -> None:
     rng = random.Random(0)
     keys = [f"customer-{rng.randrange(KEY_COUNT)}" for _ in range(RECORD_COUNT)]
     with Producer(address) as producer:
-        producer.send_many(topic, [b"x" * 100] * RECORD_COUNT, keys=keys)
+        producer.send_many(topic, [VALUE] * RECORD_COUNT, keys=keys)
 
 
 def _times(command: Sequence[str], address: str, topic: str, handler_ms: int) -> dict[str, float]:

@@ -16,6 +16,9 @@ COUNT, CONCURRENCY, HANDLER_MS = map(int, sys.argv[4:7])
 # The unfinished records that the aiokafka loop holds, as `process` does with four partitions.
 BUFFERED_MAX = 16_000
 COMMIT_INTERVAL_S = 5
+HAS_GUIDE_SETTINGS = CONTENDER.endswith("-json")
+CONSUMER_OPTIONS = {"value_deserializer": json.loads} if HAS_GUIDE_SETTINGS else {}
+PROCESS_OPTIONS = {"timeout_s": 30, "pause_on_outage": True} if HAS_GUIDE_SETTINGS else {}
 
 
 class Pass:
@@ -54,19 +57,19 @@ class Pass:
 async def with_odradek(work):
     from odradek.client import Consumer
 
-    async with Consumer(BOOTSTRAP, group_id=work.group, auto_offset_reset="earliest") as consumer:
+    async with Consumer(BOOTSTRAP, group_id=work.group, auto_offset_reset="earliest", **CONSUMER_OPTIONS) as consumer:
         work.on_done = consumer.stop
         await consumer.subscribe(TOPIC)
-        await consumer.process(work.handle, concurrency=CONCURRENCY)
+        await consumer.process(work.handle, concurrency=CONCURRENCY, **PROCESS_OPTIONS)
 
 
 def with_odradek_threads(work):
     from odradek.client.blocking import Consumer
 
-    with Consumer(BOOTSTRAP, group_id=work.group, auto_offset_reset="earliest") as consumer:
+    with Consumer(BOOTSTRAP, group_id=work.group, auto_offset_reset="earliest", **CONSUMER_OPTIONS) as consumer:
         work.on_done = consumer.stop
         consumer.subscribe(TOPIC)
-        consumer.process(work.handle_in_thread, concurrency=CONCURRENCY)
+        consumer.process(work.handle_in_thread, concurrency=CONCURRENCY, **PROCESS_OPTIONS)
 
 
 async def with_aiokafka(work):
@@ -130,7 +133,7 @@ def main():
     run = {"odradek": with_odradek, "odradek-threads": with_odradek_threads, "aiokafka": with_aiokafka, "faststream": with_faststream}
     for _ in range(2):
         work = Pass()
-        coroutine = run[CONTENDER](work)
+        coroutine = run[CONTENDER.removesuffix("-json")](work)
         if coroutine is not None:
             asyncio.run(coroutine)
     print(json.dumps(work.times))

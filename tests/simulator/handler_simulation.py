@@ -3,6 +3,7 @@
     python -m tests.simulator.simulate --scenario handlers
 
 The cluster has faults too, including slow links and disks. In even seeds members only start and stop, so that few repeats are excused.
+In every other pair of seeds, the service has an outage and requests delays, and the members have the options of `handler_service.py`.
 `checkers/handler_history.py` has the guarantees.
 """
 
@@ -24,6 +25,7 @@ from tests.simulator.cluster_coordinators import SETTINGS
 from tests.simulator.cluster_faults import ClusterFaults
 from tests.simulator.cluster_simulation import ENDING_S_MAX, REPLICAS_COUNT, cluster_scene, drawn_cluster_settings
 from tests.simulator.coordinator_simulation import coordinator_settings
+from tests.simulator.handler_service import Service
 from tests.simulator.machine.links import both_ways
 from tests.simulator.machine.trace import LINES_KEPT_DEFAULT
 from tests.simulator.machine.world import World
@@ -54,12 +56,13 @@ def simulate_handlers(seed, plan, *, lines_max=LINES_KEPT_DEFAULT):
     scene = cluster_scene(world, plan, settings)
     # A stack trace has the checkout's path and line numbers. They would change the size of a dead letter, and with it the whole run.
     with patch.object(dead_letter, "traceback", SimpleNamespace(format_exception=traceback.format_exception_only)):
-        return run_scenario(world, _Scenario(scene, plan, is_gentle=seed % 2 == 0).run(), scene)
+        return run_scenario(world, _Scenario(scene, plan, seed).run(), scene)
 
 
 class _Scenario:
-    def __init__(self, scene, plan, *, is_gentle):
-        self._scene, self._plan, self._is_gentle = scene, plan, is_gentle
+    def __init__(self, scene, plan, seed):
+        self._scene, self._plan, self._is_gentle = scene, plan, seed % 2 == 0
+        self._service = Service(scene, has_batches=seed % 8 >= 4) if seed % 4 >= 2 else None
         rng = scene.rng_for("application")
         self._order = rng.choice(["key", "key", "key", "partition", "none"])
         self._settings = rng.choice(PROTOCOLS) | {
@@ -147,33 +150,35 @@ class _Scenario:
         self._scene.around.network.links.mend(links)
         await asyncio.sleep(2)
 
-    def _note(self, member, kind, position=None):
-        self._events.append(Event(next(self._times), member, kind, position))
+    def _note(self, member, kind, position=None, batch=None):
+        self._events.append(Event(next(self._times), member, kind, position, batch))
         self._scene.note(member, kind, {"position": position})
 
     async def _process(self, machine, member, until):
         rng = self._scene.rng_for(member)
 
-        def note(kind, position=None):
+        def note(kind, position=None, batch=None):
             if not machine.is_asked_by_the_dead:
-                self._note(member, kind, position)
+                self._note(member, kind, position, batch)
 
         async def handle(record):
             with history.recorded_call(record, rng, note):
                 await asyncio.sleep(history.duration_s(record.value, rng, SLOW_S))
 
+        options = {"handler": handle, "retry": history.RETRY}
+        if self._service is not None:
+            options = self._service.options(member, rng, note, SLOW_S)
         async with machine.consumer(self._settings, partial(Consumer, value_deserializer=history.deserialize)) as consumer:
             await consumer.subscribe(TOPIC, on_lost=lambda _: note(history.EVICTED))
             stopper = asyncio.ensure_future(until())
             stopper.add_done_callback(lambda _: consumer.stop())
             try:
                 await consumer.process(
-                    handle,
                     concurrency=rng.choice([2, 16]),
                     order=self._order,
-                    retry=history.RETRY,
                     dead_letter=DEAD_LETTER_TOPIC,
                     buffer_records=rng.choice([32, 20_000]),
+                    **options,
                 )
             finally:
                 stopper.cancel()
@@ -193,6 +198,8 @@ class _Scenario:
         dead_letters = {
             history.origin(record.headers): history.content(record.key, record.value) for record in await self._read(DEAD_LETTER_TOPIC)
         }
+        if self._service is not None:
+            self._service.check(dead_letters)
         for event_count, partition, commit in self._commits:
             finished = from_metadata(commit.metadata, commit.offset)
             self._scene.count("commits with metadata", finished is not None)

@@ -55,31 +55,22 @@ _FORMS_WITH_HEADERS: Final = (Form.RECORD, Form.METHOD_WITH_HEADERS, Form.DATA_A
 # The registry's responses for an unknown, incompatible or invalid schema.
 _RECORD_FAULT_STATUSES: Final = (404, 409, 422)
 _FRAMING_BYTES_MAX: Final = 32
-_IS_IN_LOOP: Final[ContextVar[bool]] = ContextVar("odradek_is_in_loop", default=False)
+IS_IN_LOOP: Final[ContextVar[bool]] = ContextVar("odradek_is_in_loop", default=False)
 
 
 @contextmanager
 def without_waiting() -> Iterator[None]:
     """Make `check_may_wait` raise within this context."""
-    token = _IS_IN_LOOP.set(True)
+    token = IS_IN_LOOP.set(True)
     try:
         yield
     finally:
-        _IS_IN_LOOP.reset(token)
-
-
-def call_without_waiting(function: Callable[[Any], Value], argument: object) -> Value:
-    """Like `without_waiting`, but cheap enough to use for each record."""
-    token = _IS_IN_LOOP.set(True)
-    try:
-        return function(argument)
-    finally:
-        _IS_IN_LOOP.reset(token)
+        IS_IN_LOOP.reset(token)
 
 
 def check_may_wait() -> None:
     """Call this before a blocking operation. Raises WouldWait if the operation would block the event loop."""
-    if _IS_IN_LOOP.get():
+    if IS_IN_LOOP.get():
         raise WouldWait
 
 

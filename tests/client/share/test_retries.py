@@ -5,7 +5,7 @@ from collections import Counter
 
 import pytest
 
-from odradek.client import Retry, blocking
+from odradek.client import Retry, RetryAfter, blocking
 from odradek.testing import Kafka
 from tests.client.share.queue_scenarios import BROKER_SETTINGS, Queue
 
@@ -63,3 +63,19 @@ def test_stop_releases_a_record_that_waits_for_its_retry(kafka, kind):
 
     process(kind, queue, handle, Retry(backoff_s=3_600, backoff_max_s=3_600))
     assert asyncio.run(queue.rest()) == [0]
+
+
+@KINDS
+@pytest.mark.parametrize("retry", [None, Retry(attempts=1)], ids=["released", "rejected"])
+def test_retry_after_repeats_the_call_without_using_an_attempt(kafka, kind, retry):
+    queue, deliveries = Queue(kafka.bootstrap, f"deferred-{kind}-{retry is None}"), []
+    asyncio.run(queue.fill(1))
+
+    def handle(consumer, record):
+        deliveries.append(record.delivery_count)
+        if len(deliveries) < 3:
+            raise RetryAfter(0)
+        consumer.stop()
+
+    process(kind, queue, handle, retry)
+    assert (deliveries, asyncio.run(queue.rest())) == ([1, 1, 1], [])

@@ -5,7 +5,9 @@ A record's value says what its handler does, so the expected outcome does not de
 - Nothing is lost: each good record succeeds, and exactly the bad ones are dead letters.
 - A commit, with its metadata, covers only finished records.
 - A call starts only after the previous record of its lane has finished, and while no other call of that lane runs.
+  A batch may have both records, in that order.
 - A record that succeeded is repeated only if its member was then killed or evicted.
+- A member starts no more calls than its rate allows, and none during a delay that its service has requested.
 """
 
 from collections import defaultdict
@@ -24,12 +26,13 @@ RETRY = Retry(attempts=None, backoff_s=0.05, backoff_max_s=0.5, final=KeyError)
 
 
 class Event(NamedTuple):
-    """`position` is a partition and an offset, or None if the event concerns the member."""
+    """`position` is a partition and an offset, or None if the event concerns the member. The records of a batch share `batch`."""
 
     time: float
     member: str
     kind: str
     position: tuple[int, int] | None = None
+    batch: int | None = None
 
 
 def drawn_record(rng, key_count):
@@ -99,6 +102,21 @@ def check_history(events, records, dead_letters, order):
     return _check_repeats(events)
 
 
+def check_outage(dead_letters):
+    if good := [position for position, (_, kind) in dead_letters.items() if kind not in (POISON, UNREADABLE)]:
+        raise BrokenPromise("an outage causes no dead letter", f"{len(good)} good records are dead letters, such as {min(good)}")
+
+
+def check_pace(starts_s, requested_delays, rate):
+    """`starts_s` has the start times of one member's calls. A requested delay is a start and an end."""
+    for first_s, last_s in zip(starts_s, starts_s[rate + 2 :], strict=False):
+        if last_s - first_s < 1:
+            raise BrokenPromise("rate limit", f"{rate + 3} calls started from {first_s} to {last_s}")
+    for start_s, end_s in requested_delays:
+        if early := [time_s for time_s in starts_s if start_s < time_s < end_s]:
+            raise BrokenPromise("Retry-After", f"a call started at {early[0]}, during the delay from {start_s} to {end_s}")
+
+
 def _lane(position, key, order):
     if order == "partition":
         return position[0]
@@ -114,10 +132,15 @@ def _check_order(events, records, lanes):
             by_lane[lanes[position]].append(position)
     previous = {later: earlier for positions in by_lane.values() for earlier, later in pairwise(positions)}
     finished = {None}
+    latest_batch = {}
     for event in events:
-        if event.kind == STARTED and previous.get(event.position) not in finished:
-            raise BrokenPromise("order", f"{event} precedes the end of {previous[event.position]}")
-        if event.kind == SUCCEEDED or (event.kind == FAILED and records[event.position][1] == POISON):
+        if event.kind == STARTED:
+            earlier = previous.get(event.position)
+            follows_in_batch = event.batch is not None and latest_batch.get(earlier) == event.batch
+            if earlier not in finished and not follows_in_batch:
+                raise BrokenPromise("order", f"{event} precedes the end of {earlier}")
+            latest_batch[event.position] = event.batch
+        if event.kind == SUCCEEDED or (event.kind == FAILED and event.batch is None and records[event.position][1] == POISON):
             finished.add(event.position)
 
 
@@ -127,7 +150,8 @@ def _check_exclusion(events, lanes):
         if event.kind == KILLED:
             running = {lane: call for lane, call in running.items() if call.member != event.member}
         elif event.kind == STARTED:
-            if (other := running.setdefault(lanes[event.position], event)) is not event:
+            other = running.setdefault(lanes[event.position], event)
+            if other is not event and (event.batch is None or event.batch != other.batch):
                 raise BrokenPromise("one call per lane", f"{event} overlaps {other}")
         elif event.position is not None:
             running.pop(lanes[event.position], None)

@@ -24,6 +24,7 @@ from odradek.client.keywords import (
 )
 from odradek.client.processing.core.options import check_finished
 from odradek.client.processing.core.retry import Retry
+from odradek.client.processing.errors import RetryAfter
 from odradek.client.record_types import KeyOrBytes, ValueOrBytes
 from odradek.client.serialization import Deserializer, RecordDeserializer
 from odradek.client.share import consumer as asynchronous
@@ -197,7 +198,8 @@ class ShareConsumer(Generic[KeyOrBytes, ValueOrBytes]):
             try:
                 returned = handler(record)
             except Exception as error:  # from the application's code
-                failed_attempts += 1
+                if not isinstance(error, RetryAfter):
+                    failed_attempts += 1
                 outcome = handlers.after_failure(record, error, failed_attempts, retry, self._consumer._pool.rng)
             else:
                 check_finished(returned)

@@ -9,7 +9,7 @@ from odradek.base.errors import Misuse
 from odradek.base.identifiers import TopicPartition
 from odradek.client.consumer.core.consumer_record import ConsumerRecord
 from odradek.client.errors import ClientError
-from odradek.client.processing.core.retry_after import requested_delay_s
+from odradek.client.processing.core.retry_after import REPEAT_DELAY_S_MIN, requested_delay_s
 
 
 @final
@@ -43,3 +43,8 @@ class RetryAfter(Exception):
 
     def __str__(self) -> str:
         return f"the service requested a delay of {self.seconds:.3g} s"
+
+
+def requested_wait_s(error: BaseException) -> float | None:
+    """How long to wait before a call that raised `error` is repeated without using an attempt. None unless it is a RetryAfter."""
+    return max(error.seconds, REPEAT_DELAY_S_MIN) if isinstance(error, RetryAfter) else None

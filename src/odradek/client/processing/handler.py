@@ -1,10 +1,12 @@
-"""The application's handler, and how the records of a call become its argument."""
+"""The application's handler, and how the records of a call become its argument.
+
+mypyc compiles this module; it also runs interpreted.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, ExitStack, contextmanager
-from dataclasses import dataclass
+from collections.abc import Callable
+from contextlib import AbstractContextManager, ExitStack
 from typing import Any, final
 
 from odradek.base.dependency_errors import dependency_failure
@@ -12,7 +14,7 @@ from odradek.client.consumer.core.consumer_record import ConsumerRecord
 from odradek.client.processing.core.backlog import RecordJob
 from odradek.client.processing.core.dead_letter import Stage
 from odradek.client.processing.core.dispatcher import Call
-from odradek.client.serialization import FieldDeserializer, WouldWait, call_without_waiting
+from odradek.client.serialization import IS_IN_LOOP, FieldDeserializer, WouldWait
 
 
 class Unreadable(Exception):
@@ -25,23 +27,34 @@ class Unreadable(Exception):
 
 
 @final
-@dataclass(frozen=True, slots=True, kw_only=True)
 class Handler:
-    """If `is_threaded`, `function` runs in other threads, where it cannot be cancelled."""
+    """If `is_threaded`, `function` runs in other threads, where it cannot be cancelled. `deserializers` is None if both stay bytes."""
 
-    function: Callable[[Any], Any]
-    is_threaded: bool
-    # None if the consumer has no deserializer.
-    deserializers: tuple[FieldDeserializer, FieldDeserializer] | None
-    span: Callable[[ConsumerRecord], AbstractContextManager[None]] | None
+    __slots__ = ("deserializers", "function", "is_threaded", "span")
+
+    def __init__(
+        self,
+        *,
+        function: Callable[[Any], Any],
+        is_threaded: bool,
+        deserializers: tuple[FieldDeserializer, FieldDeserializer] | None,
+        span: Callable[[ConsumerRecord], AbstractContextManager[None]] | None,
+    ) -> None:
+        self.function = function
+        self.is_threaded = is_threaded
+        self.deserializers = deserializers
+        self.span = span
 
     def argument_in_loop(self, call: Call) -> object:
         """Like `argument`, but raise WouldWait instead of blocking the event loop."""
-        if call.batch is not None:
-            return call_without_waiting(self.argument, call)
         if self.deserializers is None:
-            return call.job.record
-        return call_without_waiting(self._record, call.job)
+            return self.argument(call)
+        # This is `without_waiting`, whose context manager would cost as much as parsing the record.
+        token = IS_IN_LOOP.set(True)
+        try:
+            return self.argument(call)
+        finally:
+            IS_IN_LOOP.reset(token)
 
     def argument(self, call: Call) -> object:
         """The record, or the list of a batch. Each attempt gets new objects, because a failed handler may have changed them.
@@ -81,14 +94,13 @@ class Handler:
             raise Unreadable(Stage.VALUE if has_key else Stage.KEY, error, [job]) from error
         return ConsumerRecord(topic, record.partition, record.offset, record.timestamp_ms, key, value, headers)
 
-    @contextmanager
-    def traced(self, call: Call) -> Iterator[None]:
-        """Record a span for each record of the call, if tracing is set up."""
-        with ExitStack() as spans:
-            if self.span is not None:
-                for job in call.jobs:
-                    spans.enter_context(self.span(job.record))
-            yield
+    def traced(self, call: Call) -> AbstractContextManager[object]:
+        """Start a span for each record of the call, if tracing is set up. Leaving the result ends them."""
+        spans = ExitStack()
+        if self.span is not None:
+            for job in call.jobs:
+                spans.enter_context(self.span(job.record))
+        return spans
 
 
 def describe(call: Call) -> str:

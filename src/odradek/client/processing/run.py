@@ -56,6 +56,8 @@ _STOP_SHARE_FOR_COMMIT: Final = 0.92
 _STOP_SHARE_FOR_CLEANUP: Final = 0.96
 # A full partition is resumed when this share of its records is left, so that it is not paused and resumed for each record.
 _RESUME_SHARE: Final = 0.75
+# Full partitions are also checked at this interval, because other partitions free space too, and a stuck key may hold most records.
+_FULL_CHECK_S: Final = 0.02
 _LOST: Final = "the member has lost their partitions"
 _UNREACHABLE: Final = "the session is about to expire"
 _TOO_SLOW: Final = "they did not finish in time for a rebalance; set timeout_s, or raise max.poll.interval.ms"
@@ -108,6 +110,7 @@ class ProcessingRun:
         self._dead_letters = dead_letters
         self._clock = asyncio.get_running_loop().time
         self._full: dict[PartitionBacklog, None] = {}
+        self._full_check_s = -math.inf
         self._error: BaseException | None = None
         self._commit_due_s = self._clock() + parts.commit_interval_s
         self._periodic_commit: asyncio.Task[bool] | None = None
@@ -261,8 +264,10 @@ class ProcessingRun:
         self._hung_handlers.check()
         self.workers.outage_log.check(self._polled_s)
         self._check_session()
-        for partition in list(self._full):
-            self.resume_if_possible(partition)
+        if self._polled_s >= self._full_check_s:
+            self._full_check_s = self._polled_s + _FULL_CHECK_S
+            for partition in list(self._full):
+                self.resume_if_possible(partition)
         deadline_s = self._polled_s + _POLL_S
         if self._polled_s < self._handlers_deadline_s:
             deadline_s = min(deadline_s, self._handlers_deadline_s)
@@ -298,16 +303,23 @@ class ProcessingRun:
         partition = self.backlog.of(state)
         count = 0 if self.workers.is_halted else self.backlog.allowance(partition, self._parts.max_poll_records)
         if not count:
-            partition.resume_count = int(len(partition.jobs) * _RESUME_SHARE)
-            self._full[partition] = None
-            state.set_full(is_full=True)
-            self._parts.wake_fetcher()
+            self._set_full(partition)
             return None
         # Decoding further batches while some records are left would let them pile up outside the limits.
         records = part.peek(min(count, part.open_count or count))
         if not records:
             return 0
-        return self.backlog.take(partition, records, part.leader_epoch)
+        taken_count = self.backlog.take(partition, records, part.leader_epoch)
+        if taken_count == count and not self.backlog.allowance(partition, 1):
+            # Otherwise each finished record would cause a poll that takes one more.
+            self._set_full(partition)
+        return taken_count
+
+    def _set_full(self, partition: PartitionBacklog) -> None:
+        partition.resume_count = int(len(partition.jobs) * _RESUME_SHARE)
+        self._full[partition] = None
+        partition.state.set_full(is_full=True)
+        self._parts.wake_fetcher()
 
     def resume_if_possible(self, partition: PartitionBacklog) -> None:
         if partition in self._full and not self.workers.is_halted and self.backlog.allowance(partition, 1):

@@ -11,7 +11,6 @@ from __future__ import annotations
 
 import asyncio
 import inspect
-import itertools
 import logging
 import random
 from collections.abc import Callable, Iterable, Sequence
@@ -39,6 +38,7 @@ from odradek.client.keywords import (
 )
 from odradek.client.processing.core.options import check_finished
 from odradek.client.processing.core.retry import Retry
+from odradek.client.processing.errors import RetryAfter
 from odradek.client.record_types import KeyOrBytes, ValueOrBytes
 from odradek.client.runtime.abandonment import ClosedWhenAbandoned
 from odradek.client.runtime.client_tasks import ClientTasks
@@ -259,13 +259,16 @@ class ShareConsumer(ClosedWhenAbandoned, Generic[KeyOrBytes, ValueOrBytes]):
         self, handler: Callable[[ShareRecord[KeyOrBytes, ValueOrBytes]], object], record: ShareRecord, retry: Retry | None
     ) -> None:
         """A record that this does not acknowledge is released when the task ends."""
-        for failed_attempts in itertools.count(1):
+        failed_attempts = 0
+        while True:
             try:
                 returned = handler(record)
                 if inspect.isawaitable(returned):
                     returned = await returned
                 break
             except Exception as error:  # from the application's code
+                if not isinstance(error, RetryAfter):
+                    failed_attempts += 1
                 outcome = handlers.after_failure(record, error, failed_attempts, retry, self._pool.rng)
             if isinstance(outcome, AcknowledgeType):
                 self._finish(record, outcome)

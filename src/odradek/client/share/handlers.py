@@ -8,6 +8,7 @@ import random
 from odradek.base.errors import Misuse
 from odradek.client.processing.core.options import check_handler
 from odradek.client.processing.core.retry import Retry, check_retry
+from odradek.client.processing.errors import requested_wait_s
 from odradek.client.share.core.locks import AcknowledgeType
 from odradek.client.share.record import ShareRecord
 
@@ -27,6 +28,9 @@ def after_failure(
 ) -> float | AcknowledgeType:
     """Log a failed attempt. Return the delay before the next one, or how to acknowledge the record if there is none."""
     extra = {"partition": f"{record.topic}-{record.partition}", "offset": record.offset, "delivery_count": record.delivery_count}
+    if (wait_s := requested_wait_s(error)) is not None:
+        log.warning("handler failed; the record will be retried", extra=extra | {"attempts": failed_attempts, "reason": repr(error)})
+        return wait_s
     if retry is None:
         log.warning("handler failed; the record is released", extra=extra, exc_info=error)
         return AcknowledgeType.RELEASE

@@ -16,6 +16,7 @@ from typing import Any, Final, TypeAlias, final
 
 from odradek.client import Retry
 from odradek.client.processing.core.scheduler import Job, Scheduler
+from odradek.client.processing.errors import requested_wait_s
 from odradek.client.processing.failure_log import RetryLog
 from odradek.client.runtime.signals import Signal, first_of
 from odradek.streams.context import SavedContext, logger
@@ -173,9 +174,10 @@ class AsyncCalls:
     def _on_failure(self, call: _Call, error: BaseException) -> None:
         # The call keeps its lane, also after its last attempt: if the error stops the application, later records of the key must not run.
         self._scheduler.suspend(call)
-        call.failed_attempts += 1
-        delay_s = None
-        if self._policy.retry is not None and isinstance(error, Exception):
+        delay_s = requested_wait_s(error)
+        if delay_s is None:
+            call.failed_attempts += 1
+        if delay_s is None and self._policy.retry is not None and isinstance(error, Exception):
             try:
                 delay_s = self._policy.retry.delay_s(error, call.failed_attempts, self._rng)
             except Exception as policy_error:  # from the application's `final` function

@@ -29,12 +29,11 @@ _HEADER_BYTES: Final = 128
 class FailureHistory:
     """What the earlier calls of a record mean for its next one. A record that never fails has none."""
 
-    __slots__ = ("batch_size_max", "deferral_count", "first_call", "has_failed_alone", "is_refunded")
+    __slots__ = ("batch_size_max", "deferral_count", "explained_after", "is_refunded")
 
     def __init__(self) -> None:
-        # The number of the first call that failed, or -1.
-        self.first_call = -1
-        self.has_failed_alone = False
+        # The success of a call with a higher number shows that the record failed while the service worked. None until it fails alone.
+        self.explained_after: int | None = None
         self.is_refunded = False
         # The largest batch that may contain the record, or 0 if none of its batches has failed.
         self.batch_size_max = 0

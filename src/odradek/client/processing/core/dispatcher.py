@@ -18,7 +18,7 @@ from odradek.base.backoff import Backoff
 from odradek.client.processing.core.backlog import Backlog, RecordJob
 from odradek.client.processing.core.batches import Batch, BatchBuilder, bisect
 from odradek.client.processing.core.options import ProcessOptions
-from odradek.client.processing.core.outage import OutageDetector, Verdict, error_kind
+from odradek.client.processing.core.outage import OutageDetector, Verdict
 from odradek.client.processing.core.rate_limit import RateLimit
 from odradek.client.processing.core.retry_after import REPEAT_DELAY_S_MIN
 
@@ -31,13 +31,26 @@ _NEVER: Final = math.inf
 class Call:
     """One call of the handler, for `job` or for a batch that starts with it. The other fields are for the code that runs the call."""
 
-    __slots__ = ("batch", "is_abandoned", "is_cancelled", "is_deserializing", "is_timed_out", "job", "number", "runner", "started_s")
+    __slots__ = (
+        "batch",
+        "is_abandoned",
+        "is_cancelled",
+        "is_deserializing",
+        "is_timed_out",
+        "job",
+        "number",
+        "runner",
+        "started_s",
+        "success_before",
+    )
 
     def __init__(self, job: RecordJob, batch: Batch | None, number: int, started_s: float) -> None:
         self.job = job
         self.batch = batch
         self.number = number
         self.started_s = started_s
+        # The outage detector's `last_success` when the call started.
+        self.success_before = -1
         # The task, or the id of the thread.
         self.runner: Any = None
         # True while a deserializer waits for a schema registry, which does not count towards the timeout.
@@ -69,6 +82,7 @@ class Dispatcher:
         self._scheduler = backlog.scheduler
         self._retry = options.retry
         self._rng = rng
+        self._has_rate = options.rate is not None
         self._rate_limit = RateLimit(options.rate)
         self._batches: BatchBuilder | None = None
         if options.batch_size is not None:
@@ -139,7 +153,10 @@ class Dispatcher:
         self._next_number += 1
         self.free_slots -= 1
         self.running[call] = None
-        self._rate_limit.on_call(now_s)
+        if self.outage is not None:
+            call.success_before = self.outage.last_success
+        if self._has_rate:
+            self._rate_limit.on_call(now_s)
         return call
 
     # Outcomes. Each call gets exactly one.
@@ -173,10 +190,6 @@ class Dispatcher:
         """
         self.end_failed(call, now_s)
         jobs = call.jobs
-        for job in jobs:
-            history = job.ensure_history()
-            if history.first_call < 0:
-                history.first_call = call.number
         if len(jobs) > 1:
             # Any one record may be the cause, so this uses no attempt and is no sign of an outage.
             bisect(jobs)
@@ -189,16 +202,16 @@ class Dispatcher:
 
     def _judge(self, call: Call, error: Exception, now_s: float) -> float | None:
         job, retry = call.job, self._retry
-        history = job.ensure_history()
-        history.has_failed_alone = True
-        history.batch_size_max = 1
+        job.ensure_history().batch_size_max = 1
         verdict = Verdict.COUNT
         if self.outage is not None and not (retry is not None and retry.is_final(error)):
             if job.partition.is_released:
                 # The next owner can find out whether this was an outage.
                 return 0.0
             is_last = retry is None or (retry.attempts is not None and job.failed_attempts + 1 >= retry.attempts)
-            verdict = self.outage.on_failure(job, error_kind(error), call.number, now_s, is_last_attempt=is_last)
+            verdict = self.outage.on_failure(
+                job, error, call.number, now_s, success_before_call=call.success_before, is_last_attempt=is_last
+            )
         if verdict is Verdict.PARK:
             return _NEVER
         if verdict is Verdict.REPEAT:
@@ -289,4 +302,4 @@ class Dispatcher:
 
 def _has_failed_alone(job: RecordJob) -> bool:
     history = job.history
-    return history is not None and history.has_failed_alone
+    return history is not None and history.explained_after is not None

@@ -1,7 +1,7 @@
 """Distinguishes an outage of the handler's service from bad records, for `pause_on_outage`.
 
-Only a success proves that the service works. A record's failure is *explained* once a call that started after its first one has
-succeeded. Until the next success, two rules protect good records:
+Only a success proves that the service works. A record's failure is *explained* once a call that started later has succeeded
+after it. Until the next success, two rules protect good records:
 
 - When `FAILED_RECORDS_TO_PAUSE` records have failed, the worker *pauses*: only probes start.
 - With less traffic, a record is *parked* instead of failing its last attempt, if a failure is unexplained. Other records still start.
@@ -50,7 +50,7 @@ class Verdict(Enum):
     COUNT = auto()
     # The record waits for a probe or a success.
     PARK = auto()
-    # The call started during an outage that has ended since.
+    # The call may have started during an outage that has ended since.
     REPEAT = auto()
     GIVE_UP = auto()
 
@@ -108,7 +108,8 @@ class OutageDetector:
         retries_forever = options.retry is not None and options.retry.attempts is None
         self._limit_s = math.inf if retries_forever or options.outage_limit_s is None else options.outage_limit_s
         self._streak: _Streak | None = None
-        self._last_success = -1
+        # The highest number of a call that has succeeded.
+        self.last_success = -1
         self._first_call_after_pause = 0
         # Jobs before this sequence number may belong to a run of bad records, and their failures cause no further pause.
         self._bad_run_end = 0
@@ -147,8 +148,8 @@ class OutageDetector:
     # Outcomes
 
     def on_success(self, call_number: int, next_call_number: int, *, had_failed: bool) -> None:
-        if call_number > self._last_success:
-            self._last_success = call_number
+        if call_number > self.last_success:
+            self.last_success = call_number
         if had_failed:
             self._bad_run_end = 0
         if self._streak is None:
@@ -163,15 +164,22 @@ class OutageDetector:
         self.is_paused = False
         self._streak = None
 
-    def on_failure(self, job: RecordJob, kind: ErrorKind, call_number: int, now_s: float, *, is_last_attempt: bool) -> Verdict:
-        """A record has failed alone, with an error that is not final."""
+    def on_failure(
+        self, job: RecordJob, error: Exception, call_number: int, now_s: float, *, success_before_call: int, is_last_attempt: bool
+    ) -> Verdict:
+        """A record has failed alone, with an error that is not final. `success_before_call` is `last_success` at the call's start."""
         if call_number < self._first_call_after_pause:
             return Verdict.REPEAT
+        kind = error_kind(error)
         streak = self._continue_streak(kind, now_s)
         if job in streak.last_attempts:
             return Verdict.GIVE_UP
-        is_explained = self._last_success > job.ensure_history().first_call
+        explained_after = self._explained_after(job, error, call_number)
+        is_explained = self.last_success > explained_after
         may_be_outage = kind is ErrorKind.CONNECTION or (kind is ErrorKind.OTHER and not self._is_finite)
+        if may_be_outage and is_last_attempt and is_explained and success_before_call <= explained_after and job not in self.parked:
+            # The service may have recovered while this call was waiting for its timeout.
+            return Verdict.REPEAT
         if may_be_outage and not is_explained:
             streak.has_unexplained_failure = True
         if job not in streak.used_attempts:
@@ -187,6 +195,14 @@ class OutageDetector:
             return Verdict.PARK
         streak.used_attempts[job] += 1
         return Verdict.COUNT
+
+    def _explained_after(self, job: RecordJob, error: Exception, call_number: int) -> int:
+        history = job.ensure_history()
+        if history.explained_after is None:
+            # A call that hangs fails long after its cause, so the successes during it count too.
+            is_timeout = isinstance(error, TimeoutError)
+            history.explained_after = call_number if is_timeout else max(call_number, self.last_success)
+        return history.explained_after
 
     def _continue_streak(self, kind: ErrorKind, now_s: float) -> _Streak:
         streak = self._streak

@@ -1,8 +1,6 @@
 """Decides when the next handler call may start, under `rate` and the delays that `RetryAfter` requests.
 
 Calls are evenly spaced. An idle period earns no burst, because a service that counts calls per second would reject it.
-
-mypyc compiles this module; it also runs interpreted.
 """
 
 from __future__ import annotations
@@ -25,8 +23,7 @@ class RateLimit:
         self.next_call_s = -math.inf
 
     def on_call(self, now_s: float) -> None:
-        if self._interval_s:
-            self.next_call_s = max(self.next_call_s, now_s - CATCH_UP_S) + self._interval_s
+        self.next_call_s = max(self.next_call_s, now_s - CATCH_UP_S) + self._interval_s
 
     def defer_until(self, time_s: float) -> None:
         self.next_call_s = max(self.next_call_s, time_s)
