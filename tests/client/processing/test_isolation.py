@@ -121,13 +121,13 @@ def test_done_callback_and_name_of_a_task_belong_to_one_attempt(node):
 
 def test_attempts_that_leave_no_trace_share_a_task(node):
     orders = Orders(node, "a" * 200)
-    tasks_at_end = set()
+    first_offsets = set()
 
     async def handle(record):
         # Unlike a reference, an attribute does not end the reuse.
         task = asyncio.current_task()
         task.first_offset = getattr(task, "first_offset", record.offset)
-        tasks_at_end.add(task.first_offset)
+        first_offsets.add(task.first_offset)
 
     process(orders, handle)
-    assert len(tasks_at_end) < 100
+    assert len(first_offsets) < 100

@@ -12,6 +12,9 @@ import pytest
 
 from odradek.client import Admin, Misuse, Producer, Retry, RetryAfter, TopicPartition, blocking
 from odradek.client.processing import hung_handlers, log_ends
+from odradek.client.processing.workers import Workers
+from odradek.client.serialization import check_may_wait
+from odradek.testing import Kafka
 from tests.client.consumer.groups import BOTH_PROTOCOLS, run
 from tests.client.processing.orders import Calls, Orders, started
 from tests.support.polling import TIMEOUT_S, until, wait_until
@@ -290,6 +293,42 @@ def test_until_caught_up_passes_markers_and_empty_partitions_and_commits(node, p
                 assert (calls.finished, [commits[name].offset for name in names]) == (expected, [4, 2, 0])
 
     run(scenario())
+
+
+def test_until_caught_up_passes_the_gaps_of_a_compacted_topic():
+    settings = {"log.cleaner.backoff.ms": "20", "group.initial.rebalance.delay.ms": "0", "offsets.topic.num.partitions": "1"}
+    settings |= {"log.cleanup.policy": "compact", "log.roll.ms": "1", "log.cleaner.min.cleanable.ratio": "0"}
+    with Kafka(settings) as kafka:
+        orders = Orders(kafka, "aaab")
+
+        def is_compacted():
+            orders.write("b")
+            return kafka.topic(orders.name).records()[0].offset == 2
+
+        wait_until(is_compacted)
+        handled = []
+        catch_up("asyncio", orders, lambda consumer, record: handled.append(record.value.decode()), dead_letter=None)
+        assert (handled[0], handled[-1], run(orders.committed()).offset) == ("a2", orders.values[-1], len(orders.values))
+
+
+@BOTH_CONSUMERS
+def test_wait_for_a_schema_registry_does_not_count_towards_the_timeout(node, kind, monkeypatch):
+    orders = Orders(node, "a")
+    timed_out, handled = [], []
+    expire_calls = Workers._expire_calls
+
+    def expire_and_record(workers):
+        expire_calls(workers)
+        timed_out.extend(call.is_timed_out for call in workers.running if call.is_deserializing)
+
+    def deserialize(data):
+        check_may_wait()
+        wait_until(lambda: timed_out)
+        return data.decode()
+
+    monkeypatch.setattr(Workers, "_expire_calls", expire_and_record)
+    catch_up(kind, orders, lambda consumer, record: handled.append(record.value), {"value_deserializer": deserialize}, timeout_s=0.1)
+    assert (handled, set(timed_out)) == (["a0"], {False})
 
 
 def test_until_caught_up_returns_although_records_keep_arriving(node):

@@ -6,7 +6,7 @@ from collections import Counter
 
 import pytest
 
-from odradek.client import OffsetAndMetadata, Retry, TopicPartition
+from odradek.client import OffsetAndMetadata, Retry, RetryAfter, TopicPartition
 from odradek.client.processing.core.finished_offsets import FinishedOffsets
 from odradek.streams import ProcessingError, TopologyError
 from odradek.streams.runtime.offset_metadata import (
@@ -202,6 +202,21 @@ def test_retry_repeats_a_call_until_its_attempts_are_used_up_or_its_error_is_fin
     assert attempts == {"down": 4, "invalid": 1, "flaky": 3}
     with pytest.raises(TopologyError, match="retry must be a Retry"):
         app.stream("other").foreach_async(call, retry=3)
+
+
+def test_retry_after_repeats_a_call_without_a_retry_policy(kafka):
+    delays = [0, "0"]
+
+    async def call(value: str) -> str:
+        if delays:
+            raise RetryAfter(delays.pop())
+        return value
+
+    app = kafka.app()
+    app.stream("in", value=str).map_values_async(call).to("out")
+    with app.test() as driver:
+        driver.send("in", "limited")
+        assert ([record.value for record in driver.read("out")], delays) == (["limited"], [])
 
 
 @pytest.mark.parametrize("values", [{}, {"store": 7}])
