@@ -154,6 +154,7 @@ groups:
       - alert: OdradekServiceNotReady
         expr: >-
           odradek_service_ready == 0 unless ignoring (part) (odradek_service_stalled == 1 or odradek_service_brokers_reachable == 0)
+          unless on (job, instance) odradek_worker_paused == 1
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -166,6 +167,19 @@ groups:
         annotations:
           summary: "The service at {{ $labels.instance }} serves no metrics."
           description: It has exited, hangs, or is unreachable. Read its log.
+      - alert: OdradekWorkerPaused
+        expr: odradek_worker_paused == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The worker of {{ $labels.group }} at {{ $labels.instance }} is paused, because no call of its handler succeeds."
+          description: Its log has the error. Check the service that it calls. It resumes without a restart.
+      - alert: OdradekWorkerDeadLetters
+        expr: sum by (job, group) (increase(odradek_worker_dead_letters_total[15m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The workers of {{ $labels.group }} have set records aside."
+          description: "`odradek dlq list` counts them, and `odradek dlq errors` has the causes."
       - alert: OdradekSourceStale
         expr: odradek_sql_source_staleness_seconds > odradek_sql_source_staleness_limit_seconds
         for: 1m

@@ -12,7 +12,7 @@ import pytest
 
 from odradek.cli.dlq import COMMAND
 from odradek.cli.main import main
-from odradek.client import BrokerError, ErrorCode, Header, NewTopic, TopicPartition
+from odradek.client import Acl, AclOperation, BrokerError, ErrorCode, Header, NewTopic, ResourceKind, TopicPartition
 from odradek.client.blocking import Admin, Consumer, Producer
 from odradek.client.dead_letters.resending import Resender
 from odradek.client.processing.core.dead_letter import HEADER_PREFIX
@@ -341,3 +341,17 @@ def test_examples_of_the_help_run(cluster, odradek):
             odradek(example.removeprefix("odradek "))
 
     assert open_ids(odradek, "billing.dlq") == ["0:6"]
+
+
+def test_retry_writes_nothing_when_the_user_may_not_store_its_outcome(capsys):
+    acls = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "allow.everyone.if.no.acl.found": True}
+    with Kafka(acls) as kafka:
+        write_dead_letters(kafka, "guest", [KeyError()])
+        describe = Acl(resource=ResourceKind.GROUP, name="guest.dead-letters", principal="User:*", operation=AclOperation.DESCRIBE)
+        with Admin(kafka.bootstrap) as admin:
+            admin.acls.create([describe])
+
+        assert main(["dlq", "errors", "guest.dlq", "-b", kafka.bootstrap]) == 0
+        assert main(["dlq", "retry", "guest.dlq", "--all", "--yes", "-b", kafka.bootstrap]) == 1
+        assert "guest.dead-letters" in capsys.readouterr().err
+        assert values(kafka, "guest-in") == []

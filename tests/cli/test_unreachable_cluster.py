@@ -29,6 +29,7 @@ NOT_ASKED = {
     "schema breaks": "it asks a registry first",
     "streams run": "it waits for the cluster",
     "tier check": "it reads the settings of a node first",
+    "worker run": "it loads its program first",
 }
 # Where the first example does not ask a cluster, or listens at a port that somebody may have.
 LINES = {

@@ -1,26 +1,30 @@
-"""The examples of docs/handlers.md run as they are, and stop cleanly on their signals."""
+"""The examples of docs/handlers.md run as they are."""
 
+import json
 import shlex
 import signal
-import subprocess
-import sys
+import sqlite3
 import textwrap
 
-from odradek.client.blocking import Admin, Producer
+import httpx
+import pytest
+
+from odradek.cli.worker import COMMAND
+from odradek.client import Retry, RetryAfter, Worker
 from odradek.testing import Kafka
-from tests.docs.guide_text import fenced_blocks, fragment_with
-from tests.docs.test_client_page import EXAMPLE, PROJECT
-from tests.support.polling import TIMEOUT_S
+from tests.docs.guide_text import fenced_blocks, guide
+from tests.support.odradek_node import free_port
 from tests.support.shell_line import run_line
+from tests.worker.programs import started
+
+PAGE = guide("handlers.md")
+BILLING, TEST = fenced_blocks(PAGE, "python")
 
 
-def lines_until_signal(example, count, number):
-    # A background job of a shell inherits an ignored SIGINT.
-    program = f"import signal; signal.signal(signal.SIGINT, signal.default_int_handler)\n{example}"
-    with subprocess.Popen([sys.executable, "-c", program], stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True) as worker:
-        lines = [worker.stdout.readline().strip() for _ in range(count)]
-        worker.send_signal(number)
-        return lines, worker.wait(TIMEOUT_S)
+@pytest.fixture
+def cluster():
+    with Kafka({"group.initial.rebalance.delay.ms": 0}) as kafka:
+        yield kafka
 
 
 def output_of(line, kafka):
@@ -31,27 +35,57 @@ def output_of(line, kafka):
     return ran.out
 
 
-def test_examples_of_the_page_on_handlers_run():
-    with Kafka({"group.initial.rebalance.delay.ms": 0}) as kafka:
-        page = (PROJECT / "docs" / "handlers.md").read_text(encoding="utf-8").replace("127.0.0.1:9092", kafka.bootstrap)
-        billing, shipping = EXAMPLE.findall(page)
-        write_orders, show_dead_letters = fenced_blocks(page, "sh")
-        for line in write_orders.splitlines():
-            output_of(line, kafka)
-        with Producer(kafka.bootstrap) as producer:
-            for value in ("not JSON", '{"amount": 5}'):
-                producer.send("orders", value, key="anna")
+def worker_of_section(heading, **names):
+    """Run the indented example of a section."""
+    section = PAGE.partition(f"\n## {heading}\n")[2].partition("\n## ")[0]
+    names |= {"json": json, "Retry": Retry, "RetryAfter": RetryAfter, "Worker": Worker}
+    exec(textwrap.dedent("\n".join(line for line in section.splitlines() if line.startswith("    "))), names)
+    return names["worker"]
 
-        assert lines_until_signal(billing, 2, signal.SIGTERM) == (["charged 3", "charged 5"], 0)
-        assert lines_until_signal(shipping, 4, signal.SIGINT) == (["shipped anna"] * 4, -signal.SIGINT)
-        assert [record.value for record in kafka.topic("orders.dead").records()] == [b"{}", b"not JSON"]
-        with Admin(kafka.bootstrap) as admin:
-            groups = admin.committed_offsets(["billing", "shipping"]).all()
-        assert [commit.offset for offsets in groups.values() for commit in offsets.values()] == [4, 4]
-        assert "__connect.errors.exception.message" in output_of(show_dead_letters, kafka)
 
-        kafka.topic("orders.dead").send('{"amount": 7}', key="anna")
-        last_lines = billing[billing.index("        await consumer.subscribe") : billing.index("asyncio.run")]
-        second_worker = billing.replace(last_lines, textwrap.indent(fragment_with(page, "orders.dead.again"), " " * 8))
-        assert lines_until_signal(second_worker, 1, signal.SIGTERM) == (["charged 7"], 0)
-        assert [record.value for record in kafka.topic("orders.dead.again").records()] == [b"{}", b"not JSON"]
+def test_first_worker_runs_and_its_dead_letter_is_retried(cluster, tmp_path):
+    (tmp_path / "billing.py").write_text(BILLING)
+    first_steps, review = (block.splitlines() for block in fenced_blocks(PAGE, "sh"))
+    serving, catching_up = COMMAND.verbs["run"].examples
+    assert first_steps.pop() == serving
+    for line in first_steps:
+        output_of(line, cluster)
+    port = free_port()
+
+    with started(tmp_path, ["-m", *serving.replace("8091", str(port)).split(), "-b", cluster.bootstrap], port) as worker:
+        worker.wait_for("charged 3")
+        worker.wait_for("billing.dlq (1 so far)")
+        assert worker.get("/readyz").status_code == 200
+        worker.signal(signal.SIGTERM)
+        assert worker.exit_code() == 0
+
+    errors, shown, retried = (output_of(line, cluster) for line in review)
+    assert ("KeyError: 'amount'" in errors, "orders-0@1" in shown, retried) == (True, True, "1 record retried\n")
+    with started(tmp_path, ["-m", *catching_up.split(), "-b", cluster.bootstrap]) as worker:
+        assert worker.exit_code() == 0
+    assert "orders-0@2" in output_of(review[1], cluster)
+
+
+def test_test_of_the_worker_passes(cluster):
+    names = {"__name__": "billing"}
+    exec(BILLING + TEST.replace("from billing import worker", ""), names)
+
+    names["test_order_without_an_amount_is_set_aside"](cluster)
+
+
+def test_examples_of_rate_limits_and_batches_run(cluster):
+    for value in ('{"amount": 3}', "{}", '{"amount": 5}'):
+        cluster.topic("orders").send(value, key="anna")
+    statuses = [429] * 6 + [200] * 3
+    transport = httpx.MockTransport(lambda _: httpx.Response(statuses.pop(0), headers={"Retry-After": "0"}))
+    client = httpx.AsyncClient(transport=transport, base_url="http://payments.invalid")
+    database = sqlite3.connect(":memory:", check_same_thread=False)
+    database.execute("CREATE TABLE amounts (amount)")
+
+    worker_of_section("Rate limits", client=client).run_until_caught_up(cluster.bootstrap)
+    worker_of_section("Batches", database=database).run_until_caught_up(cluster.bootstrap)
+
+    assert (statuses, cluster.topic("billing.dlq").records()) == ([], [])
+    assert database.execute("SELECT * FROM amounts").fetchall() == [(3,), (5,)]
+    assert [record.value for record in cluster.topic("archive.dlq").records()] == [b"{}"]
+    database.close()

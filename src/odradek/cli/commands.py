@@ -29,6 +29,7 @@ GROUPS: Final = {
         "schema": ("schema", "COMMAND"),
         "connect": ("connect", "COMMAND"),
         "streams": ("streams", "COMMAND"),
+        "worker": ("worker", "COMMAND"),
         "dlq": ("dlq", "COMMAND"),
         "mirror": ("mirror", "COMMAND"),
         "apply": ("apply", "APPLY"),

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
-from contextvars import ContextVar
+from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, Self
 
 from odradek.base.errors import SettingError
 from odradek.base.install_hint import import_hint
+from odradek.client.services.programs import check_intercepted
 from odradek.streams.dsl.builder import StreamsBuilder
 from odradek.streams.dsl.materialized import AnySerde
 from odradek.streams.testing.driver import TestDriver
@@ -16,8 +15,6 @@ from odradek.streams.testing.driver import TestDriver
 if TYPE_CHECKING:
     from odradek.client import Connector, TokenSource
     from odradek.streams.runtime.instance import Instance
-
-_IS_INTERCEPTING = ContextVar("is_intercepting", default=False)
 
 
 class Streams(StreamsBuilder):
@@ -52,8 +49,7 @@ class Streams(StreamsBuilder):
 
         With `num.stream.threads` above 1, each worker is a forked process, so call this before the program starts any thread.
         """
-        if _IS_INTERCEPTING.get():
-            raise RunIntercepted(self)
+        check_intercepted(self)
         with import_hint("a Streams application", "streams"):
             from odradek.streams.runtime.launcher import run
 
@@ -64,8 +60,7 @@ class Streams(StreamsBuilder):
 
         `connector` and `token` are those of the clients. Raises SettingError.
         """
-        if _IS_INTERCEPTING.get():
-            raise RunIntercepted(self)
+        check_intercepted(self)
         with import_hint("a Streams application", "streams"):
             from odradek.storage.files.descriptors import raise_descriptor_limit
             from odradek.streams.runtime.clients import Environment
@@ -80,20 +75,3 @@ class Streams(StreamsBuilder):
 
             instance.services.append(serving_queries)
         return instance
-
-
-class RunIntercepted(BaseException):
-    """A program tried to run `app` within `intercepting_run`. Like SystemExit, this passes the program's `except Exception`."""
-
-    def __init__(self, app: Streams) -> None:
-        self.app = app
-
-
-@contextmanager
-def intercepting_run() -> Iterator[None]:
-    """Lets a command import a program that calls `run()` at its top level, without processing any record."""
-    token = _IS_INTERCEPTING.set(True)
-    try:
-        yield
-    finally:
-        _IS_INTERCEPTING.reset(token)

@@ -20,6 +20,7 @@ from odradek.config.client.admin_settings import ADMIN_SETTINGS
 from odradek.config.client.consumer_settings import CONSUMER_SETTINGS
 from odradek.config.client.producer_settings import PRODUCER_SETTINGS
 from odradek.config.declaration import INERT, REFUSED, boolean, integer, listing, long, optional_integer, optional_string, password, string
+from odradek.config.listen_address import parse_listen_address
 from odradek.config.setting import Setting
 from odradek.config.settings import Settings
 from odradek.config.validators import OneOf, OneOfAnyCase
@@ -199,9 +200,7 @@ class StreamsSettings:
                     raise SettingError(f"{setting.name} needs {needed.name}" if self[setting] else f"{setting.name} must not be empty")
         if not (text := self[QUERY_LISTENER]):
             return None
-        listener = parse_host(f"127.0.0.1:{text}" if text.isdigit() else text)
-        if listener is None or listener.port == 0 or "/" in text:
-            raise SettingError(f"query.listener={text} must be a port or host:port, and the port must not be 0")
+        listener = HostInfo(*parse_listen_address(QUERY_LISTENER.name, text))
         if listener.host in ("0.0.0.0", "::") and not self[APPLICATION_SERVER]:
             raise SettingError(
                 f"query.listener={text} is a wildcard address, so application.server must have one that other instances can reach"

@@ -27,7 +27,7 @@ from odradek.web.access.access import Access, parse_authorization
 from odradek.web.access.caller import OWNER_HEADER, Caller, Need
 from odradek.web.connection_limits import ConnectionLimits
 from odradek.web.limits import RequestRate
-from odradek.web.probes import LIVE_PATH, PROBE_PATHS, probe_response
+from odradek.web.probes import LIVE_PATH, PROBE_PATHS, liveness_response, readiness_response
 from odradek.web.refusal import HttpRefusal
 from odradek.web.serving import Served, ServerAddress, TlsFiles, serving
 
@@ -77,6 +77,8 @@ class HostSettings:
     allows_links: bool = True
     requests_per_second: float | None = None
     connections: ConnectionLimits = CONNECTIONS
+    # Returns False if only a restart can help. Without it, a service that responds is live.
+    is_live: Callable[[], bool] | None = None
 
 
 def caller_of(scope: Mapping[str, Any]) -> Caller:
@@ -210,7 +212,7 @@ class Host:
 
     async def _probe(self, scope: Scope, headers: Mapping[str, str]) -> Response:
         if scope["path"] == LIVE_PATH:
-            return probe_response(LIVE_PATH, (), may_read=False)
+            return liveness_response(is_live=self._settings.is_live is None or self._settings.is_live())
         try:
             self._admit(scope, headers)
             self._limit_rate(scope)
@@ -219,7 +221,7 @@ class Host:
             may_read = False
             if refusal.status == 401 and "authorization" in headers:
                 self._audit(scope, headers, allowed=False)
-        return probe_response(scope["path"], [*self._service.problems(), *self._access.problems()], may_read=may_read)
+        return readiness_response([*self._service.problems(), *self._access.problems()], may_read=may_read)
 
     async def _send_audited(self, scope: Scope, headers: Mapping[str, str], need: Need | None, send: Send, message: Message) -> None:
         if message.get("status") in (401, 403) or (need is None and message["type"] == "websocket.close"):

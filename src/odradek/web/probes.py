@@ -16,9 +16,11 @@ PROBE_PATHS: Final = (LIVE_PATH, READY_PATH)
 PROBLEMS_SHOWN_MAX: Final = 100
 
 
-def probe_response(path: str, problems: Sequence[str], *, may_read: bool) -> Response:
-    """Liveness ignores `problems`, because a restart does not bring brokers back."""
-    if path == LIVE_PATH:
-        return JSONResponse({"live": True})
+def liveness_response(*, is_live: bool) -> Response:
+    """Liveness ignores the problems of readiness, because a restart does not bring brokers back."""
+    return JSONResponse({"live": is_live}, 200 if is_live else 503)
+
+
+def readiness_response(problems: Sequence[str], *, may_read: bool) -> Response:
     shown = {"problems": list(problems[:PROBLEMS_SHOWN_MAX])} if may_read else {}
     return JSONResponse({"ready": not problems, **shown}, 503 if problems else 200)

@@ -16,6 +16,7 @@ from odradek.cli.main import main
 from odradek.client.services.health import BROKERS, READY, STALLED
 from odradek.mirror.metrics import REWOUND
 from odradek.sql.running.freshness import SOURCE_STALENESS, STALENESS_LIMIT, VIEW_STALENESS
+from odradek.worker.metrics import METRIC_BY_FIELD
 from tests.support.odradek_node import free_port
 from tests.support.polling import eventually
 from tests.system.deployment.containers import REPOSITORY
@@ -38,6 +39,8 @@ BY_SAMPLES = {
     "ServiceStalled": {STALLED.name + '{part="task"}': ("_", 1), READY.name: (1, 0)},
     "ServiceNotReady": {BROKERS.name: (1, 1), READY.name: (1, 0)},
     "ServiceDown": {"up": (1, 0), READY.name: (1, "_")},
+    "WorkerPaused": {METRIC_BY_FIELD["is_paused_for_outage"].name: (0, 1), READY.name: (1, 0)},
+    "WorkerDeadLetters": {METRIC_BY_FIELD["dead_letters"].name: (4, 5)},
     "SourceStale": {SOURCE_STALENESS.name: (2, 50), VIEW_STALENESS.name + '{view="V"}': (5, 55), STALENESS_LIMIT.name: (30, 30)},
     "ViewStale": {SOURCE_STALENESS.name: (2, 2), VIEW_STALENESS.name + '{view="V"}': (5, 55), STALENESS_LIMIT.name: (30, 30)},
     "CertificateExpiring": {"odradek_certificate_expiry_timestamp_seconds": (22 * 86_400, 20 * 86_400)},

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import argparse
 
+from odradek.cli.common.program import add_program_arguments
 from odradek.cli.problems import ExitCode
-from odradek.cli.streams.program import add_program_arguments, load_application
+from odradek.cli.streams.program import load_application
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:

@@ -20,10 +20,11 @@ from odradek.base.identifiers import TopicPartition
 from odradek.cli.common.chosen_cluster import BOOTSTRAP_SERVERS
 from odradek.cli.common.cluster_command import Report, add_change_arguments, add_cluster_arguments, change, failed, is_wanted, not_wanted
 from odradek.cli.common.offset_argument import offset_argument, print_zone_notes
+from odradek.cli.common.program import add_program_arguments, is_program
 from odradek.cli.group.arguments import refused_for_members
 from odradek.cli.output.table import TABLE, lines_of
 from odradek.cli.problems import CommandFailed, ExitCode
-from odradek.cli.streams.program import add_program_arguments, is_program, load_application
+from odradek.cli.streams.program import load_application
 from odradek.cli.streams.reset_plan import Evidence, looks_internal, plan_topics
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.any_type import describe_groups

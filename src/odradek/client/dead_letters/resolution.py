@@ -11,18 +11,16 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Callable, Collection, Iterator, Mapping
-from contextlib import aclosing, suppress
-from dataclasses import replace
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import aclosing, contextmanager, suppress
 from typing import Final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import TopicPartition
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.admin.core.offset_calls import CommitOffsets
+from odradek.client.admin.core.offset_calls import CommitOffsets, Committed
 from odradek.client.admin.core.topic_calls import NewTopic
 from odradek.client.connection.core.cluster import TopicDescription
-from odradek.client.connection.core.keyed_call import Ask
 from odradek.client.connection.requester import Deadline
 from odradek.client.consumer.core.offsets import OffsetAndMetadata
 from odradek.client.consumer.core.reading_plan import OffsetRange
@@ -33,7 +31,6 @@ from odradek.client.dead_letters.reading import read_pages, stored_ranges
 from odradek.client.errors import BrokerError
 from odradek.client.processing.core.finished_offsets import FinishedOffsets, from_metadata, metadata_capacity, size_bound, to_metadata
 from odradek.client.producer.producer import Producer
-from odradek.protocol.messages.offset_commit import OffsetCommitRequest
 
 GROUP_SUFFIX: Final = ".dead-letters"
 OVERFLOW_SUFFIX: Final = ".resolved"
@@ -43,8 +40,7 @@ _METADATA_CHARACTERS_MAX: Final = 4_096
 _OVERFLOW_MARKER: Final = "odradek.resolved:"
 _OVERFLOW_POINTER: Final = re.compile(re.escape(_OVERFLOW_MARKER) + "([0-9]{1,18})")
 _OVERFLOW_SETTINGS: Final = {"cleanup.policy": "compact", "segment.bytes": str(16 << 20)}
-# Offsets normally expire after a week, but a DLQ keeps its records. This is the last version of OffsetCommit with a retention time.
-_RETENTION_VERSION_MAX: Final = 4
+# Offsets normally expire after a week, but a DLQ keeps its records.
 _RETENTION_MS: Final = 100 * 365 * 86_400_000
 
 # Returns a producer that has not been started.
@@ -63,7 +59,9 @@ def state_group(topic: str, owner: Owner) -> str:
 async def read_queue(admin: AdminClient, topic: TopicDescription, owner: Owner) -> Queue:
     """Raises ClientError."""
     queue = Queue(topic.name, owner)
-    committed = (await admin.committed_offsets([state_group(topic.name, owner)])).single()
+    group_id = state_group(topic.name, owner)
+    with _naming(group_id):
+        committed = (await admin.committed_offsets([group_id])).single()
     commits = {partition: commit for partition, commit in committed.items() if partition.topic == topic.name}
     if not commits:
         return queue
@@ -98,22 +96,23 @@ async def store_queue(admin: AdminClient, topic: TopicDescription, queue: Queue,
             metadata = f"{_OVERFLOW_MARKER}{offset}"
         commits[partition] = OffsetAndMetadata(resolved.floor, metadata)
     group_id = state_group(topic.name, queue.owner)
-    outcomes = await admin.requester.ask(_LastingCommit(commits), [group_id], Deadline.after(COMMIT_TIMEOUT_S))
-    for error in outcomes.single().values():
-        if error is not None:
-            raise error
+    outcomes = await admin.requester.ask(CommitOffsets(commits, retention_ms=_RETENTION_MS), [group_id], Deadline.after(COMMIT_TIMEOUT_S))
+    with _naming(group_id):
+        for error in outcomes.single().values():
+            if error is not None:
+                raise error
 
 
-class _LastingCommit(CommitOffsets):
-    def asks(self, keys: Collection[str]) -> Iterator[Ask[str]]:
-        for ask in super().asks(keys):
-            assert isinstance(ask.request, OffsetCommitRequest)
-            ask.request.retention_time_ms = _RETENTION_MS
-            # A broker that no longer has these versions gets an ordinary commit.
-            yield replace(ask, version_max=_RETENTION_VERSION_MAX, instead=[ask].copy)
+@contextmanager
+def _naming(group_id: str) -> Iterator[None]:
+    """A broker's error does not name the group, and a user would take it for the worker's."""
+    try:
+        yield
+    except BrokerError as error:
+        raise BrokerError(error.code, f"the group {group_id}, which stores the resolved dead letters: {error.message}") from error
 
 
-def _from_commit(commit: OffsetAndMetadata, end_offset: int) -> OffsetSet:
+def _from_commit(commit: Committed, end_offset: int) -> OffsetSet:
     resolved = OffsetSet(commit.offset)
     finished = from_metadata(commit.metadata, commit.offset)
     if finished is not None and finished.end <= end_offset:

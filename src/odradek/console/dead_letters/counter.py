@@ -75,7 +75,9 @@ class QueueCounter:
         key = queue.topic, queue.owner
         if key in self._tallies and not self._tallies[key].can_continue(topic, queue, ranges):
             self._forget(key)
-        tally = self._tallies[key] = self._tallies.pop(key, None) or _Tally(topic, queue, ranges)
+        # The queue that was counted least recently comes first.
+        tally = self._tallies.pop(key) if key in self._tallies else _Tally(topic, queue, ranges)
+        self._tallies[key] = tally
         if len(self._tallies) > QUEUES_MAX:
             self._forget(next(iter(self._tallies)))
         if tally.task is None or tally.task.done():

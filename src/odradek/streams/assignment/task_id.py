@@ -5,6 +5,8 @@ from __future__ import annotations
 import re
 from typing import NamedTuple
 
+from odradek.config.listen_address import split_host_port
+
 
 class TaskId(NamedTuple):
     """A task runs one subtopology on one partition of each of its source topics."""
@@ -33,6 +35,5 @@ def parse_task_id(text: str) -> TaskId | None:
 
 
 def parse_host(text: str) -> HostInfo | None:
-    """Parse `host:port`, which may start with a scheme as in Kafka Streams. Return None for any other text."""
-    found = re.fullmatch(r"(?:[0-9a-zA-Z\-%._]*://)?\[?([0-9a-zA-Z\-%._:]+?)\]?:([0-9]{1,5})", text.strip())
-    return None if found is None or int(found[2]) > 0xFFFF else HostInfo(found[1], int(found[2]))
+    address = split_host_port(text)
+    return None if address is None else HostInfo(*address)

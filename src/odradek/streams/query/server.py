@@ -15,7 +15,6 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from functools import partial, wraps
 from http.client import HTTPException
-from pathlib import Path
 from typing import Final, final
 
 import msgspec
@@ -37,12 +36,12 @@ from odradek.streams.runtime.worker_process import WorkerFailed
 from odradek.streams.settings import DEAD_LETTER_TOPIC, LATE_TOPIC, QUERY_CA, QUERY_CERTIFICATE, QUERY_KEY, QUERY_KEY_PASSWORD, QUERY_USERS
 from odradek.streams.topology.diagram import external_topics, graph
 from odradek.web.access.caller import Need
-from odradek.web.access.settings import AccessSettings, open_access
 from odradek.web.application import JsonApplication, Reply, json_route
 from odradek.web.exchange import exchanged
-from odradek.web.host import HostSettings, hosting
+from odradek.web.host import HostSettings
 from odradek.web.metrics import PATH as METRICS_PATH
 from odradek.web.metrics import HttpMetrics
+from odradek.web.program_server import serving_program
 from odradek.web.refusal import HttpRefusal
 from odradek.web.serving import ServerAddress, TlsFiles
 
@@ -106,10 +105,7 @@ async def _serving(instance: Instance, health: ServiceHealth, problems: Callable
     )
     names = [] if settings.endpoint is None else [settings.endpoint.host]
     host = HostSettings(address=ServerAddress(listener.host, listener.port), tls=tls, allowed_hosts=names, host_option="application.server")
-    async with (
-        open_access("streams", AccessSettings(users=None if users is None else Path(users)), {}) as access,
-        hosting(application, host, access) as served,
-    ):
+    async with serving_program("streams", application, host, users) as served:
         log.info("serving queries and metrics", extra={"url": served.url})
         if users is None and not is_local:
             log.warning("the query server has no authentication and is not limited to loopback; set query.users.file")

@@ -4,14 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import gc
-import logging
-import signal
-import sys
-import threading
+from functools import partial
 from typing import Final
 
-from odradek.base.errors import Misuse
-from odradek.base.structured_log import LogFormat, configure
+from odradek.base.stop_signals import stop_signals
+from odradek.client.services.programs import prepare_to_run
 from odradek.streams.runtime.instance import CLOSE_TIMEOUT_S, Instance
 from odradek.streams.settings import NUM_STREAM_THREADS
 
@@ -24,14 +21,7 @@ def run(instance: Instance) -> None:
 
     A program that has not set up logging gets INFO lines on standard error.
     """
-    try:
-        asyncio.get_running_loop()
-    except RuntimeError:
-        pass
-    else:
-        raise Misuse("run() blocks, so it cannot be called in an event loop; use `async with app.start() as instance`")
-    if not logging.getLogger("odradek.streams").hasHandlers():
-        configure(sys.stderr, LogFormat.HUMAN, "INFO")
+    prepare_to_run("odradek.streams", "async with app.start() as instance")
     tune_garbage_collector()
     if instance.settings[NUM_STREAM_THREADS] > 1:
         instance.fork_workers()
@@ -50,14 +40,12 @@ async def _run(instance: Instance) -> None:
     loop = asyncio.get_running_loop()
     closers: list[asyncio.Task[None]] = []
 
-    def on_signal() -> None:
-        closers.append(loop.create_task(instance.close(timeout_s=0 if closers else CLOSE_TIMEOUT_S)))
+    def close(timeout_s: float) -> None:
+        closers.append(loop.create_task(instance.close(timeout_s=timeout_s)))
 
-    if threading.current_thread() is threading.main_thread():
-        for number in (signal.SIGINT, signal.SIGTERM):
-            loop.add_signal_handler(number, on_signal)
-    try:
-        async with instance:
-            await instance.wait()
-    finally:
-        await asyncio.gather(*closers, return_exceptions=True)
+    with stop_signals(partial(loop.call_soon_threadsafe, close, CLOSE_TIMEOUT_S), partial(loop.call_soon_threadsafe, close, 0)):
+        try:
+            async with instance:
+                await instance.wait()
+        finally:
+            await asyncio.gather(*closers, return_exceptions=True)

@@ -20,6 +20,7 @@ from odradek.client.consumer.core.offsets import OffsetAndMetadata
 from odradek.client.errors import Refused
 from odradek.protocol.field_versions import (
     OFFSET_COMMIT_NAME_UNTIL,
+    OFFSET_COMMIT_RETENTION_TIME_MS_UNTIL,
     OFFSET_FETCH_GROUPS_SINCE,
     OFFSET_FETCH_REQUEST_TOPICS_NAME_UNTIL,
     OFFSET_FETCH_REQUEST_TOPICS_NULLABLE_SINCE,
@@ -170,8 +171,14 @@ class CommitOffsets:
         offsets: Mapping[TopicPartition, int | OffsetAndMetadata],
         member: GroupMembership | None = None,
         topic_ids: Mapping[str, Uuid] | None = None,
+        *,
+        retention_ms: int | None = None,
     ) -> None:
-        """With the ids of all topics, a broker that supports them rejects the offsets of a topic that was recreated."""
+        """With the ids of all topics, a broker that supports them rejects the offsets of a topic that was recreated.
+
+        `retention_ms` replaces `offsets.retention.minutes`. It needs an old version of the request, which has no ids or leader epochs.
+        """
+        self._retention_ms = retention_ms
         self._topic_ids = topic_ids if topic_ids and all(one.topic in topic_ids for one in offsets) else {}
         self.lookup = CoordinatorLookup(CoordinatorKind.GROUP)
         self._offsets = {
@@ -205,7 +212,12 @@ class CommitOffsets:
                 request.generation_id_or_member_epoch = self._member.generation
                 request.member_id = self._member.member_id
                 request.group_instance_id = self._member.instance_id
-            yield Ask(request, OffsetCommitResponse, [group_id], version_max=None if self._topic_ids else OFFSET_COMMIT_NAME_UNTIL)
+            ask = Ask(request, OffsetCommitResponse, [group_id], version_max=None if self._topic_ids else OFFSET_COMMIT_NAME_UNTIL)
+            if self._retention_ms is not None:
+                request.retention_time_ms = self._retention_ms
+                # A broker that no longer has these versions gets an ordinary commit.
+                ask = Ask(request, OffsetCommitResponse, [group_id], version_max=OFFSET_COMMIT_RETENTION_TIME_MS_UNTIL, instead=[ask].copy)
+            yield ask
 
     def read(self, node_id: int, ask: Ask[str], response: Message) -> ApiResult[str, ErrorByPartition]:
         assert isinstance(response, OffsetCommitResponse)

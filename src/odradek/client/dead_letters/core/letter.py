@@ -101,25 +101,21 @@ def dead_letter_of(partition: TopicPartition, record: Record) -> DeadLetter:
     prefix = _last_prefix(record.headers)
     if prefix is None:
         return DeadLetter(partition, record, UNKNOWN_OWNER, None, None, "", NO_REASON)
-    details = {
-        name[len(prefix) :]: (value or b"").decode(errors="replace")
-        for name, value in record.headers
-        if name.startswith(prefix) and not name.endswith("stacktrace")
-    }
+    details = _Details(dict(record.headers), prefix)
     if prefix == HEADER_PREFIX:
-        owner = _named_owner(details.get("connector.name", ""))
-        error_class, message = details.get("exception.class.name", ""), details.get("exception.message", "")
+        owner = _named_owner(details.text("connector.name"))
+        error_class, message = details.text("exception.class.name"), details.text("exception.message")
     elif prefix == STREAMS_PREFIX:
         owner = Owner(OwnerKind.STREAMS)
-        error_class, message = details.get("exception", ""), details.get("message", "")
+        error_class, message = details.text("exception"), details.text("message")
     else:
-        owner = Owner(OwnerKind.SHARE_GROUP, details.get("group", ""))
-        error_class, message = "", details.get("message", "")
+        owner = Owner(OwnerKind.SHARE_GROUP, details.text("group"))
+        error_class, message = "", details.text("message")
     if len(owner.name) > _NAME_CHARACTERS_MAX:
         owner = UNKNOWN_OWNER
     error_class = error_class.rpartition(".")[2]
     reason = f"{error_class}: {message}" if error_class else message or NO_REASON
-    return DeadLetter(partition, record, owner, _origin(details), details.get("stage"), error_class, reason)
+    return DeadLetter(partition, record, owner, _origin(details), details.text("stage") or None, error_class, reason)
 
 
 def error_kind(stage: str | None, reason: str) -> str:
@@ -130,6 +126,14 @@ def error_kind(stage: str | None, reason: str) -> str:
 @lru_cache(maxsize=256)
 def _hash(text: str) -> str:
     return hashlib.sha256(text.encode()).hexdigest()[:_KIND_LENGTH]
+
+
+class _Details(NamedTuple):
+    value_by_name: Mapping[str, bytes | None]
+    prefix: str
+
+    def text(self, name: str) -> str:
+        return (self.value_by_name.get(self.prefix + name) or b"").decode(errors="replace")
 
 
 def _last_prefix(headers: Sequence[Header]) -> str | None:
@@ -146,8 +150,8 @@ def _named_owner(name: str) -> Owner:
     return Owner(OwnerKind.CONNECTOR, name) if name else UNKNOWN_OWNER
 
 
-def _origin(details: Mapping[str, str]) -> Origin | None:
-    topic, partition, offset = details.get("topic", ""), details.get("partition", ""), details.get("offset", "")
+def _origin(details: _Details) -> Origin | None:
+    topic, partition, offset = details.text("topic"), details.text("partition"), details.text("offset")
     if not 0 < len(topic) <= _NAME_CHARACTERS_MAX or not _is_number(partition) or not _is_number(offset):
         return None
     return Origin(topic, int(partition), int(offset))

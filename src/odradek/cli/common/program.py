@@ -1,0 +1,123 @@
+"""Loads the Streams application or the worker that a command names, and applies the command's settings to it."""
+
+from __future__ import annotations
+
+import argparse
+import importlib
+import importlib.util
+import logging
+import sys
+import traceback
+from collections.abc import Collection
+from pathlib import Path
+from types import ModuleType
+from typing import Any, Final, Protocol, TypeVar
+
+from odradek.base.structured_log import ROOT_LOGGER_NAME, LogFormat, configure, set_level
+from odradek.cli.common.assignments import parse_assignments
+from odradek.cli.common.chosen_cluster import BOOTSTRAP_SERVERS, add_bootstrap_arguments, settings_for
+from odradek.cli.problems import CommandFailed, ExitCode
+
+_FORMS: Final = "FILE.py, FILE.py:NAME or MODULE:NAME"
+
+
+class Program(Protocol):
+    settings: dict[str, Any]
+
+
+P = TypeVar("P", bound=Program)
+
+
+def add_program_arguments(parser: argparse.ArgumentParser, help_text: str = _FORMS, metavar: str = "APPLICATION") -> None:
+    parser.add_argument("application", metavar=metavar, help=help_text)
+    parser.add_argument("--config", type=Path, metavar="FILE", help="a properties file that overrides the program's settings")
+    parser.add_argument("--set", action="append", default=[], metavar="NAME=VALUE", help="override a setting; can be repeated")
+
+
+def add_run_arguments(parser: argparse.ArgumentParser, *, served: str, metavar: str) -> None:
+    add_program_arguments(parser, metavar=metavar)
+    parser.add_argument("--listen", metavar="[HOST:]PORT", help=f"serve {served}; the default host is 127.0.0.1")
+    parser.add_argument("-q", "--quiet", action="store_true", help="log only warnings and errors")
+    add_bootstrap_arguments(parser)
+
+
+def prepare_run(options: argparse.Namespace, app: Program, *, listener_setting: str, logger_name: str) -> None:
+    """Apply `--listen` and `--quiet`. A program that has set up logging keeps its handlers."""
+    if options.listen is not None:
+        app.settings[listener_setting] = options.listen
+    if options.quiet and logging.getLogger(logger_name).hasHandlers():
+        set_level(ROOT_LOGGER_NAME, "WARN")
+    elif options.quiet:
+        configure(sys.stderr, LogFormat.HUMAN, "WARN")
+
+
+def is_program(text: str) -> bool:
+    """Whether the argument names a program, and not an application id."""
+    return text.endswith(".py") or ":" in text
+
+
+def load_program(options: argparse.Namespace, kind: type[P], context_settings: Collection[str]) -> P:
+    """Import the program. The order of precedence is `--set`, `-b` or `--context`, `--config`, the program, and the current context.
+
+    `context_settings` are the names of the settings that the program takes from a context.
+    """
+    from odradek.config.properties import parse_properties
+
+    app = _imported(options.application, kind)
+    if options.config is not None:
+        try:
+            app.settings.update(parse_properties(options.config.read_text(encoding="utf-8")))
+        except ValueError as error:
+            raise CommandFailed(f"{options.config} cannot be read: {error}") from error
+    if hasattr(options, "bootstrap"):
+        assigned = parse_assignments(options.set, option="--set")
+        if options.is_cluster_given or BOOTSTRAP_SERVERS not in app.settings | assigned:
+            app.settings.update(settings_for(context_settings, options) | {BOOTSTRAP_SERVERS: options.bootstrap})
+    app.settings.update(parse_assignments(options.set, option="--set"))
+    return app
+
+
+def _imported(text: str, kind: type[P]) -> P:
+    from odradek.client.services.programs import RunIntercepted, intercepting_run
+
+    if not is_program(text):
+        raise CommandFailed(f"{text!r} is not a program", help_line=f"write {_FORMS}", code=ExitCode.WRONG_USAGE)
+    source, _, name = text.partition(":")
+    if source.endswith(".py") and not Path(source).is_file():
+        raise CommandFailed(f"the file {source} does not exist")
+    try:
+        with intercepting_run():
+            module = _module(source, kind)
+    except RunIntercepted as intercepted:
+        if name or not isinstance(intercepted.app, kind):
+            raise CommandFailed(f"{source} calls run() on import", help_line='put it below `if __name__ == "__main__":`') from None
+        return intercepted.app
+    except Exception as error:
+        raise CommandFailed(f"{source} cannot be loaded: {type(error).__name__}: {error}", why=_location(error, source)) from error
+    found = {key: value for key, value in vars(module).items() if isinstance(value, kind) and name in ("", key)}
+    if not found:
+        raise CommandFailed(f"{source} has no {kind.__name__} object{name and f' named {name}'} at its top level")
+    if len(set(map(id, found.values()))) > 1:
+        raise CommandFailed(f"{source} has several applications: {', '.join(found)}", help_line=f"choose one: {source}:{min(found)}")
+    return next(iter(found.values()))
+
+
+def _module(source: str, kind: type[Program]) -> ModuleType:
+    """As with `python FILE` and `python -m`, the program can import its neighbors."""
+    if not source.endswith(".py"):
+        sys.path.insert(0, str(Path.cwd()))
+        return importlib.import_module(source)
+    path = Path(source).resolve()
+    sys.path.insert(0, str(path.parent))
+    # The file's own name could shadow a module that is in use. Pickled state can refer to this name.
+    spec = importlib.util.spec_from_file_location(f"__{kind.__name__.lower()}_application__", path)
+    assert spec is not None
+    assert spec.loader is not None
+    module = sys.modules[spec.name] = importlib.util.module_from_spec(spec)
+    spec.loader.exec_module(module)
+    return module
+
+
+def _location(error: Exception, source: str) -> str | None:
+    frames = [frame for frame in traceback.extract_tb(error.__traceback__) if frame.filename == str(Path(source).resolve())]
+    return f"{source}:{frames[-1].lineno}: {frames[-1].line}" if frames else None
