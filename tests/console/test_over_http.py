@@ -335,6 +335,8 @@ def test_page_counts_all_open_dead_letters_by_error_and_agrees_with_the_command(
     text = wait_until(page, accept=lambda text: "<h2>1,200 open dead letters" in text)
     assert "faxes.dead deletes open dead letters after 7 days" in text
     assert "<img" not in text
+    # The script supports one refreshed region.
+    assert text.count("data-refresh=") == 1
     assert main(["dlq", "discard", "faxes.dead", "0:1-100", "--yes", "-b", kafka.bootstrap]) == 0
     session.post("topic/faxes.dead/dead-letters/discard?group=faxer", {"records": "0:101", "confirm": "faxer"}).raise_for_status()
     write_dead_letters(kafka, "faxes", ["faxer"])
