@@ -92,6 +92,26 @@ def test_processing_a_record_goes_on_with_the_trace_of_who_sent_it(spans: InMemo
     assert (processed.attributes or {})["messaging.consumer.group.name"] == "billing"
 
 
+def test_process_records_a_span_for_each_record_of_a_batch_and_its_timeout(spans):
+    async def handle(records):
+        if records[0].offset == 2:
+            await asyncio.Event().wait()
+
+    async def scenario(address):
+        async with Producer(address) as producer:
+            for value in VALUES[:3]:
+                await producer.send("orders", value)
+        async with Consumer(address, {"auto.offset.reset": "earliest"}) as consumer:
+            await consumer.assign([ORDERS])
+            await consumer.process(handle, batch_size=2, timeout_s=0.05, retry=None, dead_letter="orders.dead", until_caught_up=True)
+
+    with Kafka() as kafka:
+        asyncio.run(asyncio.wait_for(scenario(kafka.bootstrap), 60))
+
+    errors = {told(span)[2]: span.status.description for span in spans.get_finished_spans() if span.name == "process orders"}
+    assert errors == {0: None, 1: None, 2: "TimeoutError: the handler did not finish within 0.05 s"}
+
+
 def test_clients_do_not_import_opentelemetry_when_the_program_does_not() -> None:
     asked = "import sys, odradek.client.producer.producer, odradek.client.consumer.consumer"
     asked += "; print([name for name in sys.modules if 'opentelemetry' in name])"
