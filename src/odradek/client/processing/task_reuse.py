@@ -3,6 +3,7 @@
 A task costs more than all other work on a record, and with one slot it also costs a turn of the event loop. A task therefore runs the
 next handler too, but only if nobody could notice: the handler has not suspended, and it has left the task and its context as they were.
 Whatever could cancel the task later, such as a timer or a cancel scope, needs a reference to it, and so shows in the reference counts.
+Only an attribute that a handler sets on the task object goes unnoticed, because a task does not list its attributes.
 """
 
 from __future__ import annotations
