@@ -46,14 +46,15 @@ def inherits_order(select: ast.Select, functions: Functions) -> bool:
 
 def need_of_sources(select: ast.Select, need: Need, functions: Functions, *, is_nested: bool) -> Need:
     """`need` is that of the SELECT's reader. `is_nested` is set within an expression or a lateral subquery."""
-    if any(_reads_in_order(node, functions) for node in _selected_nodes(select)):
+    nodes = _selected_nodes(select)
+    if any(_reads_in_order(node, functions) for node in nodes):
         return Need.ANY
     if not inherits_order(select, functions):
         return Need.NONE
     if select.limit is not None or select.offset:
         need = max(need, Need.ANY if is_nested else Need.SORTED)
     # An executor joins the rows with their subqueries, in any order.
-    has_subquery = any(isinstance(node, ast.ScalarSubquery | ast.InSubquery | ast.Exists) for node in _selected_nodes(select))
+    has_subquery = any(isinstance(node, ast.ScalarSubquery | ast.InSubquery | ast.Exists) for node in nodes)
     return Need.ANY if need and has_subquery else need
 
 
@@ -164,6 +165,7 @@ def with_part_numbers(union: tree.SetOperation) -> tree.SetOperation:
 
 
 def order_of_source(relation: tree.Query, alias: str, names: Sequence[str], fields: Sequence[tree.Field]) -> list[tree.SortKey]:
+    """The columns already hold sort keys, so the rules of a source type must not apply to them again."""
     keys = []
     for index, descending, nulls_first, _ in relation.order_columns:
         name, field = ColumnRef(names[index], alias), fields[index]

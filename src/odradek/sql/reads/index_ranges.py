@@ -261,7 +261,7 @@ class ColumnRanges:
         if given == t.DOUBLE:
             return isinstance(own, t.DecimalType) or own in _INTEGERS
         return (
-            all(t.is_number(one) or one == t.NUMERIC for one in (own, given))
+            all(t.is_number(kind) or kind == t.NUMERIC for kind in (own, given))
             or (own in _INSTANTS and given in _INSTANTS)
             or {own, given} == {t.TIME, t.TIME_US}
         )

@@ -62,7 +62,8 @@ def index_layouts(source: Source, catalog: Catalog) -> dict[str, IndexLayout]:
         return {"key": key_layout(source)}
     if source.view is None:
         return {}
-    columns = {f"index {one.name}": one.columns for one in catalog.indexes_of(source.name)} | {"key": key_index_columns(source.schema)}
+    columns = {f"index {index.name}": index.columns for index in catalog.indexes_of(source.name)}
+    columns["key"] = key_index_columns(source.schema)
     return {name: IndexLayout(source.schema, names) for name, names in columns.items() if names}
 
 

@@ -217,5 +217,5 @@ def _is_key_range(condition: Expression | None, keys: Sequence[Column]) -> bool:
             return _is_key_range(Comparison(">=", operand, low), keys)
         case Comparison(operator, left, right) if operator in MIRRORED and len(keys) == 1:
             columns = [node for node in walk(condition) if isinstance(node, ColumnRef)]
-            return [one.name for one in columns] == [keys[0].name] and columns[0] in (left, right)
+            return [column.name for column in columns] == [keys[0].name] and columns[0] in (left, right)
     return False
