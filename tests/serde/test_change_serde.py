@@ -4,7 +4,7 @@ import sys
 from dataclasses import dataclass
 from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
-from subprocess import PIPE, Popen
+from subprocess import PIPE, Popen, run
 
 import httpx
 import psycopg
@@ -14,6 +14,7 @@ import pytest
 import odradek.sql
 from odradek.serde import AvroSerde, Change, ChangeSerde, SerdeError
 from odradek.testing import Kafka
+from odradek.worker import Retry, Worker
 from tests.connect.differential.servers import Postgres
 from tests.docs.guide_text import fenced_blocks, guide
 from tests.support.database_server import missing_reason
@@ -118,6 +119,19 @@ def test_odd_value_fails_only_the_models_that_use_its_column(kafka, database):
     only_id = ChangeSerde(kafka.registry_url, Identified, replica_identity_full=True)
     changes = [read(only_id, record) for record in records[1:4]]
     assert [(change.before.id, change.row.id) for change in changes] == [(1, 1)] * 3
+
+
+def test_dead_letter_is_not_retried_into_the_tables_topic(kafka):
+    def fail(record):
+        raise KeyError(record.value.operation)
+
+    serde = ChangeSerde(kafka.registry_url)
+    worker = Worker(fail, "shop.public.orders", group_id="audit", value_deserializer=serde, retry=Retry(final=KeyError))
+    worker.run_until_caught_up(kafka.bootstrap)
+    words = ["dlq", "retry", "audit.dlq", "--error", "KeyError", "--yes", "--allow-compacted", "--allow-other-groups"]
+    done = run([sys.executable, "-m", "odradek", *words, "-b", kafka.bootstrap], capture_output=True, text=True, check=False)
+    assert done.returncode == 1
+    assert "a retry would overwrite rows of the followed table public.orders" in done.stderr
 
 
 def test_record_that_is_not_a_change_event_is_rejected(kafka):

@@ -13,6 +13,7 @@ from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.core.group_description import CONSUMER_PROTOCOL_TYPE, EMPTY, SHARE, STREAMS
 from odradek.client.dead_letters.core.letter import OwnerKind
 from odradek.client.dead_letters.core.retry_route import GroupTopics, RetryRoute
+from odradek.client.dead_letters.resending import reject_followed_tables
 from odradek.client.dead_letters.retention import visible_settings
 
 
@@ -29,6 +30,7 @@ async def checked_route(scan: TopicScan, selected: Selected) -> RetryRoute:
     route = RetryRoute(scan.topic.name, owner.name, await _group_topics(admin))
     targets = sorted({route.target(origin.topic) for origin in selected.origins})
     route.check(selected.origins, (await admin.describe_topics(targets)).topics)
+    await reject_followed_tables(admin, route, targets)
     print(f"note: the records are appended to {', '.join(targets)}, after any newer records with the same key", file=sys.stderr)
     advice = f"create the topic {route.retry_topic} and add it to the worker's topics"
     if readers := route.other_readers(targets):

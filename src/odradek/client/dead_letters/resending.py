@@ -9,15 +9,30 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final, final
 
-from odradek.base.errors import OdradekError
+from odradek.base.errors import ExplainedError, OdradekError
+from odradek.client.admin.admin_client import AdminClient
 from odradek.client.dead_letters.core.letter import DeadLetter
 from odradek.client.dead_letters.core.queue import Queue
 from odradek.client.dead_letters.core.retry_route import RetryRoute
+from odradek.client.dead_letters.reading import READ_TIMEOUT_S
+from odradek.client.history.table_record import TableRecord
 from odradek.client.producer.delivery import Delivery
 from odradek.client.producer.producer import Producer
 
 IN_FLIGHT_RECORDS_MAX: Final = 1_000
 IN_FLIGHT_BYTES_MAX: Final = 1 << 20
+
+
+async def reject_followed_tables(admin: AdminClient, route: RetryRoute, targets: Iterable[str]) -> None:
+    """Raise ExplainedError if a target holds a followed table. An old event would replace the current row in every table and view."""
+    for target in targets:
+        record = TableRecord(admin, target, timeout_s=READ_TIMEOUT_S, denied_retry_s=0)
+        await record.refresh()
+        if record.table is not None:
+            raise ExplainedError(
+                f"a retry would overwrite rows of the followed table {record.table.collection}, whose topic is {target}",
+                help_line=f"nothing was retried; create the topic {route.retry_topic} and add it to the worker's topics",
+            )
 
 
 @final

@@ -14,7 +14,7 @@ from odradek.base.errors import ExplainedError
 from odradek.client import ClientError, ConsumerRecord, TopicPartition
 from odradek.client.dead_letters.core.letter import DeadLetter
 from odradek.client.dead_letters.core.retry_route import GroupTopics, RetryRoute
-from odradek.client.dead_letters.resending import Resender
+from odradek.client.dead_letters.resending import Resender, reject_followed_tables
 from odradek.client.dead_letters.resolution import read_queue, state_group, store_queue
 from odradek.client.dead_letters.retention import read_expiry
 from odradek.console.cluster.group_names import group_label
@@ -89,7 +89,7 @@ def retry(page: Page) -> Change:
             backlog, letters = await _chosen(page, group_id)
             sample = await page.access.monitor.current()
             route = _route(sample, backlog)
-            targets = _checked_targets(page, sample, route, letters)
+            targets = await _checked_targets(page, sample, route, letters)
             # A user who cannot store the outcome must fail before any record is written.
             await _store(page, backlog)
             await _resend(page, route, backlog, letters)
@@ -135,15 +135,16 @@ async def _chosen(page: Page, group_id: str) -> tuple[Backlog, list[DeadLetter]]
     return backlog, letters
 
 
-def _checked_targets(page: Page, sample: Sample, route: RetryRoute, letters: Sequence[DeadLetter]) -> list[str]:
+async def _checked_targets(page: Page, sample: Sample, route: RetryRoute, letters: Sequence[DeadLetter]) -> list[str]:
     if any(letter.origin is None for letter in letters):
         raise Failure("A dead letter has no headers with its origin", "Nothing was retried. It can only be discarded.", status=409)
     origins = _origins(letters)
+    targets = sorted({route.target(origin.topic) for origin in origins})
     try:
         route.check(origins, sample.cluster.topics)
+        await reject_followed_tables(page.admin, route, targets)
     except ExplainedError as error:
         raise Failure("The dead letters cannot be retried", f"{error.what}; {error.help_line}.", status=409) from error
-    targets = sorted({route.target(origin.topic) for origin in origins})
     readers = _other_readers(route, targets)
     if readers and not page.form.flag("repeat"):
         detail = f"Nothing was retried. Reload the page to confirm this for {', '.join(readers)}."
