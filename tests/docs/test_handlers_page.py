@@ -10,8 +10,8 @@ import httpx
 import pytest
 
 from odradek.cli.worker import COMMAND
-from odradek.client import Retry, RetryAfter, Worker
 from odradek.testing import Kafka
+from odradek.worker import Retry, RetryAfter, Worker
 from tests.docs.guide_text import fenced_blocks, guide
 from tests.support.odradek_node import free_port
 from tests.support.shell_line import run_line

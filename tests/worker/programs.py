@@ -10,7 +10,7 @@ import httpx
 from tests.support.odradek_node import free_port
 from tests.support.polling import TIMEOUT_S, wait_until
 
-HEADER = "import asyncio, json, os, sys, threading, time\nfrom odradek.client import Retry, RetryAfter, Worker\n"
+HEADER = "import asyncio, json, os, sys, threading, time\nfrom odradek.worker import Retry, RetryAfter, Worker\n"
 
 
 class WorkerProcess:

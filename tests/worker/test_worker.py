@@ -12,10 +12,10 @@ import httpx
 import pytest
 
 from odradek.cli.main import main
-from odradek.client import BrokerError, Misuse, OperationTimedOut, Retry, SettingError, Worker
+from odradek.client import BrokerError, Misuse, OperationTimedOut, Retry, SettingError
 from odradek.client.blocking import Producer
 from odradek.web.login import password_hash
-from odradek.worker import launcher, settings, worker
+from odradek.worker import Worker, launcher, settings, worker
 from tests.docs.guide_text import guide
 from tests.support.odradek_node import free_port
 from tests.support.polling import until

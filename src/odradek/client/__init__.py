@@ -70,7 +70,6 @@ if TYPE_CHECKING:
     from odradek.config.resource_type import ResourceType
     from odradek.records.record import Header
     from odradek.security.acl import Acl, AclFilter, AclOperation, PatternType, Permission, ResourceKind
-    from odradek.worker.worker import Worker
 else:
     __getattr__ = lazy_exports(
         __name__,
@@ -161,7 +160,6 @@ else:
             "UnknownBroker": "odradek.client.errors",
             "UnreadableRecord": "odradek.client.serialization",
             "UnsupportedByBroker": "odradek.client.errors",
-            "Worker": "odradek.worker.worker",
             "called_with": "odradek.client.serializer_forms",
             "entity": "odradek.client.admin.core.quota_calls",
             "librdkafka_partitioner": "odradek.client.producer.core.librdkafka_partitioner",
@@ -257,7 +255,6 @@ __all__ = [
     "UnknownBroker",
     "UnreadableRecord",
     "UnsupportedByBroker",
-    "Worker",
     "called_with",
     "entity",
     "librdkafka_partitioner",

@@ -1,1 +1,7 @@
-"""Runs `Consumer.process` as a service. Users import `Worker` from `odradek.client`; it is defined here because it serves HTTP."""
+"""Runs a record handler as a service, with retries, a dead letter queue, signals, probes and metrics. docs/handlers.md is the guide."""
+
+from odradek.client.processing.core.retry import Retry
+from odradek.client.processing.errors import RetryAfter
+from odradek.worker.worker import Worker
+
+__all__ = ["Retry", "RetryAfter", "Worker"]

@@ -25,6 +25,7 @@ from odradek.client.consumer.consumer import Consumer
 from odradek.client.errors import BrokerError
 from odradek.client.processing.core.options import ProcessOptions
 from odradek.client.processing.core.statistics import ProcessingStatistics
+from odradek.client.processing.run import STOP_SHARE_FOR_HANDLERS
 from odradek.client.serialization import Deserializer, RecordDeserializer
 from odradek.worker.settings import WorkerSettings
 
@@ -33,8 +34,6 @@ show_fields_of("odradek.worker")
 
 # The time for leaving the group, after `process` has committed.
 CLOSE_TIMEOUT_S: Final = 4.0
-# `process` abandons its handlers after this share of `stop_timeout_s`.
-STOP_SHARE_FOR_HANDLERS: Final = 0.8
 # A call that runs this much longer than its timeout counts as hung.
 HUNG_AFTER_TIMEOUT_S: Final = 60.0
 

@@ -51,7 +51,7 @@ class HungHandlers:
     def start(self) -> None:
         if not self._workers.is_threaded:
             with suppress(RuntimeError):  # the system allows no more threads
-                threading.Thread(target=self._watch_loop, name="odradek watchdog", daemon=True).start()
+                threading.Thread(target=self._watch_loop, name="odradek-handler-watchdog", daemon=True).start()
 
     def close(self) -> None:
         self._is_closed.set()

@@ -51,7 +51,7 @@ _CLEANUP_S: Final = 5.0
 # The last commit is retried for this long while the group is rebalancing.
 _LAST_COMMIT_S: Final = 30.0
 # The shares of `stop_timeout_s` after which the last commit starts, that commit is abandoned, and cancelled handlers are abandoned.
-_STOP_SHARE_FOR_HANDLERS: Final = 0.8
+STOP_SHARE_FOR_HANDLERS: Final = 0.8
 _STOP_SHARE_FOR_COMMIT: Final = 0.92
 _STOP_SHARE_FOR_CLEANUP: Final = 0.96
 # A full partition is resumed when this share of its records is left, so that it is not paused and resumed for each record.
@@ -158,7 +158,7 @@ class ProcessingRun:
         timeout_s = self._options.stop_timeout_s
         if timeout_s is not None and self._stop_timeout is not None:
             now_s = self._clock()
-            self._handlers_deadline_s = now_s + _STOP_SHARE_FOR_HANDLERS * timeout_s
+            self._handlers_deadline_s = now_s + STOP_SHARE_FOR_HANDLERS * timeout_s
             self._stop_timeout.reschedule(now_s + _STOP_SHARE_FOR_COMMIT * timeout_s)
             self._cleanup_deadline_s = now_s + _STOP_SHARE_FOR_CLEANUP * timeout_s
 
