@@ -77,7 +77,7 @@ class Handler:
             raise Unreadable(failures[0].stage, failures[0].error, [failure.jobs[0] for failure in failures])
         return records
 
-    def _record(self, job: RecordJob) -> ConsumerRecord[Any, Any]:
+    def _record(self, job: RecordJob) -> object:
         record = job.record
         if self.deserializers is None:
             return record
