@@ -350,6 +350,7 @@ def test_an_odd_value_fails_only_the_reads_of_its_column(platform):
 
 def test_subscription_to_a_table_has_its_commits_and_a_snapshot_after_a_repair(platform):
     script = "CREATE TABLE wallets (id int PRIMARY KEY, cents int, at timestamp(3)); INSERT INTO wallets SELECT generate_series(1, 3), 500"
+    script += "; CREATE TABLE notes (line text); ALTER TABLE notes REPLICA IDENTITY FULL; INSERT INTO notes VALUES (NULL), (NULL)"
     sql, (database, url) = platform.sql, new_database(platform, "bank", script)
     sql.execute(f"CREATE SOURCE bank FROM '{url}'")
     copy = Copy()
@@ -380,4 +381,8 @@ def test_subscription_to_a_table_has_its_commits_and_a_snapshot_after_a_repair(p
             assert next(batch for batch in batches if batch.inserted or batch.updated or batch.deleted).is_snapshot
         with subscribe(platform.urls["sql"], "bank.wallets", after=before_repair) as resumed:
             assert next_batch(resumed).is_snapshot
+        with subscribe(platform.urls["sql"], "bank.notes") as keyless:
+            assert copy.follow_until(keyless, [(None,), (None,)])[0].key == ()
+            database.execute("DELETE FROM notes WHERE ctid = (SELECT min(ctid) FROM notes)")
+            assert next_batch(keyless).deleted == [{"line": None}]
     sql.execute("DROP SOURCE bank")

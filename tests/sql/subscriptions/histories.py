@@ -7,6 +7,7 @@ the first so many records of its table. Both move forward only, and must end wit
 """
 
 import argparse
+import logging
 import random
 import tempfile
 from collections import Counter
@@ -240,6 +241,8 @@ def main():
     parser.add_argument("--first", type=int, default=random.randrange(1 << 30))
     parser.add_argument("--count", type=int, default=30)
     options = parser.parse_args()
+    # The subscribers log each reconnect.
+    logging.getLogger("odradek.sql").setLevel(logging.ERROR)
     with tempfile.TemporaryDirectory() as directory:
         for counts in check_histories(range(options.first, options.first + options.count), Path(directory)):
             print(dict(counts), flush=True)

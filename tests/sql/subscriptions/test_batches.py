@@ -55,6 +55,19 @@ def test_each_commit_is_one_batch_and_an_aborted_one_is_none(broker, server, par
         assert [[update.new["n"] for update in next_batch(subscription).updated] for _ in range(20)] == [[n] * 3 for n in range(1, 21)]
 
 
+def test_view_with_several_partitions_is_followed_and_resumed(server, sql, table):
+    name = f"{table.name}_wide"
+    sql.execute(f"CREATE MATERIALIZED VIEW {name} WITH (PARTITIONS = 3) AS SELECT id, n FROM {table.name}")
+    copy = Copy()
+    with subscribe(server.url, name) as subscription:
+        for n in range(3):
+            table.commit({key: {"team": "a", "n": n} for key in range(30)})
+            copy.follow_until(subscription, [(key, n) for key in range(30)])
+    with subscribe(server.url, name, after=copy.position) as subscription:
+        assert changes(next_batch(subscription)) == ([], [], [])
+    sql.execute(f"DROP MATERIALIZED VIEW {name}")
+
+
 def test_values_equal_those_of_a_query(server, sql, table):
     columns = """id, 9007199254740993 AS big, CAST(n AS NUMERIC(30, 8)) AS exact, CAST(n AS NUMERIC) / 8 AS free, DATE '2024-02-29' AS day,
         CAST('-Infinity' AS DOUBLE PRECISION) AS low, n / CAST(3 AS DOUBLE PRECISION) AS third, team AS "A `name`", n > 0 AS flag,

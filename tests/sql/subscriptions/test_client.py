@@ -9,8 +9,10 @@ import pytest
 from odradek.base.errors import Misuse
 from odradek.sql import SqlError, connect, subscribe
 from odradek.sql.client import event_stream
+from odradek.web.serving import TlsFiles
 from tests.sql.subscriptions.proxy import running_proxy
 from tests.sql.subscriptions.support import Copy, metric, next_batch
+from tests.support.certificates import Authority
 from tests.support.odradek_node import free_port
 from tests.support.polling import TIMEOUT_S, eventually, until, wait_until
 from tests.support.sql_server import sql_server
@@ -125,6 +127,16 @@ def test_subscription_moves_to_the_next_server_or_reports_that_there_is_none(bro
             next_batch(stranded)
 
 
+def test_server_is_verified_with_its_certificate_authority(broker, table, tmp_path):
+    authority = Authority()
+    ca, tls = authority.write(tmp_path / "ca.pem"), TlsFiles(certificate=authority.issue().write(tmp_path / "node.pem"))
+    with sql_server(broker.bootstrap, tmp_path / "state", tls=tls) as secured:
+        with subscribe(secured.url, table.name, tls_ca=ca) as subscription:
+            assert next_batch(subscription).is_snapshot
+        with pytest.raises(SqlError, match="certificate verify failed"):
+            next_batch(subscribe(secured.url, table.name))
+
+
 def test_mistakes_fail_immediately():
     with pytest.raises(SqlError, match="is not available"):
         next_batch(subscribe(f"http://127.0.0.1:{free_port()}", "view"))
@@ -141,7 +153,7 @@ def test_another_thread_closes_the_result_of_a_push_query(server, sql, table):
     assert next(rows) == (1, "a", 1)
     with ThreadPoolExecutor() as threads:
         rest = threads.submit(list, rows)
-        wait_until(rest.running)
+        wait_until(lambda: result._is_reading)
         result.close()
         assert rest.result(TIMEOUT_S) == []
     eventually(lambda: server.engine.services.activity.queries, {})

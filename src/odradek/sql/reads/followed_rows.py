@@ -52,8 +52,10 @@ async def open_topic(consumer: Consumer, partitions: Sequence[TopicPartition]) -
     """A poll raises LogDiverged if the topic is restored or replaced."""
     async with consumer:
         history = consumer.track_history()
+        ends = await consumer.offsets_at(LATEST_TIMESTAMP, partitions)
+        # This comes last, so that the caller can observe `history` before the first fetch.
         await consumer.assign(partitions)
-        yield OpenTopic(consumer, history, await consumer.offsets_at(LATEST_TIMESTAMP, partitions))
+        yield OpenTopic(consumer, history, ends)
 
 
 @final

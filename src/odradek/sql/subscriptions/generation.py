@@ -6,8 +6,12 @@ from collections.abc import Sequence
 from hashlib import blake2b
 from typing import NamedTuple
 
+from odradek.client import TopicPartition
+from odradek.client.consumer.partition_reader import PartitionReader
 from odradek.sql.catalog.model import Source
 from odradek.sql.engine.engine import Engine
+from odradek.sql.server.services import Services
+from odradek.sql.subscriptions.position import Offsets
 from odradek.sql.types.schema import Column, Schema
 
 
@@ -50,8 +54,20 @@ async def confirmed_generation(engine: Engine, source: Source) -> Generation | N
     A connector announces a repair before its first event. A replacement enters its phase SWITCHING before it writes to the view's topic.
     """
     if source.view is not None:
-        await engine.services.commands.catch_up()
+        await catch_up_with_commands(engine.services)
     elif source.upstream is not None and (catalog := engine.catalogs.named(source.upstream.database)) is not None:
         await catalog.catch_up()
         await catalog.declare_tables()
     return current_generation(engine, source.name)
+
+
+async def catch_up_with_commands(services: Services) -> None:
+    """`CommandLog.catch_up` sends its request on its reader's connection, where a long poll would delay each batch."""
+    (end,) = await stable_ends(services, [TopicPartition(services.commands.topic, 0)])
+    await services.commands.reached(end)
+
+
+async def stable_ends(services: Services, partitions: Sequence[TopicPartition]) -> Offsets:
+    """The current last stable offsets. Raises ClientError."""
+    ends = await PartitionReader(services.cluster.admin.requester, services.cluster.timeout_s).ends(partitions)
+    return tuple(ends[partition] for partition in partitions)

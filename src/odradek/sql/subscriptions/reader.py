@@ -15,7 +15,6 @@ from contextvars import Context
 from typing import Any, Final, final
 
 from odradek.client import ClientError, TopicPartition
-from odradek.client.consumer.partition_reader import PartitionReader
 from odradek.client.history.core.divergence import LogDiverged
 from odradek.sql.dialect import DIALECT_SETTING
 from odradek.sql.engine.engine import Engine
@@ -29,7 +28,7 @@ from odradek.sql.results import unique_standard_names
 from odradek.sql.server.cluster import as_sql_errors
 from odradek.sql.server.settings import PUSH_STATE_BYTES
 from odradek.sql.subscriptions.change_log import ChangeLog, Point
-from odradek.sql.subscriptions.generation import Generation, confirmed_generation, current_generation
+from odradek.sql.subscriptions.generation import Generation, confirmed_generation, current_generation, stable_ends
 from odradek.sql.subscriptions.position import Offsets, Position
 from odradek.sql.subscriptions.staged_changes import StagedChanges
 from odradek.sql.subscriptions.topic_commits import HistoryLost, TopicCommits
@@ -106,9 +105,7 @@ class SharedReader:
 
     async def stable_ends(self) -> Offsets:
         """The topic's current last stable offsets. The reader must have a point. Raises ClientError."""
-        cluster = self._services.cluster
-        ends = await PartitionReader(cluster.admin.requester, cluster.timeout_s).ends(self._partitions)
-        return tuple(ends[partition] for partition in self._partitions)
+        return await stable_ends(self._services, self._partitions)
 
     def check_running(self) -> None:
         """Raises ReaderEnded, or the SqlError that has ended the reader."""

@@ -14,12 +14,13 @@ from odradek.sql.engine.session import EngineSession
 from odradek.sql.errors import SqlError
 from odradek.sql.reads.read_check import ReadCheck
 from odradek.sql.results import Rows
+from odradek.sql.running.visible_commits import await_local_commits
 from odradek.sql.server.cluster import as_sql_errors
 from odradek.sql.server.permissions import Reads
 from odradek.sql.server.settings import ALLOW_INCOMPLETE
 from odradek.sql.subscriptions.change_log import Page, Point, PointExpired
 from odradek.sql.subscriptions.events import EventWriter
-from odradek.sql.subscriptions.generation import Generation, confirmed_generation, current_generation
+from odradek.sql.subscriptions.generation import Generation, catch_up_with_commands, confirmed_generation, current_generation
 from odradek.sql.subscriptions.position import Position, has_reached
 from odradek.sql.subscriptions.reader import STANDARD_DIALECT, ReaderEnded, SharedReader
 from odradek.sql.subscriptions.readers import Readers
@@ -77,7 +78,7 @@ class Subscriber:
         session, services = self._session, self._engine.services
         with as_sql_errors():
             # The client may have created the view on another server.
-            await asyncio.wait_for(services.commands.catch_up(), services.cluster.timeout_s)
+            await asyncio.wait_for(catch_up_with_commands(services), services.cluster.timeout_s)
             services.check_health()
             if self._name not in session.catalog.sources:
                 await session.reads.databases.prepare(self._query, session.permissions, self._settings)
@@ -144,6 +145,10 @@ class Subscriber:
 
     async def _check(self, reader: SharedReader) -> list[str]:
         """Return the current warnings, or raise the error of a push query."""
+        query = self._engine.services.state.catalog.materializing(self._name)
+        if query is not None and (runner := self._engine.queries.runners.get(query.id)) is not None:
+            # The reader can see a commit before the view's task does, which then reports the faults of the previous one.
+            await await_local_commits(runner)
         rows = Rows.of((), [])
         rows.is_push = True
         check = self._new_check()
