@@ -22,6 +22,7 @@ LONG_FILES = (
     "tests/docs/test_pipeline_page.py",
     "tests/soak/",
     "tests/sql/engine/test_materialized_views.py",
+    "tests/sql/subscriptions/test_histories.py",
     "tests/system/deployment/",
     "tests/system/hosts/test_sample.py",
     "tests/system/integration/test_churn.py",

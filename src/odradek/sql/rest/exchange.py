@@ -40,12 +40,16 @@ class Exchange:
         self.receive = receive
         self._send = send
         self._stall_s = stall_s
+        self._is_disconnected = False
 
     @property
     def caller(self) -> Caller:
         return caller_of(self.scope)
 
     async def send(self, message: Message) -> None:
+        # The cancellation by `while_connected` takes several iterations of the loop, and asyncio logs repeated writes to a lost socket.
+        if self._is_disconnected:
+            raise Disconnected
         try:
             async with asyncio.timeout(self._stall_s):
                 await self._send(message)
@@ -101,6 +105,7 @@ class Exchange:
         async def disconnect() -> None:
             while not (await self.receive())["type"].endswith(".disconnect"):
                 pass
+            self._is_disconnected = True
 
         working = asyncio.create_task(work)
         tasks = [working, asyncio.create_task(disconnect())]
