@@ -115,7 +115,7 @@ class BatchFeed(Generic[RowT]):
     def _on_batch(self, batch: Batch[RowT]) -> None:
         if batch.warnings and not self._warnings:
             extra = {"view": self._request.name}
-            log.warning("the subscription to %s has warnings: %s", self._request.name, " ".join(batch.warnings), extra=extra)
+            log.warning("the result of a subscription has warnings (%s): %s", self._request.name, " ".join(batch.warnings), extra=extra)
         # The server confirms each reconnect with a batch, which may have nothing new.
         if batch.is_snapshot or batch.inserted or batch.updated or batch.deleted or batch.warnings != self._warnings:
             self.batch = batch
@@ -133,7 +133,7 @@ class BatchFeed(Generic[RowT]):
         if request.reconnect_timeout_s is not None and self._has_connected and now_s - self._failed_s >= request.reconnect_timeout_s:
             raise error
         if self._failure_count == 1 and self._has_connected:
-            log.warning("the subscription to %s is reconnecting: %s", request.name, error, extra={"view": request.name})
+            log.warning("a subscription is reconnecting to its server (%s): %s", request.name, error, extra={"view": request.name})
         self._url_index = (self._url_index + 1) % len(request.urls)
         self._retry_s = now_s + _RETRIES_S.delay(self._failure_count // len(request.urls)) * random.uniform(0.5, 1)
 
