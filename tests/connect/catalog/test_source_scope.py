@@ -185,3 +185,18 @@ def test_a_generated_column_next_to_an_excluded_one_gets_a_warning(shop):
     shop.sql("CREATE TABLE users (id int PRIMARY KEY, hash text, loud text GENERATED ALWAYS AS (upper(hash)) STORED)")
     assert "users.loud is published" in problems(shop, "warnings", scope=SourceScope(excluded_columns=(("hash",),)))
     assert "users.loud is published" not in problems(shop, "warnings", scope=SourceScope(excluded_columns=(("hash",), ("loud",))))
+
+
+@only_postgres
+def test_both_publications_are_dropped_in_one_transaction(shop):
+    """Between two transactions, the application's UPDATE could fail with `cache lookup failed for publication`."""
+    shop.sql("CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE drops (transaction_id bigint)")
+    shop.start(tables=["t"])
+    shop.settled()
+    shop.sql(
+        "CREATE FUNCTION note_drop() RETURNS event_trigger LANGUAGE plpgsql "
+        "AS 'BEGIN INSERT INTO public.drops VALUES (txid_current()); END'",
+        "CREATE EVENT TRIGGER note_drop ON sql_drop WHEN TAG IN ('DROP PUBLICATION') EXECUTE FUNCTION note_drop()",
+    )
+    assert shop.worker(f"DELETE /connectors/{shop.name}?purge=true") == (200, {"remaining": []})
+    assert shop.sql("SELECT count(*), count(DISTINCT transaction_id) FROM drops") == [(2, 1)]

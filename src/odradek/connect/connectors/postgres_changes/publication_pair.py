@@ -66,18 +66,22 @@ class PublicationPair:
         options = ", publish_via_partition_root = true" if is_via_root else ""
         name = quoted(self.companion)
         return [
-            self._drop_companion(),
+            _block(self._drop_companion()),
             f"CREATE PUBLICATION {name}{scope} WITH (publish = 'insert, truncate'{options})",
             f"COMMENT ON PUBLICATION {name} IS {literal(_COMPANION_COMMENT)}",
         ]
 
     def _drop_companion(self) -> str:
         exists = f"EXISTS (SELECT FROM pg_publication i WHERE {_is_marked('i', self.companion, _COMPANION_COMMENT)})"
-        return f"DO {literal(f'BEGIN IF {exists} THEN DROP PUBLICATION {quoted(self.companion)}; END IF; END')}"
+        return f"IF {exists} THEN DROP PUBLICATION {quoted(self.companion)}; END IF;"
 
     def drop(self) -> list[str]:
-        """The triggers do nothing without the publications."""
-        return [self._drop_companion(), f"DROP PUBLICATION IF EXISTS {quoted(self.main)}"]
+        """The triggers do nothing without the publications.
+
+        Both go in one transaction. After a drop, every session lists the remaining publications at its next UPDATE, and PostgreSQL
+        fails that UPDATE if one disappears meanwhile.
+        """
+        return [_block(f"{self._drop_companion()} DROP PUBLICATION IF EXISTS {quoted(self.main)};")]
 
     def create_triggers(self) -> list[str]:
         """They need a superuser. The function is not replaced, because that would keep its owner."""
@@ -160,6 +164,10 @@ def _alter(publication: str, verb: str, table: str) -> str:
 
 def _is_marked(alias: str, name: str, comment: str) -> str:
     return f"{alias}.pubname = {literal(name)} AND obj_description({alias}.oid, 'pg_publication') = {literal(comment)}"
+
+
+def _block(statements: str) -> str:
+    return f"DO {literal(f'BEGIN {statements} END')}"
 
 
 def _suffixed(name: str, suffix: str) -> str:
