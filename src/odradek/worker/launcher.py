@@ -62,7 +62,7 @@ def _fail(error: Exception, code: WorkerExit) -> NoReturn:
         traced = error.__cause__
     elif isinstance(error, OdradekError | ModuleNotFoundError):
         traced = None
-    log.error("the worker has failed: %s", error, exc_info=traced)
+    log.error(f"the worker has failed: {error}", exc_info=traced)
     raise SystemExit(int(code)) from error
 
 
@@ -129,6 +129,6 @@ class _Watchdog:
         # The application's log handler may be what is blocked.
         timer = threading.Timer(_LAST_LOG_LINE_S, os._exit, [code])
         timer.start()
-        log.error("%s; the records since the last commit will be repeated", reason)
+        log.error(f"{reason}; the records since the last commit will be repeated")
         logging.shutdown()
         os._exit(code)

@@ -65,7 +65,7 @@ class BatchFeed(Generic[RowT]):
         while self.batch is None:
             try:
                 if self._connection is None:
-                    self._connection = asyncio.create_task(self._connect(), name="odradek subscription connect")
+                    self._connection = asyncio.create_task(self._connect(), name="connect a subscription")
                 # A caller's short timeouts must not keep cancelling the attempt.
                 stream = await asyncio.shield(self._connection)
                 self._on_event(await stream.next_event())
