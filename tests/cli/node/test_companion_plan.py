@@ -44,6 +44,12 @@ def test_plain_up_has_no_companions(tmp_path):
     assert plan(tmp_path / "data")[0] == {}
 
 
+def test_allowed_origins_reach_only_sql_and_the_rest_proxy(tmp_path):
+    servers, _ = plan(tmp_path / "data", "--all", "--allow-origin", "https://a.example", "--allow-origin", "https://b.example")
+    settings = {name: value(server, "--set") for name, server in servers.items() if "--set" in server.words}
+    assert settings == dict.fromkeys(("sql", "rest"), "access.control.allow.origin=https://a.example,https://b.example")
+
+
 def test_servers_receive_each_others_addresses(tmp_path):
     servers, _ = plan(tmp_path / "data", "--all", "--registry-port", "0")
     registry = f"http://127.0.0.1:{value(servers['registry'], '--port')}"

@@ -39,6 +39,9 @@ def add_companion_arguments(parser: argparse.ArgumentParser) -> None:
     access.add_argument("--kafka-acls", action="store_true", help="Kafka's ACLs govern the servers, as with --secure")
     access.add_argument("--users", type=Path, metavar="FILE", help="a users file governs the registry, Connect and SQL")
     parser.add_argument("--allowed-host", action="append", default=[], metavar="NAME", help="a DNS name of the servers; repeatable")
+    parser.add_argument(
+        "--allow-origin", action="append", default=[], metavar="URL", help="a web page that may call SQL and the REST proxy; repeatable"
+    )
 
 
 def chosen_ports(options: argparse.Namespace) -> dict[ServerKind, int]:
@@ -61,6 +64,8 @@ def check_companions(options: argparse.Namespace) -> None:
     options.is_rest_port_named = getattr(options, "rest_port", None) is not None
     if options.allowed_host and not ports:
         raise CommandFailed("--allowed-host applies only to the HTTP servers", help_line="add --all", code=ExitCode.WRONG_USAGE)
+    if options.allow_origin and ports.keys().isdisjoint((SQL, REST)):
+        raise CommandFailed("--allow-origin applies only to --sql and --rest", help_line="add --all", code=ExitCode.WRONG_USAGE)
     if (options.users is not None or options.kafka_acls) and not ports.keys() - {CONSOLE, REST}:
         option = "--kafka-acls" if options.kafka_acls else "--users"
         raise CommandFailed(f"{option} applies only to --registry, --connect and --sql", code=ExitCode.WRONG_USAGE)

@@ -82,6 +82,8 @@ def plan_servers(options: argparse.Namespace, settings: Settings, logins: Securi
             words += [] if kind is REST and REGISTRY not in ports else ["--tls-ca", str(tls.certificate)]
         words += [word for name in options.allowed_host for word in ("--allowed-host", name)]
         words += [*([] if kind in (CONSOLE, REST) else access), *_audit_words(settings)]
+        if kind in (SQL, REST) and options.allow_origin:
+            words += ["--set", f"access.control.allow.origin={','.join(options.allow_origin)}"]
         if kind in (SQL, CONSOLE):
             words += [word for other, url in urls.items() for word in (f"--{other.name}", url)]
         client_settings = _public_settings(login, has_audit_topic=bool(settings[AUDIT_TOPIC])) if kind in (CONSOLE, REST) else dict(login)
