@@ -26,7 +26,8 @@ TABLES = """
     INSERT INTO orders VALUES (1, 20);
     CREATE TABLE days (day date PRIMARY KEY, total numeric NOT NULL, closed timestamp(3));
     INSERT INTO days VALUES ('2026-03-01', 1.50, '2026-03-01 18:00');
-    CREATE TABLE odd (id int PRIMARY KEY, "unit price" numeric(9, 2), expires date);
+    CREATE TABLE odd (
+        id int PRIMARY KEY, "unit price" numeric(9, 2), expires date, größe int DEFAULT 180, q_u2026 int DEFAULT 4);
     ALTER TABLE odd REPLICA IDENTITY FULL;
     INSERT INTO odd VALUES (1, 5, NULL)"""
 
@@ -39,6 +40,11 @@ class Day:
 
 class Identified(pydantic.BaseModel):
     id: int
+
+
+Escaped = pydantic.create_model(
+    "Escaped", price=(int, pydantic.Field(0, alias="unit price")), **dict.fromkeys(("größe", "q_u2026"), (int, 0))
+)
 
 
 @pytest.fixture(scope="module")
@@ -115,6 +121,9 @@ def test_odd_value_fails_only_the_models_that_use_its_column(kafka, database):
             read(all_columns, record)
     with pytest.raises(SerdeError, match="the value of expires is outside the range"):
         read(all_columns, infinite)
+
+    assert read(all_columns, records[0]).row["unit price"] == 5
+    assert read(ChangeSerde(kafka.registry_url, Escaped), records[0]).row.model_dump() == {"price": 5, "größe": 180, "q_u2026": 4}
 
     only_id = ChangeSerde(kafka.registry_url, Identified, replica_identity_full=True)
     changes = [read(only_id, record) for record in records[1:4]]

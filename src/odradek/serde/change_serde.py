@@ -35,7 +35,9 @@ Row = TypeVar("Row")
 Operation: TypeAlias = Literal["snapshot", "insert", "update", "delete", "truncate"]
 
 _OPERATIONS: Final[Mapping[str, Operation]] = {"r": "snapshot", "c": "insert", "u": "update", "d": "delete", "t": "truncate"}
-_ESCAPE: Final = re.compile(r"_u([0-9a-f]{4})")
+# A source escapes a name that Avro forbids. It then replaces every character except ASCII letters and digits, also the underscore.
+_ESCAPED_NAME: Final = re.compile(r"(?:[A-Za-z0-9]|_u[0-9a-f]{4})+")
+_ESCAPES: Final = (re.compile(r"_u([0-9a-f]{4})"), re.compile(r"_u([12][0-9a-f]{4}|[0-9a-f]{4})"))
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 
 
@@ -161,33 +163,40 @@ class _RowReader(Generic[Row]):
     """It converts only the columns of the model, so that an odd value in another column has no effect."""
 
     def __init__(self, model: type[Row], columns: Type) -> None:
+        named_fields = [(name, field) for field in columns.fields for name in _column_names(field.name)[: 1 if model is dict else None]]
         try:
-            positions = column_positions(model, [field.name for field in columns.fields])
+            positions = column_positions(model, [name for name, _ in named_fields])
         except Misuse as error:
             # The fault may be in the record, which can be older than a column.
             raise SerdeError(str(error)) from error
-        used = [columns.fields[position] for position in sorted(set(positions.values()))]
-        self._conversions = {field.name: column_conversion(field.type) for field in used}
-        self._build = row_builder(model, list(self._conversions))
+        used = [named_fields[position] for position in sorted(set(positions.values()))]
+        self._conversions = [(field.name, column_conversion(field.type)) for _, field in used]
+        self._field_names = {field.name for _, field in used}
+        self._build = row_builder(model, [name for name, _ in used])
 
     def reject_substitutes(self, header_text: str) -> None:
-        """The header has the database's names, and a field escapes the characters that Avro forbids."""
-        if not header_text:
-            return
-        for column in self._conversions:
-            unescaped = _ESCAPE.sub(lambda escape: chr(int(escape[1], 16)), column)
-            if any(f",{name}," in f",{header_text}," for name in (column, unescaped)):
+        """The header has the database's names."""
+        for column in self._field_names if header_text else ():
+            if any(f",{name}," in f",{header_text}," for name in _column_names(column)):
                 raise SerdeError(f"the event lacks the value of {column}, which does not fit its type; list the column in TEXT COLUMNS")
 
     def read(self, row: Mapping[str, Any]) -> Row:
         for column in DEFAULT_PLACEHOLDER.columns(row):
-            if column in self._conversions:
+            if column in self._field_names:
                 raise SerdeError(f"the event lacks the unchanged large value of {column}; set REPLICA IDENTITY FULL on the table")
         values = []
-        for column, convert in self._conversions.items():
+        for column, convert in self._conversions:
             try:
                 values.append(convert(row[column]))
             except (ValueError, OverflowError) as error:
                 problem = f"the value of {column} is outside the range of its Python type ({error})"
                 raise SerdeError(f"{problem}; omit the field, or list the column in TEXT COLUMNS") from error
         return self._build(values)
+
+
+def _column_names(field_name: str) -> list[str]:
+    """The names that a field's column may have, the most likely first. An escape has four digits or five, or only looks like one."""
+    if not _ESCAPED_NAME.fullmatch(field_name):
+        return [field_name]
+    unescaped = [escape.sub(lambda found: chr(int(found[1], 16)), field_name) for escape in _ESCAPES]
+    return list(dict.fromkeys([*unescaped, field_name]))
