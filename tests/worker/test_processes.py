@@ -103,7 +103,7 @@ def test_hung_thread_is_named_and_set_aside_and_then_fails_the_liveness_probe(cl
     with run_command(tmp_path, cluster, source, listens=True) as worker:
         worker.wait_for(f"offset 1 of {orders.name}-0")
         wait_until(lambda: worker.get("/livez").status_code == 503)
-        assert "cannot be cancelled" in worker.get("/readyz").text
+        wait_until(lambda: "cannot be cancelled" in worker.get("/readyz").text)
         assert [record.key for record in cluster.topic(f"{orders.name}.dlq").records(at_least=1)] == [b"customer-1"]
         (tmp_path / "release").touch()
         worker.wait_for("finished 2")

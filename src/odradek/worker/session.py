@@ -25,6 +25,7 @@ from odradek.client.consumer.consumer import Consumer
 from odradek.client.errors import BrokerError
 from odradek.client.processing.core.options import ProcessOptions
 from odradek.client.processing.core.statistics import ProcessingStatistics
+from odradek.client.processing.hung_handlers import OVERDUE_S
 from odradek.client.processing.run import STOP_SHARE_FOR_HANDLERS
 from odradek.client.serialization import Deserializer, RecordDeserializer
 from odradek.worker.settings import WorkerSettings
@@ -34,7 +35,7 @@ show_fields_of("odradek.worker")
 
 # The time for leaving the group, after `process` has committed.
 CLOSE_TIMEOUT_S: Final = 4.0
-# A call that runs this much longer than its timeout counts as hung.
+# A call that runs this much longer than its timeout needs a restart.
 HUNG_AFTER_TIMEOUT_S: Final = 60.0
 
 
@@ -195,7 +196,7 @@ class Session:
             return ["the worker has not joined its group"]
         if statistics.is_paused_for_outage:
             return ["the worker is paused, because no call of its handler succeeds"]
-        if self._overdue_s() >= HUNG_AFTER_TIMEOUT_S:
+        if self._overdue_s() >= OVERDUE_S:
             return [f"a call of the handler has run for {statistics.oldest_running_s:.0f} s, and cannot be cancelled"]
         return []
 

@@ -24,6 +24,8 @@ log = logging.getLogger("odradek.client")
 
 # Without `timeout_s`, a call is named at this age, or at `max.poll.interval.ms` if that is less.
 HUNG_AGE_S: Final = 30.0
+# A call that blocks the event loop is named at this age, which is before a worker's deadline for stopping.
+BLOCKED_AGE_S: Final = 10.0
 # A call is named this long after its timeout, or after it has started to delay a stop.
 OVERDUE_S: Final = 5.0
 _REPEAT_INTERVAL_S: Final = 60.0
@@ -41,8 +43,9 @@ class HungHandlers:
         self._workers = workers
         self._loop = asyncio.get_running_loop()
         self._loop_thread_id = threading.get_ident()
-        self._blocked_age_s = min(HUNG_AGE_S, max_poll_interval_s)
-        self._hung_age_s = self._blocked_age_s if timeout_s is None else timeout_s + OVERDUE_S
+        untimed_age_s = min(HUNG_AGE_S, max_poll_interval_s)
+        self._blocked_age_s = min(BLOCKED_AGE_S, untimed_age_s)
+        self._hung_age_s = untimed_age_s if timeout_s is None else timeout_s + OVERDUE_S
         self._next_warning_s = -math.inf
         self._stop_warning_s = math.inf
         self._check_count = 0
