@@ -19,10 +19,10 @@ from tools.generate_reference import PACKAGES
 # These hold connections, threads or a topology, or are interfaces for the application to implement.
 HANDLES = """
     Admin AdminClient BlockDelivery Connector Consumer ConsumerHistory Delivery Interceptor PartitionAssignor Producer RecordDeserializer
-    RecordSerializer ShareConsumer StreamsGroupMember
-    AvroSerde FrameSerializer JsonSchemaSerde ProtobufSerde RegistryClient
+    RecordSerializer ShareConsumer StreamsGroupMember Worker
+    AvroSerde ChangeSerde FrameSerializer JsonSchemaSerde ProtobufSerde RegistryClient
     GlobalTable KeyValueStore Processor ProcessorContext Serde SessionStore Stream Streams Table ValueTransformer VersionedStore WindowStore
-    Connection Result SinkConnector SinkContext SourceConnector SourceContext
+    Connection Result Subscription SinkConnector SinkContext SourceConnector SourceContext
     Fault Faults Kafka KafkaCluster KafkaContainer Progress
 """
 PARTITION = TopicPartition("orders", 1)
@@ -31,8 +31,11 @@ RECORD = ConsumerRecord("orders", 1, 7, 1_000, b"anna", {"cups": 2}, (Header("tr
 COMPILED = {ConsumerRecord: RECORD, RecordMetadata: RecordMetadata("orders", 1, 7, 1_000)}
 # Arguments by annotation. One that names another class is built from that class's constructor.
 ARGUMENTS = {
-    r"str|Key|Value|[KVT]|Any|object|TypeName": "string",
-    r"int|float": 3,
+    r"str|Key|Value|[KVT]|RowT|Any|object|TypeName": "string",
+    r"int|float|float \| str": 3,
+    r"Operation": "insert",
+    r"list\[(str|RowT)\]": ["string"],
+    r"list\[Update\[RowT\]\]": [],
     r"bool": True,
     r"bytes|Uuid": bytes(range(16)),
     r"UUID": uuid.UUID(int=7),
