@@ -65,7 +65,7 @@ class ChangeSerde(Generic[Row]):
     def __init__(
         self,
         registry: RegistryClient | str,
-        model: type[Row] = dict,  # type: ignore[assignment]
+        model: type[Row] = dict,  # type: ignore[assignment]  # mypy cannot infer Row from a default
         settings: Given | None = None,
         *,
         replica_identity_full: bool = False,
@@ -150,12 +150,10 @@ class _Table(Generic[Row]):
         if headers and before is not None:
             self._rows.reject_substitutes(substituted_columns(headers, BEFORE_SUBSTITUTES_HEADER))
         time_ms = (event["source"] or {}).get("ts_ms")
-        return Change(
-            operation,
-            row=None if after is None else self._rows.read(after),
-            before=None if before is None else self._rows.read(before),
-            time=None if time_ms is None else _EPOCH + timedelta(milliseconds=time_ms),
-        )
+        row = None if after is None else self._rows.read(after)
+        former_row = None if before is None else self._rows.read(before)
+        time = None if time_ms is None else _EPOCH + timedelta(milliseconds=time_ms)
+        return Change(operation, row, former_row, time)
 
 
 @final
@@ -163,7 +161,9 @@ class _RowReader(Generic[Row]):
     """It converts only the columns of the model, so that an odd value in another column has no effect."""
 
     def __init__(self, model: type[Row], columns: Type) -> None:
-        named_fields = [(name, field) for field in columns.fields for name in _column_names(field.name)[: 1 if model is dict else None]]
+        # A dict takes every name that it is offered, so it gets only the most likely one.
+        names_max = 1 if model is dict else None
+        named_fields = [(name, field) for field in columns.fields for name in _column_names(field.name)[:names_max]]
         try:
             positions = column_positions(model, [name for name, _ in named_fields])
         except Misuse as error:

@@ -93,7 +93,7 @@ class Follower:
         async with open_topic(cluster.new_consumer(settings), partitions) as (consumer, _, ends):
             later: list[ConsumerRecord] = []
             yield []
-            while len(done := [one for one, position in consumer.positions().items() if position >= ends[one]]) < len(ends):
+            while len(done := [partition for partition, offset in consumer.positions().items() if offset >= ends[partition]]) < len(ends):
                 consumer.pause(done)
                 snapshot: list[ConsumerRecord] = []
                 for record in await consumer.get_many(BATCH_ROWS, timeout_s=_SNAPSHOT_POLL_S):
