@@ -1,6 +1,7 @@
 """The decisions of self-balancing, applied by the controller's own code."""
 
 import random
+import re
 from dataclasses import replace
 from pathlib import Path
 
@@ -15,10 +16,10 @@ GIB = 1 << 30
 
 
 def test_settings_have_their_documented_defaults():
-    page = (Path(__file__).parents[2] / "docs" / "reference" / "self-balancing.md").read_text(encoding="utf-8")
+    page = (Path(__file__).parents[2] / "docs" / "settings.md").read_text(encoding="utf-8")
     for name, setting in OWN_SETTINGS.items():
         if name.startswith("odradek.self.balancing.") and setting.default is not False:
-            assert f"| `{name}` | {setting.default} |" in page
+            assert re.search(rf"`{re.escape(name)}` \| \w+ \| `{setting.default}`", page)
 
 
 @pytest.mark.parametrize("failover_step", [None, 1, 2, 3])
