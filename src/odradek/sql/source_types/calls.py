@@ -195,7 +195,7 @@ def source_cast(node: FunctionCall, value: Value, default: str) -> Value:
     own = name_of(value)
     if target.name == "float4":
         number = ArrayType(DOUBLE) if target.is_array else DOUBLE
-        return Value(call("PRINTED_REAL", cast_node(casts.explicit_cast(value, number), number)), target)
+        return Value(call("SHORTEST_REAL", cast_node(casts.explicit_cast(value, number), number)), target)
     text_sql_type = ArrayType(STRING) if target.is_array else STRING
     keeps_padding = own == target.name == "char" and value.is_array == target.is_array
     text_node = cast_node(value.node if keeps_padding else casts.explicit_cast(value, text_sql_type), text_sql_type)

@@ -114,7 +114,7 @@ def converted(value: Value, target: str) -> Expression:
     """Apply a cast of `CASTS`, if there is one."""
     own = name_of(value)
     if target in REALS and own != target:
-        return call("PRINTED_REAL", cast_node(value.node, ArrayType(DOUBLE) if value.is_array else DOUBLE))
+        return call("SHORTEST_REAL", cast_node(value.node, ArrayType(DOUBLE) if value.is_array else DOUBLE))
     conversion = CASTS.get((own, target))
     if conversion is None or conversion.function is None:
         return value.node
@@ -131,7 +131,7 @@ def converted(value: Value, target: str) -> Expression:
 
 def exact_real(node: Expression) -> Expression:
     """The double that equals a real."""
-    if isinstance(node, FunctionCall) and node.name == f"{PREFIX}PRINTED_REAL":
+    if isinstance(node, FunctionCall) and node.name == f"{PREFIX}SHORTEST_REAL":
         node = node.arguments[0]
     return call("EXACT_REAL", node)
 

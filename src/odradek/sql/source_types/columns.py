@@ -21,6 +21,8 @@ Observer: TypeAlias = Callable[[str, Sequence[Value]], None]
 UNROUNDED_REAL: Final = SourceType("real")
 # The collation of the standard dialect, which a source does not publish.
 STANDARD_COLLATION: Final = "C.utf8"
+# A view of release 0.4 has other digits for some reals. So a view's real is printed again, like a table's, to make equal reals equal.
+_STORED_REALS: Final = {FLOAT4.name: "real", "mysql float4": "mysql float"}
 
 
 @final
@@ -65,6 +67,8 @@ class SourceDatabases:
         if (merged := merged_collation(self._collation, collation)) != self._collation:
             self._collation = merged
             self.has_late_collation |= self._was_collation_used
+        if kind is not None and kind.name in _STORED_REALS:
+            return kind._replace(name=_STORED_REALS[kind.name])
         if kind is not None and kind.name == "enum" and column.has_all_labels:
             return kind._replace(has_all_labels=True)
         return None if kind is not None and kind.name == "text" and not kind.collation else kind
@@ -91,7 +95,7 @@ def read_column(reference: Expression, kind: SourceType | None) -> tuple[Express
         return reference, None
     match kind.name:
         case "real" | "mysql float":
-            return call("PRINTED_REAL", reference), kind._replace(name="mysql float4" if kind.is_mysql else FLOAT4.name)
+            return call("SHORTEST_REAL", reference), kind._replace(name="mysql float4" if kind.is_mysql else FLOAT4.name)
         case "bit" if kind.length is not None:
             return call("BIT_TEXT", reference, kind.length), kind._replace(name="bit text", length=None)
         case "bit boolean":

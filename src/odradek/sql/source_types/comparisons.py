@@ -201,7 +201,7 @@ def null_if(first: Value, second: Value, default: str) -> Value:
     if name in (*NUMBERS, *REALS):
         kind = first.type if name in NUMBERS else casts.type_named(name, values, default)
         if kind is not None and kind.name in REALS:
-            return Value(call("PRINTED_REAL", plain), kind)
+            return Value(call("SHORTEST_REAL", plain), kind)
         return Value(plain, first.type if left is first.node else None)
     kind = casts.type_named(name, values, default)
     if name == "text":

@@ -116,7 +116,7 @@ class SourceTyper:
         """Add what follows from the SQL type of a result, and from its operands."""
         node, kind = result.node, result.type
         if kind == UNROUNDED_REAL:
-            node, kind = call("PRINTED_REAL", node), FLOAT4
+            node, kind = call("SHORTEST_REAL", node), FLOAT4
         if self._functions.dialect.is_standard and isinstance(node, FunctionCall | ast.Arithmetic):
             node = self._in_locale(node, operands)
         sql_type = BOOLEAN if is_predicate else self._sql_type_of(node)

@@ -20,6 +20,10 @@ from odradek.sql.syntax.expressions import COLLATE_C, COLLATE_DEFAULT
 # Every dialect has the functions with this prefix.
 PREFIX: Final = "SOURCE_"
 _CACHED_MAX: Final = 1_024
+# Between these two, Java and PostgreSQL print a real with the same digits.
+_SMALLEST_NORMAL_REAL: Final = 2**-126
+_EXACT_INTEGERS_END: Final = 2**24
+_REAL_DIGITS: Final = range(1, 10)
 _HSTORE_PAIR: Final = re.compile(r'"((?:[^"\\]|\\.)*+)"=>(?:NULL|"((?:[^"\\]|\\.)*+)")', re.DOTALL)
 
 
@@ -66,7 +70,25 @@ def _exact_real(number: float) -> float:
 
 
 def _printed_real(number: float) -> float:
+    """For the plans of release 0.4, whose stored rows have these digits."""
     return shortest_float32(_exact_real(number)) if math.isfinite(number) else number
+
+
+def _shortest_real(number: float) -> float:
+    """The double that prints as PostgreSQL prints the real. Unlike Java, it never prints a number exactly between two reals."""
+    shortest = _printed_real(number)
+    if _SMALLEST_NORMAL_REAL <= abs(shortest) < _EXACT_INTEGERS_END or not shortest or not math.isfinite(shortest):
+        return shortest
+    real = to_float32(number)
+    if abs(real) >= _EXACT_INTEGERS_END and _is_nearest_to(real, shortest):
+        return shortest
+    candidates = (float(f"{real:.{digits}g}") for digits in _REAL_DIGITS)
+    return next(candidate for candidate in candidates if _is_nearest_to(real, candidate))
+
+
+def _is_nearest_to(real: float, number: float) -> bool:
+    """Whether `number` rounds to `real` without a tie."""
+    return all(to_float32(math.nextafter(number, direction)) == real for direction in (-math.inf, math.inf))
 
 
 def _bit_text(data: bytes, length: int) -> str:
@@ -107,6 +129,7 @@ for _purpose in ("equality_key", "as_text", "like_key"):
 _define_with_arrays("sort_key", "text", ", text", "text", _sort_key)
 _define_with_arrays("exact_real", "float", "", "float", _exact_real)
 _define_with_arrays("printed_real", "float", "", "float", _printed_real)
+_define_with_arrays("shortest_real", "float", "", "float", _shortest_real)
 _define_with_arrays("bit_text", "bytea", ", int", "text", _bit_text)
 _define_with_arrays("flag_text", "bool", "", "text", lambda flag: str(int(flag)))
 _define_with_arrays("hstore_text", "text", "", "text", _hstore_text)
