@@ -4,6 +4,7 @@ Sources publish it as text, such as `char(5)`, `inet[]`, `enum("low","high")` or
 plans of views store that text, so its form is fixed. Any text parses, and an unknown name means a type about which nothing is known.
 
 A PostgreSQL collation is its locale, or `ORDER/CASE` if different locales sort text and change its case. An ICU locale ends in `-x-icu`.
+A column that declares the locale of its database repeats the CASE, as in `C/C`, to distinguish it from one that inherits that locale.
 If the source has described a collation, `#` and the id of that description follow its name, or its `ORDER`.
 """
 
@@ -95,6 +96,14 @@ def parse_source_type(text: str) -> SourceType:
 def sorts_by_code_point(collation: str) -> bool:
     """For a PostgreSQL collation."""
     return _CODE_POINT_ORDER.fullmatch(collation.partition("/")[0]) is not None
+
+
+def declared_collation(collation: str, database_collation: str) -> str:
+    """The name of a collation that a column declares. It differs from the default's, which would yield to any other collation."""
+    if collation != database_collation:
+        return collation
+    case_locale = collation.rpartition("/")[2]
+    return f"{collation}/{case_locale}"
 
 
 def order_name(collation: str) -> str:

@@ -80,6 +80,13 @@ def test_nested_use_works(comparison, kind, query):
     assert outcome.verdict == "equal", outcome
 
 
+def test_column_that_declares_the_locale_of_its_database_conflicts_with_another_collation(comparison):
+    in_c, in_icu = (case_of(comparison, "ascii", kind, "{c}").query for kind in ('text COLLATE "C"', ICU_TEXT))
+    query = f"SELECT id, mixed < {in_c} FROM (SELECT id, {in_c}, coalesce({in_icu}, {in_c}) AS mixed FROM ascii) q"
+    with pytest.raises(psycopg.Error, match="cannot be sorted"):
+        comparison.sql.execute(comparison.own_query("ascii", query))
+
+
 def test_text_sorts_in_its_locale_unless_collations_are_off(comparison):
     query = case_of(comparison, "postgres", ICU_TEXT, "SELECT id FROM (SELECT id, reverse({c}) AS v FROM {t}) q ORDER BY v, id").query
     assert text_rows(comparison.sql, comparison.own_query("postgres", query)) == comparison.source_rows("postgres", query)

@@ -18,7 +18,13 @@ from typing import NamedTuple
 
 import psycopg
 
-from odradek.changes.source_types import sorts_by_code_point, with_database_collation, with_descriptions
+from odradek.changes.source_types import (
+    declared_collation,
+    parse_source_type,
+    sorts_by_code_point,
+    with_database_collation,
+    with_descriptions,
+)
 from odradek.connect.connectors.postgres_changes.collations import examine_collation
 from odradek.sql.collations.known import remember
 from odradek.sql.dialect import Dialect
@@ -47,7 +53,10 @@ class Outcome(NamedTuple):
 def captured_column(name, locale):
     column = COLUMNS[name]
     source_type = column.published.format(collate="" if sorts_by_code_point(locale) else f" collate {locale}", locale=locale)
-    if source_type in ("", "text", f"text collate {locale}" if sorts_by_code_point(locale) else ""):
+    if "COLLATE" in column.declared:
+        kind = parse_source_type(source_type)
+        source_type = str(kind._replace(collation=declared_collation(kind.collation, locale)))
+    if source_type in ("", "text"):
         source_type = None
     return followed_column(name, _SQL_TYPES.get(column.declared, STRING), source_type, locale)
 

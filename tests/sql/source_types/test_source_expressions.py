@@ -1,11 +1,16 @@
 """Source types, collations and the order of subqueries, compared with PostgreSQL. `comparison.py` runs more generated queries."""
 
 import random
+import threading
+from types import SimpleNamespace
 
 import pytest
 
-from tests.sql.source_types.comparison import databases, outcomes
+from odradek.sql.types.schema import Column
+from odradek.sql.types.sql_types import DOUBLE
+from tests.sql.source_types.comparison import Database, databases, outcomes
 from tests.sql.source_types.generator import Generator
+from tests.sql.standard.regression.engine import EngineQuery
 from tests.support.database_server import missing_reason
 
 MISSING = missing_reason("postgresql")
@@ -24,6 +29,7 @@ TYPES = [
     "SELECT id, ARRAY[chr, txt, md, addr]::text[], ARRAY[rl, 0.1]::float8[] FROM t",
     "SELECT g, percentile_disc(0.5) WITHIN GROUP (ORDER BY md), percentile_cont(1) WITHIN GROUP (ORDER BY rl), max(net) FROM t GROUP BY g",
     "SELECT id, v > 'ok', i FROM t, unnest(ARRAY[md, md2]) WITH ORDINALITY AS u (v, i)",
+    "SELECT id, (33554432 + 4 * id)::real, (33554432 + 4 * id)::real::text, rl * 3::real, '9e9'::real::text FROM t",
     "SELECT id, v * 2 FROM t, unnest(ARRAY[rl, rl2]) WITH ORDINALITY AS u (v, i)",
     "SELECT min(id), (SELECT count(*) FROM t WHERE cit2 = o.cit) FROM t o GROUP BY cit",
     "SELECT id, txt::char(2), txt::char, txt::char(3) = '', txt::citext = 'a', uid::text::uuid = '0000000F000010008000000000000001' FROM t",
@@ -128,7 +134,6 @@ def test_text_sorts_in_the_locale_of_the_source(by_locale, query, as_view):
     [
         ("SELECT replace(cit, 'a', 'b') FROM t", "it has the type citext"),
         ('SELECT id FROM t ORDER BY txt COLLATE "fi-x-icu"', "order of the collation fi-x-icu is unknown"),
-        ("SELECT p < in_c FROM (SELECT coalesce(in_sv, in_c) AS p, in_c FROM t) q", "cannot be sorted"),
         ("SELECT addr << net FROM t", "it has the type inet"),
         ("SELECT pg_typeof(md) FROM t", "does not know the name"),
         ("SELECT chr = v FROM t, (VALUES ('a '), ('b')) q (v)", "ends with a space"),
@@ -139,3 +144,21 @@ def test_use_that_the_table_lacks_is_an_error(by_locale, query, message):
     outcome = by_locale["C.utf8"].compare(query)
     assert outcome.verdict == "rejected"
     assert message in outcome.detail
+
+
+def test_real_of_a_released_view_equals_the_same_real_elsewhere():
+    """Release 0.4 stored the real 50331648 as 50331650."""
+    column = Column("AMOUNT", DOUBLE, source_type="float4")
+    view = SimpleNamespace(name="v", columns=[column], rows=[(50331650.0,)], unusable=set())
+    database = SimpleNamespace(dialect=Database.dialect, table=lambda reference: view)
+    engine = EngineQuery("SELECT amount::text FROM v WHERE amount = 50331648::real", database, time_s_max=threading.TIMEOUT_MAX)
+    engine.tables["V"] = view
+
+    assert engine.ad_hoc().rows == [("5.0331648e+07",)]
+
+
+@pytest.mark.parametrize("locale", ["C", "C.utf8", "en-US-x-icu"])
+def test_column_that_declares_the_locale_of_its_database_does_not_yield_to_another_collation(by_locale, locale):
+    outcome = by_locale[locale].compare("SELECT id, p < in_c FROM (SELECT id, coalesce(in_sv, in_c) AS p, in_c FROM t) q")
+    assert outcome.verdict == "rejected"
+    assert "cannot be sorted" in outcome.detail

@@ -65,7 +65,8 @@ def _has_own_collation(kind: SourceType, default: str) -> bool:
         return kind.collation != default
     # A source omits such a default from the type of a column, except that of a citext.
     is_default = kind.name == "citext" and sorts_by_code_point(default) and case_rules(kind.collation) == case_rules(default)
-    return bool(kind.collation) and not is_default
+    is_declared = "/" in kind.collation.removeprefix(default)
+    return bool(kind.collation) and (is_declared or not is_default)
 
 
 def _as_text(kind: SourceType) -> SourceType:

@@ -38,7 +38,7 @@ DATABASE_COLLATION_TABLE: Final = """(
 _COLUMNS: Final = f"""
     SELECT attname, atttypid::bigint, atttypmod, attndims, NOT attnotnull, attgenerated <> '', format_type(atttypid, atttypmod),
         (SELECT pg_get_expr(adbin, adrelid) FROM pg_attrdef WHERE adrelid = attrelid AND adnum = attnum), {COLLATION_NAME},
-        to_jsonb(c) ->> 'collisdeterministic' IS DISTINCT FROM 'false', database_collation
+        to_jsonb(c) ->> 'collisdeterministic' IS DISTINCT FROM 'false', database_collation, coalesce(collprovider <> 'd', false)
     FROM pg_attribute LEFT JOIN pg_collation c ON c.oid = attcollation, {DATABASE_COLLATION_TABLE}
     WHERE attrelid = CAST(%s AS regclass) AND attnum > 0 AND NOT attisdropped ORDER BY attnum"""
 
@@ -90,6 +90,7 @@ class TableColumn(NamedTuple):
     collation: str = ""
     is_deterministic: bool = True
     database_collation: str = ""
+    has_declared_collation: bool = False
 
 
 def table_columns(connection: Connection, table: int | str) -> list[TableColumn]:

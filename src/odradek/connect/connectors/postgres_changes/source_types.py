@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterable
 from typing import Final
 
-from odradek.changes.source_types import DATABASE_COLLATION, GEOMETRIES, UNKNOWN_ORDER, SourceType, sorts_by_code_point
+from odradek.changes.source_types import DATABASE_COLLATION, GEOMETRIES, UNKNOWN_ORDER, SourceType, declared_collation, sorts_by_code_point
 from odradek.connect.connectors.debezium_types import DOCUMENTED_DECIMAL
 from odradek.connect.connectors.postgres.column_types import ColumnType, TableColumn
 from odradek.connect.data.schema import Schema
@@ -36,20 +36,23 @@ def source_type_of(kind: ColumnType, schema: Schema, column: TableColumn | None,
 
 def _scalar_type(kind: ColumnType, schema: Schema, column: TableColumn, money_scale: int | None) -> SourceType | None:
     is_printed = schema.type == "string" and not schema.name
+    collation = column.collation
+    if column.has_declared_collation:
+        collation = declared_collation(collation, column.database_collation)
     # Without a collation, text sorts by code point and changes its case as the database's other text does.
-    is_plain = column.collation == column.database_collation and sorts_by_code_point(column.collation)
+    is_plain = collation == column.database_collation and sorts_by_code_point(collation)
     match kind.name:
         case "bpchar" | "citext" if not column.is_deterministic:
             # A reader would apply the collation without the padding or the lower case.
-            return SourceType("nondeterministic text", collation=f"{UNKNOWN_ORDER}/{column.collation}")
+            return SourceType("nondeterministic text", collation=f"{UNKNOWN_ORDER}/{collation}")
         case "text" | "varchar" | "name" if not column.is_deterministic:
-            return SourceType("nondeterministic text", collation=column.collation)
+            return SourceType("nondeterministic text", collation=collation)
         case "text" | "varchar" | "name":
-            return None if is_plain or not column.collation else SourceType("text", collation=column.collation)
+            return None if is_plain or not collation else SourceType("text", collation=collation)
         case "bpchar":
-            return SourceType("char", kind.length_max, collation="" if is_plain else column.collation)
+            return SourceType("char", kind.length_max, collation="" if is_plain else collation)
         case "citext":
-            return SourceType("citext", collation=column.collation)
+            return SourceType("citext", collation=collation)
         case "enum":
             return SourceType("enum", labels=kind.labels)
         case "float4":
