@@ -193,7 +193,10 @@ class Comparison:
                 self._together(dict(list(batch.items())[half::2]), group, run)
             return
         for index, (text, expected) in enumerate(batch.items(), 1):
-            found = [self._text(row[index], columns[index].type) for row in sorted(rows)]
+            try:
+                found = [self._text(row[index], columns[index].type) for row in sorted(rows)]
+            except OverflowError as error:
+                found = error
             self._note(group, "equal" if found == expected else "differs", text, (found, expected))
 
     def _ad_hoc(self, query, *, tolerates_errors=False):
