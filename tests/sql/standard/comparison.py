@@ -33,6 +33,7 @@ from odradek.sql.formats.codecs import QUOTES_DOCUMENTS, Formats
 from odradek.sql.formats.spec import FormatSpec
 from odradek.sql.functions.registry import Functions
 from odradek.sql.functions.standard import text_forms
+from odradek.sql.functions.standard.infinite_dates import TEXT_BY_DAYS
 from odradek.sql.functions.standard.ordering import member_key
 from odradek.sql.syntax.expressions import ColumnRef
 from odradek.sql.syntax.parser import parse_statement
@@ -121,6 +122,9 @@ class Comparison:
         return [(result.fname(n).decode(), types[n]) for n in indexes], rows
 
     def _text(self, value, sql_type):
+        if sql_type.base == "DATE" and value in TEXT_BY_DAYS:
+            # As the PostgreSQL port prints it.
+            return TEXT_BY_DAYS[value]
         return None if value is None else text_forms.formatter(sql_type, self.dialect.zone)(value)
 
     def _note(self, group, outcome, text="", detail=""):
