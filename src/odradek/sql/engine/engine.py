@@ -119,6 +119,7 @@ class Engine:
             stack.callback(services.copies.clear)
             await stack.enter_async_context(repeating(self._sweep_copies, _COPIES_SWEEP_S))
             stack.push_async_callback(self.client_queries.fresh.close)
+            stack.push_async_callback(self.client_queries.warnings.close)
             stack.callback(services.activity.stop_all)
             self.health = ServiceHealth("sql", services.cluster.admin.requester, self._positions, other_problems=self._problems)
             if is_server:

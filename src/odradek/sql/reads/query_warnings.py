@@ -12,6 +12,7 @@ from odradek.changes.readability import Action, Verdict, action_of
 from odradek.client import ClientError, TopicPartition
 from odradek.client.history.table_watch import stored_warnings
 from odradek.sql.ddl.view_query import view_plan_of
+from odradek.sql.errors import SqlError
 from odradek.sql.faults import INCOMPLETE, Finding
 from odradek.sql.running.persistent import PersistentQueries
 from odradek.sql.server.processing_log import is_failed_expression, is_failure
@@ -21,10 +22,13 @@ from odradek.sql.server.visibility import reads_all, sees_query
 from odradek.sql.sources.source_health import Origin, SourceHealth, finding_of
 from odradek.sql.sqlstates import sqlstate_of_text
 from odradek.sql.views.problems import faults_of
+from odradek.streams.errors import StreamsError
 from odradek.web.access.caller import Caller
 
 # Warnings that need a request or a snapshot of the tasks can be this old, so that they cost a lookup by key nothing.
 _AGE_S_MAX: Final = 1.0
+# A lookup this close to that age refreshes them in the background, so that no later one has to wait.
+_EARLY_REFRESH_S: Final = 0.4
 # How long a read waits for a view that is over its staleness limit.
 _STALE_WAIT_S: Final = 10.0
 _HIDDEN: Final = "The result may be incomplete or outdated: a query that feeds it {}. Its owner sees the reason in SHOW QUERIES."
@@ -44,6 +48,7 @@ class QueryWarnings:
         self._feeders: dict[str, list[str]] = {}
         self._origins: dict[str, list[Origin]] = {}
         self._due_s: dict[str, float] = {}
+        self._early_refreshes: dict[str, asyncio.Task[None]] = {}
         self._faults_by_counts: dict[str, tuple[_TaskCounts, object]] = {}
         self._health = SourceHealth(services.cluster, queries.catalogs)
 
@@ -53,6 +58,25 @@ class QueryWarnings:
             if force or self._now_s() >= self._due_s.get(query_id, 0):
                 self._due_s[query_id] = self._now_s() + _AGE_S_MAX
                 await self.of_query(query_id)
+
+    async def close(self) -> None:
+        refreshes = list(self._early_refreshes.values())
+        for refresh in refreshes:
+            refresh.cancel()
+        await asyncio.gather(*refreshes, return_exceptions=True)
+
+    def _refresh_early(self, query_id: str) -> None:
+        if query_id not in self._early_refreshes:
+            refresh = asyncio.create_task(self._extend_due_time(query_id), name=f"refresh the warnings of {query_id}")
+            self._early_refreshes[query_id] = refresh
+            refresh.add_done_callback(lambda _: self._early_refreshes.pop(query_id))
+
+    async def _extend_due_time(self, query_id: str) -> None:
+        """After a failure the time stays, so a read soon repeats the refresh and gets the error."""
+        due_times_s, started_s = self._due_s, self._now_s()
+        with suppress(ClientError, SqlError, StreamsError, TimeoutError):
+            await self.of_query(query_id)
+            due_times_s[query_id] = max(due_times_s.get(query_id, 0), started_s + _AGE_S_MAX)
 
     async def await_stale_views(self, sources: Sequence[str]) -> None:
         """Check a view that seems too stale again. Its last check may only be old, as after an outage of its source."""
@@ -87,6 +111,8 @@ class QueryWarnings:
             runner, due_s = self._queries.runners.get(query_id), self._due_s.get(query_id, 0)
             if runner is None or runner.running is None or runner.has_failed or runner.denial or self._now_s() >= due_s:
                 return None
+            if self._now_s() >= due_s - _EARLY_REFRESH_S:
+                self._refresh_early(query_id)
             found += (due_s, runner.running.instance, tuple(runner.warnings), self._services.processing_log.examples(query_id))
             if runner.view is not None:
                 counts: _TaskCounts = {}
