@@ -16,7 +16,7 @@ HEADLINES: Final = (
     ("End-to-end p99 at 10 MB/s with TLS, ms", "wide", "end-to-end p99"),
     ("Produce 16 KiB batches from a load generator in C, MB/s", "produce-16k", "throughput"),
     ("Capacity of one node with TLS and zstd, thousand records/s", "capacity", "records"),
-    ("Time per batch at that load that more cores cannot share, µs", "capacity", "serial time per batch"),
+    ("Single-threaded time per batch at that load, µs", "capacity", "serial time per batch"),
     ("Single-record requests with Odradek not compiled, thousand/s", "interpreted", "requests"),
 )
 # The title of each SQL figure, and its read in the table of `benchmarks.sql_reads`.
