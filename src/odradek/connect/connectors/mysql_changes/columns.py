@@ -16,6 +16,7 @@ from odradek.base.java.numbers import shortest_float32
 from odradek.changes.source_types import SourceType
 from odradek.connect.connectors import debezium_types as debezium
 from odradek.connect.connectors.cdc.envelope import Column
+from odradek.connect.connectors.mysql_changes.addresses import inet6_text
 from odradek.connect.connectors.mysql_changes.settings import MySqlSettings
 from odradek.connect.data import logical_types as logical
 from odradek.connect.data.schema import BOOLEAN, BYTES, FLOAT32, FLOAT64, INT8, INT16, INT32, INT64, STRING, Schema, replace_schema
@@ -175,8 +176,10 @@ def _column(kind: ColumnType, settings: MySqlSettings) -> Column:
             return Column(debezium.GEOMETRY, _geometry)
         case "uuid":
             return Column(debezium.UUID, lambda data: str(UUID(bytes=data)))
-        case "inet4" | "inet6":
+        case "inet4":
             return Column(STRING, lambda data: str(ip_address(data)))
+        case "inet6":
+            return Column(STRING, inet6_text)
     return Column(STRING, _text, is_text=True, length_max=kind.length_max)
 
 
