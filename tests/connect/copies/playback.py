@@ -305,7 +305,8 @@ class Playback:
         def judge():
             return oracle.judge(copy.name, copy.read(), self._declared if isinstance(copy, Query | View) else None, is_stalled=is_stalled)
 
-        verdict, deadline = judge(), Deadline(STATUS_S)
+        # A repair may not have started yet if the topic's values were already equal, as after a column has gained digits.
+        verdict, deadline = judge(), Deadline(CATCH_UP_S if self._history.has_repair else STATUS_S)
         while not verdict.is_accepted and deadline.is_ahead:
             time.sleep(STATUS_S / 2)
             verdict = judge()
