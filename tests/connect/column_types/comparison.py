@@ -38,6 +38,8 @@ QUERIES = {
     "LIKE": "SELECT id FROM {t} WHERE {c} LIKE 'a%'",
     "CASE": "SELECT id, CASE {c} WHEN {a} THEN 1 WHEN {b} THEN 2 END AS v FROM {t}",
     "NULLIF": "SELECT id FROM {t} WHERE nullif({c}, {a}) IS NULL",
+    "CASE ELSE": "SELECT id FROM (SELECT id, CASE WHEN g = 0 THEN {c} ELSE {a} END AS v FROM {t}) q WHERE v = {b}",
+    "constant IN": "SELECT id FROM {t} x WHERE {a} IN (SELECT {c} FROM {t} y WHERE y.g = x.g AND y.id < 9)",
     "ORDER BY": "SELECT id FROM {t} WHERE {c} IS NOT NULL ORDER BY {c} DESC, id LIMIT 20",
     "ORDER BY alias": "SELECT id FROM (SELECT id, {c} AS v FROM {t} WHERE {c} IS NOT NULL ORDER BY v, 1 LIMIT 5) q",
     "GROUP BY": "SELECT min(id) AS a, count(*) AS n FROM {t} GROUP BY {c}",
@@ -75,6 +77,7 @@ POSTGRES_QUERIES = {
     "element": "SELECT id FROM {t} ORDER BY {c}[1], id LIMIT 20",
     "unnest": "SELECT min(id) AS a, count(*) AS n FROM {t}, unnest({c}) WITH ORDINALITY AS u (v, i) GROUP BY v",
     "@>": "SELECT id FROM {t} WHERE {c} @> {a}",
+    "LAG default": "SELECT id FROM (SELECT id, lag({c}, 9, {a}) OVER (ORDER BY id) AS p FROM {t}) q WHERE p = {b}",
 }
 # These depend on the collation of a column, or on that of the database.
 LOCALE_QUERIES = {
@@ -162,8 +165,10 @@ def as_in_mysql(value):
     return value
 
 
-def without_trailing_zeros(rows):
-    return sorted(repr([value and re.sub(r"\.0+(?!\d)|(\.\d*[1-9])0+(?!\d)", r"\1", value) for value in row]) for row in rows)
+def without_trailing_zeros(query):
+    """The same query of a numeric column as Debezium publishes it."""
+    column = re.search(r"\bc\d+\b", query)[0]
+    return f"WITH declared AS (SELECT id, g, trim_scale({column}) AS {column} FROM declared) SELECT * FROM ({query}) AS q"
 
 
 def templates(database_kind, kind):
@@ -309,7 +314,7 @@ class Comparison:
         if found == expected:
             return Outcome(case, "equal")
         was_warned = (case.database, case.type) == ("declared", "numeric") and any("trailing zeros" in text for text in self.warnings)
-        if was_warned and without_trailing_zeros(found) == without_trailing_zeros(expected):
+        if was_warned and Counter(found) == Counter(self.source_rows("declared", without_trailing_zeros(case.query))):
             return Outcome(case, "warned")
         differing = [(ours, theirs) for ours, theirs in zip(found, expected, strict=False) if ours != theirs]
         return Outcome(case, "different", f"{len(found)} rows for {len(expected)}; ours and the source's: {differing[:2]}")

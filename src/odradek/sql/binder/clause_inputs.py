@@ -18,6 +18,7 @@ from odradek.sql.binder.scalars import ScalarBinder, operand_of
 from odradek.sql.errors import SqlError
 from odradek.sql.expressions.coercion import common_type
 from odradek.sql.functions.registry import Functions
+from odradek.sql.source_types.calls import with_arrays
 from odradek.sql.source_types.comparisons import compared
 from odradek.sql.source_types.expressions import BINDER_FUNCTIONS, ORDERING_OPERATORS
 from odradek.sql.syntax import queries as ast
@@ -163,7 +164,8 @@ class ClauseInputs:
         if column.is_unknown and query.types[0] is not None:
             # A subquery's column is never an unknown literal.
             column = column._replace(node=Cast(column.node, STRING), is_varchar=False)
-        left, right = compared(operand_of(operand), column, scalars.default_collation, is_ordering=operator in ORDERING_OPERATORS)
+        value, column = with_arrays(operator, [operand_of(operand), column])
+        left, right = compared(value, column, scalars.default_collation, is_ordering=operator in ORDERING_OPERATORS)
         keyed = with_outputs(query, projection, [right], self._functions)
         self._correlated[keyed] = self._correlated[query]
         return scalars.derived(operand, left), keyed

@@ -86,7 +86,8 @@ def _of_any_type(node: Call, rule: Rule | None, values: Sequence[Value], default
         case Rule.AT_EXTREME if len(values) == 2:
             return Value(_with_arguments(node, [first.node, comparisons.sort_key(values[1], default)]), kind)
         case Rule.NULL_IF if len(values) == 2 and isinstance(node, FunctionCall) and not node.distinct:
-            return comparisons.null_if(first, values[1], default)
+            first, second = with_arrays(node.name, values)
+            return comparisons.null_if(first, second, default)
         case Rule.ORDERS | Rule.PICKS_IN_ORDER if comparisons.sorted_type(first, default) is not None:
             raise unsupported(first._replace(type=kind), "sorted by this function")
     return None

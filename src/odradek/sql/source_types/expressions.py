@@ -178,7 +178,7 @@ class SourceTyper:
     def _operator(self, node: Expression, values: Sequence[Value]) -> Value:
         match node:
             case ast.Comparison(sign):
-                return Value(_with_nodes(node, self._compared(sign, *calls.with_arrays(sign, values))))
+                return Value(_with_nodes(node, self._compared(sign, *values)))
             case ast.Between():
                 return Value(self._between(node, *values))
             case ast.InList():
@@ -233,7 +233,7 @@ class SourceTyper:
             return Value(lowered if lowered_sign == sign else replace(node, operator=lowered_sign, left=nodes[0], right=nodes[1]))
         if left.is_array or right.is_array:
             if sign in _SET_OPERATORS:
-                return Value(_with_nodes(node, self._compared("=", *calls.with_arrays(sign, values))))
+                return Value(_with_nodes(node, self._compared("=", *values)))
             if sign == "||":
                 nodes, result = casts.unified(calls.with_arrays(sign, values), self._default)
                 return result._replace(node=_with_nodes(node, nodes))
@@ -249,6 +249,7 @@ class SourceTyper:
     # Comparisons
 
     def _compared(self, sign: str, left: Value, right: Value) -> tuple[Expression, Expression]:
+        left, right = calls.with_arrays(sign, [left, right])
         return comparisons.compared(left, right, self._default, is_ordering=sign in ORDERING_OPERATORS)
 
     def _between(self, node: ast.Between, operand: Value, low: Value, high: Value) -> Expression:
@@ -320,7 +321,7 @@ class SourceTyper:
         # PostgreSQL considers the type of ELSE first.
         branches = [self.value(branch) for branch in (case.default, *(when.result for when in case.whens)) if branch is not None]
         self._observe("CASE", branches)
-        results, result = casts.unified(branches, self._default)
+        results, result = casts.unified(calls.with_arrays("CASE", branches), self._default)
         default = None if case.default is None else results.pop(0)
         whens = tuple(ast.When(*pair, position=when.position) for when, *pair in zip(case.whens, conditions, results, strict=True))
         node = replace(case, operand=subject, whens=whens, default=default)
