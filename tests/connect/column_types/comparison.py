@@ -171,6 +171,13 @@ def without_trailing_zeros(query):
     return f"WITH declared AS (SELECT id, g, trim_scale({column}) AS {column} FROM declared) SELECT * FROM ({query}) AS q"
 
 
+def without_oracle_bug(case):
+    """MariaDB 10.11 sorts an expression in latin1_bin without padding, unlike its comparisons and its order of the column itself."""
+    if case.type.endswith("latin1_bin"):
+        return re.sub(r"ORDER BY CASE WHEN id >= 0 THEN (\w+) END", r"ORDER BY \1", case.query)
+    return case.query
+
+
 def templates(database_kind, kind):
     found = QUERIES | POSTGRES_QUERIES if database_kind == "postgres" else dict(QUERIES)
     if re.match(PLAIN, kind):
@@ -299,7 +306,7 @@ class Comparison:
 
     def run(self, case, *, as_view=False):
         try:
-            expected = self.source_rows(case.database, case.query)
+            expected = self.source_rows(case.database, without_oracle_bug(case))
         except (psycopg.Error, pymysql.MySQLError):
             return Outcome(case, "skipped")
         try:

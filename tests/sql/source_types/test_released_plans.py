@@ -15,8 +15,8 @@ from tests.sql.source_types.generator import COLUMNS
 STANDARD = Functions(Dialect(is_standard=True).settings)
 
 
-def fault_of(query):
-    columns = [followed_column("id", INTEGER, None, "C.utf8"), *(captured_column(name, "C.utf8") for name in COLUMNS)]
+def fault_of(query, locale="C.utf8"):
+    columns = [followed_column("id", INTEGER, None, locale), *(captured_column(name, locale) for name in COLUMNS)]
     table = SimpleNamespace(columns=columns, hidden=frozenset(), is_declared=True)
     return released_plan_fault(parse_statement(query, dialect=STANDARD.dialect).query, lambda _: table, STANDARD)
 
@@ -45,3 +45,9 @@ def test_right_plan_has_no_warning():
         "cit LIKE 'a%', cit ILIKE txt, cit = txt, cit IN ('a', 'b'), coalesce(cit, 'a'), coalesce(chr, 'a'), rl IN (0.1, 0.2), md < 'ok'"
     )
     assert fault_of(f"SELECT {items}, array_agg(id) OVER (ORDER BY id) FROM (SELECT * FROM t ORDER BY id) q") is None
+
+
+@pytest.mark.parametrize("query", ["SELECT id FROM t ORDER BY to_jsonb(txt) LIMIT 3", "SELECT rank() OVER (ORDER BY to_jsonb(txt)) FROM t"])
+def test_order_of_documents_was_wrong_only_in_a_locale(query):
+    assert "jsonb" in fault_of(query, "en_US.UTF-8")
+    assert fault_of(query) is None

@@ -56,6 +56,16 @@ ORDERS = [
     "SELECT *, (SELECT count(*) FROM t WHERE g = s.g AND id <> 4) FROM (SELECT g FROM t ORDER BY id DESC) s LIMIT 5",
 ]
 LOCALE_ORDERS = [
+    "SELECT id FROM t ORDER BY to_jsonb(txt) DESC, id LIMIT 9",
+    "SELECT id, rank() OVER (ORDER BY jsonb_build_object(coalesce(txt, 'a'), g)), rank() OVER (ORDER BY ARRAY[to_jsonb(txt)]) FROM t",
+    """SELECT id, to_jsonb(txt) < '"B"', '["a"]' >= jsonb_build_array(vch), to_jsonb(num) > '1.0', to_jsonb(g) < NULL FROM t""",
+    """SELECT id, to_jsonb(txt) BETWEEN '"a"' AND '"Z"', to_jsonb(txt) < ANY (ARRAY[to_jsonb(vch), '"B"']) FROM t""",
+    "SELECT id, to_jsonb(txt) < ALL (SELECT to_jsonb('B'::text) FROM t), (to_jsonb(txt), id) < (to_jsonb(vch), 3) FROM t",
+    "SELECT jsonb_agg(DISTINCT to_jsonb(txt)), jsonb_agg(id ORDER BY to_jsonb(txt), id) FROM t",
+    "SELECT to_jsonb(txt) FROM t UNION SELECT to_jsonb(vch) FROM t ORDER BY 1 LIMIT 9",
+    "SELECT DISTINCT to_jsonb(txt) FROM t ORDER BY 1 LIMIT 9",
+    "SELECT array_agg(id) FROM (SELECT id FROM t ORDER BY to_jsonb(txt), id) q",
+    "SELECT DISTINCT ON (g) g, id FROM t ORDER BY g, to_jsonb(txt), id",
     "SELECT g, min(id), max(num), min(txt), max(in_sv), greatest(g, 1), least(min(vch), 'B') FROM t GROUP BY g",
     "SELECT id FROM t ORDER BY chr, cit DESC, to_char(g, 'FM9'), id LIMIT 9",
     """SELECT id, rank() OVER (ORDER BY txt COLLATE "sv-x-icu"), rank() OVER (ORDER BY in_sv COLLATE "default") FROM t""",
@@ -165,3 +175,10 @@ def test_column_that_declares_the_locale_of_its_database_does_not_yield_to_anoth
     outcome = by_locale[locale].compare("SELECT id, p < in_c FROM (SELECT id, coalesce(in_sv, in_c) AS p, in_c FROM t) q")
     assert outcome.verdict == "rejected"
     assert "cannot be sorted" in outcome.detail
+
+
+@pytest.mark.parametrize("result", ["greatest(to_jsonb(txt), to_jsonb(vch))", "percentile_disc(0.5) WITHIN GROUP (ORDER BY to_jsonb(txt))"])
+def test_function_that_cannot_sort_documents_in_the_locale_is_an_error(by_locale, result):
+    outcome = by_locale["en-US-x-icu"].compare(f"SELECT {result} FROM t")
+    assert outcome.verdict == "rejected"
+    assert "it has the type jsonb" in outcome.detail

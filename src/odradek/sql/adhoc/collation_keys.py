@@ -15,7 +15,7 @@ from odradek.sql.types.sql_types import Row
 
 def for_each_distinct_text(function: Callable[[Row], Any], kind: SourceType) -> Compute:
     """`function` takes a row with one text."""
-    has_locale = not kind.is_mysql and description_id(kind.collation) is not None
+    has_locale = not kind.is_mysql and kind.name != "jsonb" and description_id(kind.collation) is not None
 
     def compute(table: pa.Table) -> Iterable[Any]:
         encoded = table.column(0).combine_chunks().dictionary_encode()

@@ -19,7 +19,7 @@ from odradek.sql.errors import SqlError
 from odradek.sql.expressions.coercion import common_type
 from odradek.sql.functions.registry import Functions
 from odradek.sql.source_types.calls import with_arrays
-from odradek.sql.source_types.comparisons import compared
+from odradek.sql.source_types.comparisons import DOCUMENTS, compared
 from odradek.sql.source_types.expressions import BINDER_FUNCTIONS, ORDERING_OPERATORS
 from odradek.sql.syntax import queries as ast
 from odradek.sql.syntax.expressions import Cast, ColumnRef, Expression, FunctionCall, walk
@@ -157,7 +157,8 @@ class ClauseInputs:
 
     def _compared(self, operand: tree.Scalar, operator: str, query: tree.Query, scalars: ScalarBinder) -> tuple[tree.Scalar, tree.Query]:
         """Return both sides of `operand = ANY (query)` in forms whose plain comparison gives the source's result."""
-        if operand.source_type is None and query.source_types[0] is None:
+        orders_documents = operator in ORDERING_OPERATORS and query.types[0] in DOCUMENTS and bool(scalars.default_collation)
+        if operand.source_type is None and query.source_types[0] is None and not orders_documents:
             return operand, query
         projection = as_projection(query)
         column = column_operand(projection, 0)

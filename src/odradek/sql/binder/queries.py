@@ -209,9 +209,8 @@ class Binder:
 
     def _with_source_keys(self, union: tree.SetOperation, need: Need) -> tree.Query:
         """Only a SELECT can compare and sort by the keys of source types, so such a set operation becomes the source of one."""
-        values = [
-            Value(ColumnRef(column.name, label=column.label), kind) for column, kind in zip(union.columns, union.source_types, strict=True)
-        ]
+        typed_columns = zip(union.columns, union.source_types, strict=True)
+        values = [Value(ColumnRef(column.name, label=column.label), kind, column.type) for column, kind in typed_columns]
         default = self._databases.default_collation()
         compares_rows = union.distinct or union.operator != "UNION"
         keyed = [value for value in values if compares_rows and comparisons.group_key(value, default) is not value.node]

@@ -23,9 +23,9 @@ from odradek.sql.errors import SqlError
 from odradek.sql.expressions.checker import Checker
 from odradek.sql.functions.registry import FunctionKind, Functions
 from odradek.sql.source_types.columns import SourceDatabases
-from odradek.sql.source_types.comparisons import any_spelling
+from odradek.sql.source_types.comparisons import DOCUMENTS, any_spelling
 from odradek.sql.source_types.operands import unsupported
-from odradek.sql.source_types.released_faults import SUBQUERY_ORDER
+from odradek.sql.source_types.released_faults import DOCUMENT_ORDER, SUBQUERY_ORDER
 from odradek.sql.syntax import queries as ast
 from odradek.sql.syntax.expressions import Cast, ColumnRef, Expression, FunctionCall, Literal, children, walk
 from odradek.sql.types.schema import Column
@@ -137,7 +137,9 @@ class SelectBinder:
         scalars = self.inputs.scalars("SELECT")
 
         def key_of(value: Scalar, derive: Callable[[Scalar], Scalar]) -> Scalar:
-            key = value if value.source_type is None else derive(value)
+            key = value if value.source_type is None and value.type not in DOCUMENTS else derive(value)
+            if value.type in DOCUMENTS and key is not value:
+                self.sources.databases.observe(DOCUMENT_ORDER, ())
             if value in select.outputs:
                 require_repeatable(value, key, self._functions)
             return key

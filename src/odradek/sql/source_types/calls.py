@@ -88,8 +88,8 @@ def _of_any_type(node: Call, rule: Rule | None, values: Sequence[Value], default
         case Rule.NULL_IF if len(values) == 2 and isinstance(node, FunctionCall) and not node.distinct:
             first, second = with_arrays(node.name, values)
             return comparisons.null_if(first, second, default)
-        case Rule.ORDERS | Rule.PICKS_IN_ORDER if comparisons.sorted_type(first, default) is not None:
-            raise unsupported(first._replace(type=kind), "sorted by this function")
+        case Rule.ORDERS | Rule.PICKS_IN_ORDER if (key_type := comparisons.sorted_type(first, default)) is not None:
+            raise unsupported(first._replace(type=kind or key_type), "sorted by this function")
     return None
 
 
@@ -107,6 +107,8 @@ def _extreme(node: Call, values: Sequence[Value], default: str) -> Lowered:
         # PostgreSQL has these aggregates only for inet.
         values = [Value(casts.converted(values[0], "inet"), SourceType("inet", is_array=values[0].is_array))]
     nodes, result = casts.unified(with_arrays(node.name, values), default)
+    if name_of(result) == "json" and (key_type := comparisons.sorted_type(result, default)) is not None:
+        raise unsupported(result._replace(type=key_type), "sorted by this function")
     if not result.is_plain or result.is_unknown or name_of(result) in PLAIN_TEXT:
         kind = result.type or (text_type(values, default) if result.is_constant else None)
         result = result._replace(node=nodes[0], type=kind, is_constant=False)

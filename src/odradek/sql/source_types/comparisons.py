@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from odradek.changes.source_types import SourceType
+from odradek.changes.source_types import SourceType, sorts_by_code_point
 from odradek.sql.functions.source.behaviors import behavior_of, unchanged
 from odradek.sql.functions.source.letter_case import case_locale, case_rules
 from odradek.sql.source_types import casts
@@ -17,11 +17,13 @@ from odradek.sql.source_types.operands import REALS, Value, as_array, call, cast
 from odradek.sql.source_types.operators import COMPARISONS, NUMBERS, PATTERNS, UNKNOWN, name_of
 from odradek.sql.syntax.expressions import Comparison, Expression, FunctionCall, Literal
 from odradek.sql.syntax.queries import AnalyticCall
-from odradek.sql.types.sql_types import INTEGER
+from odradek.sql.types.sql_types import INTEGER, JSONB, STRING, ArrayType
 
 _COMPARED: Final = "compared in this way"
 # Any total order serves to pick one spelling from a group.
 _SPELLING: Final = SourceType("text")
+# These have no source type, but their order depends on the database.
+DOCUMENTS: Final = (JSONB, ArrayType(JSONB))
 
 
 # Keys of one value
@@ -45,7 +47,7 @@ def group_key(value: Value, default: str) -> Expression:
 
 def sorted_type(value: Value, default: str) -> SourceType | None:
     """The type by whose keys a value sorts, or None if it is its own key."""
-    kind = final_type(value, default)
+    kind = final_type(value, default) or _document_type(value, default)
     if kind is None or is_null(value.node):
         return None
     key = behavior_of(key_type(kind, default)).sort_key
@@ -54,15 +56,30 @@ def sorted_type(value: Value, default: str) -> SourceType | None:
     return None if key is unchanged else key_type(kind, default)
 
 
+def _document_type(value: Value, default: str) -> SourceType | None:
+    """The strings in a jsonb value always sort in the default collation of the database."""
+    if value.type is not None or value.sql_type not in DOCUMENTS or sorts_by_code_point(default):
+        return None
+    return SourceType("jsonb", collation=default)
+
+
+def _document_key(value: Value, kind: SourceType) -> Expression:
+    """The value can also be a quoted literal."""
+    document, text = (ArrayType(JSONB), ArrayType(STRING)) if value.is_array else (JSONB, STRING)
+    return call("SORT_KEY", cast_node(cast_node(value.node, document), text), kind)
+
+
 def sort_key(value: Value, default: str) -> Expression:
     kind = sorted_type(value, default)
-    return value.node if kind is None else call("SORT_KEY", value.node, kind)
+    if kind is None:
+        return value.node
+    return _document_key(value, kind) if kind.name == "jsonb" else call("SORT_KEY", value.node, kind)
 
 
 def ranked(value: Value, default: str) -> Expression | None:
     """Text that sorts like the value, and from which `SOURCE_UNRANKED` restores it. None if the value is its own key."""
     kind = sorted_type(value, default)
-    if kind is not None and value.is_array:
+    if kind is not None and (value.is_array or kind.name == "jsonb"):
         raise unsupported(value._replace(type=kind), "sorted")
     return None if kind is None else call("RANKED", value.node, kind)
 
@@ -96,6 +113,10 @@ def compared_name(left: Value, right: Value) -> str:
 def compared(left: Value, right: Value, default: str, *, is_ordering: bool) -> tuple[Expression, Expression]:
     """Return operands whose plain comparison gives the source's result. An array stands for each of its elements."""
     left, right = values = with_one_collation([left, right])
+    if is_ordering and all(value.is_unknown or value.sql_type in DOCUMENTS for value in values):
+        kind = _document_type(left, default) or _document_type(right, default)
+        if kind is not None:
+            return _document_key(left, kind), _document_key(right, kind)
     if left.is_plain and right.is_plain:
         kind = _ordering_collation(values, default) if is_ordering else None
         return (left.node, right.node) if kind is None else _keys(left, right, kind, is_ordering=True)

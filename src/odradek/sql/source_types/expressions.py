@@ -18,6 +18,7 @@ from odradek.sql.source_types.columns import STANDARD_COLLATION, UNROUNDED_REAL,
 from odradek.sql.source_types.locales import in_collation
 from odradek.sql.source_types.operands import FLOAT4, Value, as_array, call, cast_node, unsupported_among, with_children
 from odradek.sql.source_types.operators import CONCATENATED, FUNCTIONS, PLAIN_TEXT, STRINGS, UNKNOWN, name_of
+from odradek.sql.source_types.released_faults import DOCUMENT_ORDER
 from odradek.sql.syntax import expressions as ast
 from odradek.sql.syntax.expression_parser import chain
 from odradek.sql.syntax.expressions import (
@@ -110,7 +111,13 @@ class SourceTyper:
         return replace(node, order_by=self._order(node.order_by), filter=condition, over=over)
 
     def _order(self, items: Sequence[OrderItem]) -> tuple[OrderItem, ...]:
-        return tuple(replace(item, expression=comparisons.sort_key(self.value(item.expression), self._default)) for item in items)
+        return tuple(replace(item, expression=self._sort_key(self.value(item.expression))) for item in items)
+
+    def _sort_key(self, value: Value) -> Expression:
+        key = comparisons.sort_key(value, self._default)
+        if value.sql_type in comparisons.DOCUMENTS and key is not value.node:
+            self._observe(DOCUMENT_ORDER, ())
+        return key
 
     def _completed(self, result: Value, operands: Sequence[Value], *, is_predicate: bool = False) -> Value:
         """Add what follows from the SQL type of a result, and from its operands."""

@@ -124,7 +124,9 @@ def unsupported(value: Value, use: str) -> SqlError:
     subject = "This value" if column is None else f"The value of {name}"
     has_collation = kind.name in MYSQL_TEXTS or (not sorts_by_code_point(kind.collation) and (use == "sorted" or kind.name not in _HINTS))
     hint = _HINTS.get(kind.name, _EVENT_HINT if kind.name in UNPRINTABLE else _OTHER_HINT)
-    if has_collation and kind.collation:
+    if kind.name == "jsonb":
+        hint = "Use ORDER BY with LIMIT 1, or compare a member, as in {name} ->> 'name'."
+    elif has_collation and kind.collation:
         hint = _COLLATION_HINT.replace("{name}", "{name}" if value.node is column else "(expression)")
     message = f"{subject} cannot be {use}: it has the type {shown_name(kind)} in its source database, whose result could differ."
     return SqlError(message, value.node.position, hint.replace("{name}", name))

@@ -11,6 +11,8 @@ from odradek.sql.syntax.expressions import Literal
 
 # The construct of a call that depends on the order of a subquery.
 SUBQUERY_ORDER: Final = "(order of a subquery)"
+# The construct that sorts `jsonb` values, in a database whose text does not sort by code point.
+DOCUMENT_ORDER: Final = "(order of documents)"
 _UNIFYING: Final = ("CASE", "ARRAY", "UNION", "COALESCE", "IFNULL", "GREATEST", "LEAST", "LAG", "LEAD")
 
 
@@ -18,6 +20,8 @@ def released_fault(construct: str, values: Sequence[Value]) -> str | None:
     """Describe the fault. The arguments are those of an `Observer`."""
     if construct == SUBQUERY_ORDER:
         return "it ignores the order of a subquery"
+    if construct == DOCUMENT_ORDER:
+        return "it sorts the strings in jsonb values by code point, not in the collation of their database"
     names = list(map(name_of, values))
     has_text = any(name in PLAIN_TEXT for name in names)
     if "citext" in names and has_text and _misread_citext(construct, names, values):

@@ -6,12 +6,13 @@ import ipaddress
 import re
 from collections.abc import Callable
 from functools import lru_cache, partial
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple, NoReturn, TypeAlias
 from uuid import UUID
 
-from odradek.changes.source_types import GEOMETRIES, SourceType, description_id, sorts_by_code_point
+from odradek.changes.source_types import GEOMETRIES, SourceType, description_id, order_name, sorts_by_code_point
 from odradek.sql.functions.source import described_collations, letter_case
 from odradek.sql.functions.source.mysql_collations import collation_named
+from odradek.sql.functions.standard import documents
 
 # Raises ValueError for a value that it cannot convert.
 Convert: TypeAlias = Callable[[str], str]
@@ -71,6 +72,9 @@ def behavior_of(kind: SourceType) -> Behavior:
         case "citext":
             lower = partial(letter_case.lower, collation=kind.collation)
             return Behavior(lower, _sort_key(kind.collation, lower), unchanged, like_key=lower, is_text=True)
+        case "jsonb":
+            string_key = _sort_key(kind.collation, unchanged) or partial(_unknown_order, kind.collation)
+            return Behavior(sort_key=partial(documents.sort_key, string_key=string_key))
         case "enum":
             return Behavior(unchanged, _ranking(kind.labels), unchanged, like_key=unchanged, is_canonical=True, is_text=True)
         case "uuid":
@@ -103,6 +107,13 @@ def _sort_key(collation: str, compared_text: Convert) -> Convert | None:
     if description_id(collation) is None:
         return None
     return lambda text: described_collations.deterministic_key(collation, compared_text(text))
+
+
+def _unknown_order(collation: str, text: str) -> NoReturn:
+    raise ValueError(
+        f"a jsonb value with strings cannot be sorted, because the order of the collation {order_name(collation)} is unknown. "
+        "Sort by a member, as in (doc ->> 'name') COLLATE \"C\", or read the table of a CREATE SOURCE"
+    )
 
 
 def _mysql_behavior(kind: SourceType) -> Behavior:

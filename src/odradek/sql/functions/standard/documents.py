@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+from collections.abc import Callable
 from decimal import Decimal
 from typing import Any, Final, NoReturn
 
@@ -61,21 +62,25 @@ def normalized(text: str) -> str:
     return encoded(decoded(text))
 
 
-def sort_key(text: str) -> str:
-    """Return text that sorts as `jsonb` does: by kind, then by size, then by members. An empty array at the top precedes everything."""
-    return "0" if text == "[]" else _sort_key(decoded(text))
+def sort_key(text: str, string_key: Callable[[str], str] = str) -> str:
+    """Return text that sorts as `jsonb` does: by kind, then by size, then by members. An empty array at the top precedes everything.
+
+    `string_key` gives the order of the strings and of the objects' keys.
+    """
+    return "0" if text == "[]" else _sort_key(decoded(text), string_key)
 
 
-def _sort_key(document: Any) -> str:
+def _sort_key(document: Any, string_key: Callable[[str], str]) -> str:
     match document:
         case str():
-            return f"2{document.encode().hex()} "
+            return f"2{string_key(document).encode().hex()} "
         case Decimal():
             return f"3{decimals.sort_key(document)} "
         case bool():
             return f"4{document:d}"
         case list():
-            return f"5{len(document):09}" + "".join(map(_sort_key, document))
+            return f"5{len(document):09}" + "".join(_sort_key(item, string_key) for item in document)
         case dict():
-            return f"6{len(document):09}" + "".join(_sort_key(key) + _sort_key(document[key]) for key in _keys(document))
+            members = (_sort_key(key, string_key) + _sort_key(document[key], string_key) for key in _keys(document))
+            return f"6{len(document):09}" + "".join(members)
     return "1"
