@@ -7,6 +7,7 @@ the oracle, also for the warnings.
 """
 
 import random
+import re
 import sys
 import tempfile
 from collections import Counter
@@ -25,6 +26,9 @@ from tests.sql.standard.comparison import postgres
 from tests.support.sql_server import BROKER_SETTINGS, sql_server
 
 RUNS_PER_STATEMENT = 5
+# A declared uuid is stored as text, with a warning. A cast gives the type.
+VIEW_COLUMNS = {"accounts": "token::uuid AS token, customer, name"}
+DIVISION_BY_ZERO, OUT_OF_RANGE = ("error", "22012"), ("error", "22003")
 
 
 def outcome(connection, text, parameters, *, is_ordered):
@@ -68,6 +72,19 @@ class Client:
             return outcome(self.connection, text, parameters, is_ordered=is_ordered)
 
 
+def is_other_failure(text, found, expected):
+    """If two expressions fail, the order of the rows decides which fails first."""
+    has_both = "100 / cents" in text and "* 2147483647" in text
+    return has_both and found in (DIVISION_BY_ZERO, OUT_OF_RANGE) and expected in (DIVISION_BY_ZERO, OUT_OF_RANGE)
+
+
+def comparable(text, result, warnings):
+    """The order of the rows also decides the example in a warning, and the last digits of a standard deviation."""
+    if "stddev" in text:
+        result = re.sub(r"\d+\.\d+", lambda number: f"{float(number[0]):.12g}", str(result))
+    return result, sorted(warning[:40] for warning in warnings)
+
+
 def compare_with_oracle(rng, count, oracle, best, others=()):
     """Return the differences. The `others` run the last values of each statement."""
     differences = []
@@ -83,7 +100,7 @@ def compare_with_oracle(rng, count, oracle, best, others=()):
                 if client.route == "column scan" and statement.is_ordered:
                     continue
                 found = client.run(text, parameters, is_ordered=statement.is_ordered)
-                if found != expected:
+                if found != expected and not is_other_failure(text, found, expected):
                     differences.append(f"{client.route}: {text} {parameters}\n  found    {found}\n  expected {expected}")
     return differences
 
@@ -97,7 +114,7 @@ def compare_ksqldb(rng, count, best, duckdb):
         for _ in range(2):
             text = template.format(*statements.literals_of(rng, statement.kinds))
             found, expected = ((client.run(text, None, is_ordered=statement.is_ordered), client.warnings) for client in (best, duckdb))
-            if found[0] != expected[0] or [text[:40] for text in found[1]] != [text[:40] for text in expected[1]]:
+            if comparable(text, *found) != comparable(text, *expected):
                 differences.append(f"ksqlDB: {text}\n  found    {found}\n  expected {expected}")
     return differences
 
@@ -122,9 +139,8 @@ def compare_views(oracle, seed, count):
         best, *others = (client("standard", route) for route in ("best", "waiting", "column scan", "DuckDB"))
         for name, columns in statements.TABLES.items():
             best.connection.execute(f"CREATE TABLE {name}_rows ({columns}); INSERT INTO {name}_rows VALUES {rows[name]}")
-            best.connection.execute(
-                f"CREATE MATERIALIZED VIEW {name} WITH (PARTITIONS = {rng.choice((1, 3))}) AS SELECT * FROM {name}_rows"
-            )
+            query = f"SELECT {VIEW_COLUMNS.get(name, '*')} FROM {name}_rows"
+            best.connection.execute(f"CREATE MATERIALIZED VIEW {name} WITH (PARTITIONS = {rng.choice((1, 3))}) AS {query}")
         best.connection.execute(";".join(f"CREATE INDEX ON {index}" for index in statements.INDEXES))
         fill(oracle, rows)
         stack.callback(oracle.execute, f"DROP TABLE {', '.join(statements.TABLES)}")
