@@ -13,6 +13,7 @@ from odradek.client.blocking import Admin
 from odradek.sql import SqlError, connect
 from odradek.sql.ddl import view_commands
 from odradek.sql.running.replacement import Replacement
+from odradek.sql.running.runner import QueryRunner
 from odradek.sql.running.topic_difference import TopicDifference
 from odradek.sql.running.view_progress import ViewProgress
 from tests.sql.engine.test_materialized_views import TOTALS, refreshed, server, sql, topic, warnings  # noqa: F401
@@ -82,6 +83,32 @@ def test_another_server_finishes_a_replacement(broker, service, topic, tmp_path,
 
     with sql_server(broker.bootstrap, tmp_path / "b", service) as second, connect(second.url) as sql:
         assert (refreshed(sql, "totals"), record_count(sql, service)) == (MAXIMA, before + 1)
+
+
+def test_no_row_goes_back_when_a_server_pauses_the_old_query_late(service, sql, monkeypatch):
+    has_passed, may_switch = threading.Event(), threading.Event()
+    pass_old_query = Replacement._pass_old_query
+
+    async def pass_and_wait(self):
+        result = await pass_old_query(self)
+        if not has_passed.is_set():
+            self._queries.runners[self._id].is_held_by_test = True
+            has_passed.set()
+            await asyncio.to_thread(may_switch.wait, 60)
+        return result
+
+    monkeypatch.setattr(Replacement, "_pass_old_query", pass_and_wait)
+    monkeypatch.setattr(QueryRunner, "_is_held", lambda self: hasattr(self, "is_held_by_test"))
+    query = "SELECT g, SUM(n) AS total FROM t WHERE g = 'a' GROUP BY g"
+    sql.execute(f"CREATE MATERIALIZED VIEW totals AS {query}; REFRESH MATERIALIZED VIEW totals")
+    sql.execute(f"CREATE OR REPLACE MATERIALIZED VIEW totals WITH (FORCE = TRUE) AS {query}")
+    eventually(has_passed.is_set, True)
+
+    sql.execute("INSERT INTO t VALUES (4, 'a', 5)")
+    eventually(lambda: list(sql.execute("SELECT total FROM totals")), [(8,)])
+    may_switch.set()
+
+    assert (refreshed(sql, "totals"), record_count(sql, service)) == ({("a", 8): 1}, 2)
 
 
 def test_a_replacement_can_be_cancelled_after_both_queries_have_stopped(sql, monkeypatch):

@@ -3,6 +3,7 @@
 BACKFILLING: the new query writes to a staging topic, while the old one runs as before.
 CATCHING_UP: the old query is paused until the new one has passed it, so that no row returns to an earlier value.
 SWITCHING: both have stopped. One transaction writes the difference to the view's topic, and the command that ends the replacement.
+A slow server can pause the old query so late that it is ahead again. The replacement then returns to the first phase.
 
 Until that transaction commits, the view's topic and the old query's state are untouched.
 Writers of commands fence each other, so only the server with the new query's first compute task acts. Correctness does not depend on that.
@@ -22,7 +23,7 @@ import msgspec
 
 from odradek.base.backoff import Backoff
 from odradek.base.errors import OdradekError
-from odradek.client import ClientError
+from odradek.client import ClientError, TopicPartition
 from odradek.sql.ddl.replacing import check_input
 from odradek.sql.ddl.view_query import view_plan_of
 from odradek.sql.running.topic_difference import TopicDifference, topic_difference
@@ -60,6 +61,8 @@ class Replacement:
         self.failure: str | None = None
         self._services, self._cluster, self._queries, self._id, self._draw = services, services.cluster, queries, query_id, draw
         self._topic = view_plan_of(self._deployment.query).sink.topic
+        # The offsets up to which the new query's result is complete. None unless this server has let it pass the old one.
+        self._passed: dict[TopicPartition, int] | None = None
 
     @property
     def _deployment(self) -> Deployment:
@@ -68,6 +71,10 @@ class Replacement:
     @property
     def _old_group(self) -> str:
         return self._services.state.replaced_by(self._deployment).application_id
+
+    @property
+    def _input_topics(self) -> tuple[str, ...]:
+        return view_plan_of(self._deployment.query).view.topics
 
     async def run(self) -> None:
         """The caller cancels this as soon as the replacement has ended."""
@@ -124,6 +131,9 @@ class Replacement:
                 for group in (self._old_group, deployment.application_id):
                     while self._deployment is deployment and await self._cluster.member_client_ids(group):
                         await asyncio.sleep(_POLL_S)
+            if await self._is_old_query_ahead():
+                await self._enter("BACKFILLING", deployment)
+                return
             await self._await_other_writer(_POLL_S)
             await self._enter("LIVE", deployment, difference)
         elif deployment.phase == "CATCHING_UP":
@@ -149,14 +159,23 @@ class Replacement:
         """Other servers pause the old query a little later, so this repeats until its offsets stay the same."""
         while True:
             before = await self._cluster.committed_offsets(self._old_group)
+            ends = await self._cluster.end_offsets(await self._cluster.partitions(self._input_topics))
             if not await self._catch_up():
                 return False
+            self._passed = ends
             if before == await self._cluster.committed_offsets(self._old_group):
                 return True
 
+    async def _is_old_query_ahead(self) -> bool:
+        """Both queries must have stopped."""
+        passed = self._passed or await self._cluster.committed_offsets(self._deployment.application_id)
+        old_offsets = await self._cluster.committed_offsets(self._old_group)
+        topics = self._input_topics
+        return any(partition.topic in topics and offset > passed.get(partition, 0) for partition, offset in old_offsets.items())
+
     async def _check_input(self) -> None:
         """Records can also expire during the backfill."""
-        histories = await self._cluster.topic_histories(view_plan_of(self._deployment.query).view.topics)
+        histories = await self._cluster.topic_histories(self._input_topics)
         check_input(self._deployment.query, self._services.state.catalog, histories)
 
     async def _await_other_writer(self, quiet_s: float) -> None:
