@@ -1,7 +1,7 @@
 """Whole clusters through crashes, power cuts, cut links and sick disks; and again every seed that has ever failed.
 
-More of them: `python -m tests.simulator.simulate --scenario cluster`, or `cluster-coordinators` for transactions and groups. A failing one
-is read as ARCHITECTURE.md says, "The simulator".
+More of them: `python -m tests.simulator.simulate --scenario cluster`, or `cluster-coordinators` for transactions and groups.
+"Tests and the simulator" in ARCHITECTURE.md explains how to read the trace of a failing one.
 """
 
 from __future__ import annotations

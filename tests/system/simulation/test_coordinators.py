@@ -1,6 +1,7 @@
 """Scenarios of transactions and groups, with crashes and power cuts; and again every seed that has ever failed.
 
-More of them: `make simulate SCENARIO=coordinators`. The trace of a failing one is read as ARCHITECTURE.md says, "The test world".
+More of them: `make simulate SCENARIO=coordinators`.
+"Tests and the simulator" in ARCHITECTURE.md explains how to read the trace of a failing one.
 """
 
 from __future__ import annotations

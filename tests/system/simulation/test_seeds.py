@@ -1,6 +1,6 @@
 """Many scenarios of produce, fetch, delete, restart and crash; and again every seed that has ever failed.
 
-More of them: `make simulate`. The trace of a failing one is read as ARCHITECTURE.md says, "The test world".
+More of them: `make simulate`. "Tests and the simulator" in ARCHITECTURE.md explains how to read the trace of a failing one.
 """
 
 from __future__ import annotations
