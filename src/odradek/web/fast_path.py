@@ -1,6 +1,6 @@
 """Answers some requests in the event loop iteration in which they arrive, without a task or the ASGI application.
 
-uvicorn's protocol parses the request. If the application can answer it immediately, nothing else runs.
+uvicorn's protocol parses the request. If the application can answer it immediately, nothing else runs, which makes schema lookups cheaper.
 """
 
 from __future__ import annotations

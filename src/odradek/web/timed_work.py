@@ -2,6 +2,7 @@
 
 A schema can be crafted so that comparing it never finishes. A thread that exceeds the limit is interrupted by an exception at its next
 bytecode. C code, such as a single regular expression search, cannot be interrupted and runs to completion.
+The work must be pure, so that an interruption leaves no state.
 """
 
 from __future__ import annotations

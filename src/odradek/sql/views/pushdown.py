@@ -1,4 +1,7 @@
-"""Moves conditions toward the sources. On the way they become join conditions, decide the order of joins, and bound ranks."""
+"""Moves conditions toward the sources.
+
+On the way they become join conditions, turn outer joins into inner joins, decide the order of joins, and bound ranks.
+"""
 
 from __future__ import annotations
 

@@ -2,6 +2,8 @@
 
 Its workers run in one event loop with equal settings and exactly_once_v2. Each keeps its own group, offsets, tasks and stores, so a cohort
 has no stored state, and a worker can join or leave at any time. This module decides which commits are shared.
+
+A worker commits alone while it is rebalancing, stopping or busy, and when a read waits for it.
 """
 
 from __future__ import annotations
