@@ -11,7 +11,7 @@ import pytest
 from psycopg.errors import UndefinedTable
 
 import odradek.sql
-from odradek.client import Admin, TopicPartition
+from odradek.client import Admin, TopicPartition, blocking
 from odradek.client.consumer.partition_reader import PartitionReader
 from odradek.client.history import table_watch
 from odradek.client.history.source_groups import heartbeats as source_heartbeats
@@ -130,6 +130,26 @@ def test_skipped_truncate_is_reported_until_the_topic_has_no_extra_rows(copies):
         pass
     copies.compare()
     eventually(lambda: [reason_of(copies, "t"), reason_of(copies, "reloaded")], [skipped, None])
+    copies.request("repair", "t")
+    eventually(lambda: reason_of(copies, "t"), None)
+
+
+@both
+def test_truncate_event_is_reported_once_compaction_can_remove_it(copies):
+    copies.create("retained")
+    copies.start({"topic.repair": "false", "skipped.operations": "none", "topic.repair.check.interval.ms": "100"})
+    copies.sql("TRUNCATE retained", "TRUNCATE t")
+    wait_until(lambda: any(record.key is None for record in copies.records(copies.topic("t"))))
+    with copies.stopped():
+        pass
+
+    with blocking.Admin(copies.bootstrap) as admin:
+        admin.alter_topic_settings([copies.topic("t")], {"cleanup.policy": "compact"}).all()
+    skipped = f"the connector {copies.shop.name} has skipped a TRUNCATE"
+    eventually(lambda: [reason_of(copies, "t"), reason_of(copies, "retained")], [skipped, None])
+
+    copies.compare()
+    assert reason_of(copies, "t") == skipped
     copies.request("repair", "t")
     eventually(lambda: reason_of(copies, "t"), None)
 

@@ -183,9 +183,10 @@ class Repairs:
         checked = await self._watch.on_polled(records)
         await self._drop_outdated_jobs()
         truncated = self._capture.news.take_skipped_truncates()
+        with_events = self._capture.news.take_truncate_events()
         # A configuration that rules out repairs could never end the warning.
-        if truncated and not self._capture.settings.topic_repair and not self._problem(REPAIR):
-            await self._truncates.store(truncated)
+        if (truncated or with_events) and not self._capture.settings.topic_repair and not self._problem(REPAIR):
+            await self._truncates.store(truncated, with_events)
         await self._drift.store_altered()
         if self._earlier_rows:
             await self._earlier_rows.complete(records)
@@ -300,6 +301,7 @@ class Repairs:
             await self._read_requests()
         if self._capture.connection_count and not self._capture.is_snapshotting:
             await self._drift.check_if_due()
+            await self._truncates.check_compaction_if_due()
         if self._cataloging:
             await self._snapshots.advance()
             await self._odd_values.settle()

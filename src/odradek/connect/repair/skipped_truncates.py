@@ -1,17 +1,22 @@
 """Remembers the TRUNCATE statements that a source without `topic.repair` has skipped, so that the readers of their topics are warned.
 
 The mark is stored before the statement's offset. A repair ends it, and so does a comparison that finds no extra key.
+A published TRUNCATE counts as skipped once its topic is compacted, because compaction removes the event and keeps the earlier rows.
 """
 
 from __future__ import annotations
 
+import time
 from collections.abc import Iterable
+from contextlib import suppress
 from typing import final
 
+from odradek.client.errors import ClientError
 from odradek.connect.connectors.cdc.envelope import table_topic
 from odradek.connect.connectors.cdc.selection import Table
 from odradek.connect.repair.job import Parts
 from odradek.connect.repair.state import Comparison
+from odradek.connect.tasks.topic_creation import COMPACT
 
 
 @final
@@ -24,20 +29,42 @@ class SkippedTruncates:
         # Whether this run may have a warning to publish or to withdraw.
         self.has_marked = bool(self.tables())
         self._during_comparison: set[str] = set()
+        self._check_due_s = 0.0
 
     def tables(self) -> list[str]:
         return sorted(name for name, state in self._watch.states.items() if state.has_skipped_truncate)
 
-    async def store(self, truncated: Iterable[Table]) -> None:
+    async def store(self, skipped: Iterable[Table], with_events: Iterable[Table]) -> None:
         """Mark the tables of the last poll."""
-        capture, revision = self._parts.capture, self._watch.revision
-        for table in truncated:
-            topic = self._parts.outlet.routed(table_topic(capture.settings, table))
-            await self._watch.update(str(table), topic=topic, has_skipped_truncate=True)
-            self._during_comparison.add(str(table))
-            self.has_marked = True
+        revision = self._watch.revision
+        for table in skipped:
+            await self._mark(str(table), topic=self._topic_of(table))
+        for table in with_events:
+            await self._watch.update(str(table), topic=self._topic_of(table), has_truncate_event=True)
         if self._watch.revision != revision:
             await self._parts.output.flush()
+
+    async def check_compaction_if_due(self) -> None:
+        if time.monotonic() < self._check_due_s:
+            return
+        self._check_due_s = time.monotonic() + self._parts.capture.settings.topic_repair_check_interval_ms / 1_000
+        topics = {name: state.topic for name, state in self._watch.states.items() if state.has_truncate_event}
+        if not topics:
+            return
+        # The next check tries again, and a failure must not stop the capture.
+        with suppress(ClientError):
+            described = await self._parts.topics.describe(set(topics.values()))
+            for name, topic in topics.items():
+                if topic in described and COMPACT in described[topic].policy:
+                    await self._mark(name, has_truncate_event=False)
+
+    async def _mark(self, name: str, **changes: str | bool) -> None:
+        await self._watch.update(name, has_skipped_truncate=True, **changes)
+        self._during_comparison.add(name)
+        self.has_marked = True
+
+    def _topic_of(self, table: Table) -> str:
+        return self._parts.outlet.routed(table_topic(self._parts.capture.settings, table))
 
     def before_comparison(self, name: str) -> None:
         self._during_comparison.discard(name)

@@ -64,6 +64,8 @@ class TableState(NamedTuple):
     is_suspended: bool = False
     # Without `topic.repair`: whether the topic may still have rows that a TRUNCATE has removed.
     has_skipped_truncate: bool = False
+    # Without `topic.repair`: whether the topic has a truncate event, which compaction would remove because it has no key.
+    has_truncate_event: bool = False
     # The text of the pending repair's `Scope`, unless it covers the whole table.
     scope: str = ""
     # The same for a repair that follows it, if there is one.

@@ -186,7 +186,7 @@ class Watch:
 
     async def finish_repair(self, name: str) -> None:
         state = self.states[name]
-        finished: dict[str, Any] = {"phase": Phase.OK.value, "scope": "", "has_skipped_truncate": False}
+        finished: dict[str, Any] = {"phase": Phase.OK.value, "scope": "", "has_skipped_truncate": False, "has_truncate_event": False}
         if state.next_scope is not None:
             finished = {"phase": Phase.WAITING.value, "scope": state.next_scope, "next_scope": None, "rows": 0, "deletes": 0}
             self.restarted.add(name)

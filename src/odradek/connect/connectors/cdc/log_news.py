@@ -32,6 +32,7 @@ class LogNews:
         self._constants: dict[str, dict[str, Any]] = {}
         self._changed_rows: list[ChangedRows] = []
         self._skipped_truncates: set[Table] = set()
+        self._truncate_events: set[Table] = set()
         self._altered: set[str] = set()
         self._failures: dict[str, str] = {}
         self._has_gap = False
@@ -40,7 +41,8 @@ class LogNews:
     @property
     def needs_attention(self) -> bool:
         """For a source without a catalog, which otherwise sends its records without a check."""
-        return bool(self._versions or self._reasons or self._has_gap or self._failures or self._skipped_truncates or self._altered)
+        has_truncates = self._skipped_truncates or self._truncate_events
+        return bool(self._versions or self._reasons or self._has_gap or self._failures or has_truncates or self._altered)
 
     @property
     def may_change_catalog(self) -> bool:
@@ -91,6 +93,14 @@ class LogNews:
 
     def take_skipped_truncates(self) -> set[Table]:
         taken, self._skipped_truncates = self._skipped_truncates, set()
+        return taken
+
+    def note_truncate_event(self, table: Table) -> None:
+        """The table has a key, and its TRUNCATE is published."""
+        self._truncate_events.add(table)
+
+    def take_truncate_events(self) -> set[Table]:
+        taken, self._truncate_events = self._truncate_events, set()
         return taken
 
     def note_altered(self, tables: Iterable[Table]) -> None:

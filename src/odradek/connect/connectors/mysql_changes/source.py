@@ -492,6 +492,8 @@ class MySqlChanges(CdcSource[MySqlSettings]):
             if self.capture.repairs_truncate(builder):
                 return []
             if not is_skipped:
+                if builder.key_columns:
+                    self.capture.news.note_truncate_event(table)
                 return [builder.record("t", None, None, source, _now_ms())]
         warn_of_skipped_truncate(table)
         self.capture.news.note_skipped_truncate(table)

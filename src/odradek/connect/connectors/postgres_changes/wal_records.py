@@ -246,6 +246,8 @@ class WalRecords:
                 self._capture.needs_repair(truncated.table, "it was truncated")
                 if truncated.key_columns and self._skips_truncate(truncated, relation_id):
                     self._capture.news.note_skipped_truncate(truncated.table)
+                elif truncated.key_columns:
+                    self._capture.news.note_truncate_event(truncated.table)
             return
         if (table := self._builders.get(event.relation_id)) is not None:
             self._capture.on_change(table, event.operation, event.before, event.after)
