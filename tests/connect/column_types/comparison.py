@@ -82,7 +82,7 @@ POSTGRES_QUERIES = {
 # These depend on the collation of a column, or on that of the database.
 LOCALE_QUERIES = {
     "derived order": "SELECT id FROM {t} ORDER BY {c}::text, id LIMIT 20",
-    "derived max": "SELECT max(v) FROM (SELECT concat({c}, '.') AS v FROM {t}) q",
+    "derived max": "WITH q AS (SELECT id, concat({c}, '.') AS v FROM {t}) SELECT id FROM q WHERE v = (SELECT max(v) FROM q)",
     "derived C": """SELECT id FROM (SELECT id, {c}::text COLLATE "C" AS v FROM {t}) q ORDER BY upper(v), id LIMIT 20""",
     "->>": "SELECT id FROM {t} WHERE {c} ->> 'w' < 'b'",
     "CASE order": "SELECT id FROM {t} ORDER BY CASE WHEN {c} IS NULL THEN 'B' ELSE 'a' END, id LIMIT 20",

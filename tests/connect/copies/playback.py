@@ -297,6 +297,8 @@ class Playback:
         oracle.source_failure = failure
         if self._history.has_repair:
             verdicts.append(judge_topic())
+        # A failed source may have written more after the last wait for it.
+        recorder.catch_up()
         oracle.event_rows, oracle.remaining_rows = recorder.rows(), recorder.remaining_rows()
         stalled = self._await_copies()
         return verdicts + [self._judge(oracle, copy, copy in stalled) for copy in self._copies]

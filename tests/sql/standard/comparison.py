@@ -38,7 +38,7 @@ from odradek.sql.functions.standard.ordering import member_key
 from odradek.sql.syntax.expressions import ColumnRef
 from odradek.sql.syntax.parser import parse_statement
 from odradek.sql.types.schema import Column, Schema
-from odradek.sql.types.sql_types import DOUBLE, INTEGER, STRING, has_spellings, is_standard_only
+from odradek.sql.types.sql_types import DOUBLE, INTEGER, STRING, ArrayType, has_spellings, is_standard_only
 from odradek.sql.views.sources import declared
 from tests.sql.standard.float_rounding import FLOAT_AGGREGATE, differ_by_rounding
 from tests.sql.standard.generator import COLUMNS, Generator, quoted
@@ -268,9 +268,12 @@ class Comparison:
             return one == other
         if column.type == DOUBLE and FLOAT_AGGREGATE.search(query):
             return differ_by_rounding(self.connection, query, float(one), float(other))
-        if has_spellings(column.type) and re.search(r'"(min|max)"|WITHIN', query):
-            key, parse = member_key(column.type), text_forms.parser(column.type, self.dialect.zone)
-            return key(parse(one)) == key(parse(other))
+        is_array = isinstance(column.type, ArrayType)
+        item_type = column.type.item if is_array else column.type
+        if has_spellings(item_type) and re.search(r'"(min|max)"|WITHIN', query):
+            key, parse = member_key(item_type), text_forms.parser(column.type, self.dialect.zone)
+            ours, theirs = (parse(text) if is_array else [parse(text)] for text in (one, other))
+            return [item if item is None else key(item) for item in ours] == [item if item is None else key(item) for item in theirs]
         return False
 
 
