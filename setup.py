@@ -9,8 +9,8 @@ compiled modules untouched; the Makefile uses it and compiles in a separate step
 
 from __future__ import annotations
 
+import gc
 import os
-import re
 import runpy
 import shutil
 import subprocess
@@ -19,11 +19,11 @@ import sysconfig
 import tempfile
 import time
 import tomllib
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 from setuptools import Distribution, Extension, setup
 from setuptools.command.build_ext import build_ext
@@ -39,7 +39,10 @@ SHARED_LIBRARY: Final = f"{GROUP_NAME}__mypyc"
 C_FILES: Final = ROOT / "build" / "mypyc"
 # Enough compilation units to keep every core busy, and few enough that their shared headers cost little.
 C_UNITS_COUNT: Final = 8
-OPTIMIZATION_LEVEL: Final = "2"
+# The generated code mostly calls the interpreter, so level 2 gains little and takes nearly twice as long to compile.
+OPTIMIZATION_LEVEL: Final = "1"
+# A file with this many entry points is hardly larger than a file with one.
+ENTRY_POINTS_PER_FILE: Final = 16
 
 
 class NotCompiled(Exception):
@@ -100,7 +103,6 @@ class BuildCompiled(build_ext):
     def replace_compiled(self) -> None:
         self.started_s = time.time()
         self.is_for_checkout = bool(self.inplace)
-        self.links: dict[str, str] = {}
         target = ROOT / SOURCE if self.is_for_checkout else Path(self.build_lib)
         remove_compiled(target)
         store_note(target, "interpreted, because the build has not finished")
@@ -125,11 +127,14 @@ class BuildCompiled(build_ext):
         if os.environ.get("ODRADEK_PURE") == "1":
             raise NotCompiled("ODRADEK_PURE=1 was set during the build")
         check_compiler()
-        self.distribution.ext_modules = [*translated_to_c(hot_modules()), *written_in_c()]
+        self.library, *entry_points = translated_to_c(hot_modules())
+        self.links = gather_entry_points(entry_points)
+        built_entry_points = [extension for extension in entry_points if extension.name not in self.links]
+        self.distribution.ext_modules = [self.library, *built_entry_points, *written_in_c()]
         # Finalize again now that the extensions exist. The first pass turned this option into a value that is not valid input.
         self.swig_opts = None
         self.parallel = True
-        # Always link, because an interrupted link leaves a file that looks up to date. `file_by_file` still keeps finished objects.
+        # Build everything, because an interrupted build leaves files that look up to date. With `CC='ccache cc'`, little is compiled again.
         self.force = True
         self.finalize_options()
         try:
@@ -138,21 +143,38 @@ class BuildCompiled(build_ext):
             raise NotCompiled(f"the C compiler failed ({error})") from error
 
     def build_extensions(self) -> None:
-        """Build the shared library on all cores. In a checkout, build only a few of the small modules that load it."""
-        self.compiler.compile = file_by_file(self.compiler.compile, self.compiler.object_filenames)
-        if self.is_for_checkout:
-            translated = hot_modules()
-            self.links = gather_entry_points([extension for extension in self.extensions if extension.name in translated])
-            self.extensions = [extension for extension in self.extensions if extension.name not in self.links]
+        self.library.extra_objects = self.compile_library()
+        self.library.sources = []
         super().build_extensions()
+        self.link_entry_points()
+
+    def compile_library(self) -> list[str]:
+        """Return the shared library's object files. setuptools would compile the files of one extension on one core."""
+
+        def compile_unit(unit: str) -> list[str]:
+            # Nobody can act on a warning about generated code, and finding warnings takes a tenth of the time.
+            options = [*self.library.extra_compile_args, "-w"]
+            return self.compiler.compile([unit], self.build_temp, include_dirs=self.library.include_dirs, extra_postargs=options)
+
+        units = gather_sources(self.library.sources)
+        objects: list[str] = []
+        with ThreadPoolExecutor(os.cpu_count()) as threads:
+            for compiled in threads.map(compile_unit, units):
+                objects += compiled
+                print(f"odradek: {len(objects)} of {len(units)} C files compiled after {time.time() - self.started_s:.0f} s", flush=True)
+        return objects
+
+    def link_entry_points(self) -> None:
+        for name, target in self.links.items():
+            path = self.get_ext_fullpath(name)
+            self.mkpath(os.path.dirname(path))
+            self.copy_file(self.get_ext_fullpath(target), path, link="hard")
 
     def copy_extensions_to_source(self) -> None:
-        """Copy the build into the checkout. The remaining small modules become hard links, which the system loads only once."""
         for extension in self.extensions:
             if extension.name != SHARED_LIBRARY:
                 self.publish(extension.name)
-        for name, target in self.links.items():
-            self.copy_file(self.get_ext_fullpath(target), self.get_ext_fullpath(name), link="hard")
+        self.link_entry_points()
         self.publish(SHARED_LIBRARY)
 
     def publish(self, name: str) -> None:
@@ -177,40 +199,6 @@ def only_build() -> Iterator[None]:
                 print("odradek: waiting for another build in this checkout", flush=True)
                 fcntl.flock(lock, fcntl.LOCK_EX)
         yield
-
-
-def file_by_file(compile_in_a_row: Callable[..., list[str]], objects_of: Callable[..., list[str]]) -> Callable[..., list[str]]:
-    """Wrap `compile_in_a_row` to compile one file per core and print progress. Objects that are up to date are kept."""
-
-    def compile_at_once(sources: Sequence[str], *, output_dir: str, **options: Any) -> list[str]:
-        began_s = time.monotonic()
-        objects = objects_of(sources, output_dir=output_dir)
-        stale = [source for source, made in zip(sources, objects, strict=True) if not is_fresh(made, source)]
-
-        def compile_one(source: str) -> None:
-            # An object gets its final name only when it is complete.
-            (partial,) = compile_in_a_row([source], output_dir=f"{output_dir}.partial", **options)
-            made = Path(objects[sources.index(source)])
-            made.parent.mkdir(parents=True, exist_ok=True)
-            os.replace(partial, made)
-
-        with ThreadPoolExecutor(os.cpu_count()) as threads:
-            for count, _ in enumerate(threads.map(compile_one, stale), start=1):
-                if len(stale) > 1:
-                    print(f"odradek: {count} of {len(stale)} C files compiled after {time.monotonic() - began_s:.0f} s", flush=True)
-        return objects
-
-    return compile_at_once
-
-
-def is_fresh(made: str, source: str) -> bool:
-    """Whether the object `made` is newer than its source, the files that it includes, our headers and this script."""
-    if not os.path.exists(made):
-        return False
-    included = re.findall(r'^#include "(.+)"', Path(source).read_text(encoding="utf-8"), re.MULTILINE)
-    gathered = [path for name in included if (path := C_FILES / name).exists()]
-    made_at_s = os.path.getmtime(made)
-    return all(os.path.getmtime(path) < made_at_s for path in [source, __file__, *gathered, *C_FILES.glob("*.h")])
 
 
 def listed_modules() -> list[str]:
@@ -255,7 +243,7 @@ def check_compiler() -> None:
 
 
 def translated_to_c(names: list[str]) -> list[Extension]:
-    """Type-check the modules and translate them to C extensions.
+    """Type-check the modules and translate them to C. Returns the shared library, and then each module's entry point into it.
 
     Raises:
         NotCompiled: mypyc is missing, or rejects the sources.
@@ -269,9 +257,11 @@ def translated_to_c(names: list[str]) -> list[Extension]:
     # Ignore the installed libraries, so that a development environment and pip's isolated build generate the same code.
     options = ["--config-file=", "--no-site-packages", "--explicit-package-bases", "--follow-imports=silent", "--ignore-missing-imports"]
     print(f"odradek: translating {len(names)} modules to C; ODRADEK_PURE=1 installs without that", flush=True)
+    # Nearly all of mypyc's objects live until the end, so collecting them would only add half to its time.
+    gc.disable()
     try:
         extensions = mypycify(
-            [*options, *(str(source_of(name)) for name in names)],
+            [*options, f"--cache-dir={os.devnull}", *(str(source_of(name)) for name in names)],
             group_name=GROUP_NAME,
             target_dir=str(C_FILES),
             multi_file=True,
@@ -281,65 +271,62 @@ def translated_to_c(names: list[str]) -> list[Extension]:
     except (Exception, SystemExit) as error:
         # mypyc exits on a type error, after printing it.
         raise NotCompiled(f"mypyc rejected the sources ({type(error).__name__}: {error})") from error
+    finally:
+        gc.freeze()
+        gc.enable()
     # An isolated build has mypyc's headers in a new directory each time, which would defeat a compiler cache.
     headers = shutil.copytree(include_dir(), C_FILES / "runtime", dirs_exist_ok=True)
     for extension in extensions:
         extension.include_dirs = [path.replace(include_dir(), str(headers)) for path in extension.include_dirs]
-        # This script holds the compiler options.
-        extension.depends = [*extension.depends, __file__]
-        if len(extension.sources) > C_UNITS_COUNT:
-            gather_sources(extension)
     return extensions
 
 
-def gather_sources(extension: Extension) -> None:
-    """Combine the C files of `extension` into a few units of similar size, because each unit parses half a megabyte of headers."""
+def gather_sources(sources: Sequence[str]) -> list[str]:
+    """Combine C files into a few units of similar size, because each unit parses a megabyte of headers."""
     units: list[list[str]] = [[] for _ in range(C_UNITS_COUNT)]
     sizes = [0] * C_UNITS_COUNT
-    for source in sorted(extension.sources, key=lambda source: (-os.path.getsize(source), source)):
+    for source in sorted(sources, key=lambda source: (-os.path.getsize(source), source)):
         smallest = sizes.index(min(sizes))
         units[smallest].append(source)
         sizes[smallest] += os.path.getsize(source)
-    extension.depends = [*extension.depends, *extension.sources]
-    extension.sources = []
-    for number, sources in enumerate(units):
-        text = "".join(f'#include "{os.path.relpath(source, C_FILES)}"\n' for source in sources)
-        extension.sources.append(write_unit(f"{GROUP_NAME}_{number}.c", text))
+    return [write_unit(f"{GROUP_NAME}_{number}.c", "".join(map(include_line, unit))) for number, unit in enumerate(units) if unit]
 
 
 def gather_entry_points(extensions: Sequence[Extension]) -> dict[str, str]:
     """Combine the small modules that load the library into a few files. Returns, for each other module, the module whose file it shares.
 
-    Building each would take a tenth of a second. An entry point is named after the last part of the module name, so `fetch.path` and
-    `produce.path` cannot share a file. A wheel cannot hold links, so there each module gets its own file.
+    Building each would take a fifth of a second. An entry point is named after the last part of the module name, so `fetch.path` and
+    `produce.path` cannot share a file.
     """
-    sets: list[dict[str, Extension]] = []
+    files: list[dict[str, Extension]] = []
     for extension in extensions:
         last_name = extension.name.rpartition(".")[2]
-        free = next((chosen for chosen in sets if last_name not in chosen), None)
-        if free is None:
-            sets.append(free := {})
-        free[last_name] = extension
+        file = next((file for file in files if last_name not in file and len(file) < ENTRY_POINTS_PER_FILE), None)
+        if file is None:
+            file = {}
+            files.append(file)
+        file[last_name] = extension
     links = {}
-    for number, chosen in enumerate(sets):
-        built, *others = chosen.values()
+    for number, file in enumerate(files):
+        built, *others = file.values()
         links.update({extension.name: built.name for extension in others})
-        sources = [(last_name, source) for last_name, extension in chosen.items() for source in extension.sources]
         # mypyc gives each module a second entry point, always with the same name.
         text = "".join(
-            f'#define PyInit___init__ PyInit___init___{last_name}\n#include "{os.path.relpath(source, C_FILES)}"\n#undef PyInit___init__\n'
-            for last_name, source in sources
+            f"#define PyInit___init__ PyInit___init___{last_name}\n{include_line(extension.sources[0])}#undef PyInit___init__\n"
+            for last_name, extension in file.items()
         )
-        built.depends = [*built.depends, *(source for _, source in sources)]
         built.sources = [write_unit(f"{GROUP_NAME}_entry_points_{number}.c", text)]
     return links
 
 
+def include_line(source: str) -> str:
+    return f'#include "{os.path.relpath(source, C_FILES)}"\n'
+
+
 def write_unit(name: str, text: str) -> str:
-    """Write a C file and return its path. An unchanged file keeps its timestamp, so it is not compiled again."""
+    """Write a C file and return its path."""
     unit = C_FILES / name
-    if not unit.is_file() or unit.read_text(encoding="utf-8") != text:
-        unit.write_text(text, encoding="utf-8")
+    unit.write_text(text, encoding="utf-8")
     return str(unit)
 
 

@@ -2,7 +2,7 @@
 
     python tools/background_build.py NODE_PROCESS_ID COMMAND...
 
-The node's process must be the parent. The build has a low priority and stops with the node; the next one keeps its finished C files.
+The node's process must be the parent. The build has a low priority and stops with the node.
 """
 
 from __future__ import annotations

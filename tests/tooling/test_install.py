@@ -115,7 +115,7 @@ def test_hot_modules_are_compiled_and_can_still_run_as_source(tree: Tree) -> Non
     assert tree.version({"ODRADEK_PURE": "1"})["interpreted"] == [HOT_MODULE]
     assert tree.doubled({"ODRADEK_PURE": "1"}) == (42, ".py")
 
-    # A source that was saved without a change makes the same C, which is not compiled again: the library counts as new all the same.
+    # A source that was saved without a change counts as compiled after the next build.
     for library in tree.root.rglob("*.so"):
         os.utime(library, (0, 0))
     assert tree.version()["stale"] == [HOT_MODULE]
@@ -218,6 +218,8 @@ def test_build_fails_without_compiler_when_compiling_is_required(tree: Tree) -> 
 
 @needs_compiler
 def test_wheel_with_compiled_modules_installs_and_runs_without_a_compiler(tree: Tree, tmp_path: Path) -> None:
+    # Its entry point is a link to that of the first module until the wheel is written.
+    tree.add_hot_module("odradek.wire.halving", HOT_SOURCE)
     built = tree.build("bdist_wheel")
     assert built.returncode == 0, built.stdout
     (wheel,) = (tree.root / "dist").glob("odradek-*.whl")
@@ -230,7 +232,7 @@ def test_wheel_with_compiled_modules_installs_and_runs_without_a_compiler(tree: 
 
     assert installed.returncode == 0, installed.stderr
     environment = {"PATH": str(nothing), "PYTHONPATH": str(elsewhere)}
-    assert tree.version(environment)["compiled"] == [HOT_MODULE]
+    assert tree.version(environment)["compiled"] == [HOT_MODULE, "odradek.wire.halving"]
     assert tree.doubled(environment) == (42, ".so")
 
 
