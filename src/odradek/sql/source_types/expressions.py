@@ -275,13 +275,19 @@ class SourceTyper:
         self._observe("IN", [operand, *items])
         items = calls.with_arrays("IN", [operand, *items])[1:]
         constants = [index for index, item in enumerate(items) if not item.has_columns]
-        if len(constants) > 1 and name_of(operand) in (*STRINGS, FLOAT4.name):
+        has_arrays = any(item.is_array for item in items)
+        takes_type_of_items = operand.is_unknown and not has_arrays and not all(items[index].is_plain for index in constants)
+        listed_operand = operand
+        if len(constants) > 1 and (takes_type_of_items or name_of(operand) in (*STRINGS, FLOAT4.name)):
             nodes, common = casts.unified([operand, *(items[index] for index in constants)], self._default)
+            if takes_type_of_items:
+                kind = common.type and common.type._replace(length=None)
+                listed_operand = operand._replace(node=nodes[0], type=kind, sql_type=self._sql_type_of(nodes[0]))
             for index, item_node in zip(constants, nodes[1:], strict=True):
                 items[index] = self._list_item(items[index], item_node, common)
         lists: dict[Expression, list[Expression]] = {}
         for item in items:
-            left, right = self._compared("=", operand, item)
+            left, right = self._compared("=", operand if item.has_columns else listed_operand, item)
             lists.setdefault(left, []).append(right)
         if len(lists) > 1:
             _check_repeatable(operand)
