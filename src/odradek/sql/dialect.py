@@ -15,6 +15,7 @@ TIME_ZONE_SETTING: Final = "ksql.timezone"
 DATE_ORDER_SETTING: Final = "ksql.date.order"
 DEFAULT_DATE_ORDER: Final = "MDY"
 COLLATIONS_SETTING: Final = "ksql.source.collations"
+DEFAULT_COLLATION_SETTING: Final = "ksql.query.default.collation"
 _POSIX_ZONE: Final = re.compile(r"(?:[A-Za-z]{3,6}|<[\w:+-]{1,12}>)?([+-]?)(\d\d?)(?::([0-5]\d))?(?::([0-5]\d))?", re.ASCII)
 
 
@@ -26,6 +27,8 @@ class Dialect:
     zone_name: str = "UTC"
     # How a text such as 03/04/2026 is read.
     date_order: str = DEFAULT_DATE_ORDER
+    # Whether the PostgreSQL port reports a source's uuid as that type. Release 0.4 reported text, so only a source's own sessions do.
+    has_uuids: bool = False
 
     @classmethod
     def of(cls, settings: Mapping[str, Any]) -> Dialect:

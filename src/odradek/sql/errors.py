@@ -55,6 +55,10 @@ class SqlSyntaxError(SqlError):
     """The text is not a statement of the dialect."""
 
 
+class UnknownType(SqlError):
+    """A name is not that of a type."""
+
+
 class LimitExceeded(SqlError):
     """A statement or query exceeds a documented limit."""
 

@@ -150,6 +150,7 @@ def test_text_sorts_in_the_locale_of_the_source(by_locale, query, as_view):
     [
         ("SELECT replace(cit, 'a', 'b') FROM t", "it has the type citext"),
         ('SELECT id FROM t ORDER BY txt COLLATE "fi-x-icu"', "order of the collation fi-x-icu is unknown"),
+        ("SELECT max(ARRAY[in_sv]) FROM t", "cannot be sorted"),
         ("SELECT addr << net FROM t", "it has the type inet"),
         ("SELECT pg_typeof(md) FROM t", "does not know the name"),
         ("SELECT chr = v FROM t, (VALUES ('a '), ('b')) q (v)", "ends with a space"),

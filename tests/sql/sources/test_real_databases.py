@@ -69,11 +69,11 @@ def responds(url):
         return httpx.get(url, trust_env=False).is_success
 
 
-def new_database(platform, name, script):
+def new_database(platform, name, script, options=""):
     """Return a connection and the URL."""
     server = platform.postgres
     with psycopg.connect(host="127.0.0.1", port=server.port, user=server.user, dbname="postgres", autocommit=True) as connection:
-        connection.execute(f"CREATE DATABASE {name}")
+        connection.execute(f"CREATE DATABASE {name} {options}")
     url = f"postgres://{server.user}:s3cret@127.0.0.1:{server.port}/{name}"
     connection = psycopg.connect(url, autocommit=True)
     connection.execute(script)

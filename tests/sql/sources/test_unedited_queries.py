@@ -7,6 +7,7 @@ from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 from urllib.parse import urlsplit
+from uuid import UUID
 
 import asyncpg
 import psycopg
@@ -180,3 +181,67 @@ def test_generated_small_reads_equal_those_of_the_database(platform):
             client = route_comparison.Client(copy, None, "best")
             oracle = partial(route_comparison.outcome, database)
             assert route_comparison.compare_with_oracle(rng, 12, oracle, client) == []
+
+
+ICU_OPTIONS = "TEMPLATE template0 LOCALE 'C.utf8' LOCALE_PROVIDER icu ICU_LOCALE 'en-US'"
+ACCOUNTS = """
+    CREATE EXTENSION citext; CREATE TYPE tier AS ENUM ('free', 'pro');
+    CREATE TABLE users (id int PRIMARY KEY, uid uuid, friends uuid[], email citext, score real, tier tier);
+    INSERT INTO users SELECT n, md5(n::text)::uuid, ARRAY[md5('a')::uuid, NULL], 'User' || n, n / 10.0,
+        (ARRAY['free', 'pro'])[n % 2 + 1]::tier
+    FROM generate_series(1, 300) n"""
+FIRST_UID = UUID("c4ca4238-a0b9-2382-0dcc-509a6f75849b")
+TYPED_QUERIES = [
+    ("SELECT id FROM users WHERE email = ANY($1)", ["user1"]),
+    ("SELECT count(*) FROM users WHERE email <> ALL($1)", ["user1"]),
+    ("SELECT id FROM users WHERE score = $1", 0.1),
+    ("SELECT id FROM users WHERE score = ANY($1) ORDER BY id", [0.1, 0.3]),
+    ("SELECT id, uid, friends FROM users WHERE uid = $1", FIRST_UID),
+    ("SELECT id FROM users WHERE uid = $1::UUID", str(FIRST_UID).upper()),
+    ("SELECT id FROM users WHERE uid = ANY($1) OR uid = ANY($1::uuid[])", [FIRST_UID]),
+    ("SELECT uid, friends FROM users WHERE id > $1 ORDER BY id", 0),
+    *[("SELECT uid FROM users WHERE id = $1", 1)] * 4,
+    ("SELECT count(*) FROM users WHERE tier = $1::tier", "pro"),
+    ("""SELECT count(*) FROM users WHERE tier > 'free'::tier AND tier IN (CAST($1::text AS "public"."tier"), 'free'::tier)""", "pro"),
+    ("SELECT 'a' < 'B', upper($1), pg_typeof(1)::text", "ß"),
+    ("SELECT array_agg(word ORDER BY word) FROM unnest($1::text[]) word", ["b", "B", "a"]),
+]
+
+
+@pytest.fixture(scope="module")
+def accounts(platform):
+    database, url = test_real_databases.new_database(platform, "accounts", ACCOUNTS, ICU_OPTIONS)
+    database.close()
+    server = f"postgresql://me@127.0.0.1:{platform.postgres_port}"
+    with psycopg.connect(f"{server}/standard", autocommit=True) as connection:
+        connection.execute(f"CREATE SOURCE accounts FROM '{url}'")
+    return SimpleNamespace(original=url, copy=f"{server}/accounts", standard=f"{server}/standard")
+
+
+def test_asyncpg_passes_and_gets_the_types_of_the_source(accounts):
+    async def results(uri):
+        connection = await asyncpg.connect(uri)
+        try:
+            return [(text, list(map(tuple, await connection.fetch(text, value)))) for text, value in TYPED_QUERIES]
+        finally:
+            await connection.close()
+
+    assert asyncio.run(results(accounts.copy)) == asyncio.run(results(accounts.original))
+
+
+def test_uuid_stays_text_in_the_released_database_name(accounts):
+    with psycopg.connect(accounts.standard) as connection:
+        assert connection.execute("SELECT uid FROM accounts.users WHERE id = 1").fetchall() == [(str(FIRST_UID),)]
+
+
+@pytest.mark.parametrize(
+    ("query", "message"),
+    [
+        ("SELECT 'pro'::tier", "unknown type: TIER"),
+        ("SELECT id FROM users WHERE email = 'a'::tier", "unknown type: TIER"),
+        ("SELECT id FROM users WHERE tier = 'gold'::tier", "invalid input value for enum"),
+    ],
+)
+def test_cast_to_an_unknown_type_needs_an_enum_with_that_label(accounts, query, message):
+    with psycopg.connect(accounts.copy) as connection, pytest.raises(psycopg.Error, match=message):
+        connection.execute(query)

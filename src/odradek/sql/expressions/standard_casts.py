@@ -31,6 +31,8 @@ class ObservedText(str):
 class UntypedParameter(ObservedText):
     """Stands for a parameter while its statement is described."""
 
+    is_uuid = False
+
 
 def postgres_type(sql_type: SqlType) -> SqlType:
     """A decimal with a known scale and a time in milliseconds are only other representations of PostgreSQL's types."""

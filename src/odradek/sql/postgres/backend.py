@@ -53,7 +53,7 @@ from odradek.sql.postgres.parameter_values import (
 from odradek.sql.postgres.portal import Portal, Prepared
 from odradek.sql.postgres.prepare_statements import Execute, Prepare
 from odradek.sql.postgres.result_values import postgres_type
-from odradek.sql.postgres.search_path import SearchPath, source_named
+from odradek.sql.postgres.search_path import SearchPath, collation_of, source_named
 from odradek.sql.postgres.settings import REPORTED, STANDARD_DATABASE, Settings
 from odradek.sql.postgres.tables import PlainTables
 from odradek.sql.postgres.temporary_views import TemporaryViews
@@ -122,7 +122,8 @@ class Backend:
         if self._home is None:
             self.settings.start(parameters, is_standard=is_standard)
         else:
-            self.settings.start_in_source(parameters, await self._session.source_time_zone(self._home))
+            zone = await self._session.source_time_zone(self._home)
+            self.settings.start_in_source(parameters, zone, collation_of(self._session, self._home))
 
     @property
     def _search_path(self) -> SearchPath:
@@ -334,7 +335,7 @@ class Backend:
         ]
         columns = await self._columns_of(await self._parsed(command, values))
         for number, parameter in untyped.items():
-            prepared.oids[number - 1] = postgres_type(parameter.inferred or STRING).oid
+            prepared.oids[number - 1] = postgres_type(parameter.inferred or STRING, is_uuid=parameter.is_uuid).oid
         return columns
 
     async def _columns_of(self, statement: statements.Statement) -> Sequence[Column] | None:

@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 
 from odradek.sql.duck.storage import literal
 from odradek.sql.functions.standard.text_forms import is_document
-from odradek.sql.postgres.result_values import SCALAR_TYPES, PostgresType, postgres_type, type_modifier
+from odradek.sql.postgres.result_values import SCALAR_TYPES, UUID, PostgresType, postgres_type, type_modifier
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import STRING, DecimalType, Row
 
@@ -158,7 +158,7 @@ _NULL_TYPES: Final = {"": "TEXT", "#": "BIGINT", "%": "INTEGER", "@": "TIMESTAMP
 TABLE_NAMES: Final = frozenset([*_FILLED, *_EMPTY])
 # No column has these types, but ADBC looks them up before it writes such values.
 _NARROW_TYPES: Final = (PostgresType("int2", "smallint", 21, 1005, 2, "N"), PostgresType("float4", "real", 700, 1021, 4, "N"))
-TYPES: Final = (*dict.fromkeys(SCALAR_TYPES.values()), *_NARROW_TYPES)
+TYPES: Final = (*dict.fromkeys(SCALAR_TYPES.values()), *_NARROW_TYPES, UUID)
 
 
 def catalog_rows(

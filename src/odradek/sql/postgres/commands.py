@@ -316,7 +316,7 @@ def _reads_catalog(tokens: Sequence[Token]) -> bool:
             return True
         if (name in TABLE_NAMES and before in ("FROM", "JOIN")) or (token.key in SESSION_WORDS and before not in (".", "->", "AS")):
             return True
-        if after == "(" and (token.key in _SYSTEM_FUNCTIONS or name.startswith("pg_")):
+        if after == "(" and (token.key in _SYSTEM_FUNCTIONS or (name.startswith("pg_") and name != "pg_typeof")):
             return True
     return False
 

@@ -14,7 +14,7 @@ from odradek.sql import json_values
 from odradek.sql.dialect import Dialect
 from odradek.sql.functions.standard import intervals, text_forms, timestamps
 from odradek.sql.postgres.messages import INVALID_TEXT, NOT_SUPPORTED, Body, PostgresError
-from odradek.sql.postgres.result_values import DAY_MS, EPOCH, EPOCH_DAYS, EPOCH_MICROS, SCALAR_TYPES, postgres_type
+from odradek.sql.postgres.result_values import DAY_MS, EPOCH, EPOCH_DAYS, EPOCH_MICROS, SCALAR_TYPES, UUID, postgres_type
 from odradek.sql.syntax import expressions as ast
 from odradek.sql.syntax.parameters import nodes_of
 from odradek.sql.syntax.queries import SelectExpression
@@ -44,6 +44,10 @@ _ITEM_OID_BY_OID: Final = {one.array_oid: one.oid for one in SCALAR_TYPES.values
     1021: 700,
     2951: 2950,
 }
+# A parameter that is described with one of these types can stand for a source's type, such as citext or real.
+_INEXACT_OIDS: Final = frozenset(
+    oid for kind in (SCALAR_TYPES["STRING"], SCALAR_TYPES["DOUBLE"], UUID) for oid in (kind.oid, kind.array_oid)
+)
 _STANDARD_TYPE_BY_OID: Final[dict[int, SqlType]] = {
     **{oid: sql_types.PRIMITIVES.get(base, sql_types.STRING) for oid, base in _BASE_BY_OID.items()},
     **{SCALAR_TYPES[base].oid: one for base, one in sql_types.STANDARD_TYPES.items()},
@@ -74,7 +78,7 @@ def standard_parameter(data: bytes | None, oid: int, dialect: Dialect, *, is_bin
     """Return the literal that a client could have written instead, with a cast if the client chose the type. Raises PostgresError."""
     sql_type = _standard_type(oid)
     # An inferred type is a guess, which only the client's binary encoding makes binding.
-    is_unknown = not is_typed and (oid == TEXT_OID or (data is not None and not is_binary))
+    is_unknown = not is_typed and (oid in _INEXACT_OIDS or (data is not None and not is_binary))
     if data is None:
         return ast.Literal(None, None) if is_unknown else ast.Cast(ast.Literal(None, None), sql_type)
     try:

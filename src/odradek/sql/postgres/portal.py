@@ -12,7 +12,7 @@ from odradek.sql.dialect import Dialect
 from odradek.sql.postgres import messages
 from odradek.sql.postgres.commands import Command
 from odradek.sql.postgres.messages import DATA_EXCEPTION, LIMIT_EXCEEDED, NOT_SUPPORTED, PROTOCOL_VIOLATION, PostgresError
-from odradek.sql.postgres.result_values import column_name, encoder, postgres_type, type_modifier
+from odradek.sql.postgres.result_values import column_name, encoder, is_sent_as_uuid, postgres_type, type_modifier
 from odradek.sql.results import Rows
 from odradek.sql.syntax.expressions import Expression, Literal
 from odradek.sql.types.schema import Column
@@ -82,7 +82,7 @@ def row_description(columns: Sequence[Column] | None, dialect: Dialect, formats:
         raise PostgresError(LIMIT_EXCEEDED, f"a result can have at most {COLUMNS_MAX} columns")
     fields = []
     for column, is_binary in zip(columns, each_format(formats, len(columns)), strict=True):
-        mapped = postgres_type(column.type)
+        mapped = postgres_type(column.type, is_uuid=is_sent_as_uuid(column, dialect))
         fields.append((column_name(column, dialect), mapped.oid, mapped.size, type_modifier(column.type), is_binary))
     return messages.row_description(fields)
 
@@ -106,7 +106,8 @@ def check_as_described(portal: Portal, columns: Sequence[Column]) -> None:
 
 def values_encoder(columns: Sequence[Column], dialect: Dialect, formats: Sequence[bool]) -> Callable[[Row], list[bytes | None]]:
     encoders = [
-        encoder(one.type, dialect, is_binary=is_binary) for one, is_binary in zip(columns, each_format(formats, len(columns)), strict=True)
+        encoder(column.type, dialect, is_binary=is_binary, is_uuid=is_sent_as_uuid(column, dialect))
+        for column, is_binary in zip(columns, each_format(formats, len(columns)), strict=True)
     ]
 
     def encode(row: Row) -> list[bytes | None]:

@@ -14,6 +14,7 @@ from collections.abc import Callable
 from decimal import Decimal
 from typing import Any, Final, NamedTuple
 
+from odradek.changes.source_types import split_database_collation
 from odradek.sql.dialect import Dialect
 from odradek.sql.functions.standard import intervals, text_forms
 from odradek.sql.functions.standard.infinite_dates import DAYS_BY_TEXT, TEXT_BY_DAYS, with_infinite
@@ -58,12 +59,22 @@ SCALAR_TYPES: Final = {
     "JSONB": PostgresType("jsonb", "jsonb", 3802, 3807, -1, "U"),
 }
 SCALAR_TYPES.update(DECFLOAT=SCALAR_TYPES["DECIMAL"], TIME_US=SCALAR_TYPES["TIME"], TIMESTAMP_US=SCALAR_TYPES["TIMESTAMP"])
+UUID: Final = PostgresType("uuid", "uuid", 2950, 2951, 16, "U")
+_WITH_UUID: Final = SCALAR_TYPES | {"STRING": UUID}
 
 
-def postgres_type(sql_type: SqlType) -> PostgresType:
-    if isinstance(sql_type, ArrayType) and (item := SCALAR_TYPES.get(sql_type.item.base)):
+def postgres_type(sql_type: SqlType, *, is_uuid: bool = False) -> PostgresType:
+    """`is_uuid` applies to text, and to the items of an array of text."""
+    scalar_types = _WITH_UUID if is_uuid else SCALAR_TYPES
+    if isinstance(sql_type, ArrayType) and (item := scalar_types.get(sql_type.item.base)):
         return PostgresType(f"_{item.name}", f"{item.sql_name}[]", item.array_oid, 0, -1, "A")
-    return SCALAR_TYPES.get(sql_type.base, JSON)
+    return scalar_types.get(sql_type.base, JSON)
+
+
+def is_sent_as_uuid(column: Column, dialect: Dialect) -> bool:
+    if not dialect.has_uuids or column.source_type is None:
+        return False
+    return split_database_collation(column.source_type)[0] in ("uuid", "uuid[]")
 
 
 def type_modifier(sql_type: SqlType) -> int:
@@ -74,8 +85,10 @@ def column_name(column: Column, dialect: Dialect) -> str:
     return column.standard_name if dialect.is_standard else unfolded(column.name)
 
 
-def encoder(sql_type: SqlType, dialect: Dialect, *, is_binary: bool) -> Encoder:
+def encoder(sql_type: SqlType, dialect: Dialect, *, is_binary: bool, is_uuid: bool = False) -> Encoder:
     """Return the encoder for values that are not NULL. It raises OverflowError or struct.error for a time that is out of range."""
+    if is_binary and is_uuid and sql_type.base == "STRING":
+        return lambda text: bytes.fromhex(text.replace("-", ""))
     is_json = postgres_type(sql_type) == JSON
     has_same_text = sql_type.base in _SAME_TEXT or postgres_type(sql_type).name in ("date", "_date")
     if (dialect.is_standard or is_standard_only(sql_type)) and (is_json or not is_binary) and not has_same_text:
@@ -85,7 +98,8 @@ def encoder(sql_type: SqlType, dialect: Dialect, *, is_binary: bool) -> Encoder:
         return lambda value: _utf8(json.dumps(_as_json(value, sql_type), ensure_ascii=False))
     if not isinstance(sql_type, ArrayType):
         return (_BINARY if is_binary else _TEXT)[sql_type.base]
-    item, item_oid = encoder(sql_type.item, dialect, is_binary=is_binary), postgres_type(sql_type.item).oid
+    item = encoder(sql_type.item, dialect, is_binary=is_binary, is_uuid=is_uuid)
+    item_oid = postgres_type(sql_type.item, is_uuid=is_uuid).oid
 
     def binary_array(values: list[Any]) -> bytes:
         header = struct.pack("!iiIii", 1, None in values, item_oid, len(values), 1) if values else struct.pack("!iiI", 0, 0, item_oid)

@@ -12,6 +12,7 @@ from functools import cached_property
 from itertools import pairwise
 from typing import Final, final
 
+from odradek.changes.source_types import split_database_collation
 from odradek.sql.catalog.databases import DatabaseSource
 from odradek.sql.catalog.references import map_references
 from odradek.sql.engine.session import EngineSession
@@ -39,6 +40,13 @@ def source_named(session: EngineSession, name: str) -> DatabaseSource | None:
         return source
     is_visible = any(table.upstream and table.upstream.database == source.name for table in session.catalog.sources.values())
     return source if is_visible else None
+
+
+def collation_of(session: EngineSession, source: DatabaseSource) -> str:
+    """The default collation of a source's database, which every column of its tables carries. Empty for the engine's own."""
+    tables = (table for table in session.catalog.sources.values() if table.upstream and table.upstream.database == source.name)
+    collations = (split_database_collation(table.schema.columns[0].source_type)[1] for table in tables if table.schema.columns)
+    return next(filter(None, collations), "")
 
 
 @final

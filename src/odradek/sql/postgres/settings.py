@@ -7,9 +7,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
+from dataclasses import replace
+from functools import lru_cache
 from typing import Final, NamedTuple, final
 
-from odradek.sql.dialect import DATE_ORDER_SETTING, DIALECT_SETTING, TIME_ZONE_SETTING, Dialect, zone_named
+from odradek.sql.dialect import DATE_ORDER_SETTING, DEFAULT_COLLATION_SETTING, DIALECT_SETTING, TIME_ZONE_SETTING, Dialect, zone_named
 from odradek.sql.engine.session import EngineSession
 from odradek.sql.functions.standard import intervals, timestamps
 from odradek.sql.postgres.messages import INVALID_VALUE, UNKNOWN_OBJECT, PostgresError
@@ -84,6 +86,7 @@ class Settings:
     def __init__(self, session: EngineSession, warn: Callable[[str], None]) -> None:
         self._session = session
         self._warn = warn
+        self._is_in_source = False
         self._values = _DEFAULTS | {"timezone": session.settings[TIME_ZONE], "datestyle": f"ISO, {session.settings[DATE_ORDER].upper()}"}
         # The values that SET LOCAL has replaced until the end of the transaction.
         self._overridden: dict[str, str | None] = {}
@@ -97,9 +100,10 @@ class Settings:
             self.set(name, parameters[name])
         self._initial = self.saved()
 
-    def start_in_source(self, parameters: dict[str, str], zone: str | None) -> None:
-        """Like `start`, with the standard dialect and the time zone of a source's database as defaults."""
-        self.start(parameters, is_standard=True)
+    def start_in_source(self, parameters: dict[str, str], zone: str | None, collation: str) -> None:
+        """Like `start`, with the standard dialect, and the time zone and collation of a source's database, as defaults."""
+        self._is_in_source = True
+        self.start(({DEFAULT_COLLATION_SETTING: collation} if collation else {}) | parameters, is_standard=True)
         if not self.dialect.is_standard or any(name.lower() in ("timezone", TIME_ZONE_SETTING) for name in parameters):
             return
         # MySQL's offsets are east of Greenwich, unlike those in PostgreSQL's names.
@@ -112,7 +116,8 @@ class Settings:
 
     @property
     def dialect(self) -> Dialect:
-        return self._session.settings.dialect
+        dialect = self._session.settings.dialect
+        return _with_uuids(dialect) if self._is_in_source and dialect.is_standard else dialect
 
     @property
     def values(self) -> dict[str, str]:
@@ -222,3 +227,8 @@ def _zone_name(given: str) -> str:
         raise PostgresError(
             INVALID_VALUE, f'invalid value for parameter "TimeZone": "{given}"', hint="Use a name such as Europe/Berlin."
         ) from None
+
+
+@lru_cache
+def _with_uuids(dialect: Dialect) -> Dialect:
+    return replace(dialect, has_uuids=True)

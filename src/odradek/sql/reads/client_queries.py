@@ -57,6 +57,7 @@ from odradek.sql.server.settings import (
     ADHOC_STRICT,
     ARITHMETIC,
     COLLATIONS,
+    DEFAULT_COLLATION,
     PULL_ENABLED,
     PULL_LIMITS,
     PULL_MAX,
@@ -133,11 +134,12 @@ class ClientQueries:
 
     # Planning
 
-    def _new_functions(self, arithmetic: str, dialect: Dialect, keeps_collations: bool) -> Functions:
-        return self._services.functions.with_settings({ARITHMETIC.name: arithmetic, COLLATIONS.name: keeps_collations, **dialect.settings})
+    def _new_functions(self, arithmetic: str, dialect: Dialect, keeps_collations: bool, collation: str) -> Functions:
+        collation_settings = {COLLATIONS.name: keeps_collations, DEFAULT_COLLATION.name: collation}
+        return self._services.functions.with_settings({ARITHMETIC.name: arithmetic, **collation_settings, **dialect.settings})
 
     def functions(self, settings: SqlSettings) -> Functions:
-        return self._cached_functions(settings[ARITHMETIC].lower(), settings.dialect, settings[COLLATIONS])
+        return self._cached_functions(settings[ARITHMETIC].lower(), settings.dialect, settings[COLLATIONS], settings[DEFAULT_COLLATION])
 
     def _planner(self, settings: SqlSettings, permissions: Permissions) -> Planner:
         self.forget_outdated()

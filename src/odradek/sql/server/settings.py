@@ -23,6 +23,7 @@ from odradek.config.value_text import given_text
 from odradek.sql.dialect import (
     COLLATIONS_SETTING,
     DATE_ORDER_SETTING,
+    DEFAULT_COLLATION_SETTING,
     DEFAULT_DATE_ORDER,
     DIALECT_SETTING,
     TIME_ZONE_SETTING,
@@ -153,6 +154,9 @@ DATE_ORDER = string(
     validator=OneOfAnyCase(("MDY", "DMY", "YMD")),
 )
 COLLATIONS = boolean(COLLATIONS_SETTING, True, "With `false`, the text of captured tables compares by code point, whatever its collation.")
+DEFAULT_COLLATION = string(
+    DEFAULT_COLLATION_SETTING, "", "The collation of a query that reads no followed table. Connecting to a source's database sets it."
+)
 ALLOW_SHRINK = boolean(
     ALLOW_SHRINK_SETTING, False, "Whether dbt may rebuild a `table` model after its sources have deleted records that it has counted."
 )
@@ -207,7 +211,7 @@ OVERRIDABLE: Final = frozenset(
     one.name
     for one in (
         *(TABLE_SCANS, STREAM_PULLS, STANDBY_READS, PULL_TIMEOUT_MS, CATCH_UP_MS, ASSERT_TOPIC_MS, ASSERT_SCHEMA_MS, SUBSTITUTION),
-        *(RANGE_SCANS, PULL_LIMITS, ADHOC_STRICT, ALLOW_INCOMPLETE, OWNER, OWN_WRITES, OWN_WRITES_TIMEOUT_MS),
+        *(RANGE_SCANS, PULL_LIMITS, ADHOC_STRICT, ALLOW_INCOMPLETE, OWNER, OWN_WRITES, OWN_WRITES_TIMEOUT_MS, DEFAULT_COLLATION),
         *PLANNING,
         *(one for one in _UNSUPPORTED if one.name.startswith("ksql.") and one.effect is REFUSED),
     )

@@ -10,7 +10,7 @@ from odradek.changes.source_types import SourceType, parse_source_type
 from odradek.sql.errors import SqlError
 from odradek.sql.functions.standard.text_forms import type_name
 from odradek.sql.source_types import casts, comparisons
-from odradek.sql.source_types.collations import COLLATED_TEXTS, final_type, text_type, with_collation, with_one_collation
+from odradek.sql.source_types.collations import COLLATED_TEXTS, final_type, fitted, text_type, with_collation, with_one_collation
 from odradek.sql.source_types.columns import UNROUNDED_REAL
 from odradek.sql.source_types.operands import FLOAT4, Value, call, cast_node, shown_name, unsupported, unsupported_among
 from odradek.sql.source_types.operators import (
@@ -110,7 +110,7 @@ def _extreme(node: Call, values: Sequence[Value], default: str) -> Lowered:
     if name_of(result) == "json" and (key_type := comparisons.sorted_type(result, default)) is not None:
         raise unsupported(result._replace(type=key_type), "sorted by this function")
     if not result.is_plain or result.is_unknown or name_of(result) in PLAIN_TEXT:
-        kind = result.type or (text_type(values, default) if result.is_constant else None)
+        kind = fitted(result.type or (text_type(values, default) if result.is_constant else None), result.sql_type)
         result = result._replace(node=nodes[0], type=kind, is_constant=False)
         if is_aggregate and (ranked := comparisons.ranked(result, default)) is not None:
             return Lowered(Value(_with_arguments(node, [ranked, *nodes[1:]]), kind), is_ranked=True)
@@ -159,6 +159,7 @@ def _of_text_or_numbers(node: Call, rule: Rule | None, values: Sequence[Value], 
         casts.require_plain_text(values)
         nodes = [value.node for value in values]
     if node.name == "UUID_TEXT":
+        casts.mark_as_uuid(nodes[0])
         return Value(_with_arguments(node, nodes), SourceType("uuid"))
     is_constant = isinstance(node, FunctionCall) and node.name != "STRING_AGG" and all(value.is_constant for value in values)
     # A cast to varchar(n) is a call of LEFT.

@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 from typing import Final, TypeAlias, final
 
 from odradek.changes.source_types import SourceType, description_id, order_name, parse_source_type, split_database_collation
-from odradek.sql.dialect import COLLATIONS_SETTING
+from odradek.sql.dialect import COLLATIONS_SETTING, DEFAULT_COLLATION_SETTING
 from odradek.sql.errors import SqlError
 from odradek.sql.functions.registry import Functions
 from odradek.sql.source_types.collations import COLLATED_TEXTS, in_code_point_order, merged_collation
@@ -38,11 +38,14 @@ class SourceDatabases:
         # The collations that COLLATE can name, by `_plain_name`.
         self._named: dict[str, str] = {}
         self._keeps_collations = str(functions.settings.get(COLLATIONS_SETTING)).strip().lower() != "false"
+        session_collation = str(functions.settings.get(DEFAULT_COLLATION_SETTING) or "")
+        # It applies until the query reads a table of a source.
+        self._session_collation = session_collation if self._keeps_collations else in_code_point_order(session_collation)
 
     def default_collation(self) -> str:
         """Empty if it is the engine's own."""
         self._was_collation_used = True
-        return self._collation
+        return self._collation or self._session_collation
 
     def named_collation(self, name: Expression) -> str:
         """For COLLATE. Raises SqlError."""
@@ -66,7 +69,7 @@ class SourceDatabases:
             collation = in_code_point_order(collation)
         if (merged := merged_collation(self._collation, collation)) != self._collation:
             self._collation = merged
-            self.has_late_collation |= self._was_collation_used
+            self.has_late_collation |= self._was_collation_used and merged != self._session_collation
         if kind is not None and kind.name in _STORED_REALS:
             return kind._replace(name=_STORED_REALS[kind.name])
         if kind is not None and kind.name == "enum" and column.has_all_labels:

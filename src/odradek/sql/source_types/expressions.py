@@ -80,6 +80,9 @@ class SourceTyper:
         if isinstance(node, ast.Cast) and self._functions.dialect.is_standard:
             node = self._with_item_casts(node)
         values = list(map(self.value, children(node)))
+        if isinstance(node, ast.Comparison | ast.InList):
+            has_enum = any(name_of(value) == "enum" for value in values)
+            values = [_without_unknown_cast(value, has_enum=has_enum) for value in values]
         result = self._function(node, values) if isinstance(node, FunctionCall) else self._operator(node, values)
         return self._completed(result, values, is_predicate=isinstance(node, _PREDICATES))
 
@@ -358,6 +361,16 @@ def is_binder_function(node: Expression, functions: Functions) -> bool:
     if not isinstance(node, FunctionCall) or node.name not in BINDER_FUNCTIONS:
         return False
     return functions.kind(node.name) is None or functions.get(node.name).path == "internal"
+
+
+def _without_unknown_cast(value: Value, *, has_enum: bool) -> Value:
+    """Beside an enum, the type is taken to be that enum, because a source does not publish its name."""
+    match value.node:
+        case FunctionCall(ast.UNKNOWN_CAST, (constant, Literal(str(message)), Literal(str(hint)))):
+            if not has_enum:
+                raise SqlError(message, value.node.position, hint or None)
+            return Value(constant, sql_type=STRING, is_constant=True, has_columns=False)
+    return value
 
 
 def _real_arithmetic(node: Expression, sign: str, values: Sequence[Value]) -> Value:

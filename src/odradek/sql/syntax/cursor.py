@@ -10,7 +10,7 @@ from functools import cached_property
 from itertools import pairwise
 from typing import Final, TypeVar
 
-from odradek.sql.errors import LimitExceeded, Position, SqlError, SqlSyntaxError, nearest
+from odradek.sql.errors import LimitExceeded, Position, SqlError, SqlSyntaxError, UnknownType, nearest
 from odradek.sql.syntax.expressions import Literal
 from odradek.sql.syntax.queries import UNIT_MS, Duration
 from odradek.sql.syntax.standard_types import declared_type, type_name
@@ -323,7 +323,7 @@ class Cursor:
         )
         if found is None:
             known = [*sql_types.PRIMITIVES, "DECIMAL", "ARRAY", "MAP", "STRUCT", *self._types]
-            raise SqlError(f"Cannot resolve unknown type: {name}", position, nearest(name, known))
+            raise UnknownType(f"Cannot resolve unknown type: {name}", position, nearest(name, known))
         return found
 
     def _type_parameter(self) -> None:

@@ -12,7 +12,7 @@ from decimal import Decimal
 from typing import Final
 
 from odradek.changes.source_types import SourceType
-from odradek.sql.errors import SqlError
+from odradek.sql.errors import SqlError, UnknownType
 from odradek.sql.syntax import expressions as ast
 from odradek.sql.syntax.cursor import Cursor
 from odradek.sql.syntax.expression_parser import NEGATED, ExpressionParser
@@ -266,7 +266,10 @@ class StandardParser(ExpressionParser):
         is_one_character = operand is not None and cursor.peek(-1).key in ("CHAR", "CHARACTER")
         is_internal_char = cursor.peek(-1).text == '"char"'
         cursor.index = start
-        target = cursor.sql_type()
+        try:
+            target = cursor.sql_type()
+        except UnknownType as error:
+            return self._unknown_cast(operand, error)
         name, sizes = written or (target.base.lower(), ())
         operand = operand or Literal(self._interval_text() if name == "interval" else cursor.string(), t.STRING, position=position)
         is_constant = isinstance(operand, Literal | ast.Parameter) and target == t.STRING
@@ -291,6 +294,16 @@ class StandardParser(ExpressionParser):
             raise cursor.unexpected("Put the unit inside the quotes.")
         label, is_kept = self._label(operand)
         return self._labelled(result, label if is_kept else name, is_kept=is_kept)
+
+    def _unknown_cast(self, operand: Expression | None, error: UnknownType) -> Expression:
+        """ORMs cast a constant to the enum of a column. The binder knows whether there is one, and otherwise raises the error."""
+        constant = operand.operand if isinstance(operand, ast.Cast) and operand.type == t.STRING else operand
+        if not isinstance(constant, Literal | ast.Parameter):
+            raise error
+        if self._cursor.accept("."):
+            self._cursor.name()
+        arguments = (constant, Literal(error.message, t.STRING), Literal(error.hint or "", t.STRING))
+        return FunctionCall(ast.UNKNOWN_CAST, arguments, position=error.position)
 
     def _source_cast(self, operand: Expression, name: str, source_type: str) -> Expression:
         label, is_kept = self._label(operand)
