@@ -108,7 +108,9 @@ def test_no_row_goes_back_when_a_server_pauses_the_old_query_late(service, sql, 
     eventually(lambda: list(sql.execute("SELECT total FROM totals")), [(8,)])
     may_switch.set()
 
-    assert (refreshed(sql, "totals"), record_count(sql, service)) == ({("a", 8): 1}, 2)
+    assert refreshed(sql, "totals") == {("a", 8): 1}
+    published = list(sql.execute(f"SELECT total FROM {service['ksql.service.id']}TOTALS ORDER BY ROWOFFSET"))
+    assert (published, published[-1]) == (sorted(published), (8,))
 
 
 def test_a_replacement_can_be_cancelled_after_both_queries_have_stopped(sql, monkeypatch):

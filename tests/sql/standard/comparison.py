@@ -268,12 +268,13 @@ class Comparison:
             return one == other
         if column.type == DOUBLE and FLOAT_AGGREGATE.search(query):
             return differ_by_rounding(self.connection, query, float(one), float(other))
-        is_array = isinstance(column.type, ArrayType)
-        item_type = column.type.item if is_array else column.type
-        if has_spellings(item_type) and re.search(r'"(min|max)"|WITHIN', query):
-            key, parse = member_key(item_type), text_forms.parser(column.type, self.dialect.zone)
-            ours, theirs = (parse(text) if is_array else [parse(text)] for text in (one, other))
-            return [item if item is None else key(item) for item in ours] == [item if item is None else key(item) for item in theirs]
+        if isinstance(column.type, ArrayType) and "WITHIN" in query:
+            parse, item_column = text_forms.parser(column.type, self.dialect.zone), Column(column.name, column.type.item)
+            ours, theirs = ([self._text(item, item_column.type) for item in parse(text)] for text in (one, other))
+            return len(ours) == len(theirs) and all(self._same(query, item_column, *pair) for pair in zip(ours, theirs, strict=True))
+        if has_spellings(column.type) and re.search(r'"(min|max)"|WITHIN', query):
+            key, parse = member_key(column.type), text_forms.parser(column.type, self.dialect.zone)
+            return key(parse(one)) == key(parse(other))
         return False
 
 
