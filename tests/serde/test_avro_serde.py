@@ -18,7 +18,9 @@ from odradek.base.errors import Misuse
 from odradek.records.record import Header
 from odradek.serde.avro_serde import AvroSerde
 from odradek.serde.errors import RegistryRefused, SerdeError, UnfitValue
+from odradek.serde.reader import RecordReader
 from odradek.serde.registered_schema import Schema, SchemaReference
+from odradek.serde.registry_client import RegistryClient
 from tests.serde.scripted_registry import ScriptedRegistry
 
 ADDRESS = {"type": "record", "name": "Address", "namespace": "shop", "fields": [{"name": "street", "type": "string"}]}
@@ -248,6 +250,15 @@ def test_damaged_record_is_told_with_its_schema(registry: ScriptedRegistry) -> N
 
     with pytest.raises(SerdeError, match=r"orders: a record was written with schema 1 \(shop.Address\), and it is corrupt"):
         AvroSerde(registry.url).deserialize("orders", written[:-2])
+
+
+def test_reader_reports_a_short_record_without_the_address_of_a_buffer(registry):
+    schema = {"type": "record", "name": "Price", "fields": [{"name": "amount", "type": "double"}]}
+    written = AvroSerde(registry.url, schema).serialize("orders", {"amount": 1.5})
+    reader = RecordReader(RegistryClient(registry.url), lambda codec: codec.decoder(), is_key=False)
+
+    with pytest.raises(SerdeError, match=r"cannot be decoded: it ends too soon$"):
+        reader.read("orders", written[:-2], ())
 
 
 @pytest.mark.parametrize(

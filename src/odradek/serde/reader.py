@@ -99,9 +99,8 @@ class RecordReader(Generic[T]):
             if isinstance(error, _PASSED_ON) and not isinstance(error, ProtocolViolation):
                 raise
             # The libraries raise many undocumented kinds of error for corrupt data.
-            reason = "the record is nested too deeply" if isinstance(error, RecursionError) else str(error) or "it ends too soon"
             schema_id = self._frame(data, headers, is_key=self._is_key).schema_id
-            raise SerdeError(f"{topic}: a record with schema {schema_id} cannot be decoded: {reason}") from error
+            raise SerdeError(f"{topic}: a record with schema {schema_id} cannot be decoded: {_reason_for(error)}") from error
 
     def _writer(self, topic: str, frame: Frame) -> tuple[Schema, bool]:
         """Return the writer's schema, and whether its payloads are decoded without rules and without a reader's schema."""
@@ -152,3 +151,10 @@ class RecordReader(Generic[T]):
                 reader = open_codec(schema, self._registry.referenced(schema), writer.name)
                 return self._decoder_of(ResolvedCodec(writer, reader, reader.type, Resolver()))
         return self._decoder_of(self._resolve(writer))
+
+
+def _reason_for(error: Exception) -> str:
+    if isinstance(error, RecursionError):
+        return "the record is nested too deeply"
+    # fastavro's text for an EOFError has the address of its buffer.
+    return "it ends too soon" if isinstance(error, EOFError) or not str(error) else str(error)
