@@ -37,10 +37,10 @@ GROUP_NAME: Final = "odradek"
 SHARED_LIBRARY: Final = f"{GROUP_NAME}__mypyc"
 # Where mypyc writes its C.
 C_FILES: Final = ROOT / "build" / "mypyc"
-# Enough compilation units to keep every core busy, and few enough that their shared headers cost little.
-C_UNITS_COUNT: Final = 8
-# The generated code mostly calls the interpreter, so level 2 gains little and takes nearly twice as long to compile.
-OPTIMIZATION_LEVEL: Final = "1"
+# For each optimization level: enough compilation units to keep the cores busy, and few enough that their shared headers cost little.
+C_UNITS_COUNT: Final = 4
+# Level 2 takes nearly twice as long to compile as level 1. It pays only on the path of a small produce request.
+FULLY_OPTIMIZED: Final = ("net.", "wire.", "records.", "broker.dispatch", "broker.produce.", "storage.log.", "storage.segment.")
 # A file with this many entry points is hardly larger than a file with one.
 ENTRY_POINTS_PER_FILE: Final = 16
 
@@ -153,15 +153,15 @@ class BuildCompiled(build_ext):
 
         def compile_unit(unit: str) -> list[str]:
             # Nobody can act on a warning about generated code, and finding warnings takes a tenth of the time.
-            options = [*self.library.extra_compile_args, "-w"]
+            options = [*self.library.extra_compile_args, f"-O{levels[unit]}", "-w"]
             return self.compiler.compile([unit], self.build_temp, include_dirs=self.library.include_dirs, extra_postargs=options)
 
-        units = gather_sources(self.library.sources)
+        levels = {unit: level for level in (1, 2) for unit in gather_sources(self.library.sources, level)}
         objects: list[str] = []
         with ThreadPoolExecutor(os.cpu_count()) as threads:
-            for compiled in threads.map(compile_unit, units):
+            for compiled in threads.map(compile_unit, levels):
                 objects += compiled
-                print(f"odradek: {len(objects)} of {len(units)} C files compiled after {time.time() - self.started_s:.0f} s", flush=True)
+                print(f"odradek: {len(objects)} of {len(levels)} C files compiled after {time.time() - self.started_s:.0f} s", flush=True)
         return objects
 
     def link_entry_points(self) -> None:
@@ -265,7 +265,7 @@ def translated_to_c(names: list[str]) -> list[Extension]:
             group_name=GROUP_NAME,
             target_dir=str(C_FILES),
             multi_file=True,
-            opt_level=OPTIMIZATION_LEVEL,
+            opt_level="2",
             debug_level="0",
         )
     except (Exception, SystemExit) as error:
@@ -281,15 +281,23 @@ def translated_to_c(names: list[str]) -> list[Extension]:
     return extensions
 
 
-def gather_sources(sources: Sequence[str]) -> list[str]:
-    """Combine C files into a few units of similar size, because each unit parses a megabyte of headers."""
+def optimization_level(source: str) -> int:
+    """mypyc names a module's C file after the module. Any other file is its runtime, which every module calls."""
+    _, is_module, module = Path(source).stem.replace("___", ".").partition("odradek.")
+    return 1 if is_module and not module.startswith(FULLY_OPTIMIZED) else 2
+
+
+def gather_sources(all_sources: Sequence[str], level: int) -> list[str]:
+    """Combine the C files of an optimization level into a few units of similar size, because each unit parses a megabyte of headers."""
+    sources = [source for source in all_sources if optimization_level(source) == level]
     units: list[list[str]] = [[] for _ in range(C_UNITS_COUNT)]
     sizes = [0] * C_UNITS_COUNT
     for source in sorted(sources, key=lambda source: (-os.path.getsize(source), source)):
         smallest = sizes.index(min(sizes))
         units[smallest].append(source)
         sizes[smallest] += os.path.getsize(source)
-    return [write_unit(f"{GROUP_NAME}_{number}.c", "".join(map(include_line, unit))) for number, unit in enumerate(units) if unit]
+    texts = ["".join(map(include_line, unit)) for unit in units if unit]
+    return [write_unit(f"{GROUP_NAME}_level_{level}_{number}.c", text) for number, text in enumerate(texts)]
 
 
 def gather_entry_points(extensions: Sequence[Extension]) -> dict[str, str]:
