@@ -68,8 +68,13 @@ class Pipeline:
         return f"http://127.0.0.1:{self.ports[port]}"
 
     def run(self, line, check=True):
-        options = {"cwd": self.directory, "env": self._environment, "stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE}
-        return subprocess.run(["sh", "-c", self.localized(line)], text=True, check=check, timeout=TIMEOUT_S, **options).stdout
+        options = {"cwd": self.directory, "env": self._environment, "stdin": subprocess.DEVNULL, "capture_output": True}
+        done = subprocess.run(["sh", "-c", self.localized(line)], text=True, check=False, timeout=TIMEOUT_S, **options)
+        sys.stderr.write(done.stderr)
+        if check and done.returncode != 0:
+            # pytest's summary shows only the start of the message.
+            raise AssertionError(f"{done.stderr[-1_000:]!r} with exit code {done.returncode} from: {line}")
+        return done.stdout
 
     def expect(self, line, output):
         eventually(lambda: self.run(line, check=False), output, TIMEOUT_S)
