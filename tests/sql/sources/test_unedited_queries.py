@@ -234,6 +234,19 @@ def test_uuid_stays_text_in_the_released_database_name(accounts):
         assert connection.execute("SELECT uid FROM accounts.users WHERE id = 1").fetchall() == [(str(FIRST_UID),)]
 
 
+@pytest.mark.parametrize(("search_path", "type_name"), [("public", "text"), ("accounts", "uuid")])
+def test_parameter_is_a_uuid_only_in_a_session_that_searches_a_source(accounts, search_path, type_name):
+    async def described():
+        connection = await asyncpg.connect(accounts.standard, server_settings={"search_path": search_path})
+        try:
+            statement = await connection.prepare("SELECT id FROM accounts.users WHERE uid = $1")
+            return statement.get_parameters()[0].name, await statement.fetchval(str(FIRST_UID))
+        finally:
+            await connection.close()
+
+    assert asyncio.run(described()) == (type_name, 1)
+
+
 @pytest.mark.parametrize(
     ("query", "message"),
     [

@@ -334,8 +334,10 @@ class Backend:
             for number in range(1, len(prepared.oids) + 1)
         ]
         columns = await self._columns_of(await self._parsed(command, values))
+        # Release 0.4 described a uuid as text, but its sessions could not search a source.
+        has_uuids = not self._search_path.is_default
         for number, parameter in untyped.items():
-            prepared.oids[number - 1] = postgres_type(parameter.inferred or STRING, is_uuid=parameter.is_uuid).oid
+            prepared.oids[number - 1] = postgres_type(parameter.inferred or STRING, is_uuid=parameter.is_uuid and has_uuids).oid
         return columns
 
     async def _columns_of(self, statement: statements.Statement) -> Sequence[Column] | None:
