@@ -66,3 +66,8 @@ def zone_named(name: str) -> tzinfo:
 def _zone_keys() -> dict[str, str]:
     # `localtime` would differ between servers.
     return {key.lower(): key for key in zoneinfo.available_timezones() - {"localtime"}}
+
+
+def keeps_collations(settings: Mapping[str, Any]) -> bool:
+    """Whether the text of captured tables compares as in their databases."""
+    return str(settings.get(COLLATIONS_SETTING)).strip().lower() != "false"

@@ -12,6 +12,7 @@ from tests.sql.collations.comparison import (
     generated_texts,
     mysql_mismatches,
     postgres_mismatches,
+    rows_of,
 )
 from tests.support.database_server import missing_reason
 
@@ -50,3 +51,70 @@ def test_keys_have_the_order_of_strcoll(comparison, locale):
 def test_keys_compare_and_match_as_the_weights_of_mysql_do(comparison):
     texts = generated_texts(comparison.random, 5_000)
     assert mysql_mismatches(comparison.connections["mysql"], MYSQL[0], texts) == [], f"seed {SEED}"
+
+
+def label(first, second):
+    return f"CASE WHEN id < 20 THEN '{first}' ELSE '{second}' END"
+
+
+# Each is tried with the labels `a` and `b`, and the constant `c`.
+LABEL_QUERIES = [
+    "SELECT count(*) FROM <table> WHERE {label} = '{c}'",
+    "SELECT id FROM <table> WHERE id = 1 AND {label} = '{c}'",
+    "SELECT count(*) FROM <table> WHERE {label} LIKE '{c}%'",
+    "SELECT count(*) FROM (SELECT {label} AS kind FROM <table>) t WHERE t.kind IN ('{c}', 'other')",
+    "WITH t AS (SELECT {label} AS kind FROM <table>) SELECT count(*) FROM (SELECT * FROM t) u WHERE kind = '{c}'",
+    "SELECT id, {label} AS kind FROM <table> ORDER BY kind, id LIMIT 1",
+    "SELECT count(*) FROM (SELECT {label} AS kind FROM <table> GROUP BY 1) t",
+    "SELECT count(DISTINCT {label}) FROM <table>",
+    "SELECT lower(min({label})) FROM <table>",
+    "SELECT count(*) FROM (SELECT '{a}' AS kind FROM <table> UNION SELECT '{b}' FROM <table>) t",
+]
+
+
+def rows_and_label_warnings(comparison, statement, source="mysql_db"):
+    notices = []
+
+    def add(notice):
+        notices.append(notice.message_primary)
+
+    comparison.sql.add_notice_handler(add)
+    try:
+        cursor = comparison.sql.execute(statement.replace("<table>", f"{source}.words"))
+        return cursor.description and cursor.fetchall(), [notice for notice in notices if "only from constants" in notice]
+    finally:
+        comparison.sql.remove_notice_handler(add)
+
+
+@pytest.mark.parametrize("template", LABEL_QUERIES)
+def test_labels_give_the_rows_of_mysql_or_a_warning(comparison, template):
+    def outcome(a, b, c):
+        query = template.format(label=label(a, b), a=a, b=b, c=c)
+        rows, warnings = rows_and_label_warnings(comparison, query)
+        return rows == rows_of(comparison.connections["mysql"], query.replace("<table>", "words")), bool(warnings)
+
+    # The later queries can reuse this one's plan.
+    assert outcome("Yes", "No", "Yes") == (True, False)
+    others = {outcome(*texts) for texts in [("Yes", "No", "yes"), ("Yes", "no", "Yes"), ("yes", "Yes", "yes"), ("é", "f", "e")]}
+    assert (False, True) in others
+    assert (False, False) not in others
+    assert outcome("Yes", "No", "Yes") == (True, False)
+
+
+@pytest.mark.parametrize(
+    ("source", "query"),
+    [
+        ("mysql_db", "SELECT CASE WHEN c0 = 'paid' THEN 'Paid' ELSE 'Open' END AS c0 FROM <table> WHERE c0 <> 'open'"),
+        ("mysql_db", f"SELECT id FROM <table> WHERE lower({label('Yes', 'No')}) = 'yes'"),
+        ("mysql_db", f"""SELECT id FROM <table> WHERE {label("Yes", "No")} = 'yes' COLLATE "C" """),
+        ("postgres_db", f"SELECT id FROM <table> WHERE {label('Yes', 'No')} = 'yes'"),
+    ],
+)
+def test_labels_with_a_known_collation_get_no_warning(comparison, source, query):
+    assert rows_and_label_warnings(comparison, query, source)[1] == []
+
+
+def test_new_view_warns_of_its_labels(comparison):
+    statement = f"CREATE MATERIALIZED VIEW labelled AS SELECT id FROM <table> WHERE {label('Yes', 'No')} = 'yes'"
+    _, (warning,) = rows_and_label_warnings(comparison, statement)
+    assert "'Yes' usually equals 'yes'" in warning

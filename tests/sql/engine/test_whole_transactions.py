@@ -4,6 +4,7 @@ import asyncio
 import json
 import os
 import threading
+import time
 from itertools import count
 
 import psycopg
@@ -84,6 +85,18 @@ def amounts(sql, query="SELECT cents FROM v"):
 def warnings(sql):
     list(result := sql.execute("SELECT * FROM v"))
     return " ".join(result.warnings)
+
+
+@pytest.mark.parametrize(("first_age_s", "is_warned"), [(0, True), (3_600, False)])
+def test_creation_warns_while_the_connector_is_in_its_first_transactions(sql, connector, first_age_s, is_warned):
+    connector.broker.create_topic(connector.log, partitions=1)
+    first_ms = int((time.time() - first_age_s) * 1_000)
+    connector.producer.send(connector.log, json.dumps({"status": "BEGIN", "id": "0:0"}), timestamp_ms=first_ms)
+    connector.write(connector.transaction(1))
+
+    created = sql.execute(CREATE.format(""))
+
+    assert any("can briefly show a part" in warning for warning in created.warnings) == is_warned
 
 
 def test_creation_fails_without_usable_metadata(sql, connector):

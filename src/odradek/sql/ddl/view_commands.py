@@ -7,6 +7,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
+from odradek.sql.analysis.mysql_labels import LabelCheck
 from odradek.sql.catalog.catalog import Catalog, PersistentQuery
 from odradek.sql.catalog.model import PSEUDO_NAMES, Source, ViewInfo
 from odradek.sql.catalog.plan import Shape, Step
@@ -31,10 +32,10 @@ from odradek.sql.syntax.statements import CreateView
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import backquoted, is_standard_only
 from odradek.sql.views.collations import require_collations
-from odradek.sql.views.plan import ReadStep, TransactionLog, ViewPlan
+from odradek.sql.views.plan import ReadStep, ViewPlan
 from odradek.sql.views.planning import plan_view, released_plan_fault
 from odradek.sql.views.stored_plan import dump_plan, load_plan
-from odradek.sql.views.transactions.discovery import find_transaction_log
+from odradek.sql.views.transactions.discovery import with_transaction_log
 
 # Marks the stored plans since release 0.5, whose binder knows the source types.
 _HAS_TYPED_BINDER: Final = "has_typed_binder"
@@ -183,15 +184,16 @@ def _new_plan(statement: CreateView, clause: WithClause, catalog: Catalog, facts
     """Return the stored plan, with the names of the declared sources. A replay does not call this."""
     sources = ViewSources(catalog, facts)
     kept_key = [one.name for one in old.schema.keys] if (old := catalog.sources.get(statement.name)) else []
-    view = plan_view(
-        sources.expand(statement.query), sources.find, facts.functions, retention_ms=clause.duration_ms("RETENTION"), kept_key=kept_key
-    )
+    query = sources.expand(statement.query)
+    view = plan_view(query, sources.find, facts.functions, retention_ms=clause.duration_ms("RETENTION"), kept_key=kept_key)
     require_collations(view)
     reads = [step for step in view.steps if isinstance(step, ReadStep)]
     for step in reads:
         step.source.definition.check_captured([column.name for column in step.columns])
     default = _default_consistency(reads, old, clause, facts)
-    view = replace(view, transactions=_transaction_log(view, clause, facts, default))
+    view = _with_consistency(view, clause, facts, default)
+    labels = LabelCheck(query, [step.source.definition for step in reads], facts.functions)
+    view = replace(view, notices=(*view.notices, *labels.warnings))
     stored = dump_plan(view) | {"sources": list(sources.declared), _HAS_TYPED_BINDER: True}
     if source_types := {column.name: column.source_type for column in view.columns if column.source_type}:
         stored["source_types"] = source_types
@@ -208,18 +210,18 @@ def _default_consistency(reads: Sequence[ReadStep], old: Source | None, clause: 
     return "TRANSACTION" if partitions == 1 else "EVENTUAL"
 
 
-def _transaction_log(view: ViewPlan, clause: WithClause, facts: Facts, default: str) -> TransactionLog | None:
+def _with_consistency(view: ViewPlan, clause: WithClause, facts: Facts, default: str) -> ViewPlan:
     stated = clause.choice("CONSISTENCY", ("EVENTUAL", "TRANSACTION"))
     if (stated or default) == "TRANSACTION":
         try:
-            return find_transaction_log(view, clause.text("TRANSACTION_TOPIC"), facts)
+            return with_transaction_log(view, clause.text("TRANSACTION_TOPIC"), facts)
         except SqlError as error:
             if stated is None:
                 error.hint = "A view of a source shows whole transactions, unless you add WITH (CONSISTENCY = 'EVENTUAL') before AS."
             raise
     if "TRANSACTION_TOPIC" in clause:
         raise clause.error("TRANSACTION_TOPIC", "TRANSACTION_TOPIC applies only with CONSISTENCY = 'TRANSACTION'.")
-    return None
+    return view
 
 
 def _sink(statement: CreateView, view: ViewPlan, clause: WithClause, text: str, facts: Facts) -> Source:

@@ -14,6 +14,7 @@ from typing import Final, NoReturn, final
 
 from odradek.sql.adhoc.program import Program, Translated
 from odradek.sql.adhoc.sources import Sources
+from odradek.sql.analysis.mysql_labels import LabelCheck
 from odradek.sql.analysis.null_rule import null_rule_warnings
 from odradek.sql.binder import tree
 from odradek.sql.catalog.catalog import Catalog
@@ -122,7 +123,8 @@ class Planner:
             if plan.translation is None:
                 self.plans.reuse_count += 1
             else:
-                plan = replace(plan, warnings=self.warnings(written))
+                labels = LabelCheck(query, plan.sources, self.functions)
+                plan = replace(plan, warnings=self.warnings(written) + labels.warnings)
             return Planned(plan, query, shape, key, literals, arguments[0] or ())
         bound = self._bound(query, pulled)
         plan = self._new_plan(written, query, bound, shape, pulled)
@@ -165,7 +167,10 @@ class Planner:
         if isinstance(bound.query, tree.Select) and is_filter_and_projection(bound.query) and _has_stores(bound.scans[0], stored):
             scan = TableScan(bound.query, columns, sources[0], self.functions, shape, rows, is_pull=pulled is not None)
         executor = rows or scan
-        warnings = self.warnings(written, pulled)
+        labels = LabelCheck(query, sources, self.functions)
+        warnings = self.warnings(written, pulled) + labels.warnings
+        # A warning quotes a condition, and other labels may need one.
+        keeps_literals = bool(warnings) or labels.compares_labels
         return ReadPlan(
             route=_route(rows, scan),
             columns=columns,
@@ -173,8 +178,7 @@ class Planner:
             names=names,
             stored=frozenset(stored),
             literals=shape.literals,
-            # A warning quotes a condition.
-            variables=frozenset() if executor is None or warnings else executor.arguments.variables(),
+            variables=frozenset() if executor is None or keeps_literals else executor.arguments.variables(),
             is_light=is_light(query, self.functions),
             is_pull=scan is not None and (pulled is not None or self.functions.dialect.is_standard),
             warnings=warnings,

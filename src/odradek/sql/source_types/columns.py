@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 from typing import Final, TypeAlias, final
 
 from odradek.changes.source_types import SourceType, description_id, order_name, parse_source_type, split_database_collation
-from odradek.sql.dialect import COLLATIONS_SETTING, DEFAULT_COLLATION_SETTING
+from odradek.sql.dialect import DEFAULT_COLLATION_SETTING, keeps_collations
 from odradek.sql.errors import SqlError
 from odradek.sql.functions.registry import Functions
 from odradek.sql.source_types.collations import COLLATED_TEXTS, in_code_point_order, merged_collation
@@ -37,7 +37,7 @@ class SourceDatabases:
         self._was_collation_used = False
         # The collations that COLLATE can name, by `_plain_name`.
         self._named: dict[str, str] = {}
-        self._keeps_collations = str(functions.settings.get(COLLATIONS_SETTING)).strip().lower() != "false"
+        self._keeps_collations = keeps_collations(functions.settings)
         session_collation = str(functions.settings.get(DEFAULT_COLLATION_SETTING) or "")
         # It applies until the query reads a table of a source.
         self._session_collation = session_collation if self._keeps_collations else in_code_point_order(session_collation)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from typing import Any, Final, NamedTuple, TypeAlias
 
 from odradek.changes.channels import REPAIR_HEADER, default_transaction_topic
@@ -21,6 +22,10 @@ NewestRecords: TypeAlias = Callable[[str], Sequence[ConsumerRecord]]
 ONE_PARTITION: Final = "Create a topic with one partition, and name it in the connector's topic.transaction and in TRANSACTION_TOPIC."
 _OPTION: Final = "CONSISTENCY = 'TRANSACTION'"
 _ENABLE: Final = "Set the connector's provide.transaction.metadata=true, and commit a change to a captured table."
+_NEW_TOPIC: Final = (
+    "The topic {topic} has few or no transactions so far. If a connector without exactly-once is killed during its first ones, the view "
+    "can briefly show a part of one. To rule that out, read the tables of a CREATE SOURCE."
+)
 _CONNECTORS: Final = ("postgresql", "mysql", "mariadb")
 # A new view counts the transactions of this period before the newest one, because their events may still be on their way.
 _COUNTED_MS: Final = 60_000
@@ -35,14 +40,14 @@ class _Origin(NamedTuple):
     unmarked_ms: int = -1
 
 
-def find_transaction_log(plan: ViewPlan, topic: str | None, facts: Facts) -> TransactionLog | None:
-    """Raises SqlError. Returns None without a cluster, as in `odradek sql test`, where each statement is applied whole anyway."""
+def with_transaction_log(plan: ViewPlan, topic: str | None, facts: Facts) -> ViewPlan:
+    """Raises SqlError. Adds no log without a cluster, as in `odradek sql test`, where each statement is applied whole anyway."""
     sources = [step.source.definition for step in plan.steps if isinstance(step, ReadStep)]
     if other := next((one for one in sources if not one.value_format.is_debezium), None):
         hint = "Use that view's query as a CTE instead." if other.view else "Declare it with ENVELOPE = 'DEBEZIUM', or remove the option."
         raise SqlError(f"{_OPTION} needs Debezium tables, but {other.name} is not one.", hint=hint)
     if (newest := facts.newest_records) is None:
-        return None
+        return plan
     origins = {one.topic: _origin(one, facts.formats, newest) for one in sources}
     if len(prefixes := sorted({one.prefix for one in origins.values()})) > 1:
         raise SqlError(f"{_OPTION} needs the tables of one connector, but these come from {' and '.join(prefixes)}.")
@@ -62,7 +67,10 @@ def find_transaction_log(plan: ViewPlan, topic: str | None, facts: Facts) -> Tra
     collections = {name: origin.collection for name, origin in origins.items()}
     # CREATE SOURCE never configures another topic.
     is_original = all(source.upstream is not None for source in sources)
-    return TransactionLog(topic, spec, collections, history_ms, is_original)
+    is_topic_new = not records or any(record.offset == 0 and record.timestamp_ms > history_ms for record in records)
+    if is_topic_new and not is_original:
+        plan = replace(plan, notices=(*plan.notices, _NEW_TOPIC.format(topic=topic)))
+    return replace(plan, transactions=TransactionLog(topic, spec, collections, history_ms, is_original))
 
 
 def _decoded(records: Sequence[ConsumerRecord], spec: FormatSpec, formats: Formats) -> Iterator[tuple[ConsumerRecord, dict[str, Any]]]:
