@@ -10,7 +10,8 @@ from types import SimpleNamespace
 import pytest
 from confluent_kafka.serialization import SerializationContext, StringSerializer
 
-from odradek.client import Misuse, called_with
+from odradek.client import Misuse, TopicPartition, called_with
+from odradek.client.blocking import Consumer, Producer
 from odradek.client.serialization import WouldWait, check_may_wait, deserializing, function_serializer, serializing, without_waiting
 from odradek.streams.serdes import Serde, SerdeUse
 
@@ -186,3 +187,73 @@ def test_blocking_request_interrupts_the_trial():
 def test_data_that_is_called_topic_is_not_replaced_with_the_topic_name(function):
     with pytest.raises(Misuse, match="returned the topic's name"):
         serializing(function, is_key=False)("orders", {"title": "tea"}, [])
+
+
+def results_of(adapt, function, records):
+    call = adapt(function, is_key=False)
+    return [call("orders", data, []) for data in records]
+
+
+@pytest.mark.parametrize(
+    "function",
+    [
+        lambda value, prefix="user:": prefix + value,
+        lambda value, version=1: json.dumps({"version": version, "data": value}),
+        lambda value, compress=False: zlib.compress(value.encode()) if compress else value,
+    ],
+)
+def test_option_that_changes_the_result_keeps_its_default_with_a_warning(function, caplog):
+    assert results_of(serializing, function, [None, "tea", "cake"]) == [None, function("tea"), function("cake")]
+    assert caplog.text.count("value_serializer gets the data as its first argument") == 1
+
+
+def test_default_of_an_option_does_not_overrule_the_trial():
+    assert results_of(serializing, lambda to, item="none": json.dumps(item, sort_keys=to == "audit"), ["tea"]) == ['"tea"']
+
+
+@pytest.mark.parametrize("first", ["tea", SimpleNamespace(id=7), None])
+@pytest.mark.parametrize(
+    "use",
+    [vars, lambda ctx: getattr(ctx, "trace", None), lambda ctx: setattr(ctx, "headers", ctx.headers), lambda ctx: setattr(ctx, "seen", 1)],
+)
+def test_function_can_inspect_and_change_its_context(use, first):
+    def encode(value, ctx):
+        use(ctx)
+        if isinstance(ctx, SerializationContext):
+            ctx.headers.append(("type", b"text"))
+        return type(value).__name__ + str(value)[:3]
+
+    call = serializing(encode, is_key=False)
+    for data in [first, *["cake"] * 25]:
+        headers = []
+        result = call("orders", data, headers)
+        assert (result, len(headers)) == ((None, 0) if data is None else (type(data).__name__ + str(data)[:3], 1))
+
+
+def test_unknown_first_value_gets_the_default():
+    codes = {b"N": "new", b"P": "paid"}
+    assert results_of(deserializing, lambda raw, default=None: codes.get(raw, default), [b"?", b"N"]) == [None, "new"]
+
+
+def test_later_record_corrects_an_assumed_form(caplog):
+    codes = {b"N": "new", b"P": "paid"}
+    assert results_of(deserializing, lambda a, b=None: codes.get(a, b), [b"?", b"N", b"?"])[1:] == ["new", None]
+    assert "form is uncertain" in caplog.text
+
+
+def test_trial_of_a_function_with_state_warns(caplog):
+    numbers = itertools.count()
+    results_of(serializing, lambda value, encoding="utf-8": json.dumps(value).encode(encoding), ["tea"])
+    assert caplog.text == ""
+    results_of(serializing, lambda value, encoding="utf-8": json.dumps([next(numbers), value]).encode(encoding), ["tea"])
+    assert "may have changed a function's state" in caplog.text
+
+
+def test_unknown_form_is_not_an_unreadable_record(kafka, topic):
+    with Producer(kafka.bootstrap) as producer:
+        producer.send(topic, "tea", partition=0)
+    with Consumer(kafka.bootstrap, {"auto.offset.reset": "earliest"}, value_deserializer=joined) as consumer:
+        consumer.assign([TopicPartition(topic, 0)])
+        for _ in range(2):
+            with pytest.raises(Misuse, match="called_with"):
+                consumer.get(timeout_s=30)

@@ -1,11 +1,15 @@
 """Finds out by experiment whether a function takes its data first, or after the topic.
 
 The signature `(a, b=None)` fits both, and the wrong call often succeeds. A call *encodes* the data if its result changes when a stand-in
-replaces the data. A `Trial` keeps the only call that does, and fails if both do. A record that neither call encodes decides nothing.
+replaces the data. A `Trial` keeps the only call that does. A record that neither call encodes decides nothing.
+
+Where calls cannot distinguish two kinds of released function, the trial follows the signature with a warning, or else fails.
 """
 
 from __future__ import annotations
 
+import copy
+import logging
 import pickle
 from collections.abc import Callable
 from functools import partial
@@ -13,11 +17,20 @@ from typing import Any, Final, NamedTuple, NoReturn
 
 from odradek.base.dependency_errors import DependencyUnavailable, WouldWait
 from odradek.base.errors import Misuse
-from odradek.client.serializer_forms import STATE_THE_FORM, Doubt
+from odradek.client.serializer_forms import STATE_THE_FORM, Doubt, has_fallback, has_option
+
+log = logging.getLogger("odradek.client")
 
 # Digits are valid as text, JSON, a number, hexadecimal and base64, so most functions accept them.
 _MARKER: Final = "73190462"
 _CONTEXT_TEXT: Final = "<serialization context on trial>"
+_CONTEXT_ATTRIBUTES: Final = ("topic", "field", "headers")
+# Each record of a trial costs several calls, so an assumed form becomes final after this many.
+_ASSUMED_RECORDS_MAX: Final = 20
+
+
+class UnknownForm(Misuse):
+    """The function's form cannot be determined. The record is not at fault."""
 
 
 class _Outcome(NamedTuple):
@@ -35,9 +48,10 @@ class Trial:
         self._sample = _MARKER.encode() if reads_bytes else _MARKER
         self._takes_topic: bool | None = None
         self._takes_null: bool | None = None
+        self._assumed_count = 0
 
     def call(self, topic: str, data: Any, context: Any = None) -> Any:
-        """Raises Misuse if both forms encode the data, and otherwise whatever the function raises."""
+        """Raises UnknownForm, or whatever the function raises."""
         if self._takes_topic:
             return self._function(topic, data)
         if self._takes_topic is None:
@@ -47,21 +61,41 @@ class Trial:
         return self._function(data) if context is None else self._function(data, context)
 
     def _decide(self, topic: str, data: Any, context: Any) -> Any:
+        headers = [] if context is None else context.headers
+        given_headers = list(headers)
         data_first, data_first_encodes, is_conclusive = self._try_data_first(data, context)
         if is_conclusive:
             self._takes_topic = False
             return data_first.result
         with_topic = partial(self._function, topic)
         # An option such as a buffer may be changed by the function.
-        topic_first = _attempt(with_topic, data.copy() if type(data) in (dict, list, bytearray) else data)
+        second = data.copy() if type(data) in (dict, list, bytearray) else data
+        topic_first = _attempt(with_topic, second)
         topic_first_encodes = _encodes(with_topic, data, topic_first)
         # `parse(raw, default=None)` returns its second argument when it cannot parse the topic's name.
-        if data_first_encodes and topic_first_encodes and topic_first.result is not data:
-            raise self._undecidable()
-        if data_first_encodes or topic_first_encodes:
-            self._takes_topic = not data_first_encodes
-            return data_first.result if data_first_encodes else topic_first.result
-        return self._common_result(data_first, topic_first)
+        returns_second = topic_first.result is second
+
+        if isinstance(data_first.error, _NotAContext):
+            headers[:] = given_headers
+            # A function can also inspect its context, as with `vars`.
+            if not topic_first_encodes or _is_same(topic_first, _attempt(with_topic, _detached(context))):
+                return self._call_with_real_context(data, context, topic_first)
+        if data_first_encodes:
+            if topic_first_encodes and not returns_second:
+                self._assume_option()
+            self._takes_topic = False
+            self._check_repeatable(data_first, _attempt(partial(self._call_detached, context), data))
+            return data_first.result
+        if not topic_first_encodes:
+            return self._common_result(data_first, topic_first)
+        if returns_second and context is None and data_first.error is None:
+            # The first call gave a default for an invalid record, or else the function passes its data through.
+            takes_topic = not (has_option(self._function) or has_fallback(self._function))
+            self._assume(takes_topic=takes_topic)
+            return topic_first.result if takes_topic else data_first.result
+        self._takes_topic = True
+        self._check_repeatable(topic_first, _attempt(with_topic, second))
+        return topic_first.result
 
     def _try_data_first(self, data: Any, context: Any) -> tuple[_Outcome, bool, bool]:
         """Return the outcome, whether the call encodes the data, and whether that rules out the other form."""
@@ -72,28 +106,55 @@ class Trial:
             encodes = _encodes(self._function, data, outcome)
             return outcome, encodes, encodes and self._doubt is Doubt.BUILT_IN
         watched = _WatchedContext(context)
-
-        def with_context(given: Any) -> Any:
-            return self._function(given, watched)
-
-        outcome = _attempt(with_context, data)
+        outcome = _attempt(lambda given: self._function(given, watched), data)
         if watched.was_misused or _CONTEXT_TEXT.encode() in _fingerprint(outcome.result):
             return _Outcome(error=_NotAContext()), False, False
         if outcome.error is None and watched.read_names and not all(hasattr(data, name) for name in watched.read_names):
             return outcome, True, True
-        return outcome, _encodes(with_context, data, outcome), False
+        return outcome, _encodes(partial(self._call_detached, context), data, outcome), False
 
-    def _common_result(self, data_first: _Outcome, topic_first: _Outcome) -> Any:
+    def _call_detached(self, context: Any, data: Any) -> Any:
+        """Call with the data first, without adding headers to the record."""
+        return self._function(data) if context is None else self._function(data, _WatchedContext(_detached(context)))
+
+    def _call_with_real_context(self, data: Any, context: Any, topic_first: _Outcome) -> Any:
+        """For a function that needs more than a watched context, but does not encode its second argument."""
+        outcome = _attempt(lambda given: self._function(given, context), data)
+        if _encodes(lambda given: self._function(given, _detached(context)), data, outcome):
+            self._assume(takes_topic=False)
+            return outcome.result
+        return self._common_result(topic_first, outcome)
+
+    def _common_result(self, first: _Outcome, second: _Outcome) -> Any:
         """The result or error for a record that neither call encodes, which is usually an invalid one."""
-        errors = [error for error in (data_first.error, topic_first.error) if error is not None and not isinstance(error, _NotAContext)]
+        errors = [error for error in (first.error, second.error) if error is not None]
         if errors:
             # An argument in the wrong position usually causes one of these, so another error says more about the record.
             error = min(errors, key=lambda error: isinstance(error, TypeError | AttributeError))
             error.add_note(f"The form of {self._argument} is not known yet. If the record is valid, {STATE_THE_FORM}.")
             raise error
-        if data_first.error is None and _fingerprint(data_first.result) != _fingerprint(topic_first.result):
+        if not _is_same(first, second):
             raise self._undecidable()
-        return topic_first.result
+        return second.result
+
+    def _assume_option(self) -> None:
+        """Both calls encode the data. Only the call without a topic would ever use the second parameter's default. Raises UnknownForm."""
+        if not has_option(self._function):
+            raise self._undecidable()
+        self._assume(takes_topic=False)
+
+    def _assume(self, *, takes_topic: bool) -> None:
+        """Use a form without proof. The next records can still prove the other one."""
+        if self._assumed_count == 0:
+            position = "second" if takes_topic else "first"
+            log.warning("a function's form is uncertain: %s gets the data as its %s argument; %s", self._argument, position, STATE_THE_FORM)
+        self._assumed_count += 1
+        if self._assumed_count >= _ASSUMED_RECORDS_MAX:
+            self._takes_topic = takes_topic
+
+    def _check_repeatable(self, first: _Outcome, repeated: _Outcome) -> None:
+        if isinstance(first.result, bytes | str) and not _is_same(first, repeated):
+            log.warning("trial calls may have changed a function's state: %s gives varying results; %s", self._argument, STATE_THE_FORM)
 
     def _call_with_null(self, topic: str, context: Any) -> Any:
         """Only a `(topic, data)` function gets nulls. A null shows nothing, so a sample stands in until real data arrives."""
@@ -105,17 +166,17 @@ class Trial:
         with_topic = partial(self._function, topic)
         if _attempt(with_topic, None).result is None:
             return False
-        _, data_first_encodes, is_conclusive = self._try_data_first(self._sample, context)
+        _, data_first_encodes, is_conclusive = self._try_data_first(self._sample, context and _detached(context))
         if is_conclusive:
             return False
         topic_first = _attempt(with_topic, self._sample)
         topic_first_encodes = _encodes(with_topic, self._sample, topic_first)
         if data_first_encodes and topic_first_encodes:
-            raise self._undecidable()
+            self._assume_option()
         return not data_first_encodes and (topic_first_encodes or topic_first.error is not None)
 
-    def _undecidable(self) -> Misuse:
-        return Misuse(
+    def _undecidable(self) -> UnknownForm:
+        return UnknownForm(
             f"{self._argument} accepts the data as its first and as its second argument, with different results: {STATE_THE_FORM}"
         )
 
@@ -135,10 +196,18 @@ class _WatchedContext:
         self.was_misused = False
 
     def __getattr__(self, name: str) -> Any:
-        if name not in ("topic", "field", "headers"):
+        if name not in _CONTEXT_ATTRIBUTES:
             self._reject()
         self.read_names.add(name)
         return getattr(self._context, name)
+
+    def __setattr__(self, name: str, value: object) -> None:
+        if name in self.__slots__:
+            object.__setattr__(self, name, value)
+        elif name in _CONTEXT_ATTRIBUTES:
+            setattr(self._context, name, value)
+        else:
+            self._reject()
 
     @property  # type: ignore[misc]
     def __class__(self) -> type:
@@ -153,6 +222,15 @@ class _WatchedContext:
         raise _NotAContext
 
     __reduce_ex__ = __iter__ = __getitem__ = _reject
+
+
+def _detached(context: Any) -> Any:
+    """A context whose headers are not the record's."""
+    return type(context)(context.topic, context.field, copy.copy(context.headers))
+
+
+def _is_same(first: _Outcome, second: _Outcome) -> bool:
+    return first.error is None and second.error is None and _fingerprint(first.result) == _fingerprint(second.result)
 
 
 def _attempt(call: Callable[[Any], Any], data: Any) -> _Outcome:
