@@ -150,12 +150,12 @@ sql-regress: $(VENV)/.development $(VENV)/.compiled
 	$(BIN)/python -m tests.sql.standard.regression $(DIRECTORY)
 
 sql-cache: $(VENV)/.development $(VENV)/.compiled
-	$(BIN)/python -m tests.sql.adhoc.cache_comparison $(or $(COUNT),30)
+	$(BIN)/python -m tests.sql.adhoc.cache_comparison $(or $(COUNT),30) $(SEED)
 
 sql-reads: $(VENV)/.development $(VENV)/.compiled
 	$(BIN)/python -m tests.sql.reads.route_comparison 2000 $(SEED)
-	$(BIN)/python -m tests.sql.copies.read_comparison $(or $(COUNT),20)
-	$(BIN)/python -m tests.sql.copies.captured_comparison $(or $(COUNT),20)
+	$(BIN)/python -m tests.sql.copies.read_comparison $(or $(COUNT),20) $(SEED)
+	$(BIN)/python -m tests.sql.copies.captured_comparison $(or $(COUNT),20) $(SEED)
 
 sql-release: $(VENV)/.development $(VENV)/.compiled
 	$(BIN)/python -m tests.sql.adhoc.release_comparison $(or $(RELEASE_PYTHON),$(error set RELEASE_PYTHON)) 800 $(SEED)

@@ -1,8 +1,9 @@
-"""Runs the long searches, which are targets of the Makefile, with the same options for all.
+"""Runs the long searches, which are targets of the Makefile.
 
-    make search NAME=hosts [SEED=N] [COUNT=N] [MINUTES=N]
+    make search NAME=simulate [SEED=N] [COUNT=N] [MINUTES=N]
 
-Without NAME, it lists them. SEED defaults to a fresh one. MINUTES repeats the search with fresh seeds, and starts no round after that time.
+Without NAME, it lists them, and whether each takes SEED and COUNT.
+SEED defaults to a fresh one. MINUTES repeats the search with fresh seeds, and starts no round after that time.
 """
 
 import argparse
@@ -21,6 +22,10 @@ class Search(NamedTuple):
     seed: str = ""
     count: str = ""
     default_count: int = 0
+
+    @property
+    def options(self):
+        return " ".join(option.upper() for option in ("seed", "count") if getattr(self, option))
 
 
 SEARCHES = {
@@ -67,8 +72,8 @@ SEARCHES = {
         "sql-standard": Search("20,000 expressions and 1,200 queries compared with PostgreSQL", "SEED"),
         "sql-regress": Search("the queries of PostgreSQL's regression files in DIRECTORY= (five minutes)"),
         "superset": Search("Apache Superset browses, adds and charts every kind of object"),
-        "sql-cache": Search("cached and uncached queries of topics in 30 histories (15 minutes)", count="COUNT"),
-        "sql-reads": Search("the same for views and captured tables, in 20 histories each", count="COUNT"),
+        "sql-cache": Search("cached and uncached queries of topics in 30 histories (15 minutes)", "SEED", "COUNT"),
+        "sql-reads": Search("the same for views and captured tables, in 20 histories each", "SEED", "COUNT"),
         "subscriptions": Search("subscribers through cuts, kills, compaction and replaced views in 30 histories", "SEED", "COUNT"),
         "sql-release": Search("800 ad hoc queries compared with the release in RELEASE_PYTHON=", "SEED"),
         "released-views": Search("continue 200 views from the state that the release in CHECKOUT= writes", "SEED"),
@@ -80,7 +85,7 @@ BY_NAME = {name: search for group in SEARCHES.values() for name, search in group
 def listing():
     lines = [__doc__]
     for heading, group in SEARCHES.items():
-        lines += [f"{heading}:", *(f"  {name:<19}{search.about}" for name, search in group.items())]
+        lines += [f"{heading}:", *(f"  {name:<19}{search.options:<12}{search.about}" for name, search in group.items())]
     return "\n".join(lines)
 
 

@@ -126,7 +126,7 @@ def test_nodes_are_replaced_by_odradek_and_back_under_load(kind, tmp_path: Path)
         change_under_load(cluster, [node.replace for node in cluster.nodes.values()] * 2)
 
 
-@pytest.mark.sampled(one_in=5)
+@pytest.mark.always
 @pytest.mark.timeout(900)
 def test_last_release_is_upgraded_under_load_and_keeps_its_levels_until_they_are_raised(tmp_path: Path, capsys) -> None:
     """Node 4 is retired before the upgrade, and leaves its controller registration behind."""
