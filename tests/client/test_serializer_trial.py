@@ -257,3 +257,45 @@ def test_unknown_form_is_not_an_unreadable_record(kafka, topic):
         for _ in range(2):
             with pytest.raises(Misuse, match="called_with"):
                 consumer.get(timeout_s=30)
+
+
+@pytest.mark.parametrize("default", [False, None])
+def test_invalid_first_record_does_not_make_a_flag_the_data(default):
+    def encode(value, compress=default):
+        return zlib.compress(json.dumps(value).encode()) if compress else json.dumps(value)
+
+    call = serializing(encode, is_key=False)
+    with pytest.raises(TypeError, match="not JSON serializable"):
+        call("orders", {1}, [])
+    assert call("orders", [1], []) == "[1]"
+
+
+@pytest.mark.parametrize(
+    "function",
+    [
+        lambda raw, keep=False: {b"true": 1}.get(raw, raw if keep else None),
+        lambda raw, default=None: {b"true": 1}.get(raw, default or {}),
+        lambda raw, source="kafka": (source, {b"true": 1}.get(raw)),
+        lambda raw, encoding="utf-8": raw.decode(encoding) == "true",
+    ],
+)
+@pytest.mark.parametrize("first", [b"", b"bad"])
+def test_unusual_first_record_does_not_make_an_option_the_data(function, first):
+    assert results_of(deserializing, function, [first, b"true"]) == [function(first), function(b"true")]
+
+
+def test_invalid_first_record_does_not_rule_out_the_topic(caplog):
+    call = deserializing(lambda source, raw=None: {"deleted": source} if raw is None else json.loads(raw), is_key=False)
+    call("orders", b"bad", ())
+    assert "form is uncertain" in caplog.text
+    with pytest.raises(Misuse):
+        call("orders", b"[1]", ())
+
+
+def test_function_that_hashes_both_arguments_gets_the_topic():
+    assert results_of(serializing, lambda t, c: str(zlib.crc32(f"{t}/{c}".encode())), ["tea"]) == [str(zlib.crc32(b"orders/tea"))]
+
+
+def test_null_before_any_evidence_stays_null_with_a_warning(caplog):
+    assert results_of(serializing, lambda t, c: b"Y" if t and c is True else b"N", [None, True, None]) == [None, b"Y", b"N"]
+    assert "form is uncertain" in caplog.text

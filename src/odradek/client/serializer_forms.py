@@ -30,7 +30,7 @@ _DATA_NAMES: Final = frozenset(
     {"b", "body", "d", "data", "event", "k", "key", "m", "message", "msg", "o", "obj", "payload", "raw", "record", "v", "val", "value"}
 )
 _CONTEXT_NAMES: Final = frozenset({"c", "context", "ctx", "serialization_context"})
-_FALLBACK_WORDS: Final = ("default", "fallback", "missing", "otherwise", "error", "invalid", "unknown")
+_FALLBACK_NAMES: Final = frozenset({"default", "default_value", "empty", "fallback", "missing", "on_error", "otherwise"})
 _POSITIONAL: Final = (Parameter.POSITIONAL_ONLY, Parameter.POSITIONAL_OR_KEYWORD)
 _FORMS: Final = "pass a function of (data), (topic, data) or (data, ctx)"
 STATE_THE_FORM: Final = 'state its form, as in odradek.client.called_with(function, "data") or called_with(function, "topic", "data")'
@@ -120,20 +120,20 @@ def recognize(given: Any, method: Method, argument: str, *, prefers_data: bool =
     return recognized
 
 
-def has_option(function: Callable[..., Any]) -> bool:
-    """Whether the second parameter has a default such as `"utf-8"`, `8` or `False`. An empty one can also stand for absent data."""
+def option_default(function: Callable[..., Any]) -> object:
+    """The second parameter's default, such as `"utf-8"`, `8` or `False`. None if it is empty, and so could stand for absent data."""
     second = _second_parameter(function)
     if second is None or second.default is Parameter.empty:
-        return False
-    if isinstance(second.default, bool) or callable(second.default):
-        return True
-    return isinstance(second.default, str | bytes | int | float | tuple) and bool(second.default)
+        return None
+    default = second.default
+    has_content = isinstance(default, str | bytes | int | float | tuple | list | dict) and bool(default)
+    return default if has_content or isinstance(default, bool) or callable(default) else None
 
 
 def has_fallback(function: Callable[..., Any]) -> bool:
     """Whether the second parameter is named like the result for invalid data. That is a hint, and no proof."""
     second = _second_parameter(function)
-    return second is not None and any(word in second.name.lower() for word in _FALLBACK_WORDS)
+    return second is not None and second.name in _FALLBACK_NAMES
 
 
 def _second_parameter(function: Callable[..., Any]) -> Parameter | None:

@@ -17,7 +17,7 @@ from typing import Any, Final, NamedTuple, NoReturn
 
 from odradek.base.dependency_errors import DependencyUnavailable, WouldWait
 from odradek.base.errors import Misuse
-from odradek.client.serializer_forms import STATE_THE_FORM, Doubt, has_fallback, has_option
+from odradek.client.serializer_forms import STATE_THE_FORM, Doubt, has_fallback, option_default
 
 log = logging.getLogger("odradek.client")
 
@@ -48,6 +48,8 @@ class Trial:
         self._sample = _MARKER.encode() if reads_bytes else _MARKER
         self._takes_topic: bool | None = None
         self._takes_null: bool | None = None
+        self._option = option_default(function)
+        self._reads_context = False
         self._assumed_count = 0
 
     def call(self, topic: str, data: Any, context: Any = None) -> Any:
@@ -80,22 +82,53 @@ class Trial:
             # A function can also inspect its context, as with `vars`.
             if not topic_first_encodes or _is_same(topic_first, _attempt(with_topic, _detached(context))):
                 return self._call_with_real_context(data, context, topic_first)
-        if data_first_encodes:
+        # Such a function prints its second argument, or catches the error that a context causes.
+        encodes_context = topic_first_encodes and context is not None and not self._reads_context
+        if data_first_encodes and not encodes_context:
             if topic_first_encodes and not returns_second:
-                self._assume_option()
+                self._assume_option(is_flag=self._is_second_a_flag(with_topic, data, topic_first))
+            elif context is None and topic_first.error is not None and self._may_take_topic(with_topic):
+                self._assume(takes_topic=False)
+                return data_first.result
             self._takes_topic = False
             self._check_repeatable(data_first, _attempt(partial(self._call_detached, context), data))
             return data_first.result
+
+        # The first call has not encoded this record, but the record may be invalid.
+        if context is None and self._is_second_an_option(with_topic, data, topic_first, returns_second=returns_second):
+            if data_first.error is not None:
+                return self._common_result(data_first, topic_first)
+            self._assume(takes_topic=False)
+            return data_first.result
         if not topic_first_encodes:
             return self._common_result(data_first, topic_first)
-        if returns_second and context is None and data_first.error is None:
-            # The first call gave a default for an invalid record, or else the function passes its data through.
-            takes_topic = not (has_option(self._function) or has_fallback(self._function))
-            self._assume(takes_topic=takes_topic)
-            return topic_first.result if takes_topic else data_first.result
-        self._takes_topic = True
-        self._check_repeatable(topic_first, _attempt(with_topic, second))
+        may_return_default = returns_second and data_first.error is None
+        if context is None and (may_return_default or self._option is not None):
+            self._assume(takes_topic=True)
+        else:
+            self._takes_topic = True
+            self._check_repeatable(topic_first, _attempt(with_topic, second))
         return topic_first.result
+
+    def _encodes_sample(self, call: Callable[[Any], Any]) -> bool:
+        return _encodes(call, self._sample, _attempt(call, self._sample))
+
+    def _may_take_topic(self, with_topic: Callable[[Any], Any]) -> bool:
+        return self._option is None and self._encodes_sample(with_topic)
+
+    def _is_second_an_option(self, with_topic: Callable[[Any], Any], data: Any, topic_first: _Outcome, *, returns_second: bool) -> bool:
+        if has_fallback(self._function):
+            return True
+        if self._option is not None:
+            # A deserializer's data is always bytes, and no serializer's data defaults to a flag of another type.
+            needs_same_type = isinstance(self._sample, bytes) or isinstance(self._option, bool)
+            if returns_second or (needs_same_type and type(data) is not type(self._option)):
+                return True
+        return self._is_second_a_flag(with_topic, data, topic_first) and self._encodes_sample(self._function)
+
+    def _is_second_a_flag(self, with_topic: Callable[[Any], Any], data: Any, topic_first: _Outcome) -> bool:
+        """Whether any true value has the effect of data that is not a flag itself."""
+        return not isinstance(data, int) and all(_is_same(topic_first, _attempt(with_topic, other)) for other in (self._sample, True))
 
     def _try_data_first(self, data: Any, context: Any) -> tuple[_Outcome, bool, bool]:
         """Return the outcome, whether the call encodes the data, and whether that rules out the other form."""
@@ -107,6 +140,7 @@ class Trial:
             return outcome, encodes, encodes and self._doubt is Doubt.BUILT_IN
         watched = _WatchedContext(context)
         outcome = _attempt(lambda given: self._function(given, watched), data)
+        self._reads_context = bool(watched.read_names)
         if watched.was_misused or _CONTEXT_TEXT.encode() in _fingerprint(outcome.result):
             return _Outcome(error=_NotAContext()), False, False
         if outcome.error is None and watched.read_names and not all(hasattr(data, name) for name in watched.read_names):
@@ -137,9 +171,9 @@ class Trial:
             raise self._undecidable()
         return second.result
 
-    def _assume_option(self) -> None:
+    def _assume_option(self, *, is_flag: bool = False) -> None:
         """Both calls encode the data. Only the call without a topic would ever use the second parameter's default. Raises UnknownForm."""
-        if not has_option(self._function):
+        if self._option is None and not is_flag:
             raise self._undecidable()
         self._assume(takes_topic=False)
 
@@ -164,7 +198,7 @@ class Trial:
 
     def _encodes_nulls(self, topic: str, context: Any) -> bool:
         with_topic = partial(self._function, topic)
-        if _attempt(with_topic, None).result is None:
+        if has_fallback(self._function) or _attempt(with_topic, None).result is None:
             return False
         _, data_first_encodes, is_conclusive = self._try_data_first(self._sample, context and _detached(context))
         if is_conclusive:
@@ -173,7 +207,12 @@ class Trial:
         topic_first_encodes = _encodes(with_topic, self._sample, topic_first)
         if data_first_encodes and topic_first_encodes:
             self._assume_option()
-        return not data_first_encodes and (topic_first_encodes or topic_first.error is not None)
+        if data_first_encodes:
+            return False
+        if topic_first_encodes or topic_first.error is not None:
+            return True
+        self._assume(takes_topic=False)
+        return False
 
     def _undecidable(self) -> UnknownForm:
         return UnknownForm(
