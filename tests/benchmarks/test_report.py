@@ -101,6 +101,7 @@ def test_publishing_a_row_replaces_only_its_own_lines(report) -> None:
     assert set(page.splitlines()) < set(first.splitlines())
     assert "| Produce & fetch (`fast`) | throughput, MB/s | 400 | 100 |" in first
     assert with_result(first, "node", fast, "commit-3") == first.replace("commit-1", "commit-3")
+    assert "| `fast`, `small` |" in with_result(first, "node", fast, "commit-2")
 
 
 def test_published_rows_exist_and_cover_the_headlines() -> None:
