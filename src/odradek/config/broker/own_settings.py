@@ -142,7 +142,7 @@ AUDIT_TOPIC = string(
 AUDIT_ALLOWED_PER_SECOND = integer(
     "odradek.audit.allowed.per.second",
     10,
-    "The maximum audit entries per second for allowed read, write and describe operations. Denials and changes are always logged.",
+    "The maximum audit entries per second for allowed read, write and describe operations. Denials and changes do not count.",
     minimum=0,
 )
 
