@@ -81,14 +81,20 @@ def copies(shop, broker, worker):
         worker(f"DELETE /connectors/{name}")
 
 
-def after(monkeypatch, method, action, *, when=lambda **_: True):
-    """Run an action once, when a step of a job has ended. The list is empty after that."""
+def after(monkeypatch, method, action, *, when=lambda **_: True, is_streamed=False):
+    """Run an action once, when a step of a job has ended. The list is empty after that.
+
+    With `is_streamed`, the job continues only when the action's changes are in the topic.
+    """
     original, pending = getattr(TableJob, method), [action]
 
     async def wrapped(self, *arguments, **options):
         found = await original(self, *arguments, **options)
         if pending and when(**options):
             pending.pop()()
+            if is_streamed:
+                async with self._turns.caught_up():
+                    pass
         return found
 
     monkeypatch.setattr(TableJob, method, wrapped)
@@ -150,7 +156,7 @@ def test_writes_during_a_repair_win(copies, monkeypatch):
     copies.start()
     with copies.stopped():
         copies.sql("TRUNCATE t", "INSERT INTO t VALUES (1, 1), (2, 2), (3, 3)")
-        scan = after(monkeypatch, "_scan_topic", lambda: copies.sql("INSERT INTO t VALUES (4, 4)"))
+        scan = after(monkeypatch, "_scan_topic", lambda: copies.sql("INSERT INTO t VALUES (4, 4)"), is_streamed=True)
         changes = "UPDATE t SET n = 0 WHERE id = 1", "DELETE FROM t WHERE id = 2", "UPDATE t SET id = 30 WHERE id = 3"
         chunk = after(monkeypatch, "_read", lambda: copies.sql(*changes), when=lambda is_held: is_held)
 
