@@ -3,7 +3,7 @@
     python -m tools.check_release COMMIT [PREFIX ...]
 
 The release is unpacked from git, and its `src` is replaced with that of this checkout. A prefix such as `tests/testing` selects files.
-`release_differences.toml` lists the tests that cannot pass, each with its reason.
+`release_differences.toml` lists the tests that cannot pass, each with its reason, and the private modules that have moved.
 """
 
 from __future__ import annotations
@@ -35,6 +35,16 @@ def unpack_with_current_source(commit: str, folder: Path) -> None:
     archive = subprocess.check_output(["git", "archive", commit, "--", ".", ":!src"], cwd=PROJECT)
     subprocess.run(["tar", "-x", "-C", str(folder)], input=archive, check=True)
     (folder / "src").symlink_to(PROJECT / "src")
+
+
+def follow_moved_modules(folder: Path) -> None:
+    """Tests of public behaviour import private modules to set up their servers."""
+    moved = tomllib.loads(DIFFERENCES.read_text(encoding="utf-8"))["moved"]
+    for file in folder.glob("tests/**/*.py"):
+        text = file.read_text(encoding="utf-8")
+        for old, new in moved.items():
+            text = text.replace(old, new)
+        file.write_text(text, encoding="utf-8")
 
 
 def imported_modules(file: Path) -> Iterator[str]:
@@ -83,6 +93,7 @@ def main() -> int:
             unpack_with_current_source(options.commit, Path(folder))
         except subprocess.CalledProcessError:
             sys.exit(f"error: cannot unpack {options.commit}; a shallow clone needs `git fetch --unshallow`")
+        follow_moved_modules(Path(folder))
         return run_tests(Path(folder), options.prefixes)
 
 
