@@ -299,3 +299,9 @@ def test_function_that_hashes_both_arguments_gets_the_topic():
 def test_null_before_any_evidence_stays_null_with_a_warning(caplog):
     assert results_of(serializing, lambda t, c: b"Y" if t and c is True else b"N", [None, True, None]) == [None, b"Y", b"N"]
     assert "form is uncertain" in caplog.text
+
+
+def test_function_that_prints_its_context_only_for_invalid_data_does_not_get_the_topic():
+    call = deserializing(lambda raw, ctx: json.loads(raw) if isinstance(raw, bytes) else f"invalid in {ctx}", is_key=False)
+    with pytest.raises(Misuse):
+        call("orders", b"[1]", ())

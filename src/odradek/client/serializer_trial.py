@@ -82,9 +82,7 @@ class Trial:
             # A function can also inspect its context, as with `vars`.
             if not topic_first_encodes or _is_same(topic_first, _attempt(with_topic, _detached(context))):
                 return self._call_with_real_context(data, context, topic_first)
-        # Such a function prints its second argument, or catches the error that a context causes.
-        encodes_context = topic_first_encodes and context is not None and not self._reads_context
-        if data_first_encodes and not encodes_context:
+        if data_first_encodes and not (topic_first_encodes and self._encodes_context(data, context, data_first)):
             if topic_first_encodes and not returns_second:
                 self._assume_option(is_flag=self._is_second_a_flag(with_topic, data, topic_first))
             elif context is None and topic_first.error is not None and self._may_take_topic(with_topic):
@@ -109,6 +107,12 @@ class Trial:
             self._takes_topic = True
             self._check_repeatable(topic_first, _attempt(with_topic, second))
         return topic_first.result
+
+    def _encodes_context(self, data: Any, context: Any, data_first: _Outcome) -> bool:
+        """Whether the result depends on a context whose attributes were not read, as when the function hashes its text."""
+        if context is None or self._reads_context:
+            return False
+        return not _is_same(data_first, _attempt(partial(self._function, data), self._sample))
 
     def _encodes_sample(self, call: Callable[[Any], Any]) -> bool:
         return _encodes(call, self._sample, _attempt(call, self._sample))
