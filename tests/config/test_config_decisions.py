@@ -226,3 +226,16 @@ def test_bounds_of_a_topic_are_those_of_the_broker_as_it_runs() -> None:
     node.replay(ConfigRecord(resource_type=BROKER, resource_name="", name="log.cleaner.min.compaction.lag.ms", value="9"))
 
     assert decide(node, TOPIC, "t", ("max.compaction.lag.ms", SET, "8"))[1] == ErrorCode.INVALID_CONFIG
+
+
+@pytest.mark.parametrize(
+    ("resource_type", "name"), [(TOPIC, "retention.ms"), (GROUP, "consumer.session.timeout.ms"), (CLIENT_METRICS, "interval.ms")]
+)
+def test_stored_settings_of_another_release_block_only_their_own_change(resource_type: int, name: str) -> None:
+    node = node_with_topic()
+    for removed in ("message.format.version", "message.timestamp.difference.max.ms"):
+        node.replay(ConfigRecord(resource_type=resource_type, resource_name="t", name=removed, value="1"))
+
+    assert decide(node, resource_type, "t", (name, SET, "50000"))[1] == ErrorCode.NONE
+    assert decide(node, resource_type, "t", ("message.format.version", DELETE, None))[1] == ErrorCode.NONE
+    assert decide(node, resource_type, "t", ("message.format.version", SET, "2"))[1] != ErrorCode.NONE

@@ -6,7 +6,7 @@ groups come from the current settings of the controller's node, including dynami
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Container, Mapping, Sequence
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused, SettingError
@@ -60,6 +60,7 @@ class ConfigRules:
             return Refusal(refused.code, refused.message)
 
     def _refusal(self, image: MetadataImage, resource: ConfigResource, after: Mapping[str, str]) -> Refusal | None:
+        stored = image.configs.of(resource.type, resource.name)
         match resource.type:
             case ResourceType.TOPIC:
                 if not resource.name:
@@ -67,7 +68,7 @@ class ConfigRules:
                 complaint = topic_name_complaint(resource.name)
                 if complaint is not None:
                     return Refusal(ErrorCode.INVALID_TOPIC_EXCEPTION, complaint)
-                validate_topic_overrides(after, self._broker_settings(image), image.configs.of_topic(resource.name))
+                validate_topic_overrides(_without_stored_unknowns(after, stored, TOPIC_SETTINGS), self._broker_settings(image), stored)
             case ResourceType.BROKER:
                 is_too_old = image.features.metadata_version_or_minimum < CORDONED_DIRECTORIES_SINCE
                 if is_too_old and CORDONED_LOG_DIRS.name in after:
@@ -77,15 +78,15 @@ class ConfigRules:
                     )
                 return _broker_name_refusal(resource.name)
             case ResourceType.CLIENT_METRICS:
-                from odradek.config.client_metrics.table import validate_client_metrics_overrides
+                from odradek.config.client_metrics.table import CLIENT_METRICS_SETTINGS, validate_client_metrics_overrides
 
-                validate_client_metrics_overrides(resource.name, after)
+                validate_client_metrics_overrides(resource.name, _without_stored_unknowns(after, stored, CLIENT_METRICS_SETTINGS))
             case ResourceType.GROUP:
-                from odradek.config.group.table import validate_group_overrides
+                from odradek.config.group.table import GROUP_SETTINGS, validate_group_overrides
 
                 if not resource.name:
                     return Refusal(ErrorCode.INVALID_REQUEST, "Default group resources are not allowed.")
-                validate_group_overrides(after, self._broker_settings(image))
+                validate_group_overrides(_without_stored_unknowns(after, stored, GROUP_SETTINGS), self._broker_settings(image))
             case _:
                 name = ResourceType(resource.type).name if resource.type in RESOURCE_TYPES else "UNKNOWN"
                 return Refusal(ErrorCode.INVALID_REQUEST, f"Unknown resource type {name}")
@@ -96,6 +97,11 @@ class ConfigRules:
         cluster, _ = applicable(image.configs.of_cluster(), is_per_broker=False)
         own, _ = applicable(image.configs.of_broker(self._node_id), is_per_broker=True)
         return merged_settings(self._static, cluster, own)
+
+
+def _without_stored_unknowns(after: Mapping[str, str], stored: Mapping[str, str], known: Container[str]) -> dict[str, str]:
+    """Omit the unchanged settings that only another release knows, so that they do not block other changes (KAFKA-19851)."""
+    return {name: value for name, value in after.items() if name in known or name not in stored or stored[name] != value}
 
 
 def _effective(
