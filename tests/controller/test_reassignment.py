@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from odradek.base.error_codes import ErrorCode
+from odradek.config.resource_type import AlterOperation, ResourceType
 from odradek.metadata.feature_levels import METADATA_VERSION_LATEST
 from odradek.metadata.partition_registration import PartitionRegistration
 from odradek.protocol.messages.alter_partition import (
@@ -23,6 +24,7 @@ from odradek.protocol.messages.alter_partition_reassignments import (
 from odradek.protocol.messages.broker_heartbeat import BrokerHeartbeatRequest
 from odradek.protocol.messages.create_partitions import CreatePartitionsAssignment, CreatePartitionsRequest, CreatePartitionsTopic
 from odradek.protocol.messages.create_topics import CreatableReplicaAssignment, CreatableTopic, CreateTopicsRequest
+from odradek.protocol.messages.incremental_alter_configs import AlterableConfig, AlterConfigsResource, IncrementalAlterConfigsRequest
 from odradek.protocol.messages.list_partition_reassignments import ListPartitionReassignmentsRequest, ListPartitionReassignmentsTopics
 from tests.controller.a_cluster import Cluster, directory_of
 
@@ -183,6 +185,22 @@ def test_manual_assignment_may_keep_a_cordoned_broker_but_not_add_one(metadata_v
     assert move(cluster, [2, 4]) == (ErrorCode.NONE, None)
     assert move(cluster, None) == move(cluster, [1]) == (ErrorCode.NONE, None)
     assert move(cluster, [1, 2])[0] == code
+
+
+def test_cordon_config_applies_before_the_next_heartbeat_of_its_broker():
+    cluster = cluster_with_orders(1)
+
+    def cordon(value):
+        resource = AlterConfigsResource(ResourceType.BROKER, "2", [AlterableConfig("cordoned.log.dirs", AlterOperation.SET, value)])
+        cluster.decide(IncrementalAlterConfigsRequest(resources=[resource]))
+
+    cordon("*")
+    assert move(cluster, [2])[0] == ErrorCode.INVALID_REPLICA_ASSIGNMENT
+
+    epoch = cluster.image.cluster.brokers[2].epoch
+    cluster.decide(BrokerHeartbeatRequest(2, epoch, cluster.next_offset, cordoned_log_dirs=[directory_of(2)]))
+    cordon("")
+    assert move(cluster, [2]) == (ErrorCode.NONE, None)
 
 
 def test_controller_lists_the_ongoing_reassignments_of_the_requested_partitions():

@@ -9,13 +9,16 @@ not part of the protocol, so clients do not depend on this algorithm. `machine_p
 from __future__ import annotations
 
 import random
-from collections.abc import Collection, Sequence
+from collections.abc import Sequence
 
 from odradek.base.identifiers import UNASSIGNED_DIRECTORY, Uuid
 from odradek.base.machines import shared_machines
 from odradek.base.quick_dataclass import dataclass
+from odradek.config.broker.log_settings import ALL_LOG_DIRS, CORDONED_LOG_DIRS
 from odradek.controller.machine_placement import place_on_machines
 from odradek.metadata.cluster import BrokerRegistration, ClusterImage
+from odradek.metadata.feature_levels import CORDONED_DIRECTORIES_SINCE
+from odradek.metadata.image import MetadataImage
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,21 +35,29 @@ class PlacementRefused(Exception):
     """The replication factor cannot be satisfied. Used only within the controller."""
 
 
-def usable_brokers(brokers: Collection[BrokerRegistration]) -> list[UsableBroker]:
+def usable_brokers(image: MetadataImage) -> list[UsableBroker]:
     """Return the brokers that have an uncordoned log directory and are not shutting down.
 
     A broker that has finished its controlled shutdown keeps the flag, but is fenced, and counts like any other stopped broker.
     """
+    brokers = image.cluster.brokers.values()
     machines = shared_machines({broker.node_id: broker.host for broker in brokers})
     return [
         UsableBroker(broker.node_id, broker.rack, broker.is_fenced, machines.get(broker.node_id))
         for broker in brokers
-        if (broker.is_fenced or not broker.in_controlled_shutdown) and has_uncordoned_directory(broker)
+        if (broker.is_fenced or not broker.in_controlled_shutdown) and has_uncordoned_directory(image, broker)
     ]
 
 
-def has_uncordoned_directory(broker: BrokerRegistration) -> bool:
+def has_uncordoned_directory(image: MetadataImage, broker: BrokerRegistration) -> bool:
     """Whether new replicas can be put on the broker."""
+    # The registration changes only with the broker's next heartbeat. A config for all directories or none needs no knowledge of its paths.
+    configured = image.configs.of_broker(broker.node_id).get(CORDONED_LOG_DIRS.name)
+    if configured is not None and image.features.metadata_version_or_minimum >= CORDONED_DIRECTORIES_SINCE:
+        if configured.strip() == ALL_LOG_DIRS:
+            return False
+        if not configured.strip():
+            return True
     if not broker.directories or broker.cordoned_directories is None:
         return True
     return not set(broker.directories) <= set(broker.cordoned_directories)

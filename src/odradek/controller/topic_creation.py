@@ -203,7 +203,7 @@ def place_partitions(
     image: MetadataImage, partition_count: int, replication_factor: int, rng: random.Random
 ) -> list[PartitionRegistration] | Refusal:
     """Create partitions on brokers that the controller chooses."""
-    brokers = usable_brokers(image.cluster.brokers.values())
+    brokers = usable_brokers(image)
     try:
         placed = place_replicas(partition_count, replication_factor, brokers, rng)
     except PlacementRefused as refused:
@@ -259,7 +259,7 @@ def assignment_complaint(
     for broker_id in sorted(broker_ids):
         if broker_id not in image.cluster.brokers:
             return f"The manual partition assignment includes broker {broker_id}, but no such broker is registered."
-        if applies_cordons and broker_id not in current_ids and not has_uncordoned_directory(image.cluster.brokers[broker_id]):
+        if applies_cordons and broker_id not in current_ids and not has_uncordoned_directory(image, image.cluster.brokers[broker_id]):
             return f"The manual partition assignment includes broker {broker_id}, but all its log directories are cordoned."
         if broker_id == previous:
             return f"The manual partition assignment includes the broker {broker_id} more than once."
