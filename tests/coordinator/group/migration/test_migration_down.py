@@ -172,7 +172,7 @@ def test_last_static_member_that_comes_back_with_other_topics_has_all_assigned_a
     back = ClassicConsumer(scenario, "back", ["bills"], instance_id="first")
     back.step()
 
-    assert back.is_waiting
+    assert not back.is_waiting
     assert scenario.classic_group.state is ClassicState.PREPARING_REBALANCE
     settle(scenario, one, back)
     check_shared([one, back], {"orders": 4, "bills": 2})
@@ -214,7 +214,10 @@ def test_last_static_member_that_comes_back_is_not_given_what_another_has_still_
     back = ClassicConsumer(scenario, "back", instance_id="first", is_cooperative=True)
     back.step()
 
-    assert back.is_waiting
+    assert not back.is_waiting
+    back.step()
+    back.step()
+    assert (back.holds, back.is_joined) == ({}, False)
     settle(scenario, one, back)
     check_shared([one, back], ORDERS)
 

@@ -74,7 +74,7 @@ class ClassicInConsumer:
     # JoinGroup
 
     def join(self, group: ConsumerGroup, ticket: Ticket, request: JoinGroupRequest, caller: Caller, now: Moment) -> Outcome:
-        """Respond immediately, unless the join downgrades the group and requires a rebalance."""
+        """Respond without waiting for other members."""
         try:
             return self._join(group, ticket, request, caller, now)
         except Refused as refused:
@@ -150,7 +150,11 @@ class ClassicInConsumer:
         is_rebalance_due = not (is_subscription_same and is_settled and can_lead)
         classic.leader_id = joining.member_id
         outcome = self._sessions.go_down(group, classic, now, is_rebalance_due=is_rebalance_due)
-        if is_rebalance_due:
+        if is_rebalance_due and len(classic.members) > 1:
+            # As in Kafka, the member joins the current generation as a follower. Its SyncGroup then returns REBALANCE_IN_PROGRESS.
+            self._rebalance.prepare(classic, now, outcome)
+            outcome.responses.append((ticket, _joined(replace(joining, epoch=classic.generation))))
+        elif is_rebalance_due:
             classic.await_join(classic.members[joining.member_id], ticket)
             self._rebalance.prepare(classic, now, outcome)
         else:
