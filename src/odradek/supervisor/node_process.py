@@ -12,15 +12,18 @@ import os
 import sys
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import partial
 from typing import Final, NoReturn, final
 
-from odradek.base.child_process import on_parent_exit, stop_gracefully
+from odradek.base.child_process import on_parent_exit
 from odradek.base.errors import OdradekError
 from odradek.base.own_program import own_program
 from odradek.broker.main import serve
 from odradek.broker.metrics.address import MetricsAddress
 from odradek.broker.ready_report import ReadyReport
+from odradek.config.broker.precedence import log_directories
 from odradek.config.settings import Settings
+from odradek.supervisor.orphans import stop_as_orphan
 
 log = logging.getLogger("odradek.cli")
 
@@ -58,7 +61,7 @@ def run_planned_node(node_id: int, plan: NodePlan, report: int) -> NoReturn:
     code = EXIT_FAILED
     try:
         plan.prepare()
-        on_parent_exit(stop_gracefully)
+        on_parent_exit(partial(stop_as_orphan, log_directories(plan.settings)[0]))
         code = serve(plan.settings, ready=lambda ready: _report(report, ready, plan), metrics=plan.metrics)
     except (OdradekError, OSError) as error:
         print(f"node {node_id}  error: {error}", file=sys.stderr)

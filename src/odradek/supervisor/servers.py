@@ -54,9 +54,10 @@ class StartupJob(Protocol):
 
 @final
 class ServerBeside:
-    """The process of one server."""
+    """The process of one server. A later `up` on `data_directory` waits for it if this supervisor is killed (`orphans`)."""
 
-    def __init__(self, plan: ServerPlan) -> None:
+    def __init__(self, plan: ServerPlan, data_directory: str = "") -> None:
+        self._data_directory = data_directory
         self.kind = plan.kind
         self._words = plan.words
         self._login = json.dumps(plan.client_settings).encode() + b"\n"
@@ -75,7 +76,7 @@ class ServerBeside:
         self._bootstrap = bootstrap
         self.report_pipe, writing = os.pipe()
         os.set_blocking(self.report_pipe, False)
-        command = own_program(PROGRAM, self.kind.name, str(writing), "-b", bootstrap, *self._words)
+        command = own_program(PROGRAM, self.kind.name, str(writing), self._data_directory, "-b", bootstrap, *self._words)
         try:
             # A separate process group keeps Ctrl-C from reaching the server, so that the supervisor can stop it gracefully.
             self._process = ChildProcess.execute(command, stdin=subprocess.PIPE, descriptors=[writing], has_own_group=True)

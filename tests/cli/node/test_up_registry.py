@@ -15,7 +15,11 @@ import pytest
 
 from odradek.base.install_hint import install_command
 from odradek.cli.main import main
+from odradek.cli.node.run import is_port_in_use
+from odradek.supervisor.orphans import _has_orphan
 from tests.support.node_log import without_interpreted_warning
+from tests.support.odradek_node import free_port
+from tests.support.polling import wait_until
 
 READY = re.compile(r"Odradek serves Kafka clients at 127\.0\.0\.1:\d+   schemas: (http://localhost:\d+)   data: (.+)   stop: Ctrl-C\n")
 
@@ -39,6 +43,32 @@ def test_schemas_are_served_at_the_printed_address_until_one_signal_stops_both(t
         finally:
             process.kill()
     assert (tmp_path / "data" / ".kafka_cleanshutdown").exists()
+
+
+def test_up_waits_for_the_servers_of_a_killed_predecessor(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    registry_port = free_port()
+    words = ["up", "--registry-port", str(registry_port), "--port", str(free_port()), "--data", str(tmp_path / "data")]
+    environment = {**os.environ, "PYTHONPATH": os.pathsep.join(sys.path)}
+    # The successor runs in this process, so that it reaches its checks of the ports without delay.
+    monkeypatch.setattr("odradek.cli.node.up_companions.run_with_companions", lambda *_: 0)
+    with subprocess.Popen([sys.executable, "-m", "odradek", *words], stdout=subprocess.PIPE, text=True, env=environment) as process:
+        try:
+            assert process.stdout is not None
+            assert READY.fullmatch(process.stdout.readline())
+            with socket.create_connection(("localhost", registry_port)) as request:
+                # An unfinished request delays the registry's graceful shutdown.
+                request.sendall(b"POST /subjects/a/versions HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\n")
+                request.sendall(b"Content-Length: 9\r\n\r\n")
+                process.kill()
+                process.wait()
+                # A real successor is still starting its interpreter when the orphans notice.
+                wait_until(lambda: _has_orphan(tmp_path / "data") or not is_port_in_use("localhost", registry_port), "the orphans stop")
+
+                assert main(words) == 0
+
+                assert (tmp_path / "data" / ".kafka_cleanshutdown").exists()
+        finally:
+            process.kill()
 
 
 def test_nothing_is_written_when_a_library_of_the_registry_is_missing(

@@ -1,6 +1,6 @@
 """The process of a server such as the registry, which `supervisor.servers` spawns once the nodes are ready.
 
-Its arguments are the kind of server, the descriptor on which it reports its addresses, and the arguments of the server's command.
+Its arguments are the kind of server, the descriptor on which it reports its addresses, the data directory, and its command's arguments.
 The first line of standard input has the client's security settings. The process stops when its parent exits.
 """
 
@@ -14,17 +14,20 @@ import sys
 import time
 from collections.abc import Iterable
 from contextlib import suppress
+from functools import partial
 from importlib import import_module
 from typing import Final
 from urllib.parse import urlsplit
 
-from odradek.base.child_process import on_parent_exit, stop_gracefully
+from odradek.base.child_process import on_parent_exit
 from odradek.base.errors import OdradekError
 from odradek.base.importing import without_collector
 from odradek.cli.common.chosen_cluster import choose_cluster, failure_of
 from odradek.cli.node.run import start_logging
 from odradek.cli.problems import CommandFailed, ExitCode, described
+from odradek.supervisor.orphans import stop_as_orphan
 from odradek.supervisor.server_kinds import KINDS
+from odradek.supervisor.servers import STOP_S
 
 # A server starts anyway after this time, and reports errors when it needs the missing one.
 WAIT_S_MAX: Final = 60.0
@@ -33,7 +36,7 @@ RETRY_S: Final = 0.1
 
 def main() -> int:
     """Run the server until it is stopped. Returns the exit code."""
-    name, descriptor, *words = sys.argv[1:]
+    name, descriptor, data_directory, *words = sys.argv[1:]
     report_pipe = int(descriptor)
     os.set_inheritable(report_pipe, False)
     (kind,) = (one for one in KINDS if one.name == name)
@@ -53,7 +56,8 @@ def main() -> int:
             os.write(report_pipe, json.dumps([url, postgres_url]).encode())
         os.close(report_pipe)
 
-    on_parent_exit(stop_gracefully)
+    # The nodes stop too, so a server that still has something to write to them would wait for all its timeouts.
+    on_parent_exit(partial(stop_as_orphan, data_directory, STOP_S))
     _wait_for([url for other in KINDS if (url := getattr(options, other.name, None))])
     try:
         return int(serve(options, report))

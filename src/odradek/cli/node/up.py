@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import argparse
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from functools import partial
 from pathlib import Path
 
@@ -20,7 +20,7 @@ from odradek.cli.node.companion_choice import add_companion_arguments, check_com
 from odradek.cli.node.exposure import exposure_notice, loopback_name_notice, make_new_files_private, new_cluster_notice
 from odradek.cli.node.local_cluster import NODES_MAX, automatic_replication
 from odradek.cli.node.member_file import read_member_file
-from odradek.cli.node.membership import choose_host, cluster_addresses, membership_of, start_member_tasks
+from odradek.cli.node.membership import choose_host, cluster_addresses, directory_of, membership_of, start_member_tasks
 from odradek.cli.node.properties import port_number, read_properties_file, up_properties
 from odradek.cli.node.run import (
     add_log_arguments,
@@ -40,6 +40,7 @@ from odradek.config.broker.settings_file import load_broker_settings
 from odradek.config.properties_file import PropertiesFile
 from odradek.supervisor.client_listener import HOST_DEFAULT, PORT_DEFAULT
 from odradek.supervisor.node_defaults import SINGLE_NODE_PROPERTIES
+from odradek.supervisor.orphans import wait_for_orphans
 from odradek.supervisor.ready_output import print_line
 
 log = logging.getLogger("odradek.cli")
@@ -76,6 +77,7 @@ def run(options: argparse.Namespace) -> int:
         from odradek.cli.node.up_folder import prepare_folder
 
         prepare_folder(options)
+    wait_for_orphans(_data_directories(options, file, assignments))
     check_companions(options)
     if options.nodes > 1:
         # This imports the broker before the checks, so that every forked node starts with it loaded.
@@ -124,6 +126,18 @@ def run(options: argparse.Namespace) -> int:
         _warn(notice)
         return run_with_companions(options, settings, options.metrics_port or metrics, logins, member_tasks)
     return run_node(settings, options.metrics_port or metrics, ready=partial(_say_ready, logins, member_tasks, notice))
+
+
+def _data_directories(options: argparse.Namespace, file: PropertiesFile, assignments: Mapping[str, str]) -> list[Path]:
+    if options.nodes > 1:
+        from odradek.cli.node.up_cluster import cluster_data_folder
+
+        folder = cluster_data_folder(options.data)
+        return [folder, *folder.glob("node-*")]
+    planned = up_properties(
+        host=options.host, port=options.port, data=options.data, file=file.properties, assignments=assignments, is_alone=False
+    )
+    return [directory_of(planned)]
 
 
 def _say_ready(logins: SecurityFolder | None, member_tasks: Callable[[ReadyReport], None], notice: str | None, report: ReadyReport) -> None:

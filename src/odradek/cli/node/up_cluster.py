@@ -65,7 +65,7 @@ def run_cluster(options: argparse.Namespace, file: PropertiesFile, assignments: 
     Raises:
         CommandFailed: a check failed, and nothing was changed.
     """
-    folder = _folder(options.data)
+    folder = cluster_data_folder(options.data)
     given = {**file.properties, **assignments}
     metrics = options.metrics_port or take_metrics_setting(given)
     found = described_cluster(folder)
@@ -169,7 +169,7 @@ def _on_member_ready(folder: Path, settings_by_node: Mapping[int, Settings], rep
     grow_quorum_beside(settings, bootstrap_of(settings, report.client_addresses), settings_by_node.keys() if shares_vote else ())
 
 
-def _folder(data: Path | None) -> Path:
+def cluster_data_folder(data: Path | None) -> Path:
     if data is not None:
         return data.absolute()
     single = data_directory_default(os.environ)

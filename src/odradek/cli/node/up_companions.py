@@ -39,7 +39,7 @@ def companions_of(options: argparse.Namespace, settings: Settings, logins: Secur
         CommandFailed: the node restricts access, and the servers would not.
     """
     plans = plan_servers(options, settings, logins, data)
-    servers = [ServerBeside(plan) for plan in plans]
+    servers = [ServerBeside(plan, str(data)) for plan in plans]
     if options.apply is not None:
         urls = {plan.kind.name: plan.url for plan in plans if plan.kind in (REGISTRY, CONNECT, SQL)}
         # The administrator, and not the node, then owns the connectors and queries.
