@@ -13,6 +13,7 @@ from odradek.base.identifiers import Uuid
 from odradek.migration.directory_writer import check_reversible, migrate_node, roll_back_node, with_metadata_directory
 from odradek.migration.findings import MigrationFailed
 from odradek.migration.plan import check_ready
+from odradek.migration.znodes import Tree, Znode
 from odradek.storage.directories.meta_properties import read_meta_properties
 from odradek.storage.files.memory_filesystem import MemoryFileSystem
 from odradek.storage.log.partition_metadata import write_partition_metadata
@@ -250,3 +251,34 @@ def test_a_power_loss_at_any_step_leaves_directories_that_can_go_either_way(inte
 
 def without_journal(files, path):
     return {name: data for name, data in files.items() if name.startswith(f"{path}/") and not name.endswith("zookeeper-migration.json")}
+
+
+@pytest.mark.parametrize("assignments", [{}, {"metadata.log.dir": "/1//a"}])
+def test_metadata_directory_is_spelled_as_in_log_dirs(assignments):
+    filesystem, tree = MemoryFileSystem(), recorded()
+    settings = old_broker(filesystem, tree) | {"log.dirs": "/1/a/,/1/b/"}
+
+    (node,) = plan_of(filesystem, tree, [settings], assignments=assignments).nodes
+
+    assert node.properties["metadata.log.dir"] == "/1/a/"
+    assert len(node.directories) == 2
+
+
+def test_rollback_restores_only_the_clean_shutdown_markers_that_a_lone_start_removed():
+    filesystem, tree = MemoryFileSystem(), recorded()
+    files = [old_broker(filesystem, tree)]
+    filesystem.unlink("/1/b/.kafka_cleanshutdown")
+    plan = plan_of(filesystem, tree, files, allow_unclean=True)
+    migrate_node(filesystem, plan, plan.nodes[0], NOW_MS)
+    filesystem.unlink("/1/a/.kafka_cleanshutdown")
+
+    roll_back_node(filesystem, DISKS)
+
+    assert [filesystem.exists(f"{disk}/.kafka_cleanshutdown") for disk in DISKS] == [True, False]
+
+
+def test_empty_migration_znode_of_the_security_tool_is_no_blocker():
+    filesystem = MemoryFileSystem()
+    tree = Tree({**recorded().znodes, "/migration": Znode(b"")})
+
+    assert plan_of(filesystem, tree, [old_broker(filesystem, tree)]).findings.blockers == []

@@ -67,6 +67,7 @@ def test_format_check_names_what_it_skips_and_reads_it_on_request(command, tmp_p
     segment = tmp_path / "1/a/orders-0" / SEGMENT
     batch = segment.read_bytes()
     segment.write_bytes(batch + batch + tail)
+    segment.with_name("leader-epoch-checkpoint").write_text("0\n1\n0 0\n")
 
     sampled = run_line(f"{command} --dry-run")
     assert sampled.code == 0

@@ -160,6 +160,7 @@ def inspect_directories(settings: Settings, filesystem: FileSystem) -> Directori
     directories = _all_directories(settings)
     problems: list[str] = []
     found: MetaProperties | None = None
+    directory_by_id: dict[Uuid, str] = {}
     for directory in directories:
         if not filesystem.is_directory(directory):
             problems.append(f"{directory} is not a directory" if filesystem.exists(directory) else f"{directory} does not exist")
@@ -176,6 +177,8 @@ def inspect_directories(settings: Settings, filesystem: FileSystem) -> Directori
             problems.append(f"{directory} belongs to cluster {meta.cluster_id}, another directory to {found.cluster_id}")
         if meta.node_id != settings[NODE_ID]:
             problems.append(f"{directory} belongs to node {meta.node_id}, and node.id is {settings[NODE_ID]}")
+        if meta.directory_id is not None and (first := directory_by_id.setdefault(meta.directory_id, directory)) != directory:
+            problems.append(f"{directory} is the same directory as {first}, or a copy of it; use only one of these paths")
         found = found or meta
     try:
         require_supported_levels(filesystem, metadata_log_directory(settings))

@@ -12,7 +12,7 @@ from odradek.config.broker.settings_file import SettingProblems, load_broker_set
 from odradek.config.resource_type import ResourceType
 from odradek.config.settings import Settings
 from odradek.migration.cluster_metadata import ClusterMetadata
-from odradek.migration.findings import Findings, examples
+from odradek.migration.findings import Findings, listed
 from odradek.migration.server_properties import Choices, is_dedicated_controller, resolved
 from odradek.migration.znodes import ACLS, BROKER_IDS, Tree, parsing
 from odradek.protocol.internal_records.metadata import ConfigRecord
@@ -50,7 +50,7 @@ def check_behavior(
         return
     dedicated = sorted(choices.controllers.keys() - cluster.broker_ids - {node_id})
     if dedicated and (names := [name for name in _READ_BY_CONTROLLERS if name in properties]):
-        findings.notices.append(f"{owner}: controllers {examples(dedicated)} need the same values of {', '.join(names)}")
+        findings.notices.append(f"{owner}: controllers {listed(dedicated)} need the same values of {', '.join(names)}")
     if str(node_id) in cluster.running_brokers:
         # The conversion has reported invalid settings.
         with suppress(SettingProblems):
@@ -96,7 +96,7 @@ def check_unclean_election(cluster: ClusterMetadata, files: Sequence[Mapping[str
         resolved(file).get(_UNCLEAN_ELECTION, "").lower() == "true" for file in files
     )
     if by_default or enabling:
-        scope = "by default" if by_default else f"for topics {examples(record.resource_name for record in enabling)}"
+        scope = "by default" if by_default else f"for topics {listed(record.resource_name for record in enabling)}"
         findings.notices.append(
             f"{_UNCLEAN_ELECTION} is true {scope}, so the first replica to start becomes leader, and records written after its old broker "
             "stopped are lost; disable the setting, or stop the producers before the brokers"

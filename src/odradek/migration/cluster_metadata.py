@@ -14,15 +14,19 @@ from typing import Final
 
 from odradek.base.identifiers import METADATA_TOPIC_NAME, MIGRATING_DIRECTORY, NO_NODE, TopicPartition, Uuid, uuid_from_text
 from odradek.controller.activation import bootstrap_records
+from odradek.metadata.delta import MetadataDelta
 from odradek.metadata.feature_levels import ELIGIBLE_LEADER_REPLICAS_VERSION
+from odradek.metadata.image import EMPTY_IMAGE, MetadataImage
 from odradek.metadata.record_codec import MetadataRecord
 from odradek.migration.config_conversion import broker_config_records, topic_config_records
 from odradek.migration.derived_ids import derived_id
-from odradek.migration.findings import Findings, MigrationFailed, examples
+from odradek.migration.findings import Findings, MigrationFailed, listed
 from odradek.migration.security_records import acl_records, token_records, user_and_quota_records
+from odradek.migration.takeover_check import check_dormant_acls, check_resource_configs
 from odradek.migration.znodes import BROKER_IDS, CONSUMERS, TOPICS, Tree, parsing, state_path
 from odradek.protocol.internal_records.metadata import PartitionRecord, ProducerIdsRecord, TopicRecord
 
+_KRAFT_MIGRATION: Final = "/migration"
 _PRODUCER_IDS: Final = "/latest_producer_id_block"
 # 4.3-IV0, so that Apache Kafka 4.3 can serve the result too. An operator raises it after the migration.
 MIGRATED_METADATA_VERSION: Final = 30
@@ -37,6 +41,7 @@ class ClusterMetadata:
 
     cluster_id: str
     records: Sequence[MetadataRecord]
+    image: MetadataImage
     partitions: Mapping[TopicPartition, PartitionRecord]
     running_brokers: Sequence[str]
     never_led: Collection[TopicPartition]
@@ -75,15 +80,26 @@ def convert_cluster(tree: Tree, findings: Findings) -> ClusterMetadata:
     records += _producer_id_records(tree)
     records += acl_records(tree, cluster_id, findings)
     records += token_records(tree)
+    image = _image_of(records)
+    check_resource_configs(image, findings)
+    check_dormant_acls(image, findings)
     _check_pending_work(tree, partitions, findings)
     _check_partitions(tree, partitions, findings)
     return ClusterMetadata(
         cluster_id=cluster_id,
         records=records,
+        image=image,
         partitions=partitions,
         running_brokers=tree.children(BROKER_IDS),
         never_led={partition for partition in partitions if state_path(*partition) not in tree.znodes},
     )
+
+
+def _image_of(records: Sequence[MetadataRecord]) -> MetadataImage:
+    delta = MetadataDelta(EMPTY_IMAGE)
+    for record in records:
+        delta.replay(record)
+    return delta.apply(0, 0)
 
 
 def _topic_id(tree: Tree, cluster_id: str, topic: str) -> Uuid:
@@ -140,32 +156,33 @@ def _producer_id_records(tree: Tree) -> list[MetadataRecord]:
 
 
 def _check_pending_work(tree: Tree, partitions: Mapping[TopicPartition, PartitionRecord], findings: Findings) -> None:
-    if "/migration" in tree.znodes:
+    # zookeeper-security-migration creates this znode without data.
+    if _KRAFT_MIGRATION in tree.znodes and tree.znodes[_KRAFT_MIGRATION].data:
         findings.blockers.append(
             "Apache Kafka's own KRaft migration has been started (the znode /migration exists), so ZooKeeper may be out of date; "
             "finish or revert that migration"
         )
     if deleted := tree.children("/admin/delete_topics"):
-        findings.blockers.append(f"topics are being deleted: {examples(deleted)}; run all old brokers until the deletions finish")
+        findings.blockers.append(f"topics are being deleted: {listed(deleted)}; run all old brokers until the deletions finish")
     moving = [partition for partition, record in partitions.items() if record.adding_replicas or record.removing_replicas]
     if moving or "/admin/reassign_partitions" in tree.znodes:
         findings.blockers.append(
-            f"partitions are being reassigned: {examples(moving) or 'see /admin/reassign_partitions'}; "
+            f"partitions are being reassigned: {listed(moving) or 'see /admin/reassign_partitions'}; "
             "let the reassignments finish, or cancel them with kafka-reassign-partitions"
         )
     if groups := tree.children(CONSUMERS):
-        findings.notices.append(f"offsets that consumers of Kafka 0.8 stored in ZooKeeper are not migrated: groups {examples(groups)}")
+        findings.notices.append(f"offsets that consumers of Kafka 0.8 stored in ZooKeeper are not migrated: groups {listed(groups)}")
 
 
 def _check_partitions(tree: Tree, partitions: Mapping[TopicPartition, PartitionRecord], findings: Findings) -> None:
     if broken := [partition for partition, record in partitions.items() if not record.isr or not set(record.isr) <= set(record.replicas)]:
         findings.blockers.append(
-            f"the ISR is empty or contains a broker that is not a replica: {examples(broken)}; elect a leader on the old cluster"
+            f"the ISR is empty or contains a broker that is not a replica: {listed(broken)}; elect a leader on the old cluster"
         )
     if METADATA_TOPIC_NAME in tree.children(TOPICS):
         findings.blockers.append(f"KRaft reserves the topic name {METADATA_TOPIC_NAME}; delete that topic on the old cluster")
     if without_id := [topic for topic in tree.children(TOPICS) if "topic_id" not in tree.document(f"{TOPICS}/{topic}")]:
-        findings.notices.append(f"topics without a topic id get one: {examples(without_id)}")
+        findings.notices.append(f"topics without a topic id get one: {listed(without_id)}")
     shrunk = [partition for partition, record in partitions.items() if len(record.isr) < len(record.replicas)]
     if shrunk and tree.children(BROKER_IDS):
-        findings.notices.append(f"partitions are under-replicated: {examples(shrunk)}; let them catch up before you stop the brokers")
+        findings.notices.append(f"partitions are under-replicated: {listed(shrunk)}; let them catch up before you stop the brokers")

@@ -6,14 +6,13 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Final
 
-from odradek.base.errors import SettingError
 from odradek.config.bounds import LONG_MAX
 from odradek.config.broker.dynamic import applicable, is_fixed_while_running
 from odradek.config.broker.security_support import is_security_name
 from odradek.config.resource_type import CLUSTER_DEFAULT, ResourceType
-from odradek.config.topic.remote_rules import has_remote_storage
+from odradek.config.topic.settings import REMOTE_STORAGE_ENABLE
 from odradek.config.topic.table import TOPIC_SETTINGS
-from odradek.migration.findings import Findings, examples
+from odradek.migration.findings import Findings, listed
 from odradek.migration.password_decoder import is_encrypted
 from odradek.migration.znodes import DEFAULT_ENTITY, Tree
 from odradek.protocol.internal_records.metadata import ConfigRecord
@@ -37,7 +36,7 @@ def without_removed(config: Mapping[str, str], prefix: str, owner: str, findings
     if _OLD_FORMAT.match(config.get(prefix + _FORMAT_VERSION, "")):
         findings.blockers.append(
             f"{owner} has {prefix}{_FORMAT_VERSION}={config[prefix + _FORMAT_VERSION]}, a message format that Odradek cannot serve; "
-            "remove the setting, and wait until retention has deleted the old records"
+            "remove the setting, and convert the old records with `odradek migrate records`"
         )
     if (difference := config.get(prefix + _TIMESTAMP_DIFFERENCE)) is not None:
         for name in (f"{prefix}message.timestamp.before.max.ms", f"{prefix}message.timestamp.after.max.ms"):
@@ -50,26 +49,26 @@ def without_removed(config: Mapping[str, str], prefix: str, owner: str, findings
 def topic_config_records(tree: Tree, topics: list[str], findings: Findings) -> Iterator[ConfigRecord]:
     """Yield the config overrides of `topics`."""
     topics_by_removed: dict[str, list[str]] = {}
-    topics_by_problem: dict[str, list[str]] = {}
+    topics_by_unknown: dict[str, list[str]] = {}
     for topic in topics:
         stored = tree.config(f"/config/topics/{topic}")
         config = without_removed(stored, "", f"topic {topic}", findings)
         for name in sorted(stored.keys() - config.keys()):
             topics_by_removed.setdefault(name, []).append(topic)
-        problems = [problem for name, value in config.items() if (problem := _topic_problem(name, value)) is not None]
-        for problem in problems:
-            topics_by_problem.setdefault(problem, []).append(topic)
-        if not problems and has_remote_storage(config):
+        for name in sorted(config.keys() - TOPIC_SETTINGS.keys()):
+            topics_by_unknown.setdefault(name, []).append(topic)
+            del config[name]
+        if config.get(REMOTE_STORAGE_ENABLE.name, "").strip().lower() == "true":
             findings.blockers.append(
                 f"topic {topic} uses tiered storage, and the segments of a Java plugin are not migrated; mirror this cluster instead"
             )
         for name, value in config.items():
             yield ConfigRecord(resource_type=int(ResourceType.TOPIC), resource_name=topic, name=name, value=value)
     findings.blockers += [
-        f"topics {examples(names)}: {problem}; change or delete the setting with kafka-configs"
-        for problem, names in topics_by_problem.items()
+        f"topics {listed(names)}: {name} is not a topic setting of Apache Kafka 4.3; delete it with kafka-configs"
+        for name, names in topics_by_unknown.items()
     ]
-    findings.notices += [f"{removal(name)}: topics {examples(names)}" for name, names in topics_by_removed.items()]
+    findings.notices += [f"{removal(name)}: topics {listed(names)}" for name, names in topics_by_removed.items()]
 
 
 def removal(name: str) -> str:
@@ -77,16 +76,6 @@ def removal(name: str) -> str:
     if name.endswith(_TIMESTAMP_DIFFERENCE):
         return f"{name} becomes {name.replace('difference', 'before')} and {name.replace('difference', 'after')}"
     return f"{name} is dropped, as in Kafka 4"
-
-
-def _topic_problem(name: str, value: str) -> str | None:
-    if name not in TOPIC_SETTINGS:
-        return f"{name} is not a topic setting of Apache Kafka 4.3"
-    try:
-        TOPIC_SETTINGS[name].parse(value)
-    except SettingError as error:
-        return str(error)
-    return None
 
 
 def belongs_in_file(name: str, value: str) -> bool:

@@ -8,7 +8,8 @@ from collections.abc import Sequence
 from odradek.base.identifiers import METADATA_TOPIC_NAME
 from odradek.migration.cluster_metadata import ClusterMetadata
 from odradek.migration.directory_survey import FoundDirectory
-from odradek.migration.findings import Findings, examples
+from odradek.migration.findings import Findings, listed
+from odradek.migration.takeover_check import check_record_formats
 
 
 def check_identity(directory: FoundDirectory, node_id: int, cluster_id: str, findings: Findings, *, may_be_new: bool) -> None:
@@ -38,10 +39,10 @@ def check_shutdown(directories: Sequence[FoundDirectory], node_id: int, findings
     """Check for a clean shutdown. After a power loss, a replica in the ISR may lack acknowledged records and still be elected."""
     unclean = [directory.path for directory in directories if directory.logs and not directory.was_clean]
     if unclean and allow_unclean:
-        findings.notices.append(f"node {node_id}: the broker did not shut down cleanly, so its first start recovers {examples(unclean)}")
+        findings.notices.append(f"node {node_id}: the broker did not shut down cleanly, so its first start recovers {listed(unclean)}")
     elif unclean:
         findings.blockers.append(
-            f"node {node_id}: the broker did not shut down cleanly, so {examples(unclean)} may lack acknowledged records; "
+            f"node {node_id}: the broker did not shut down cleanly, so {listed(unclean)} may lack acknowledged records; "
             "start the old cluster, wait for full ISRs and stop it again, or pass --allow-unclean-shutdown"
         )
 
@@ -68,9 +69,6 @@ def check_logs(directories: Sequence[FoundDirectory], node_id: int, cluster: Clu
         "logs have a newer leader epoch than ZooKeeper: {}; ZooKeeper is out of date, so check --zookeeper": [
             log.partition for log in settled if log.last_leader_epoch > assigned[log.partition].leader_epoch
         ],
-        "logs have records in a message format from before Kafka 0.11, which Odradek cannot serve: {}; see docs/migration.md": [
-            log.partition for log in own if log.has_old_format
-        ],
         "replicas are moving between log directories: {}; run the old broker until the moves finish": [
             name for directory in directories for name in directory.future_logs
         ],
@@ -83,5 +81,6 @@ def check_logs(directories: Sequence[FoundDirectory], node_id: int, cluster: Clu
             partition for partition in copies if partition not in assigned
         ],
     }
+    check_record_formats(node_id, [log.partition for log in found if log.has_old_format], findings)
     for messages, checks in ((findings.blockers, blockers), (findings.notices, notices)):
-        messages.extend(f"node {node_id}: {text.format(examples(names))}" for text, names in checks.items() if names)
+        messages.extend(f"node {node_id}: {text.format(listed(names))}" for text, names in checks.items() if names)

@@ -9,16 +9,14 @@ from typing import Final
 
 from odradek.base.identifiers import METADATA_TOPIC_NAME, NO_LEADER_EPOCH, TopicPartition, Uuid
 from odradek.config.properties import parse_properties
-from odradek.migration.format_check import FormatCheck
+from odradek.migration.format_check import FormatCheck, leader_epochs_of
 from odradek.migration.journal import Journal, read_journal
 from odradek.raft.metadata_log import metadata_log_directory
 from odradek.raft.snapshot_files import list_snapshots
 from odradek.storage.directories.clean_shutdown import has_clean_shutdown
 from odradek.storage.directories.meta_properties import META_PROPERTIES
-from odradek.storage.errors import CorruptCheckpoint
-from odradek.storage.files.checkpoint_file import read_epoch_checkpoint
 from odradek.storage.files.filesystem import FileSystem
-from odradek.storage.files.names import FUTURE_DIRECTORY_SUFFIX, LEADER_EPOCH_CHECKPOINT, LOG_SUFFIX, parse_log_directory_name
+from odradek.storage.files.names import FUTURE_DIRECTORY_SUFFIX, LOG_SUFFIX, parse_log_directory_name
 from odradek.storage.recovery.found_logs import UNREADABLE_ID, topic_id_in
 
 # The epoch of a migrated snapshot. Kafka reserves 0 for the bootstrap snapshot, and every leader of the new quorum has a higher one.
@@ -125,14 +123,10 @@ def _text_of(filesystem: FileSystem, path: str) -> str | None:
 
 
 def _survey_log(filesystem: FileSystem, directory: str, partition: TopicPartition, formats: FormatCheck, label: str) -> FoundLog:
-    epochs = []
-    # A corrupt checkpoint is rebuilt from the segments when the log is opened.
-    with suppress(CorruptCheckpoint):
-        epochs = read_epoch_checkpoint(filesystem, f"{directory}/{LEADER_EPOCH_CHECKPOINT}")
-    segments = [f"{directory}/{name}" for name in filesystem.list_names(directory) if name.endswith(LOG_SUFFIX)]
+    epochs = leader_epochs_of(filesystem, directory)
     return FoundLog(
         partition=partition,
         topic_id=topic_id_in(filesystem, directory),
         last_leader_epoch=max((entry.epoch for entry in epochs), default=NO_LEADER_EPOCH),
-        has_old_format=formats.finds_old_format(filesystem, segments, label),
+        has_old_format=formats.finds_old_format(filesystem, directory, label),
     )

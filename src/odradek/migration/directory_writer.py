@@ -27,6 +27,7 @@ from odradek.migration.journal import JOURNAL, Journal, read_journal, write_jour
 from odradek.migration.plan import NodePlan, Plan
 from odradek.raft.metadata_log import metadata_log_directory
 from odradek.raft.snapshot_files import SnapshotId, encode_snapshot, write_snapshot
+from odradek.storage.directories.clean_shutdown import NO_BROKER_EPOCH, has_clean_shutdown, write_clean_shutdown
 from odradek.storage.directories.log_directory import LOCK_FILE
 from odradek.storage.directories.meta_properties import META_PROPERTIES, MetaProperties, write_meta_properties
 from odradek.storage.files.filesystem import FileSystem
@@ -138,7 +139,10 @@ def check_reversible(filesystem: FileSystem, paths: Sequence[str]) -> None:
 def roll_back_node(filesystem: FileSystem, paths: Sequence[str]) -> list[str]:
     """Restore the directories, which the caller has locked and checked. Returns those that had been migrated."""
     journals = {path: journal for path in paths if (journal := read_journal(filesystem, path)) is not None}
-    for path in journals:
+    for path, journal in journals.items():
+        # A node removes the marker at startup, but opens no log without a quorum. No old broker can have run since the conversion.
+        if journal.was_clean and is_converted(filesystem, path) and not has_clean_shutdown(filesystem, path):
+            write_clean_shutdown(filesystem, path, NO_BROKER_EPOCH)
         filesystem.replace(f"{path}/{META_PROPERTIES}", _IN_PROGRESS, sync=True)
     for path, journal in journals.items():
         filesystem.remove_tree(metadata_log_directory(path))

@@ -4,9 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field
-from typing import Final
-
-_EXAMPLES_MAX: Final = 5
 
 
 class MigrationFailed(Exception):
@@ -25,8 +22,6 @@ class Findings:
     notices: list[str] = field(default_factory=list)
 
 
-def examples(names: Iterable[object]) -> str:
-    """List the first few names and count the rest."""
-    texts = [str(name) for name in names]
-    shown = ", ".join(texts[:_EXAMPLES_MAX])
-    return shown if len(texts) <= _EXAMPLES_MAX else f"{shown} and {len(texts) - _EXAMPLES_MAX} more"
+def listed(names: Iterable[object]) -> str:
+    """List every name, because the operator may have to act on each."""
+    return ", ".join(str(name) for name in names)

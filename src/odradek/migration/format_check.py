@@ -1,19 +1,25 @@
 """Searches segments for the message formats from before Kafka 0.11. The old broker may be running.
 
-Old batches come first in a segment unless its format was once downgraded, so the first header is usually enough. Reading all can take
-hours.
+Reading every header can take hours. Old batches come first in a segment unless its format was once downgraded, and a downgrade makes Kafka
+clear the log's leader epochs. The default reads each segment's first header, and all headers before the first leader epoch. That can miss
+a downgrade if the epochs were rebuilt or kept, as by early releases.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from typing import Final
 
-from odradek.migration.findings import examples
-from odradek.records.header import CURRENT_MAGIC, LENGTH_END, LENGTH_MIN, MAGIC_POSITION
+from odradek.base.identifiers import METADATA_TOPIC_NAME
+from odradek.migration.findings import listed
+from odradek.records.header import CURRENT_MAGIC, INT64_MAX, LENGTH_END, LENGTH_MIN, MAGIC_POSITION
+from odradek.storage.errors import CorruptCheckpoint
+from odradek.storage.files.checkpoint_file import EpochStart, read_epoch_checkpoint
 from odradek.storage.files.filesystem import FileSystem
+from odradek.storage.files.names import FUTURE_DIRECTORY_SUFFIX, LEADER_EPOCH_CHECKPOINT, LOG_SUFFIX, SWAP_SUFFIX, parse_log_directory_name
 
+_OFFSET: Final = slice(0, 8)
 _LENGTH: Final = slice(8, 12)
 
 
@@ -27,19 +33,25 @@ class FormatCheck:
     unread_bytes: int = 0
     damaged: list[str] = field(default_factory=list)
 
-    def finds_old_format(self, filesystem: FileSystem, segments: Sequence[str], log_label: str) -> bool:
+    def finds_old_format(self, filesystem: FileSystem, directory: str, log_label: str) -> bool:
+        return any(self.old_segments(filesystem, directory, log_label))
+
+    def old_segments(self, filesystem: FileSystem, directory: str, log_label: str) -> Iterator[str]:
+        """Yield the paths of the log's segments that have an old batch, in order."""
+        segments = segments_of(filesystem, directory)
+        epochs = leader_epochs_of(filesystem, directory)
+        sampled_from_offset = epochs[0].start_offset if epochs and not self.reads_all else INT64_MAX
         for number, segment in enumerate(segments, start=1):
-            if self.reads_all:
-                self.show_progress(f"{self.batch_count:,} batches checked; segment {number:,} of {len(segments):,} in {log_label}")
+            self.show_progress(f"{self.batch_count:,} batches checked; segment {number:,} of {len(segments):,} in {log_label}")
             try:
-                if self._has_old_batch(filesystem, segment):
-                    return True
+                is_old = self._has_old_batch(filesystem, segment, sampled_from_offset)
             except FileNotFoundError:
                 # Retention or compaction has deleted it.
                 continue
-        return False
+            if is_old:
+                yield segment
 
-    def _has_old_batch(self, filesystem: FileSystem, segment: str) -> bool:
+    def _has_old_batch(self, filesystem: FileSystem, segment: str, sampled_from_offset: int) -> bool:
         file = filesystem.open(segment)
         size = file.size()
         position = 0
@@ -59,7 +71,7 @@ class FormatCheck:
                 break
             self.batch_count += 1
             position = end
-            if not self.reads_all:
+            if int.from_bytes(front[_OFFSET], "big", signed=True) >= sampled_from_offset:
                 self.unread_bytes += max(0, size - position)
                 break
         return False
@@ -72,8 +84,32 @@ class FormatCheck:
         if self.unread_bytes:
             notices.append(
                 f"the message format check read only the first batch of each segment, and not the other {self.unread_bytes:,} bytes; "
-                "if message.format.version was ever lowered below 0.11, run --dry-run --check-all-batches"
+                "if message.format.version was ever lowered below 0.11, repeat the command with --check-all-batches"
             )
         if self.damaged:
-            notices.append(f"the message format check could not read past an invalid or incomplete batch: {examples(self.damaged)}")
+            notices.append(f"the message format check could not read past an invalid or incomplete batch: {listed(self.damaged)}")
         return notices
+
+
+def log_names(filesystem: FileSystem, path: str) -> list[str]:
+    """The partition logs in a log directory, including those that are moving into it."""
+    names = sorted(set(filesystem.list_directories(path)) - {f"{METADATA_TOPIC_NAME}-0"})
+    return [name for name in names if parse_log_directory_name(name) is not None or name.endswith(FUTURE_DIRECTORY_SUFFIX)]
+
+
+def segments_of(filesystem: FileSystem, directory: str) -> list[str]:
+    """The paths of a log's segments in order, including those that compaction is about to swap in."""
+    try:
+        names = sorted(filesystem.list_names(directory))
+    except FileNotFoundError:
+        # A running broker may delete the log at any time.
+        return []
+    return [f"{directory}/{name}" for name in names if name.removesuffix(SWAP_SUFFIX).endswith(LOG_SUFFIX)]
+
+
+def leader_epochs_of(filesystem: FileSystem, directory: str) -> list[EpochStart]:
+    try:
+        return read_epoch_checkpoint(filesystem, f"{directory}/{LEADER_EPOCH_CHECKPOINT}")
+    except CorruptCheckpoint:
+        # The checkpoint is rebuilt from the segments when the log is opened.
+        return []

@@ -23,7 +23,7 @@ from odradek.migration.cluster_metadata import MIGRATED_METADATA_VERSION, Cluste
 from odradek.migration.config_conversion import dynamic_config_of
 from odradek.migration.directory_checks import check_identity, check_logs, check_shutdown
 from odradek.migration.directory_survey import FoundDirectory
-from odradek.migration.findings import Findings, MigrationFailed, examples
+from odradek.migration.findings import Findings, MigrationFailed, listed
 from odradek.migration.server_properties import Choices, convert_properties, is_dedicated_controller, log_directories_of, resolved
 from odradek.migration.znodes import CONTROLLER_EPOCH, NOTIFICATIONS, TOPICS, Tree, Znode, parsing
 
@@ -79,7 +79,7 @@ def plan_migration(
     ids = Counter(node.node_id for node in nodes)
     findings.blockers += [f"node {node_id} is given {count} times; check --config" for node_id, count in ids.items() if count > 1]
     if new_controllers := sorted(choices.controllers.keys() - cluster.broker_ids - ids.keys()):
-        findings.notices.append(f"controllers without replicas must be migrated too, not formatted: nodes {examples(new_controllers)}")
+        findings.notices.append(f"controllers without replicas must be migrated too, not formatted: nodes {listed(new_controllers)}")
     values = list(encode_metadata_records(cluster.records, MIGRATED_METADATA_VERSION))
     return Plan(
         cluster=cluster,
@@ -100,14 +100,14 @@ def check_ready(plan: Plan, fingerprint: str | None) -> None:
     """
     if plan.cluster.running_brokers:
         raise MigrationFailed(
-            f"brokers are still registered in ZooKeeper: {examples(plan.cluster.running_brokers)}",
+            f"brokers are still registered in ZooKeeper: {listed(plan.cluster.running_brokers)}",
             "stop every broker and wait for its ZooKeeper session to end, or pass --dry-run",
         )
     if plan.findings.blockers:
         raise MigrationFailed("the migration is blocked, and no log directory was changed", "fix the blockers and run the command again")
     if fingerprint is None and plan.other_nodes:
         raise MigrationFailed(
-            f"this run does not include nodes {examples(plan.other_nodes)}, which must get exactly the same metadata",
+            f"this run does not include nodes {listed(plan.other_nodes)}, which must get exactly the same metadata",
             "run --dry-run once on the stopped cluster, and pass the --fingerprint that it prints on every machine",
         )
     if fingerprint not in (None, plan.fingerprint):

@@ -6,6 +6,7 @@ protected cluster. Config provider variables are resolved for every decision, bu
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
@@ -63,9 +64,24 @@ def resolved(properties: Mapping[str, str]) -> dict[str, str]:
 
 def log_directories_of(properties: Mapping[str, str]) -> list[str]:
     """The log directories that a file names, or Kafka's default."""
+    return [path.rstrip("/") or "/" for path in _log_directories_as_written(properties)]
+
+
+def _log_directories_as_written(properties: Mapping[str, str]) -> list[str]:
     properties = resolved(properties)
-    text = properties.get("log.dirs") or properties.get("log.dir") or "/tmp/kafka-logs"
-    return [path.rstrip("/") or "/" for path in _items(text)]
+    return _items(properties.get("log.dirs") or properties.get("log.dir") or "/tmp/kafka-logs")
+
+
+def _metadata_directory(properties: Mapping[str, str]) -> str:
+    """The value of `metadata.log.dir`. Apache Kafka takes any other spelling of a log directory for a second directory."""
+    directories = _log_directories_as_written(properties)
+    chosen = resolved(properties).get("metadata.log.dir")
+    if not chosen:
+        return directories[0]
+    for directory in directories:
+        if directory != chosen and os.path.realpath(directory) == os.path.realpath(chosen):
+            return directory
+    return properties["metadata.log.dir"].strip()
 
 
 def convert_properties(
@@ -84,7 +100,7 @@ def convert_properties(
     new["controller.quorum.voters"] = choices.voters
     new |= {name: value for name, value in choices.assignments.items() if name in new and name not in _CONVERTED}
     # The default is the first log directory, so reordering log.dirs would otherwise lose the metadata log.
-    new["metadata.log.dir"] = new.get("metadata.log.dir", "").strip() or log_directories_of(new)[0]
+    new["metadata.log.dir"] = _metadata_directory(new)
     ids = (resolved(new).get("node.id"), choices.assignments.get("broker.id", str(node_id)))
     if log_directories_of(new) != log_directories_of(old) or set(ids) != {str(node_id)}:
         findings.blockers.append(f"{owner}: --set and --unset cannot change log.dirs, broker.id or node.id; put them in the file")

@@ -44,6 +44,7 @@ def test_node_that_would_start_is_described_and_nothing_is_written(tmp_path: Pat
         "advertised_listeners": [],
         "without_effect": {"not used by this version": ["queued.max.requests=16"], "unknown to Kafka": ["confluent.license"]},
         "problems": [],
+        "notices": [],
     }
     assert isinstance(directories, list)
     assert [(one["path"], one["cluster_id"], one["node_id"]) for one in directories] == [(str(data), CLUSTER_ID, 1)]

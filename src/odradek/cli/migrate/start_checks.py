@@ -9,11 +9,13 @@ from odradek.cli.node.run import refuse_ports_in_use
 from odradek.cli.problems import CommandFailed
 from odradek.config.broker.listeners import controller_listeners
 from odradek.config.broker.settings_file import SettingProblems, load_broker_settings
+from odradek.metadata.image import MetadataImage
 from odradek.migration.findings import Findings
 from odradek.migration.plan import NodePlan
+from odradek.migration.takeover_check import check_broker_configs
 
 
-def check_start(node: NodePlan, findings: Findings) -> None:
+def check_start(node: NodePlan, image: MetadataImage, findings: Findings) -> None:
     """Open the node's keystores, keytabs and JAAS entries, and try its controller port. The old broker may still have the other ports."""
     try:
         settings = load_broker_settings(node.properties)
@@ -23,6 +25,7 @@ def check_start(node: NodePlan, findings: Findings) -> None:
     findings.blockers += [f"node {node.node_id}: {problem} (use --set or --unset)" for problem in problems]
     if not problems and (problem := certificate_problem(settings)) is not None:
         findings.blockers.append(f"node {node.node_id}: {problem}")
+    check_broker_configs(settings, image, SystemClock(), findings)
     try:
         refuse_ports_in_use(controller_listeners(settings))
     except CommandFailed as failure:

@@ -82,7 +82,7 @@ def run(options: argparse.Namespace) -> int:
         with locked(filesystem, [] if options.dry_run else paths):
             plan = _plan(options, files, choices, filesystem)
             for old, node in zip(options.config, plan.nodes, strict=True):
-                check_start(node, plan.findings)
+                check_start(node, plan.cluster.image, plan.findings)
                 check_earlier_file(_new_path(options, old, node), node, plan.findings, is_dry_run=options.dry_run)
             if options.output != "json":
                 print("\n".join(_report(plan)), flush=True)

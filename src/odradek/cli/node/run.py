@@ -132,11 +132,14 @@ def run_node(
 
     Raises:
         StartRefused: the node cannot start.
+        CommandFailed: it cannot serve the data that Apache Kafka left.
     """
     # Importing asyncio and the broker is slow, so it is deferred until the earlier checks have passed.
     with without_collector(is_for_good=True):
         from odradek.broker.main import serve
+        from odradek.cli.node.takeover import check_first_takeover
 
+    check_first_takeover(settings)
     line = RecoveryLine(sys.stderr, terminal_columns()) if sys.stderr.isatty() else None
     try:
         return serve(

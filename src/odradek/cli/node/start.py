@@ -41,8 +41,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--check",
         action="store_true",
-        help="check the file, ports, directories and credentials; exit code 1 if the node could not start or form its cluster",
+        help="check the file, ports, credentials and stored data; exit code 1 if the node could not start or serve",
     )
+    parser.add_argument("--check-all-batches", action="store_true", help="like --check, and check the format of every batch (slow)")
     parser.add_argument("-o", "--output", choices=("table", "json"), default="table", help="output of --check")
     add_metrics_argument(parser)
     parser.add_argument(
@@ -67,10 +68,11 @@ def run(options: argparse.Namespace) -> int:
     file = read_properties_file(options.file)
     properties = {**file.properties, **parse_assignments(options.set, option="--set")}
     metrics = take_metrics_setting(properties)
-    if options.check:
+    if options.check or options.check_all_batches:
         from odradek.cli.node.start_check import check, print_report
 
-        return print_report(check(properties, file), as_json=options.output == "json")
+        report = check(properties, file, reads_all_batches=options.check_all_batches)
+        return print_report(report, as_json=options.output == "json")
     settings = load_broker_settings(properties, file)
     check_start(settings)
     make_new_files_private(settings)

@@ -1,6 +1,6 @@
 """`odradek start --check FILE`: whether the node would start now and could form its cluster, and every reason why not. Nothing is written.
 
-A port or a directory that a running node uses counts as a reason.
+A port or a directory that a running node uses counts as a reason. So does stored data that the node would not serve as Apache Kafka did.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ from odradek.broker.authentication.start_problems import security_problems
 from odradek.broker.formatting import inspect_directories
 from odradek.cli.node.cluster_check import cluster_problems
 from odradek.cli.node.run import refuse_ports_in_use
+from odradek.cli.output.status_line import status_line
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.config.broker.listeners import advertised_listeners, listeners
 from odradek.config.broker.node_settings import NODE_ID, PROCESS_ROLES
@@ -24,6 +25,9 @@ from odradek.config.broker.precedence import metadata_log_directory
 from odradek.config.broker.settings_file import SettingProblems, load_broker_settings, without_effect
 from odradek.config.properties_file import PropertiesFile
 from odradek.config.settings import Settings
+from odradek.migration.findings import Findings
+from odradek.migration.format_check import FormatCheck
+from odradek.migration.kraft_check import check_stored_logs, check_stored_metadata
 from odradek.storage.directories.meta_properties import MetaProperties, read_meta_properties
 from odradek.storage.directories.metadata_location import check_metadata_location
 from odradek.storage.files.filesystem import FileSystem, RealFileSystem
@@ -38,9 +42,20 @@ class StartReport:
     settings: Settings | None = None
     directories: dict[str, MetaProperties | None] = field(default_factory=dict)
     problems: list[str] = field(default_factory=list)
+    stored: Findings = field(default_factory=Findings)
+
+    @property
+    def all_problems(self) -> list[str]:
+        return [*self.problems, *self.stored.blockers]
 
 
-def check(properties: Mapping[str, str], file: PropertiesFile, plan_format: Callable[[Settings], object] | None = None) -> StartReport:
+def check(
+    properties: Mapping[str, str],
+    file: PropertiesFile,
+    plan_format: Callable[[Settings], object] | None = None,
+    *,
+    reads_all_batches: bool = False,
+) -> StartReport:
     """Check everything that a start with `properties` checks before it changes anything.
 
     A start that formats storage passes `plan_format`, which returns None if the directories are already formatted.
@@ -72,13 +87,17 @@ def check(properties: Mapping[str, str], file: PropertiesFile, plan_format: Call
             check_metadata_location(filesystem, metadata_log_directory(settings), found.directories, ())
         except (OdradekError, OSError) as error:
             report.problems.append(str(error))
+    status = status_line()
+    check_stored_logs(settings, filesystem, FormatCheck(reads_all=reads_all_batches, show_progress=status.show), report.stored)
+    status.clear()
+    check_stored_metadata(settings, filesystem, SystemClock(), report.stored)
     return report
 
 
 def print_report(report: StartReport, *, as_json: bool) -> int:
     """Print the report. Returns a failure exit code if the node would not start."""
     print(json.dumps(_as_data(report)) if as_json else "\n".join(_lines(report)))
-    return ExitCode.REFUSED if report.problems else ExitCode.DONE
+    return ExitCode.REFUSED if report.all_problems else ExitCode.DONE
 
 
 def _identity(filesystem: FileSystem, path: str) -> MetaProperties | None:
@@ -92,14 +111,20 @@ def _identity(filesystem: FileSystem, path: str) -> MetaProperties | None:
 def _lines(report: StartReport) -> Iterator[str]:
     settings = report.settings
     who = "the node" if settings is None else f"node {settings[NODE_ID]} ({', '.join(settings[PROCESS_ROLES])})"
-    yield f"{who} would {'not start' if report.problems else 'start'}"
+    if report.problems:
+        yield f"{who} would not start"
+    elif report.stored.blockers:
+        yield f"{who} is not ready to take over its data"
+    else:
+        yield f"{who} would start"
     if settings is not None:
         yield from _block("listens on", [str(endpoint) for endpoint in listeners(settings)])
         yield from _block("advertises", [str(endpoint) for endpoint in advertised_listeners(settings)])
         yield from _block("directories", [f"{path}  {_owner(meta)}" for path, meta in report.directories.items()])
         without = [f"{', '.join(names)} ({reason})" for reason, names in without_effect(settings).items()]
         yield from _block("without effect", without)
-    yield from _block("wrong", report.problems)
+    yield from _block("notices", report.stored.notices)
+    yield from _block("wrong", report.all_problems)
 
 
 def _block(label: str, lines: list[str]) -> Iterator[str]:
@@ -115,14 +140,15 @@ def _owner(meta: MetaProperties | None) -> str:
 def _as_data(report: StartReport) -> dict[str, object]:
     settings = report.settings
     return {
-        "would_start": not report.problems,
+        "would_start": not report.all_problems,
         "node_id": None if settings is None else settings[NODE_ID],
         "roles": [] if settings is None else list(settings[PROCESS_ROLES]),
         "listeners": [] if settings is None else [str(endpoint) for endpoint in listeners(settings)],
         "advertised_listeners": [] if settings is None else [str(endpoint) for endpoint in advertised_listeners(settings)],
         "directories": [{"path": path, **_identity_data(meta)} for path, meta in report.directories.items()],
         "without_effect": {} if settings is None else without_effect(settings),
-        "problems": report.problems,
+        "problems": report.all_problems,
+        "notices": report.stored.notices,
     }
 
 

@@ -21,7 +21,7 @@ from odradek.config.broker.listeners import (
     listeners,
 )
 from odradek.config.broker.own_settings import SUPER_USERS
-from odradek.config.broker.precedence import log_directories, retention_ms, segment_jitter_ms, segment_ms
+from odradek.config.broker.precedence import cordoned_log_directories, log_directories, retention_ms, segment_jitter_ms, segment_ms
 from odradek.config.broker.remote_store import metadata_topic_settings, store_address
 from odradek.config.broker.roles import check_listeners, check_quorum, is_broker
 from odradek.config.broker.security_settings import AUTHORIZER_CLASS_NAME, STANDARD_AUTHORIZER
@@ -153,7 +153,7 @@ def _check_cordoned(settings: Settings) -> None:
                 f"Invalid value {','.join(cordoned)} for configuration cordoned.log.dirs: * cannot be combined with other entries"
             )
         return
-    for directory in cordoned:
+    for directory in cordoned_log_directories(settings):
         if directory not in directories:
             raise SettingError(f"Invalid value {directory} for configuration cordoned.log.dirs: log.dirs has {', '.join(directories)}")
 

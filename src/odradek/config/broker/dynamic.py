@@ -217,7 +217,7 @@ def check_broker_change(
             (name for name in after if _is_per_broker(name)),
             "Cannot update these configs at default cluster level, broker id must be specified",
         )
-    _refuse_unsupported(after)
+    refuse_unsupported(after)
     merged = merged_settings(static, other_layer, after) if is_per_broker else merged_settings(static, after, other_layer)
     refuse_contradictions(merged)
     for name, sentence in settings_of_unknown_listeners(merged):
@@ -261,7 +261,8 @@ def _refuse_names(names: Iterable[str], sentence: str) -> None:
         raise SettingError(f"{sentence}: [{', '.join(refused)}]")
 
 
-def _refuse_unsupported(after: Mapping[str, str]) -> None:
+def refuse_unsupported(after: Mapping[str, str]) -> None:
+    """Raises SettingError for a dynamic config that Kafka applies and this version cannot."""
     for name, text in after.items():
         unsupported = _unsupported_security_change(name, text)
         if unsupported is not None:

@@ -6,6 +6,8 @@ scheduler's interval. Topics take their defaults from the results (`KafkaConfig.
 
 from __future__ import annotations
 
+import posixpath
+
 from odradek.config.broker.log_settings import (
     ALL_LOG_DIRS,
     CORDONED_LOG_DIRS,
@@ -35,13 +37,19 @@ def log_directories(settings: Settings) -> list[str]:
 def cordoned_log_directories(settings: Settings) -> list[str]:
     """The log directories that get no new partitions (KIP-1066)."""
     cordoned = settings[CORDONED_LOG_DIRS] or ()
-    return log_directories(settings) if ALL_LOG_DIRS in cordoned else list(cordoned)
+    return log_directories(settings) if ALL_LOG_DIRS in cordoned else [_as_in_log_dirs(path, settings) for path in cordoned]
 
 
 def metadata_log_directory(settings: Settings) -> str:
     """The directory of the metadata log."""
     directory = settings[METADATA_LOG_DIR]
-    return log_directories(settings)[0] if directory is None else directory
+    return log_directories(settings)[0] if directory is None else _as_in_log_dirs(directory, settings)
+
+
+def _as_in_log_dirs(path: str, settings: Settings) -> str:
+    """The spelling that `log.dirs` has for `path`, such as with a trailing slash, so that callers can compare directories as text."""
+    normalized = posixpath.normpath(path)
+    return next((directory for directory in log_directories(settings) if posixpath.normpath(directory) == normalized), path)
 
 
 def retention_ms(settings: Settings) -> int:

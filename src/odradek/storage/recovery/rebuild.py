@@ -71,7 +71,7 @@ def recover_segment(
         scan.is_over = False
         _scan_file(segment.log.file(), scan, on_scanned, int(end.size))
     if is_legacy_batch_at(segment.log.file(), int(end.size)):
-        raise LegacyBatches(f"{segment.log.path} has batches older than magic 2 at {int(end.size)}: have Apache Kafka rewrite them first")
+        raise LegacyBatches(f"{segment.log.path} has batches older than magic 2 at {int(end.size)}: run `odradek migrate records`")
     if salvage is not None and end.size < segment.log.file().size():
         salvage.save_tail(segment, int(end.size), int(scan.next_offset))
     for epoch, start_offset in scan.epoch_starts:

@@ -35,10 +35,15 @@ def start_from_environment(options: argparse.Namespace) -> int:
         log.warning("ignoring environment variables that have no effect", extra={"variables": ",".join(sorted(node.ignored))})
     metrics = take_metrics_setting(node.properties)
     filesystem = RealFileSystem()
-    if options.check:
+    if options.check or options.check_all_batches:
         from odradek.cli.node.start_check import check, print_report
 
-        report = check(node.properties, node.file, lambda settings: plan_format(node, settings, filesystem))
+        report = check(
+            node.properties,
+            node.file,
+            lambda settings: plan_format(node, settings, filesystem),
+            reads_all_batches=options.check_all_batches,
+        )
         return print_report(report, as_json=options.output == "json")
     settings = load_broker_settings(node.properties, node.file)
     check_start(settings)
