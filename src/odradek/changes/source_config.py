@@ -37,6 +37,7 @@ _SLOT_PREFIX_CHARACTERS_MAX: Final = 24
 _SERVER_ID_MIN: Final = 1 << 30
 # MySQL's connector accepts no shorter one.
 _CONNECT_TIMEOUT_S_MIN: Final = 2
+_COLUMN_LISTS: Final = ("column.exclude.list", "column.publish.list", "column.text.list")
 _ANY_TABLE: Final = r".*\."
 
 
@@ -47,6 +48,8 @@ class SourceScope(NamedTuple):
     excluded_columns: tuple[tuple[str, ...], ...] = ()
     text_columns: tuple[tuple[str, ...], ...] = ()
     publication: str | None = None
+    # Those that are published although they may have the values of an excluded column.
+    approved_columns: tuple[tuple[str, ...], ...] = ()
 
 
 WHOLE_DATABASE: Final = SourceScope()
@@ -99,7 +102,7 @@ def source_config(
         config["database.other.hosts"] = addresses_text(url.other_hosts)
     if tables is not None:
         config["table.include.list"] = ",".join(_exact_pattern(f"{schema}.{name}") for schema, name in tables)
-    for name, columns in (("column.exclude.list", scope.excluded_columns), ("column.text.list", scope.text_columns)):
+    for name, columns in zip(_COLUMN_LISTS, (scope.excluded_columns, scope.approved_columns, scope.text_columns), strict=True):
         if columns:
             config[name] = ",".join(map(_column_pattern, columns))
     config |= {_OPTIONS[url.kind][name]: value for name, value in url.options.items() if name in _OPTIONS[url.kind]}
@@ -173,6 +176,15 @@ def qualified_column(pattern: str) -> str | None:
     """SCHEMA.TABLE.COLUMN, if `source_config` has written the pattern for a column of one table."""
     name = pattern_name(pattern)
     return name if pattern == f"(?i:{_escaped(name)})" else None
+
+
+def column_patterns(config: Mapping[str, str]) -> list[str]:
+    return [pattern for name in _COLUMN_LISTS if name in config for pattern in config[name].split(",")]
+
+
+def missing_column_problem(pattern: str) -> str:
+    """What the connector's check reports for one of the `column_patterns` that matches nothing."""
+    return f"no followed table has the column {pattern_name(pattern)}"
 
 
 def _escaped(name: str) -> str:

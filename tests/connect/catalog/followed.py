@@ -57,9 +57,12 @@ class Followed:
         assert status == 200, body
         return body
 
-    def start(self, **options):
+    def reconfigure(self, **options):
         status, body = self.worker(f"PUT /connectors/{self.name}/config", self.config(**options))
         assert status in (200, 201), body
+
+    def start(self, **options):
+        self.reconfigure(**options)
         wait_until(lambda: self._is_running() and self.catalog().source, "the catalog")
 
     def stop(self):

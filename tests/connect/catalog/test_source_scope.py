@@ -181,10 +181,10 @@ def test_an_odd_value_makes_only_its_column_unreadable_until_the_last_one_is_gon
 
 
 @both
-def test_a_generated_column_next_to_an_excluded_one_gets_a_warning(shop):
+def test_a_generated_column_computed_from_an_excluded_one_gets_a_warning(shop):
     shop.sql("CREATE TABLE users (id int PRIMARY KEY, hash text, loud text GENERATED ALWAYS AS (upper(hash)) STORED)")
-    assert "users.loud is published" in problems(shop, "warnings", scope=SourceScope(excluded_columns=(("hash",),)))
-    assert "users.loud is published" not in problems(shop, "warnings", scope=SourceScope(excluded_columns=(("hash",), ("loud",))))
+    assert "users.loud is computed" in problems(shop, "warnings", scope=SourceScope(excluded_columns=(("hash",),)))
+    assert "users.loud is computed" not in problems(shop, "warnings", scope=SourceScope(excluded_columns=(("hash",), ("loud",))))
 
 
 @only_postgres

@@ -61,7 +61,9 @@ def platform(tmp_path_factory):
         for url in (f"{urls['sql']}/info", f"{urls['connect']}/connectors"):
             wait_until(lambda url=url: responds(url))
         sql = stack.enter_context(connect(urls["sql"], dialect="standard"))
-        yield SimpleNamespace(bootstrap=f"127.0.0.1:{port}", urls=urls, postgres=postgres, sql=sql, postgres_port=ports["postgres"])
+        yield SimpleNamespace(
+            bootstrap=f"127.0.0.1:{port}", urls=urls, postgres=postgres, sql=sql, postgres_port=ports["postgres"], directory=directory
+        )
 
 
 def responds(url):
@@ -386,3 +388,23 @@ def test_subscription_to_a_table_has_its_commits_and_a_snapshot_after_a_repair(p
             database.execute("DELETE FROM notes WHERE ctid = (SELECT min(ctid) FROM notes)")
             assert next_batch(keyless).deleted == [{"line": None}]
     sql.execute("DROP SOURCE bank")
+
+
+def test_exclusions_outlast_a_migration_and_a_new_password(platform):
+    script = "CREATE TABLE users (id int PRIMARY KEY, mail text, hash text); INSERT INTO users VALUES (1, 'a', 'PLANTED')"
+    database, url = new_database(platform, "guarded", script)
+    sql, replace, query = platform.sql, f"CREATE OR REPLACE SOURCE guarded FROM '{url}'", "SELECT * FROM guarded.accounts"
+    with database:
+        sql.execute(f"{replace} EXCLUDE COLUMNS (users.hash)")
+        database.execute("ALTER TABLE users RENAME TO accounts; ALTER TABLE accounts RENAME mail TO email; UPDATE accounts SET id = 2")
+    wait_until(lambda: "may have its values: hash" in outcome(sql, query))
+    assert "has the column public.users.hash" in str(sql.execute(replace.replace("s3cret", "newer")).warnings)
+    assert "`users`.`hash`" in sql.execute("DESCRIBE SOURCE guarded").entity["source"]["statement"]
+
+    sql.execute(f"{replace} EXCLUDE COLUMNS (accounts.hash)")
+    eventually(lambda: outcome(sql, query), [(2, "a")])
+    assert subprocess.run(["grep", "-rls", "PLANTED", platform.directory], capture_output=True).stdout == b""
+
+    sql.execute(f"{replace} EXCLUDE COLUMNS ()")
+    eventually(lambda: outcome(sql, query), [(2, "a", "PLANTED")])
+    sql.execute("DROP SOURCE guarded")

@@ -1,4 +1,4 @@
-"""Stores what an `ExclusionGuard` knows as source offsets, so that it also notices a rename while the task was stopped."""
+"""Stores what an `ExclusionGuard` knows as source offsets, so that it also follows a migration while the task was stopped."""
 
 from __future__ import annotations
 
@@ -6,31 +6,61 @@ import json
 from collections.abc import Sequence
 from typing import Final, final
 
+import msgspec
+
 from odradek.connect.connectors.cdc.capture import Capture
-from odradek.connect.connectors.cdc.exclusion_guard import KnownColumns
+from odradek.connect.connectors.cdc.exclusion_guard import KnownTable, Secret
+from odradek.connect.connectors.cdc.selection import Table
 from odradek.connect.core.source_offsets import Fields
+from odradek.connect.repair.outlines import stored_sightings
 from odradek.connect.repair.state import digests, entries, partition_of
 from odradek.connect.repair.turns import Output
 
-_KIND: Final = "exclusion"
+_KIND: Final = "secrets"
+# Release 0.5 stored only the column names of the tables with an exclusion.
+_NAMES_KIND: Final = "exclusion"
 
 
 @final
 class KnownExclusions:
     def __init__(self, capture: Capture, output: Output, offsets: Sequence[tuple[Fields, Fields]]) -> None:
-        self._guard, self._output = capture.exclusion_guard, output
-        (self._rules,) = digests([str(capture.settings.column_exclude_list)])
-        current = {name: entry for name, entry in entries(offsets, _KIND).items() if entry["rules"] == self._rules}
-        self._stored = {name: KnownColumns(*json.loads(entry["columns"])) for name, entry in current.items()}
-        self._guard.known = self._stored
+        self._guard, self._output = capture.selection.guard, output
+        self._stored = {name: msgspec.json.decode(entry["table"], type=KnownTable) for name, entry in entries(offsets, _KIND).items()}
+        self._guard.update(self._stored)
+        if self._guard.is_enabled and not self._stored:
+            _adopt_names(capture, offsets)
 
     async def store(self) -> None:
         """It needs the turn."""
         known = self._guard.known
         if known is self._stored:
             return
-        for name, columns in known.items():
-            if columns != self._stored.get(name):
-                await self._output.advance(partition_of(_KIND, name), {"rules": self._rules, "columns": json.dumps(columns)})
-        await self._output.flush()
+        changed = [(identity, table) for identity, table in known.items() if table != self._stored.get(identity)]
+        # After a kill in between, a table that is not yet stored as gone passes its secrets on again.
+        for identity, table in sorted(changed, key=lambda item: (item[1].is_gone, not item[1].suspects)):
+            await self._output.advance(partition_of(_KIND, identity), {"table": msgspec.json.encode(table).decode()})
+        if changed:
+            await self._output.flush()
         self._stored = known
+
+
+def _adopt_names(capture: Capture, offsets: Sequence[tuple[Fields, Fields]]) -> None:
+    """The outlines have the identities that the tables had when release 0.5 last checked them."""
+    selection = capture.selection
+    (rules,) = digests([str(capture.settings.column_exclude_list)])
+    tables = {}
+    for name, entry in entries(offsets, _NAMES_KIND).items():
+        if entry["rules"] == rules:
+            names, excluded = json.loads(entry["columns"])
+            secrets = {column: Secret.of(f"{name}.{column}") for column in excluded}
+            tables[name.lower()] = KnownTable(name, names, excluded, secrets)
+    versions = []
+    for name, (outline, *_) in stored_sightings(offsets).items():
+        schema, _, table_name = name.partition(".")
+        table_id = next(iter(outline.storages), 0) if outline.column_numbers else 0
+        version = selection.version([Table(table_id, schema, table_name)], outline.column_facts)
+        versions.append(version._replace(numbers=outline.column_numbers))
+    selection.guard.update(tables)
+    # These tables are not new, so they do not replace those that have disappeared.
+    selection.guard.survey(versions, uncaptured=tables)
+    selection.guard.resolve_doubts()

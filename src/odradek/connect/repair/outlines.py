@@ -57,16 +57,21 @@ class Sighting(NamedTuple):
     time_ms: int = 0
 
 
+def stored_sightings(offsets: Sequence[tuple[Fields, Fields]]) -> dict[str, Sighting]:
+    sightings = {}
+    for name, entry in entries(offsets, _KIND).items():
+        # Without an outline, a migration takes a whole repair.
+        with suppress(ValueError, zlib.error):
+            outline = msgspec.json.decode(zlib.decompress(b64decode(entry["outline"])), type=Outline)
+            sightings[name] = Sighting(outline, entry["version"])
+    return sightings
+
+
 @final
 class Outlines:
     def __init__(self, output: Output, offsets: Sequence[tuple[Fields, Fields]], record_format: str) -> None:
         self._output, self._record_format = output, record_format
-        self._tables: dict[str, Sighting] = {}
-        for name, entry in entries(offsets, _KIND).items():
-            # Without an outline, a migration takes a whole repair.
-            with suppress(ValueError, zlib.error):
-                outline = msgspec.json.decode(zlib.decompress(b64decode(entry["outline"])), type=Outline)
-                self._tables[name] = Sighting(outline, entry["version"])
+        self._tables = stored_sightings(offsets)
 
     def last(self, name: str, definition: str) -> Sighting | None:
         """The one behind the `definition` of the table's state."""

@@ -140,7 +140,10 @@ class Repairs:
         if self._unsettled:
             # A view can be created as soon as the watch has created the topics of its tables.
             await self._unsettled.publish()
+        # The first check replaces the outlines, from which the guard can have started.
+        await self._exclusions.store()
         await self._watch.start()
+        await self._exclusions.store()
         self._snapshots.start()
         await self._drift.start(is_enabled=not (self._capture.settings.topic_repair or self._problem(REPAIR)))
         if self._cataloging:
@@ -307,6 +310,7 @@ class Repairs:
             await self._odd_values.settle()
             await self._default_fills.start_if_needed()
             await self._cataloging.after_send()
+            await self._exclusions.store()
             await self._drop_outdated_jobs()
         if self._job is None and self._capture.connection_count and (work := self._next_job()):
             self._job_name, self._job, self._capture.control.has_job = work[0], asyncio.create_task(work[1]), True

@@ -36,6 +36,18 @@ def plan_database_statement(statement: CreateDatabaseSource | DropDatabaseSource
     return _create(statement, catalog, record_id[:_ID_LENGTH])
 
 
+def with_kept_exclusions(statement: CreateDatabaseSource, catalog: Catalog) -> CreateDatabaseSource:
+    """The statement to store. A stored one lists all exclusions, so those of earlier releases keep their meaning."""
+    existing, scope = catalog.databases.get(statement.name), statement.scope
+    if existing is not None and statement.or_replace and not (scope.excluded_columns or statement.clears_exclusions):
+        approved = scope.approved_columns or existing.scope.approved_columns
+        scope = scope._replace(excluded_columns=existing.scope.excluded_columns, approved_columns=approved)
+    if scope.approved_columns and not scope.excluded_columns:
+        hint = "Remove it. A source publishes all columns that EXCLUDE COLUMNS does not list."
+        raise SqlError("PUBLISH COLUMNS has no effect without excluded columns.", hint=hint)
+    return replace(statement, scope=scope, clears_exclusions=False)
+
+
 def is_check_only(statement: CreateDatabaseSource) -> bool:
     return WithClause(statement.properties, _PROPERTIES).choice("CHECK_ONLY", ("TRUE", "FALSE")) == "TRUE"
 

@@ -31,7 +31,10 @@ def plan_source(statement: CreateDatabaseSource, settings: dict[str, str], trial
     if "CHECK_ONLY" in statement.properties:
         raise SqlError("A source in a folder cannot have CHECK_ONLY.", hint="Remove it. The plan checks the database.")
     existing = trial.visible.catalog.databases.get(statement.name)
-    statement = replace(statement, or_replace=existing is not None)
+    revealed = sorted(set(existing.scope.excluded_columns) - set(statement.scope.excluded_columns)) if existing else []
+    # A folder states the whole source.
+    clears_exclusions = bool(revealed) and not statement.scope.excluded_columns
+    statement = replace(statement, or_replace=existing is not None, clears_exclusions=clears_exclusions)
     command = trial.run(statement, settings)
     database = trial.state.catalog.databases[statement.name]
     connector = SourceConnector(database, trial.settings(settings), trial.permissions)
@@ -42,6 +45,8 @@ def plan_source(statement: CreateDatabaseSource, settings: dict[str, str], trial
 
     step = Step("create" if existing is None else "update", "source", statement.name, settings, [format_statement(statement)])
     step.costs += trial.reader_costs()
+    if revealed:
+        step.costs.append(f"no longer excludes {', '.join(map('.'.join, revealed))}")
     if statement.password is not None or statement.key_password is not None:
         with_passwords = with_properties(statement, PASSWORD=statement.password, SSL_PASSWORD=statement.key_password)
         step.private_statements = [format_statement(with_passwords)]
@@ -49,7 +54,7 @@ def plan_source(statement: CreateDatabaseSource, settings: dict[str, str], trial
         _wait(check_topics_unused(trial.services, database), trial)
     if config == current:
         return SourcePlan(step, set())
-    collections = _wait(connector.check(config), trial).tables
+    collections = _wait(connector.check(config, current), trial).tables
     names = {database.table_name(*collection.split(".", 1)).upper() for collection in collections if collection not in database.tables}
     if changes_password(current, config):
         step.costs.append("restarts its connector with another password")

@@ -44,6 +44,8 @@ STORED_PLAN_RECORD_VERSION: Final = 5
 TRANSFER_RECORD_VERSION: Final = 6
 # The version of a command for a database source.
 DATABASE_RECORD_VERSION: Final = 7
+# The version of PUBLISH COLUMNS, and of a command that names a source's schema. An older server could apply neither.
+SOURCE_NAMES_RECORD_VERSION: Final = 8
 TERMINATE_CLUSTER: Final = "TERMINATE CLUSTER;"
 TERMINATE_CLUSTER_ID: Final = "cluster/TerminateCluster/terminate"
 _CONTROL_MESSAGES: Final = {
@@ -152,7 +154,7 @@ def decode_record(data: bytes | None) -> CommandRecord:
         record = msgspec.json.decode(data or b"", type=CommandRecord)
     except msgspec.DecodeError as error:
         raise SqlError(f"it is not a command of Odradek ({error}); if ksqlDB uses this topic, choose another ksql.service.id") from None
-    if not RECORD_VERSION <= record.odradek_version <= DATABASE_RECORD_VERSION:
+    if not RECORD_VERSION <= record.odradek_version <= SOURCE_NAMES_RECORD_VERSION:
         raise SqlError(f"it has the format {record.odradek_version}; upgrade this server")
     return record
 

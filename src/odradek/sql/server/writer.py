@@ -20,7 +20,7 @@ from odradek.client import ClientError, NewTopic
 from odradek.client.history.core.divergence import LogDiverged
 from odradek.sql.catalog.model import Source
 from odradek.sql.ddl.commands import VIEW_STATEMENTS
-from odradek.sql.ddl.database_sources import is_database_statement
+from odradek.sql.ddl.database_sources import is_database_statement, with_kept_exclusions
 from odradek.sql.ddl.view_query import view_plan_of
 from odradek.sql.errors import LimitExceeded, SqlError
 from odradek.sql.planner.environment import EXACT_PLAN, Environment
@@ -46,6 +46,7 @@ from odradek.sql.server.state import (
     EXACT_RECORD_VERSION,
     OWNED_RECORD_VERSION,
     RECORD_VERSION,
+    SOURCE_NAMES_RECORD_VERSION,
     STORED_PLAN_RECORD_VERSION,
     TERMINATE_CLUSTER,
     TRANSFER_RECORD_VERSION,
@@ -108,8 +109,10 @@ def plan_change(state: State, change: Change, number: int, environment: Environm
     # A query can have the id CLUSTER, and its termination must not be replayed as that of the whole service.
     text = "TERMINATE `CLUSTER`;" if change.text == TERMINATE_CLUSTER else change.text
     if isinstance(change.statement, CreateDatabaseSource):
+        stored = with_kept_exclusions(change.statement, state.catalog)
+        change = replace(change, statement=stored)
         # This text has no password.
-        text = format_statement(change.statement)
+        text = format_statement(stored)
     owner = recorded_owner(change.statement, state, settings, change.permissions)
     is_transfer = isinstance(change.statement, TransferOwner)
     version = OWNED_RECORD_VERSION if caller.has_acls or owner is not None else RECORD_VERSION
@@ -117,6 +120,8 @@ def plan_change(state: State, change: Change, number: int, environment: Environm
         version = TRANSFER_RECORD_VERSION
     if is_database_statement(change.statement):
         version = DATABASE_RECORD_VERSION
+    if isinstance(change.statement, CreateDatabaseSource) and change.statement.scope.approved_columns:
+        version = SOURCE_NAMES_RECORD_VERSION
     record = CommandRecord(
         odradek_version=version,
         id=change.id,

@@ -102,7 +102,7 @@ class DatabaseSources:
         expected, warnings, effects = Prerequisites([], [], [])
         if config != current:
             async with interruptible():
-                expected, warnings, effects = await connector.check(config)
+                expected, warnings, effects = await connector.check(config, current)
         if is_check_only(statement):
             return Written(replace(trial, message=CHECK_PASSED), None, [*effects, *warnings])
 

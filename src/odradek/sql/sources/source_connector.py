@@ -7,7 +7,7 @@ from contextlib import contextmanager, suppress
 from http import HTTPStatus
 from typing import Any, Final, NamedTuple, final
 
-from odradek.changes.source_config import CATALOG_DEFAULTS, with_lifelong_settings
+from odradek.changes.source_config import CATALOG_DEFAULTS, column_patterns, missing_column_problem, with_lifelong_settings
 from odradek.config.redaction import HIDDEN, secrets_of
 from odradek.sql.catalog.databases import DatabaseSource
 from odradek.sql.errors import SqlError
@@ -72,12 +72,15 @@ class SourceConnector:
             return config
         return {name: current[name] for name in _PASSWORD_SETTINGS if name in current} | config
 
-    async def check(self, config: dict[str, str]) -> Prerequisites:
+    async def check(self, config: dict[str, str], current: dict[str, str] | None) -> Prerequisites:
         """Check the database, and change nothing."""
         with _hiding_secrets(config):
             path = ("connector-plugins", config["connector.class"], "config", "check")
             found = await self._connect.call("check the database", "POST", *path, body=config)
-            problems = found["problems"]
+            # A name that the source has already is not a typo. A migration has outdated it.
+            outdated = set(map(missing_column_problem, column_patterns(current or {})))
+            problems = [item for item in found["problems"] if item["problem"] not in outdated]
+            warnings = [*found["warnings"], *(item for item in found["problems"] if item["problem"] in outdated)]
             if problems:
                 message = f"The source {self._database.name} cannot follow its database: " + "\n".join(item["problem"] for item in problems)
                 raise SqlError(message, hint="\n".join(item["remedy"] for item in problems if item["remedy"]) or None)
@@ -85,7 +88,7 @@ class SourceConnector:
         if missing := [collection for collection in listed if collection not in found["tables"]]:
             hint = "Quote a name that has upper-case letters, and put the schema before a table outside the default one."
             raise SqlError(f"The database has no table {', '.join(missing)} that its user can see.", hint=hint)
-        return Prerequisites(found["tables"], _sentences(found["warnings"]), _sentences(found.get("effects", [])))
+        return Prerequisites(found["tables"], _sentences(warnings), _sentences(found.get("effects", [])))
 
     async def put(self, config: dict[str, str], owner: str | None) -> None:
         """`owner` is the principal of a new connector."""

@@ -53,14 +53,28 @@ def parse_database_source(cursor: Cursor, read_properties: Callable[[], dict[str
     publication = _database_name(cursor, url, "publication") if cursor.accept("USING", "PUBLICATION") else None
     if publication is not None and url.kind != POSTGRESQL:
         raise SqlError("Only PostgreSQL has publications.", hint="Remove USING PUBLICATION.")
-    scope = SourceScope(schemas, _columns(cursor, url, "EXCLUDE"), _columns(cursor, url, "TEXT"), publication)
+    clears_exclusions = cursor.accept("EXCLUDE", "COLUMNS", "(", ")")
+    excluded = () if clears_exclusions else _columns(cursor, url, "EXCLUDE")
+    approved = _columns(cursor, url, "PUBLISH")
+    if any(len(column) == 1 for column in approved):
+        raise SqlError("PUBLISH COLUMNS needs the table of each column.", hint="Write TABLE.COLUMN.")
+    scope = SourceScope(schemas, excluded, _columns(cursor, url, "TEXT"), publication, approved)
 
     properties = read_properties()
     password = _take_password(properties, "PASSWORD", url.password)
     key_password = _take_password(properties, "SSL_PASSWORD", url.key_password)
     url = url._replace(password=None, key_password=None)
     return CreateDatabaseSource(
-        name, url, tables, properties, or_replace, if_not_exists, password=password, key_password=key_password, scope=scope
+        name,
+        url,
+        tables,
+        properties,
+        or_replace,
+        if_not_exists,
+        password=password,
+        key_password=key_password,
+        scope=scope,
+        clears_exclusions=clears_exclusions,
     )
 
 

@@ -245,7 +245,9 @@ def _database_source(statement: s.CreateDatabaseSource) -> str:
         tables = f"SCHEMAS ({', '.join(map(backquoted, scope.schemas))})"
     if scope.publication is not None:
         tables += f" USING PUBLICATION {backquoted(scope.publication)}"
-    for keyword, columns in (("EXCLUDE", scope.excluded_columns), ("TEXT", scope.text_columns)):
+    if statement.clears_exclusions:
+        tables += " EXCLUDE COLUMNS ()"
+    for keyword, columns in (("EXCLUDE", scope.excluded_columns), ("PUBLISH", scope.approved_columns), ("TEXT", scope.text_columns)):
         if columns:
             tables += f" {keyword} COLUMNS ({', '.join('.'.join(map(backquoted, column)) for column in columns)})"
     url = string_literal(str(statement.url))

@@ -70,6 +70,8 @@ class CreateDatabaseSource(Statement):
     password: str | None = field(default=None, compare=False, repr=False, kw_only=True)
     key_password: str | None = field(default=None, compare=False, repr=False, kw_only=True)
     scope: SourceScope = field(default=WHOLE_DATABASE, kw_only=True)
+    # Whether it has `EXCLUDE COLUMNS ()`. Without the clause, a source keeps its exclusions.
+    clears_exclusions: bool = field(default=False, compare=False, kw_only=True)
 
 
 @dataclass(frozen=True)

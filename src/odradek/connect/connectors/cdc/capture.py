@@ -133,8 +133,8 @@ class Capture(ABC):
 
     def __init__(self, settings: CdcSettings, selection: Selection, chunks: ChunkSource, in_thread: InThread) -> None:
         self.settings, self.in_thread = settings, in_thread
-        self._selection, self._windows = selection, Windows(settings, selection, chunks)
-        self.exclusion_guard = selection.guard
+        self._windows = Windows(settings, selection, chunks)
+        self.selection: Final = selection
         self.news: Final = LogNews()
         self.control: Final = PollControl()
         # Only the source sets the following fields.

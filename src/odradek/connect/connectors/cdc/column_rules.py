@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from typing import NamedTuple
 
-from odradek.changes.source_config import pattern_name
+from odradek.changes.source_config import missing_column_problem
+from odradek.connect.connectors.cdc.exclusion_guard import REMEDY, TableVersion
 from odradek.connect.connectors.cdc.prerequisites import Obstacle, unmatched
 from odradek.connect.connectors.cdc.selection import Selection, Table
 from odradek.connect.connectors.cdc.settings import CdcSettings
@@ -17,11 +18,13 @@ class TableColumns(NamedTuple):
     key: Collection[str]
 
 
-def column_rule_problems(settings: CdcSettings, selection: Selection, tables: Sequence[TableColumns]) -> list[Obstacle]:
+def column_rule_problems(
+    settings: CdcSettings, selection: Selection, tables: Sequence[TableColumns], missing_remedy: str = "Correct its name, or omit it"
+) -> list[Obstacle]:
     existing = [f"{table}.{name}" for table, names, _ in tables for name in names]
     problems = [
-        Obstacle(f"no followed table has the column {pattern_name(pattern)}", "Correct its name, or omit it")
-        for pattern in unmatched([*settings.column_exclude_list, *settings.column_text_list], existing)
+        Obstacle(missing_column_problem(pattern), missing_remedy)
+        for pattern in unmatched([*settings.column_exclude_list, *settings.column_publish_list, *settings.column_text_list], existing)
     ]
     for table, _, key in tables:
         if problem := selection.key_exposure([table], key):
@@ -40,11 +43,10 @@ def column_rule_warnings(selection: Selection, tables: Sequence[TableColumns]) -
     ]
 
 
-def generated_column_warnings(selection: Selection, table: Table, names: Collection[str], generated: Collection[str]) -> list[Obstacle]:
-    """A generated column can repeat the value of an excluded one."""
-    excluded = [name for name in names if not selection.has_column([table], name)]
+def generated_column_warnings(versions: Iterable[TableVersion]) -> list[Obstacle]:
     return [
-        Obstacle(f"the generated column {table}.{name} is published", f"Exclude it too if it is computed from {', '.join(excluded)}")
-        for name in generated
-        if excluded and name not in excluded
+        Obstacle(f"the generated column {version.name}.{name} is computed from an excluded one, so its table is blocked", REMEDY)
+        for version in versions
+        for name, inputs in version.inputs.items()
+        if name not in (*version.excluded, *version.approved) and not set(inputs).isdisjoint(version.excluded)
     ]

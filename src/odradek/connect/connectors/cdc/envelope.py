@@ -11,6 +11,7 @@ from typing import Any, Final, NamedTuple
 from zlib import crc32
 
 from odradek.changes.catalog import ROW_KEY
+from odradek.connect.connectors.cdc.exclusion_guard import Exposure
 from odradek.connect.connectors.cdc.selection import Mask, Selection, Table
 from odradek.connect.connectors.cdc.settings import CdcSettings
 from odradek.connect.data.losses import Loss, count_loss
@@ -75,6 +76,7 @@ class Layout(NamedTuple):
     field_order: Sequence[str]
     primary_key: Sequence[str]
     former_parents: Sequence[Table] = ()
+    exposure: Exposure = Exposure()
 
 
 class EventField(NamedTuple):
@@ -105,6 +107,8 @@ class ChangeEvents:
         keys = selection.key_columns(layout.lineage, names) or [name for name in layout.primary_key if name in layout.columns]
         published = {name for name in names if selection.has_column(layout.lineage, name, layout.former_parents)}
         published -= {name for name in names if layout.columns[name].is_omitted and name not in keys}
+        # A schema would reveal their defaults.
+        published -= {name for name in names if name.lower() in layout.exposure.columns and name not in keys}
         fields = {}
         field_mode = _AVRO_IF_NEEDED if settings.table_catalog else settings.field_name_adjustment_mode
         for position, (name, kind) in enumerate(layout.columns.items()):
@@ -119,7 +123,7 @@ class ChangeEvents:
             fields[name] = field._replace(schema=field.schema.as_optional()) if kind.schema.is_optional else field
         self.key_columns = keys
         # Why its events could reveal an excluded column, if they could.
-        self.exposure = selection.key_exposure(layout.lineage, keys) or selection.guard.check(str(self.table), names, published)
+        self.exposure = selection.key_exposure(layout.lineage, keys) or layout.exposure.problem
         self._keys = [fields[name] for name in keys]
         self._fields = [fields[name] for name in names if name in published]
         # The field of each published column, in the table's order.

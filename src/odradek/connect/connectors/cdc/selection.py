@@ -7,12 +7,12 @@ from __future__ import annotations
 
 import hashlib
 import re
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from typing import Final, NamedTuple, final
 
 from odradek.base.errors import SettingError
 from odradek.base.java.regex import UNICODE_WORDS, compile_pattern
-from odradek.connect.connectors.cdc.exclusion_guard import ExclusionGuard
+from odradek.connect.connectors.cdc.exclusion_guard import ExclusionGuard, TableVersion
 from odradek.connect.connectors.cdc.settings import CdcSettings
 
 _ASTERISKS: Final = re.compile(r"column\.mask\.with\.(\d{1,6})\.chars")
@@ -67,6 +67,7 @@ class Selection:
         self._columns = _compiled("column.include.list", settings.column_include_list or (".*",))
         self._excluded_columns = _compiled("column.exclude.list", settings.column_exclude_list)
         self._text_columns = _compiled("column.text.list", settings.column_text_list)
+        self._approved_columns = _compiled("column.publish.list", settings.column_publish_list)
         self.guard = ExclusionGuard(settings)
         self._snapshot_tables = _compiled("snapshot.include.collection.list", settings.snapshot_include_collection_list or (".*",))
         # A mask takes precedence over truncation, which would reveal the start of the value.
@@ -111,6 +112,24 @@ class Selection:
         """
         is_included = self.is_signal_table(lineage[0]) or _matches(self._columns, lineage, column)
         return is_included and not _matches(self._excluded_columns, [*lineage, *former_parents], column)
+
+    def version(
+        self, lineage: Sequence[Table], columns: Collection[str], inputs: Mapping[str, Collection[str]] | None = None
+    ) -> TableVersion:
+        """These columns of `lineage[0]`, for the guard. `inputs` has the columns that each generated column uses."""
+        return TableVersion(
+            name=str(lineage[0]),
+            root=str(lineage[-1]),
+            names=[name.lower() for name in columns],
+            excluded=[name.lower() for name in columns if not self.has_column(lineage, name)],
+            approved=[name.lower() for name in columns if _matches(self._approved_columns, lineage, name)],
+            inputs={name.lower(): [column.lower() for column in used] for name, used in (inputs or {}).items()},
+            id=lineage[0].id,
+        )
+
+    def needs_privilege(self, lineage: Sequence[Table], column: str) -> bool:
+        """Whether the connector's user must be able to select the column."""
+        return not self.guard.is_enabled or self.has_column(lineage, column)
 
     def is_text(self, lineage: Sequence[Table], column: str) -> bool:
         return _matches(self._text_columns, lineage, column)

@@ -75,6 +75,10 @@ class CdcSettings(ExactSourceSettings, TlsSettings):
     column_exclude_list: tuple[str, ...] = setting(
         "Regular expressions for SCHEMA.TABLE.COLUMN to omit from record values. Key columns stay in the record key.", default=()
     )
+    column_publish_list: tuple[str, ...] = setting(
+        "A source's `PUBLISH COLUMNS`: regular expressions for SCHEMA.TABLE.COLUMN that may have the values of an excluded column.",
+        default=(),
+    )
     column_masks: Mapping[str, str] = setting_family(
         "`column.mask.with.N.chars` lists string columns whose values become N asterisks.", name="column.mask.with.*"
     )

@@ -36,6 +36,7 @@ _UNKNOWN: Final = frozenset({1049, 1146})
 _COMMITS_WAIT_S: Final = 0.1
 _UNREADABLE: Final = "the connector's user needs SELECT on the whole table, because the binlog has all of its columns"
 _INTEGER_TYPE: Final = re.compile(r"(?:small|medium|big)?int\b")
+_PRIVILEGES: Final = "SELECT COLUMN_NAME, PRIVILEGES FROM information_schema.COLUMNS WHERE TABLE_SCHEMA = %s AND TABLE_NAME = %s"
 # MariaDB shows the default NULL as text.
 _COLUMNS: Final = """
     SELECT TABLE_SCHEMA, TABLE_NAME, COLUMN_NAME, COLUMN_KEY = 'PRI', COLUMN_TYPE, COLUMN_DEFAULT,
@@ -69,20 +70,22 @@ class MySqlCapture(Capture):
         self._migrations = Migrations(self.news)
         # The connection whose positions the known bounds of partitions have.
         self._bounds_connection = 0
+        # The end of the binlog after the guard's last survey.
+        self._survey_end: LogPosition | None = None
 
     def shapes(self) -> list[Shape]:
-        tables = [one for one in self._chunks.tables() if not self._selection.is_signal_table(one)]
+        tables = [one for one in self._chunks.tables() if not self.selection.is_signal_table(one)]
         columns = defaultdict(list)
         for schema, name, *column in self._server.query(_COLUMNS, (tuple({one.schema for one in tables}),)) if tables else ():
             columns[schema, name].append(column)
         # The catalog hides what the user may not read.
-        hidden = [one for one in sorted(self.seen.difference(tables)) if not self._selection.is_signal_table(one) and self._is_denied(one)]
+        hidden = [one for one in sorted(self.seen.difference(tables)) if not self.selection.is_signal_table(one) and self._is_denied(one)]
         self.seen = {*tables, *hidden}
         readable = [self._shape(one, columns[one.schema, one.name]) for one in tables]
         unreadable = [Shape(one, (), (), (), (), problem=_UNREADABLE) for one in hidden]
         if not self.settings.table_catalog:
             return readable + unreadable
-        traits = TableTraits(self._server, tables)
+        traits = TableTraits(self._server, self.selection, tables)
         self.cascades.foreign_keys = traits.foreign_keys
         self._integer_columns = {
             (key.child, name.lower()): name
@@ -92,7 +95,20 @@ class MySqlCapture(Capture):
         }
         self._migrations.on_shapes(readable)
         self._read_bounds([shape for shape in readable if traits.is_partitioned(shape.table)])
-        return [*map(traits.described, readable), *(shape._replace(details=Details({}, "")) for shape in unreadable)]
+        exposures = self._survey(traits)
+        described = [shape._replace(problem=exposures.get(shape.table) or shape.problem) for shape in map(traits.described, readable)]
+        return [*described, *(shape._replace(details=Details({}, "")) for shape in unreadable)]
+
+    def _survey(self, traits: TableTraits) -> dict[Table, str]:
+        """Follow the excluded columns. Returns why a table could reveal one."""
+        guard = self.selection.guard
+        if not guard.is_enabled:
+            return {}
+        versions = traits.versions()
+        uncaptured = {str(table).lower() for table in self._server.tables() if self.selection.target([table]) is None}
+        self._survey_end = self.log_end()
+        guard.survey(list(versions.values()), uncaptured)
+        return {table: guard.check(version).problem for table, version in versions.items()}
 
     def _read_bounds(self, shapes: Sequence[Shape]) -> None:
         if self._bounds_connection != self.connection_count:
@@ -111,7 +127,10 @@ class MySqlCapture(Capture):
         return captured is not None and self._migrations.on_statement(captured, sql, self.binlog.reached)
 
     def definitions_version(self) -> object:
-        return self.connection_count
+        if self._survey_end is not None and self.has_passed(self._survey_end):
+            self._survey_end = None
+            self.selection.guard.resolve_doubts()
+        return self.connection_count, self.selection.guard.revision
 
     def note_unlogged_changes(self) -> None:
         self._migrations.note_retyped()
@@ -151,8 +170,19 @@ class MySqlCapture(Capture):
         return WholeTable(self._records.of_table(table, definition), batches, includes)
 
     def _is_denied(self, table: Table) -> bool:
+        name = f"{quoted(table.schema)}.{quoted(table.name)}"
+        if not self._denies(f"SELECT * FROM {name} LIMIT 0"):
+            return False
+        if not self.selection.guard.is_enabled or self._denies(f"SHOW CREATE TABLE {name}"):
+            return True
+        # With a privilege on the whole table, the catalog also lists the columns that the user may not select.
+        columns = self._server.query(_PRIVILEGES, (table.schema, table.name))
+        denied = [column for column, privileges in columns if "select" not in privileges]
+        return not denied or any(self.selection.needs_privilege([table], column) for column in denied)
+
+    def _denies(self, sql: str) -> bool:
         try:
-            self._server.query(f"SELECT * FROM {quoted(table.schema)}.{quoted(table.name)} LIMIT 0", ())
+            self._server.query(sql, ())
         except pymysql.MySQLError as error:
             if error.args[0] not in _DENIED | _UNKNOWN:
                 raise
@@ -161,19 +191,19 @@ class MySqlCapture(Capture):
 
     def _shape(self, table: Table, columns: Sequence[Sequence[Any]]) -> Shape:
         names = [one[0] for one in columns]
-        key = self._selection.key_columns([table], names) or [name for name, is_primary, *_ in columns if is_primary]
+        key = self.selection.key_columns([table], names) or [name for name, is_primary, *_ in columns if is_primary]
         facts, additions = [f"key {key}"], list[str]()
         for name, _, declared, default, starts_as_null, *_ in columns:
             if name in key:
                 facts.append(f"{name} {declared} {default}")  # the schema is part of a key's bytes
-            elif self._selection.has_column([table], name):
+            elif self.selection.has_column([table], name):
                 (additions if starts_as_null else facts).append(f"{name} {declared}")
         reformatted = [name for name, _, declared, *_ in columns if declared == "json"]
         column_facts = {name: [f"{name} {declared}"] for name, _, declared, *_ in columns}
         declarations = {
             name: Declaration(declared, conversions=conversions, is_required=bool(is_required))
             for name, _, declared, _, _, conversions, is_required in columns
-            if self._selection.has_column([table], name)
+            if self.selection.has_column([table], name)
         }
         return Shape(table, names, key, facts, additions, reformatted=reformatted, column_facts=column_facts, declarations=declarations)
 

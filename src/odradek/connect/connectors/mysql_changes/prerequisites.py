@@ -19,9 +19,7 @@ from odradek.connect.plugin.errors import ConnectError
 _ACCESS_DENIED: Final = 1227
 # The errors for a denied database or table, and for a missing table.
 _HIDDEN_TABLE: Final = frozenset({1044, 1142, 1146})
-_GENERATED_COLUMNS: Final = """
-    SELECT COLUMN_NAME FROM information_schema.COLUMNS
-    WHERE TABLE_SCHEMA = %s AND TABLE_NAME = %s AND (EXTRA LIKE '%%VIRTUAL GENERATED%%' OR EXTRA LIKE '%%STORED GENERATED%%')"""
+_MISSING_COLUMN_REMEDY: Final = "Correct its name, or omit it. If the user may not select it, grant that user REFERENCES on its table"
 RETENTION_HOURS_MIN: Final = 24
 # The result also has the privileges of active roles. In MariaDB it has the password's hash, so it is never shown.
 _GRANT: Final = re.compile(r"GRANT (.+?) ON (\S+) TO ")
@@ -38,7 +36,7 @@ def check_prerequisites(settings: MySqlSettings) -> Prerequisites:
 def _check(server: Server, settings: MySqlSettings) -> Prerequisites:
     variables, selection = server.variables(), Selection(settings)
     tables = [table for table in server.tables() if selection.target([table]) is not None]
-    traits = TableTraits(server, tables)
+    traits = TableTraits(server, selection, tables)
     user, _, host = server.query("SELECT CURRENT_USER()")[0][0].rpartition("@")
     account = "@".join("'" + part.replace("'", "''") + "'" for part in (user, host))
     problems = list(_server_problems(server, variables, tables, account))
@@ -52,7 +50,7 @@ def _check(server: Server, settings: MySqlSettings) -> Prerequisites:
     denials = []
     for table in tables:
         if not traits.is_readable(table):
-            remedy = f"Run GRANT SELECT ON `{table.schema}`.`{table.name}` TO {account};"
+            remedy = f"Run GRANT {traits.needed_grant(table)} ON `{table.schema}`.`{table.name}` TO {account};"
             denials.append((table, Obstacle("the connector's user may not select from it", remedy)))
         elif obstacle := traits.obstacle(table):
             warnings.append(obstacle.of_table(table))
@@ -61,12 +59,10 @@ def _check(server: Server, settings: MySqlSettings) -> Prerequisites:
         problem = f"the binlog omits what a foreign key cascades to {child}, so that table is read again after each delete in {parent}"
         warnings.append(Obstacle(problem, "If it is large, delete its rows in the application, and drop ON DELETE from the foreign key"))
     if settings.column_exclude_list or settings.column_text_list:
-        columns = [TableColumns(table, *server.definition(table)) for table in tables]
-        problems += column_rule_problems(settings, selection, columns)
+        columns = [TableColumns(table, *server.definition(table)[:2]) for table in tables]
+        problems += column_rule_problems(settings, selection, columns, _MISSING_COLUMN_REMEDY)
         warnings += column_rule_warnings(selection, columns)
-        for table, names, _ in columns:
-            generated = [name for (name,) in server.query(_GENERATED_COLUMNS, (table.schema, table.name))]
-            warnings += generated_column_warnings(selection, table, names, generated)
+        warnings += generated_column_warnings(traits.versions().values())
     warnings += _retention_warnings(server, variables)
     return Prerequisites(problems, warnings, tables)
 

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from typing import Any, Final
 
 from odradek.connect.connectors.cdc.envelope import ChangeEvents, EventField, Layout, topic_name
+from odradek.connect.connectors.cdc.exclusion_guard import Exposure
 from odradek.connect.connectors.cdc.record_format import at_time, context_headers, source_schema, source_template
 from odradek.connect.connectors.cdc.selection import Selection, Table
 from odradek.connect.connectors.mysql_changes.column_text import text_column
@@ -51,9 +52,13 @@ class Records:
         fields = {"source": self._source, "ts_ms": INT64, **dict.fromkeys(("databaseName", "schemaName", "ddl"), OPTIONAL_STRING)}
         self._ddl = struct_of({**fields, "tableChanges": _TABLE_CHANGES}, name=f"{package}.SchemaChangeValue", version=1)
         self._builders: dict[Table, tuple[Definition, ChangeEvents]] = {}
+        self._guard_revision = 0
 
     def of_table(self, table: Table, definition: Definition) -> ChangeEvents:
         """The builder for this version of a table. Raises ConnectError if a mask cannot be applied."""
+        if self._guard_revision != self._selection.guard.revision:
+            self._guard_revision = self._selection.guard.revision
+            self._builders.clear()
         if table not in self._builders or self._builders[table][0] is not definition:
             columns = {name: column_of(kind, self._settings) for name, kind in definition.columns.items()}
             if not self._settings.is_debezium:
@@ -67,10 +72,18 @@ class Records:
             # A repair cannot read in the order of every key, so a catalog treats such a table as one without a key.
             is_keyless = self._settings.table_catalog and not definition.is_resumable
             layout = Layout(table, [table], columns, list(columns), () if is_keyless else definition.primary_key)
+            layout = layout._replace(exposure=self._exposure(table, definition))
             events = _TableEvents(self._settings, self._selection, layout, self._source, self._headers)
             events.kinds = list(kinds.values())
             self._builders[table] = definition, events
         return self._builders[table][1]
+
+    def _exposure(self, table: Table, definition: Definition) -> Exposure:
+        guard = self._selection.guard
+        if not guard.is_enabled:
+            return Exposure()
+        version = self._selection.version([table], definition.columns, definition.inputs)
+        return guard.check_logged(version) if definition.inputs is None else guard.check(version)
 
     def source(self, database: str, table: str | None, position: Position, time_us: int, **fields: Any) -> dict[str, Any]:
         """The `source` field of an event, with `fields` in place of the defaults."""

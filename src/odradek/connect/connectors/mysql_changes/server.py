@@ -9,7 +9,7 @@ from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack, closing, contextmanager, suppress
 from datetime import datetime
 from decimal import Decimal
-from itertools import chain, starmap
+from itertools import chain
 from operator import length_hint
 from typing import Any, Final, NamedTuple, final
 
@@ -18,7 +18,7 @@ from odradek.base.install_hint import install_command
 from odradek.connect.connectors.cdc.column_chunks import CHUNK_BYTES_MAX, CHUNK_S_MAX, ColumnChunk
 from odradek.connect.connectors.cdc.envelope import ChangeEvents
 from odradek.connect.connectors.cdc.incremental import KeyRange, UnreadableTable
-from odradek.connect.connectors.cdc.selection import Table
+from odradek.connect.connectors.cdc.selection import Selection, Table
 from odradek.connect.connectors.jdbc.address import MYSQL_DRIVER
 from odradek.connect.connectors.jdbc.connecting import current_tls_attempts, tls_attempts, tls_failure
 from odradek.connect.connectors.mysql_changes.columns import (
@@ -31,6 +31,7 @@ from odradek.connect.connectors.mysql_changes.columns import (
 )
 from odradek.connect.connectors.mysql_changes.defaults import default_value, unescaped
 from odradek.connect.connectors.mysql_changes.position import Position
+from odradek.connect.connectors.mysql_changes.secret_moves import expression_names
 from odradek.connect.connectors.mysql_changes.settings import MySqlSettings
 from odradek.connect.connectors.mysql_changes.yielding import yielding
 from odradek.connect.plugin.errors import ConnectError, RetriableError
@@ -78,7 +79,7 @@ _NUMBERS: Final = frozenset({*INTEGER_BITS, "decimal", "year"})
 _RESUMABLE: Final = _NUMBERS | {"text", "bytes", "date", "datetime", "timestamp", "uuid"}
 _COLUMNS: Final = """
     SELECT COLUMN_NAME, DATA_TYPE, COLUMN_TYPE, IS_NULLABLE, NUMERIC_PRECISION, COALESCE(NUMERIC_SCALE, DATETIME_PRECISION),
-        CHARACTER_MAXIMUM_LENGTH, CHARACTER_SET_NAME, COLUMN_DEFAULT, EXTRA, COLLATION_NAME, COLUMN_KEY
+        CHARACTER_MAXIMUM_LENGTH, CHARACTER_SET_NAME, COLUMN_DEFAULT, EXTRA, COLLATION_NAME, GENERATION_EXPRESSION, COLUMN_KEY
     FROM information_schema.COLUMNS WHERE TABLE_SCHEMA = %s AND TABLE_NAME = %s ORDER BY ORDINAL_POSITION"""
 _UNIQUE_INDEXES: Final = """
     SELECT INDEX_NAME, COLUMN_NAME FROM information_schema.STATISTICS WHERE TABLE_SCHEMA = %s AND TABLE_NAME = %s AND NON_UNIQUE = 0
@@ -93,6 +94,8 @@ class Definition(NamedTuple):
 
     columns: dict[str, ColumnType]
     primary_key: Sequence[str]
+    # The words of each generated column's expression. None for a definition from the binlog.
+    inputs: Mapping[str, set[str]] | None = None
 
     @property
     def is_resumable(self) -> bool:
@@ -112,7 +115,7 @@ class Server:
         """Raises Misuse if the driver is missing, and SettingError if the TLS files cannot be used."""
         if pymysql is None:
             raise Misuse(f"MySQL CDC needs pymysql and mysql-replication: {install_command('connect')}")
-        self._settings = settings
+        self._settings, self._selection = settings, Selection(settings)
         tls_attempts(MYSQL_DRIVER, settings.tls)
         self.is_mariadb = False
         self._offers_tls = True
@@ -321,7 +324,7 @@ class Server:
             if is_chunk or definition.primary_key:
                 stack.enter_context(self._yielding(connection, name))
             key = keys.key if is_chunk else definition.primary_key if definition.is_resumable else ()
-            selected = [_expression(*one) for one in definition.columns.items()]
+            selected = self._expressions(table, definition)
             selected += [
                 f"HEX({quoted(one)})" if definition.columns[one].name == "bytes" else f"CAST({quoted(one)} AS CHAR)" for one in key
             ]
@@ -331,6 +334,10 @@ class Server:
             with self._cancelling(connection, cursor):
                 while rows := cursor.fetchmany(_FETCH_ROWS):
                     yield definition, rows
+
+    def _expressions(self, table: Table, definition: Definition) -> list[str]:
+        columns = definition.columns.items()
+        return [_expression(name, kind) if self._selection.needs_privilege([table], name) else "NULL" for name, kind in columns]
 
     def _yielding(self, connection: Any, quoted_table: str) -> AbstractContextManager[None]:
         return yielding(self.connect, connection, quoted_table, (pymysql.MySQLError, OSError))
@@ -358,7 +365,7 @@ class Server:
                 yield definition, position
                 kinds = list(definition.columns.values())
                 cursor = connection.cursor(pymysql.cursors.SSCursor)
-                expressions = ", ".join(starmap(_expression, definition.columns.items()))
+                expressions = ", ".join(self._expressions(table, definition))
                 cursor.execute(f"SELECT {expressions} FROM {name} t WHERE {condition.replace('%', '%%') or 'TRUE'}", ())
                 with self._cancelling(connection, cursor):
                     while rows := cursor.fetchmany(self._settings.max_batch_size):
@@ -424,7 +431,7 @@ def _is_permitted(connection: Any, sql: str) -> bool:
 def _definition(connection: Any, table: Table) -> Definition:
     rows = _query(connection, _COLUMNS, (table.schema, table.name))
     columns, is_mariadb = {}, "MariaDB" in connection.get_server_info()
-    for name, data_type, declared, nullable, precision, scale, length, charset, default, extra, collation, _ in rows:
+    for name, data_type, declared, nullable, precision, scale, length, charset, default, extra, collation, *_ in rows:
         kind = _TYPE_NAMES.get(data_type, data_type)
         labels = re.findall(r"'((?:[^']|'')*)'", declared) if kind in ("enum", "set") else ()
         digits = int(precision or 0), int(scale or 0)
@@ -440,7 +447,8 @@ def _definition(connection: Any, table: Table) -> Definition:
         indexes.setdefault(index, []).append(name)
     # Without a primary key, the server promotes a unique index on non-null columns, in the binlog too.
     promoted = [row[0] for row in rows if row[-1] == "PRI"]
-    return Definition(columns, indexes.get("PRIMARY") or next((one for one in indexes.values() if set(one) == set(promoted)), promoted))
+    key = indexes.get("PRIMARY") or next((index for index in indexes.values() if set(index) == set(promoted)), promoted)
+    return Definition(columns, key, {name: expression_names(expression) for name, *_, expression, _ in rows if expression})
 
 
 def quoted(name: str) -> str:

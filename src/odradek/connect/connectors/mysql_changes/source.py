@@ -34,6 +34,7 @@ from odradek.connect.connectors.mysql_changes.chunks import MySqlChunks
 from odradek.connect.connectors.mysql_changes.position import Position
 from odradek.connect.connectors.mysql_changes.prerequisites import check_prerequisites
 from odradek.connect.connectors.mysql_changes.records import Records
+from odradek.connect.connectors.mysql_changes.secret_moves import follow_statement
 from odradek.connect.connectors.mysql_changes.server import Definition, Server, pymysql
 from odradek.connect.connectors.mysql_changes.server_checks import check_server
 from odradek.connect.connectors.mysql_changes.settings import IGNORED, SYSTEM_DATABASES, UNSUPPORTED, MySqlSettings
@@ -322,6 +323,7 @@ class MySqlChanges(CdcSource[MySqlSettings]):
         # A repair reads the tables while streaming.
         self._offset = self._first_position().as_offset() if self.settings.topic_repair else {}
         self.capture.news.note_gap()
+        self._selection.guard.resolve_doubts(has_gap=True)
         self._has_idle_offset = self.settings.topic_repair
 
     def _read_binlog(self) -> list[ConnectRecord]:
@@ -461,6 +463,7 @@ class MySqlChanges(CdcSource[MySqlSettings]):
         return records
 
     def _statement_records(self, statement: Statement, binlog: Binlog) -> list[ConnectRecord]:
+        follow_statement(self._selection.guard, statement.sql, statement.database)
         ddl = ddl_of(statement.sql, statement.database)
         if self.settings.table_catalog:
             if ddl is not None or statement.sql.upper().startswith(("GRANT", "REVOKE")):

@@ -86,7 +86,7 @@ def changed_columns(sql: str) -> set[str]:
         return set()
     match [found[1].lower() for found in _TOKEN.finditer(sql) if found[1]]:
         case ["alter", "table", _, ".", _, *tokens] | ["alter", "table", _, *tokens] if _NOT_ONLY_COLUMNS.isdisjoint(tokens):
-            clauses = _clauses(tokens)
+            clauses = split_clauses(tokens)
         case _:
             return set()
     names: list[str] = []
@@ -113,7 +113,7 @@ def altering_clauses(sql: str) -> list[list[str]]:
     found = [token for token in _CLAUSE_TOKEN.findall(sql) if token]
     match [token if token.startswith("'") else token.lower() for token in found]:
         case ["alter", "table", _, ".", _, *tokens] | ["alter", "table", _, *tokens]:
-            return [clause for clause in _clauses(tokens) if clause and clause[0] not in _CLAUSE_OPTIONS]
+            return [clause for clause in split_clauses(tokens) if clause and clause[0] not in _CLAUSE_OPTIONS]
     return []
 
 
@@ -122,7 +122,7 @@ def _is_ambiguous(sql: str) -> bool:
     return "\\" in sql or "/*!" in sql or "/*M!" in sql
 
 
-def _clauses(tokens: Iterable[str]) -> list[list[str]]:
+def split_clauses(tokens: Iterable[str]) -> list[list[str]]:
     clauses: list[list[str]] = [[]]
     depth = 0
     for token in tokens:

@@ -8,9 +8,11 @@ from contextlib import closing
 from typing import Any, Final, NamedTuple, final
 
 from odradek.connect.connectors.cdc.capture import Details, Shape
+from odradek.connect.connectors.cdc.exclusion_guard import TableVersion
 from odradek.connect.connectors.cdc.prerequisites import Obstacle
-from odradek.connect.connectors.cdc.selection import Table
+from odradek.connect.connectors.cdc.selection import Selection, Table
 from odradek.connect.connectors.mysql_changes.cascades import ForeignKey, cascading_keys
+from odradek.connect.connectors.mysql_changes.secret_moves import expression_names
 from odradek.connect.connectors.mysql_changes.server import Server, orders_rows, pymysql, quoted
 
 _TABLES: Final = """
@@ -18,7 +20,7 @@ _TABLES: Final = """
     FROM information_schema.TABLES WHERE TABLE_SCHEMA IN %s"""
 _COLUMNS: Final = """
     SELECT TABLE_SCHEMA, TABLE_NAME, COLUMN_NAME, COLUMN_TYPE, DATA_TYPE, COLUMN_KEY = 'PRI', PRIVILEGES,
-        CONCAT_WS(' ', IS_NULLABLE, COLUMN_DEFAULT, COLLATION_NAME, EXTRA)
+        CONCAT_WS(' ', IS_NULLABLE, COLUMN_DEFAULT, COLLATION_NAME, EXTRA), GENERATION_EXPRESSION
     FROM information_schema.COLUMNS WHERE TABLE_SCHEMA IN %s ORDER BY ORDINAL_POSITION"""
 # MariaDB hides REFERENTIAL_CONSTRAINTS from a user who may only select, so the actions come from SHOW CREATE TABLE.
 _CHILDREN: Final = """
@@ -35,13 +37,15 @@ class _Column(NamedTuple):
     is_primary: bool
     privileges: str
     attributes: str
+    expression: str | None
 
 
 @final
 class TableTraits:
     """A table that was dropped after it was listed has no obstacle."""
 
-    def __init__(self, server: Server, tables: Sequence[Table]) -> None:
+    def __init__(self, server: Server, selection: Selection, tables: Sequence[Table]) -> None:
+        self._selection = selection
         self._captured = set(tables)
         self._tables: dict[Table, Sequence[Any]] = {}
         self._columns: dict[Table, list[_Column]] = defaultdict(list)
@@ -69,7 +73,27 @@ class TableTraits:
                 self.foreign_keys += cascading_keys(child, cursor.fetchone()[1])
 
     def is_readable(self, table: Table) -> bool:
-        return table not in self._unreadable and all("select" in column.privileges for column in self._columns[table])
+        return table not in self._unreadable and all("select" in column.privileges for column in self._needed_columns(table))
+
+    def _needed_columns(self, table: Table) -> list[_Column]:
+        return [column for column in self._columns[table] if self._selection.needs_privilege([table], column.name)]
+
+    def needed_grant(self, table: Table) -> str:
+        """REFERENCES shows the table's definition, but no values."""
+        needed = self._needed_columns(table)
+        if len(needed) == len(self._columns[table]):
+            return "SELECT"
+        names = ", ".join("`" + column.name.replace("`", "``") + "`" for column in needed)
+        return f"SELECT ({names}), REFERENCES"
+
+    def versions(self) -> dict[Table, TableVersion]:
+        """For the exclusion guard."""
+        versions = {}
+        for table in sorted(self._captured):
+            if columns := self._columns[table]:
+                inputs = {column.name: expression_names(column.expression) for column in columns if column.expression}
+                versions[table] = self._selection.version([table], [column.name for column in columns], inputs)
+        return versions
 
     def is_partitioned(self, table: Table) -> bool:
         return table in self._tables and "partitioned" in (self._tables[table][3] or "")
@@ -85,7 +109,7 @@ class TableTraits:
         kind, engine, *_ = self._tables[table]
         name = f"`{table.schema}`.`{table.name}`"
         if not self.is_readable(table):
-            return Obstacle("the connector's user may not select all its columns", f"Grant that user SELECT on {name}")
+            return Obstacle("the connector's user may not select all its columns", f"Grant that user {self.needed_grant(table)} on {name}")
         if kind == "SYSTEM VERSIONED":
             return Obstacle("it is system-versioned, so its deletes look like updates", "Omit it from the source")
         if engine != "InnoDB" and not self.has_key(table):

@@ -87,12 +87,12 @@ class PostgresCapture(Capture):
         if self.settings.table_catalog and self._publication.maintain(captured):
             captured = self._after_publishing(captured)
         has_unique_keys = self.settings.is_debezium and not self.settings.table_catalog
-        shapes = Shapes(self._replication, self._selection, captured, has_unique_keys=has_unique_keys)
+        shapes = Shapes(self._replication, self.selection, captured, has_unique_keys=has_unique_keys)
         if self.settings.table_catalog:
             found = self._described(shapes, captured)
             self._tables_by_id = {shape.table.id: shape.table for shape in found}
         else:
-            found = [self._with_omissions(shapes.of(one), one) for one in captured if not self._selection.is_signal_table(one.table)]
+            found = [self._with_omissions(shapes.of(one), one) for one in captured if not self.selection.is_signal_table(one.table)]
             found = list(map(shapes.with_dropped_count, found))
         self.must_reconnect |= self.settings.topic_repair and shapes.key_labels != self._key_labels
         self._key_labels = shapes.key_labels
@@ -108,8 +108,8 @@ class PostgresCapture(Capture):
 
     def logical_shapes(self) -> list[Shape]:
         tables = self._tables.captured(self._replication.connection)
-        shapes = Shapes(self._replication, self._selection, tables, has_unique_keys=self.settings.is_debezium)
-        return [shapes.logical(captured) for captured in tables if not self._selection.is_signal_table(captured.table)]
+        shapes = Shapes(self._replication, self.selection, tables, has_unique_keys=self.settings.is_debezium)
+        return [shapes.logical(captured) for captured in tables if not self.selection.is_signal_table(captured.table)]
 
     def _after_publishing(self, before: Sequence[CapturedTable]) -> list[CapturedTable]:
         """List the tables again. A new partition may have had changes before it was published."""
@@ -122,6 +122,7 @@ class PostgresCapture(Capture):
 
     def _described(self, shapes: Shapes, tables: Sequence[CapturedTable]) -> list[Shape]:
         traits = TableTraits(self._replication.connection, self._tables, tables)
+        exposures = self._tables.survey(self._replication.connection, tables)
         found = []
         for captured in tables:
             shape = shapes.of(captured)
@@ -131,12 +132,13 @@ class PostgresCapture(Capture):
                 children=traits.children(captured.table),
                 estimated_rows=traits.estimated_rows(captured),
             )
-            found.append(shapes.narrowable(shape, captured)._replace(problem=str(obstacle or ""), details=details))
+            problem = exposures.get(captured.table.id) or str(obstacle or "")
+            found.append(shapes.narrowable(shape, captured)._replace(problem=problem, details=details))
         return found
 
     def definitions_version(self) -> object:
         wait_briefly(self.visibility.is_complete)
-        return tuple(self._replication.run(_DEFINITIONS_VERSION)[0])
+        return (*self._replication.run(_DEFINITIONS_VERSION)[0], self.selection.guard.revision)
 
     def read_whole(self, table: Table, condition: str) -> WholeTable | None:
         return self._chunks.read_whole(table, condition) if wait_briefly(self.visibility.is_complete) else None

@@ -14,7 +14,7 @@ from odradek.connect.connectors.cdc.signals import Request, Signal
 from odradek.connect.connectors.jdbc.database import is_passing, reason_of
 from odradek.connect.connectors.jdbc.library import sqlalchemy
 from odradek.connect.connectors.postgres.column_types import table_columns
-from odradek.connect.connectors.postgres.text_format import identifier, quoted, without_placeholders
+from odradek.connect.connectors.postgres.text_format import identifier, oid_array, quoted, without_placeholders
 from odradek.connect.connectors.postgres_changes.envelope import TableRecords
 from odradek.connect.connectors.postgres_changes.replication import Replication
 from odradek.connect.connectors.postgres_changes.settings import ChangesSettings
@@ -27,6 +27,12 @@ if TYPE_CHECKING:
 
 # The stream waits for a chunk. Without statistics, the planner could sort the rest of the table for each one.
 _CHUNK_SESSION: Final = "SET TRANSACTION READ ONLY; SET lock_timeout = '250ms'; SET enable_sort = off; SET jit = off"
+_MAY_LOCK: Final = "SELECT has_table_privilege(CAST(%s AS oid), 'SELECT')"
+# The functions read the latest catalog, and the query that of the snapshot.
+_ALTERED_SINCE_SNAPSHOT: Final = """
+    SELECT 1 FROM pg_class c JOIN pg_attribute ON attrelid = c.oid AND attnum > 0 WHERE c.oid = ANY (CAST(%s AS oid[]))
+        AND (relfilenode <> coalesce(pg_relation_filenode(c.oid), 0)
+            OR attname <> (pg_identify_object_as_address('pg_class'::regclass, c.oid, attnum)).object_names[3])"""
 
 
 @final
@@ -68,6 +74,7 @@ class PostgresChunks:
         captured = self._find(request)
         with _permanent_errors(UnreadableTable), self._replication.snapshot_connection() as connection:
             connection.exec_driver_sql("SET TRANSACTION READ ONLY")
+            self._tables.lock(connection, captured.table)
             try:
                 self._tables.check_readable(connection, captured.table)
             except ConnectError as error:
@@ -101,8 +108,7 @@ class PostgresChunks:
         from odradek.connect.connectors.postgres_changes.copy_out import columns_of, copy_out
 
         connection.exec_driver_sql(_CHUNK_SESSION)
-        # The query's lock keeps the definition valid. LOCK TABLE would need a privilege on all columns.
-        connection.exec_driver_sql(f"SELECT FROM {identifier(*captured.table[1:])} LIMIT 0", ())
+        self._tables.lock(connection, captured.table)
         self._tables.check_readable(connection, captured.table)
         layout = self._tables.snapshot_layout(connection, captured)
         key = layout.primary_key
@@ -128,10 +134,7 @@ class PostgresChunks:
         """The builder with the snapshot, and then batches of rows. The session ends if the application's DDL waits for it."""
         try:
             with self._replication.snapshot_connection() as connection, self._replication.lock.yielding(connection):
-                connection.commit()
-                connection.exec_driver_sql("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ, READ ONLY")
-                # A rewrite between the snapshot and the lock would hide all rows.
-                connection.exec_driver_sql(f"LOCK TABLE {identifier(*captured.table[1:])} IN ACCESS SHARE MODE", ())
+                self._start_snapshot(connection, captured)
                 snapshot = connection.exec_driver_sql(CURRENT_SNAPSHOT).scalar_one()
                 self._tables.check_readable(connection, captured.table)
                 layout = self._tables.snapshot_layout(connection, captured)
@@ -139,6 +142,18 @@ class PostgresChunks:
                 yield from self._tables.rows(connection, captured, layout, KeyRange((), condition=condition))
         except (sqlalchemy.exc.SQLAlchemyError, ConnectError) as error:
             raise UnreadableTable(reason_of(error)) from error
+
+    def _start_snapshot(self, connection: Connection, captured: CapturedTable) -> None:
+        """A rewrite between the snapshot and the lock would hide all rows. Raises ConnectError."""
+        may_lock = connection.exec_driver_sql(_MAY_LOCK, (captured.table.id,)).scalar()
+        connection.commit()
+        connection.exec_driver_sql("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ, READ ONLY")
+        if may_lock:
+            connection.exec_driver_sql(f"LOCK TABLE {identifier(*captured.table[1:])} IN ACCESS SHARE MODE", ())
+            return
+        self._tables.lock(connection, captured.table)
+        if connection.exec_driver_sql(_ALTERED_SINCE_SNAPSHOT, (oid_array(table.id for table in captured.lineage),)).first():
+            raise ConnectError("it was altered while its snapshot started")
 
     def insert_signal(self, signal: Signal) -> None:
         """Raises ConnectError."""

@@ -70,7 +70,7 @@ class CurrentRows:
         if self._visibility is not None and not wait_briefly(self._visibility.is_complete):
             raise ConnectionError("a streamed transaction is not visible yet; it may be waiting for a synchronous standby")
         try:
-            return self._tables.rows_by_key(connection, self._captured[table.table.id], table.layout, key_columns, keys)
+            rows: list[Values] = [*self._tables.rows_by_key(connection, self._captured[table.table.id], table.layout, key_columns, keys)]
         except sqlalchemy.exc.DBAPIError as error:
             if is_passing(error):
                 raise
@@ -79,9 +79,16 @@ class CurrentRows:
                 "cannot read the rows that complete a table's changes", extra={"table": str(table.table), "reason": reason_of(error)}
             )
             return []
+        if self._tables.names_secret(connection, self._captured[table.table.id], table.field_names):
+            self._unreadable.add(table.table.id)
+            return []
+        return rows
 
     def with_generated(self, table: TableRecords, row: Values) -> Values:
         """The row with the generated columns that the WAL lacks. Raises UnconvertibleValue."""
+        if table.exposure:
+            # The server's error could quote a secret.
+            raise UnconvertibleValue(table.exposure)
         try:
             return (*row, *generated_values(self._replication.connection, table.layout.computed, table.positions, row))
         except sqlalchemy.exc.DBAPIError as error:

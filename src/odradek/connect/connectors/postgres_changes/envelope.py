@@ -8,6 +8,7 @@ from functools import cached_property
 from typing import Any, Final, NamedTuple, final
 
 from odradek.connect.connectors.cdc.envelope import ChangeEvents, Column, EventField, Layout, Unchanged, Values
+from odradek.connect.connectors.cdc.exclusion_guard import Exposure
 from odradek.connect.connectors.cdc.record_format import at_time, source_schema, source_template
 from odradek.connect.connectors.cdc.selection import Selection, Table
 from odradek.connect.connectors.debezium_types import ENUM
@@ -49,6 +50,9 @@ class TableLayout(NamedTuple):
     deferrable_keys: Sequence[set[str]] = ()
     # The last columns, which the WAL lacks.
     computed: Sequence[GeneratedColumn] = ()
+    # See `LoggedExposure`.
+    exposure: Exposure = Exposure()
+    recheck_id: int | None = None
 
 
 @final
@@ -108,7 +112,7 @@ class TableRecords(ChangeEvents):
         key = layout.record_key
         if not settings.is_debezium:
             key = [name for name in dict.fromkeys((*layout.field_order, *columns)) if name in layout.primary_key]
-        shared = Layout(layout.target, layout.lineage, columns, layout.field_order, key, layout.former_parents)
+        shared = Layout(layout.target, layout.lineage, columns, layout.field_order, key, layout.former_parents, layout.exposure)
         source = TableSource(settings, layout.target)
         super().__init__(settings, selection, shared, source.schema, headers)
         self.source = source.at

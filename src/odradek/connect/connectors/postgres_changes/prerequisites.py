@@ -13,6 +13,7 @@ from odradek.connect.connectors.jdbc.database import reason_of
 from odradek.connect.connectors.jdbc.library import sqlalchemy
 from odradek.connect.connectors.postgres.column_types import table_columns
 from odradek.connect.connectors.postgres.text_format import quoted
+from odradek.connect.connectors.postgres_changes.column_identities import current_versions
 from odradek.connect.connectors.postgres_changes.poolers import POOLER_PROBLEM, POOLER_REMEDY, SharedSessions
 from odradek.connect.connectors.postgres_changes.replica_identity import GENERATED_COLUMNS_VERSION
 from odradek.connect.connectors.postgres_changes.replication import database_of
@@ -97,9 +98,8 @@ def _check(connection: Connection, settings: ChangesSettings) -> Prerequisites:
         for relation in names:
             definitions = table_columns(connection, relation.id)
             column_names = [column.name for column in definitions]
-            generated = [column.name for column in definitions if column.is_generated]
             columns.append(TableColumns(relation, column_names, traits.key(relation)))
-            warnings += generated_column_warnings(tables.selection, relation, column_names, generated)
+        warnings += generated_column_warnings(current_versions(connection, tables.selection, [table.own_lineage for table in captured]))
         problems += column_rule_problems(settings, tables.selection, columns)
         warnings += column_rule_warnings(tables.selection, columns)
     if not (server.is_superuser or server.has_publication):

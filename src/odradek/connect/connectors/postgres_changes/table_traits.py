@@ -26,7 +26,10 @@ _IDENTITY: Final = _INDEX_COLUMNS.format(
 )
 _TRAITS: Final = f"""
     SELECT c.oid::bigint AS id, current_user AS user_name, has_schema_privilege(c.relnamespace, 'USAGE') AS has_usage,
-        has_table_privilege(c.oid, 'SELECT') AS has_select, row_security_active(c.oid) AS has_row_security,
+        row_security_active(c.oid) AS has_row_security,
+        CASE WHEN NOT has_table_privilege(c.oid, 'SELECT') THEN ARRAY(
+            SELECT attname::text FROM pg_attribute WHERE attrelid = c.oid AND (attnum > 0 OR attname = 'tableoid' AND c.relkind = 'p')
+                AND NOT attisdropped AND NOT has_column_privilege(c.oid, attnum, 'SELECT') ORDER BY attnum) END AS denied_columns,
         pg_has_role(c.relowner, 'USAGE') AS is_owned, pg_get_userbyid(c.relowner) AS owner, c.relpersistence = 'u' AS is_unlogged,
         EXISTS (SELECT FROM pg_roles r WHERE r.rolsuper AND pg_has_role(c.relowner, r.oid, 'MEMBER')) AS is_owner_superuser,
         (SELECT r.rolsuper FROM pg_roles r WHERE r.oid = c.relowner) AS owner_keeps_access,
@@ -48,6 +51,7 @@ class TableTraits:
 
     def __init__(self, connection: Connection, tables: Tables, captured: Sequence[CapturedTable]) -> None:
         self._captured = {table.table for table in captured}
+        self._selection = tables.selection
         self._existing_publication = tables.existing_publication
         own_ids = [table.id for table in self._captured]
         all_ids = {member.id for table in captured for member in table.lineage}
@@ -78,8 +82,9 @@ class TableTraits:
         if not traits.has_usage:
             remedy = f"Run GRANT USAGE ON SCHEMA {quoted(table.schema)} TO {user}; GRANT SELECT ON {_name(table)} TO {user};"
             return Obstacle("the connector's user may not use its schema", remedy)
-        if not traits.has_select:
-            return Obstacle("the connector's user may not select from it", f"Run GRANT SELECT ON {_name(table)} TO {user};")
+        if needed := [name for name in traits.denied_columns or () if self._selection.needs_privilege([table], name)]:
+            columns = "" if needed == traits.denied_columns else f" ({', '.join(map(quoted, needed))})"
+            return Obstacle("the connector's user may not select from it", f"Run GRANT SELECT{columns} ON {_name(table)} TO {user};")
         if table in self._filtered:
             policy = f"CREATE POLICY odradek ON {_name(table)} FOR SELECT TO {user} USING (true);"
             return Obstacle("row-level security can hide rows from the connector's user", f"Run ALTER ROLE {user} BYPASSRLS; or {policy}")

@@ -6,11 +6,13 @@ import logging
 from collections.abc import Collection, Generator, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, final
 
+from odradek.connect.connectors.cdc.exclusion_guard import Exposure
 from odradek.connect.connectors.cdc.incremental import KeyRange
 from odradek.connect.connectors.cdc.record_format import context_headers
 from odradek.connect.connectors.cdc.selection import Selection, Table
 from odradek.connect.connectors.postgres.column_types import TableColumn, TypeCatalog, table_columns
 from odradek.connect.connectors.postgres.text_format import identifier, oid_array, without_placeholders
+from odradek.connect.connectors.postgres_changes.column_identities import current_versions, logged_exposure
 from odradek.connect.connectors.postgres_changes.column_values import ColumnReaders
 from odradek.connect.connectors.postgres_changes.envelope import CONNECTOR, TableLayout, TableRecords
 from odradek.connect.connectors.postgres_changes.former_parents import possible_parents
@@ -106,6 +108,15 @@ class CapturedTable(NamedTuple):
         return list(dict.fromkeys(table for lineage in self.lineages for table in lineage)) or [self.table]
 
     @property
+    def own_lineage(self) -> list[Table]:
+        """The same tables, starting with this one and ending with its root."""
+        return [self.table, *self.lineage, self.lineages[0][-1]] if self.is_partitioned and self.lineages else self.lineage
+
+    @property
+    def is_partitioned(self) -> bool:
+        return not self.lineages or self.lineages[0][0] != self.table
+
+    @property
     def insert_only(self) -> list[Table]:
         """The tables that store its rows, and whose updates and deletes are not published."""
         return [leaf for leaf, *_ in self.lineages if self.memberships.get(leaf.id) == []]
@@ -121,14 +132,20 @@ class CapturedTable(NamedTuple):
         return bool(self.published) and all(one.can_send_generated and column.name in one.columns for one in self.published.values())
 
     @property
-    def row_condition(self) -> str:
-        """SQL for the rows that are published. It omits partitions that are not captured, and tables that inherit from this one."""
+    def published_rows(self) -> str:
+        """SQL after FROM. It omits partitions that are not captured, tables that inherit from this one, and a new table of its name."""
+        name = identifier(self.table.schema, self.table.name)
+        if not self.is_partitioned:
+            # Unlike tableoid, this needs no privilege.
+            escaped = name.replace("\\", "\\\\").replace("'", "''")
+            row_filter = self.published[self.table.id].row_filter if self.published else None
+            return f"ONLY {name} t WHERE E'{escaped}'::regclass = {self.table.id}::oid AND ({without_placeholders(row_filter or 'TRUE')})"
         by_filter: dict[str, list[str]] = {}
         for leaf, *_ in self.lineages:
             row_filter = self.published[leaf.id].row_filter if leaf.id in self.published else None
             by_filter.setdefault(row_filter or "TRUE", []).append(str(leaf.id))
         conditions = [f"t.tableoid IN ({', '.join(ids)}) AND ({without_placeholders(text)})" for text, ids in by_filter.items()]
-        return " OR ".join(conditions) or "FALSE"
+        return f"{name} t WHERE ({' OR '.join(conditions) or 'FALSE'})"
 
     @property
     def position(self) -> list[str]:
@@ -193,7 +210,35 @@ class Tables:
         key = _primary_key(connection, table.id)
         logged = [name for name in columns if captured.streams(catalog[name])]
         self._check_key(table, lineage, key, catalog, catalog.keys() - logged)
-        return TableLayout(table, lineage, columns, list(columns), key, self._record_key(connection, table, key, key, logged), catalog)
+        record_key = self._record_key(connection, table, key, key, logged)
+        return TableLayout(table, lineage, columns, list(columns), key, record_key, catalog, exposure=self._exposure(connection, captured))
+
+    def lock(self, connection: Connection, table: Table) -> None:
+        """Keep the table's definition valid until the transaction ends. LOCK TABLE would need a privilege on all columns."""
+        connection.exec_driver_sql(f"SELECT FROM {identifier(table.schema, table.name)} LIMIT 0", ())
+
+    def survey(self, connection: Connection, tables: Sequence[CapturedTable]) -> dict[int, str]:
+        """Follow the excluded columns. Returns why a table could reveal one, by its OID."""
+        guard = self.selection.guard
+        if not guard.is_enabled:
+            return {}
+        # A partition keeps its secrets when it is detached.
+        lineages = {lineage[0].id: lineage for captured in tables for lineage in (*captured.lineages, captured.own_lineage)}
+        versions = current_versions(connection, self.selection, lineages.values())
+        guard.survey(versions)
+        return {version.id: guard.check(version).problem for version in versions}
+
+    def _exposure(self, connection: Connection, captured: CapturedTable) -> Exposure:
+        guard = self.selection.guard
+        versions = current_versions(connection, self.selection, [captured.own_lineage]) if guard.is_enabled else []
+        return guard.check(versions[0]) if versions else Exposure()
+
+    def names_secret(self, connection: Connection, captured: CapturedTable, columns: Iterable[str]) -> bool:
+        """Whether a secret now has the name of one of these columns of an earlier version."""
+        guard = self.selection.guard
+        versions = current_versions(connection, self.selection, [captured.own_lineage]) if guard.is_enabled else []
+        secrets = {name for version in versions for name in (*version.excluded, *guard.check(version).columns)}
+        return not secrets.isdisjoint(map(str.lower, columns))
 
     def _computed(self, connection: Connection, table: Table, catalog: Mapping[str, TableColumn]) -> list[GeneratedColumn]:
         """The generated columns whose values the connector adds to each change."""
@@ -269,9 +314,14 @@ class Tables:
             columns[column.name] = self._types.resolve(connection, column.type_id, column.modifier, column.dimensions)
         order = list(dimensions if is_partition or computed else columns)
         deferrable = [set(names) for names in connection.exec_driver_sql(_DEFERRABLE_KEYS, (relation.id,)).scalars()]
-        return TableLayout(
+        layout = TableLayout(
             target, lineage, columns, order, key, record_key, catalog, former_parents, deferrable_keys=deferrable, computed=computed
         )
+        if not self.selection.guard.is_enabled:
+            return layout
+        names = [column.name for column in relation.columns]
+        exposure, recheck_id = logged_exposure(connection, self.selection, lineage, names, unlisted, transaction_id)
+        return layout._replace(exposure=exposure, recheck_id=recheck_id)
 
     def _former_parents(self, connection: Connection, lineage: list[Table], columns: list[str], transaction_id: int) -> list[Table]:
         """The tables whose column rules must also apply, because the change may be that of a partition that has left them since."""
@@ -315,8 +365,7 @@ class Tables:
             expression.format(identifier(name)) if name in needed or self.selection.has_column(layout.lineage, name) else "NULL"
             for name in layout.columns
         ]
-        table = identifier(captured.table.schema, captured.table.name)
-        return f"SELECT {', '.join(columns) or 'NULL'} FROM {table} t WHERE ({captured.row_condition})"
+        return f"SELECT {', '.join(columns) or 'NULL'} FROM {captured.published_rows}"
 
     def rows_by_key(
         self, connection: Connection, captured: CapturedTable, layout: TableLayout, columns: Sequence[str], keys: Sequence[Sequence[Any]]

@@ -8,7 +8,7 @@ from __future__ import annotations
 import logging
 import time
 from collections.abc import Callable
-from typing import Any, final
+from typing import Any, Final, final
 
 from odradek.connect.connectors.cdc.envelope import UNCHANGED, UnconvertibleValue
 from odradek.connect.connectors.cdc.gaps import HISTORY
@@ -28,6 +28,8 @@ from odradek.connect.data.record import ConnectRecord
 from odradek.connect.plugin.connector import SourceOffset
 
 log = logging.getLogger("odradek.connect")
+
+_TRANSACTION_IDS: Final = 1 << 32
 
 
 @final
@@ -60,6 +62,8 @@ class WalRecords:
         self.end_lsn, self.is_in_transaction = max(resume_lsn(offset), confirmed_lsn), False
         self.previous_lsn = resume_lsn(offset) if self._passed.commit_lsn and offset.get("ts_usec") != 0 else 0
         self._builders: dict[int, TableRecords | None] = {}
+        # The tables whose withheld changes are checked again, each with the first transaction ID for that.
+        self._rechecks: dict[int, tuple[Relation, int]] = {}
         self._unreported: set[int] = set()
         # The builders and names of the tables whose next insert or update needs no special case, unless its row does.
         self._routine: dict[int, tuple[TableRecords, str]] = {}
@@ -107,11 +111,22 @@ class WalRecords:
                 self._capture.on_relation(Table(message.id, message.schema, message.name))
                 self._current_rows.forget_tables()
                 self._shared_keys = self._shared_keys if self._has_same_columns(message) else None
-                self._builders[message.id] = self._builder_of(message, self._begin.transaction_id)
+                self._describe(message)
                 self._unreported.add(message.id)
                 self._last_relations = [*self._last_relations[-1:], message.id]
             case Origin():
                 self._origin = message
+
+    def _describe(self, relation: Relation) -> None:
+        table = self._builders[relation.id] = self._builder_of(relation, self._begin.transaction_id)
+        self._rechecks.pop(relation.id, None)
+        if table is not None and table.layout.recheck_id is not None:
+            self._rechecks[relation.id] = relation, table.layout.recheck_id
+
+    def _recheck(self, relation: Relation, first_id: int) -> None:
+        """The server does not describe a table again just because its transactions are now newer than its migration."""
+        if (self._begin.transaction_id - first_id) % _TRANSACTION_IDS < _TRANSACTION_IDS // 2:
+            self._describe(relation)
 
     def _open_transaction(self, lsn: int, begin: Begin) -> None:
         self._start(begin)
@@ -146,11 +161,13 @@ class WalRecords:
     def _note_routine(self, relation_id: int) -> None:
         """Call it after a change that was not delivered before, because no later one was."""
         table = self._builders.get(relation_id)
-        if table is not None and table.key_schema is not None and not (table.layout.computed or table.has_deferrable_key):
+        if table is not None and table.key_schema is not None and not (table.layout.computed or table.exposure or table.has_deferrable_key):
             self._routine[relation_id] = table, str(table.table)
 
     def _add_described_change(self, lsn: int, change: Change, batch: list[ConnectRecord]) -> None:
         """With `table.catalog`, a change gets its generated columns."""
+        if change.relation_id in self._rechecks:
+            self._recheck(*self._rechecks[change.relation_id])
         described, self._last_relations = self._last_relations, []
         table = self._builders.get(change.relation_id)
         # The server describes a partition after the table under whose name it sends the change.

@@ -1,0 +1,132 @@
+"""Identifies PostgreSQL's columns for the `ExclusionGuard`. Every call blocks, and none locks a table.
+
+The catalog has the numbers of the columns, but only their current names. The WAL has their names at the time of a change, in the order
+of their numbers. A change is withheld, and left to a repair, unless that order shows that no published column is a secret.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Collection, Sequence
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from msgspec.structs import replace
+
+from odradek.connect.connectors.cdc.exclusion_guard import Exposure, KnownTable, TableVersion
+from odradek.connect.connectors.cdc.selection import Selection, Table
+from odradek.connect.connectors.postgres.text_format import oid_array
+from odradek.connect.connectors.postgres_changes.generated import generated_columns
+
+if TYPE_CHECKING:
+    from sqlalchemy import Connection
+
+_COLUMNS: Final = """
+    SELECT attrelid::bigint, attnum, attname FROM pg_attribute
+    WHERE attrelid = ANY (CAST(%s AS oid[])) AND attnum > 0 AND NOT attisdropped ORDER BY attnum"""
+_HISTORY: Final = """
+    SELECT attnum, attname, attisdropped OR attgenerated <> '' AS is_optional, age(a.xmin) BETWEEN 0 AND change_age AS is_altered,
+        change_age, n.nspname, c.relname
+    FROM pg_attribute a JOIN pg_class c ON c.oid = attrelid JOIN pg_namespace n ON n.oid = c.relnamespace,
+        age(CAST(CAST(%s AS text) AS xid)) AS change_age
+    WHERE attrelid = %s AND attnum > 0 ORDER BY attnum"""
+
+
+class Attribute(NamedTuple):
+    """A change may lack a column that `is_optional`. One that `is_altered` may have had another name at the time of the change."""
+
+    number: int
+    name: str
+    is_optional: bool
+    is_altered: bool
+
+
+class LoggedExposure(NamedTuple):
+    """The result can differ for the transactions from `recheck_id` on, which are newer than the catalog that was read."""
+
+    exposure: Exposure = Exposure()
+    recheck_id: int | None = None
+
+
+def current_versions(connection: Connection, selection: Selection, lineages: Collection[Sequence[Table]]) -> list[TableVersion]:
+    """The version of each lineage's first table. A table that was dropped has none."""
+    ids = [lineage[0].id for lineage in lineages]
+    columns: dict[int, dict[int, str]] = defaultdict(dict)
+    for table_id, number, name in connection.exec_driver_sql(_COLUMNS, (oid_array(ids),)):
+        columns[table_id][number] = name
+    inputs: dict[int, dict[str, Collection[str]]] = defaultdict(dict)
+    for generated in generated_columns(connection, ids, with_expressions=False):
+        inputs[generated.table_id][generated.name] = generated.inputs
+    return [
+        selection.version(lineage, own.values(), inputs[lineage[0].id])._replace(numbers=list(own))
+        for lineage in lineages
+        if (own := columns[lineage[0].id])
+    ]
+
+
+def logged_exposure(
+    connection: Connection, selection: Selection, lineage: Sequence[Table], names: Sequence[str], unlisted: Collection[str], change_id: int
+) -> LoggedExposure:
+    """Check the columns that a table had in the transaction `change_id`. The publication omits the `unlisted` ones."""
+    guard, logged = selection.guard, selection.version(lineage, names)
+    rows = connection.exec_driver_sql(_HISTORY, (str(change_id), lineage[0].id)).all()
+    renamed = [[Table(lineage[0].id, row.nspname, row.relname), *lineage[1:]] for row in rows[:1]]
+    versions = current_versions(connection, selection, renamed)
+    recognized = guard.recognized(logged)
+    if not versions:
+        return LoggedExposure(_exposure_of_dropped(selection, logged))
+    (current,) = versions
+    attributes = [Attribute(row.attnum, row.attname.lower(), row.is_optional or row.attname in unlisted, row.is_altered) for row in rows]
+    candidates = former_names(attributes, logged.names)
+    table = guard.followed(current)
+    current_names = dict(zip(current.numbers, current.names, strict=True))
+    secrets, dropped = dict(table.secrets), dict(table.dropped_secrets)
+    for name, secret in recognized.items():
+        numbers = [number for number, possible in candidates.items() if name in possible]
+        if table.numbered_secrets.keys().isdisjoint(numbers):
+            # The column had this name only between two surveys.
+            secrets |= {current_names[number]: secret for number in numbers if number in current_names}
+            dropped |= {number: secret for number in numbers if number not in current_names}
+    table = replace(table, secrets=secrets, dropped_secrets=dropped)
+    if table.numbered_secrets:
+        guard.update({current.identity: table})
+    suspects = {name: secret for number, secret in table.numbered_secrets.items() for name in candidates.get(number, ())}
+    guard.note_original(logged, suspects)
+    # The connector computes the generated columns of the current version from the logged names.
+    computed = selection.version(lineage, [name for name in current.inputs if name not in logged.names])
+    derived = {name: suspects[used].derived() for name, inputs in current.inputs.items() for used in inputs if used in suspects}
+    exposure = logged.exposure(recognized | suspects)
+    if not exposure.problem:
+        exposure = computed.exposure(derived | table.secrets)
+    is_provisional = exposure.problem and any(attribute.is_altered for attribute in attributes)
+    return LoggedExposure(exposure, change_id + rows[0].change_age if is_provisional else None)
+
+
+def _exposure_of_dropped(selection: Selection, logged: TableVersion) -> Exposure:
+    """Without the catalog, any column of a table with a secret may be that secret."""
+    guard = selection.guard
+    table = guard.known.get(logged.identity, KnownTable(logged.name, is_gone=True))
+    if not table.secrets and (recognized := guard.recognized(logged)):
+        table = replace(table, secrets=recognized)
+        guard.update({logged.identity: table})
+    secrets = [*table.secrets.values(), *table.dropped_secrets.values()]
+    if not secrets:
+        return Exposure()
+    suspects = dict.fromkeys(logged.names, secrets[0])
+    guard.note_original(logged, table.secrets if logged.names == table.names else suspects)
+    return logged.exposure(suspects)
+
+
+def former_names(attributes: Sequence[Attribute], logged: Sequence[str]) -> dict[int, list[str]]:
+    """By number, the names that a column may have among those of a change."""
+    by_position, certain = {}, {}
+    first = 0
+    for last, attribute in enumerate(attributes):
+        by_position[attribute.number] = possible = logged[first : last + 1]
+        if not attribute.is_altered and attribute.name in possible:
+            certain[attribute.number] = attribute.name
+        first += not attribute.is_optional
+    taken = set(certain.values())
+    return {
+        number: [certain[number]] if number in certain else [name for name in possible if name not in taken]
+        for number, possible in by_position.items()
+    }
