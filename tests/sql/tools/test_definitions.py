@@ -73,6 +73,20 @@ def test_failed_reload_keeps_the_rows_and_a_reload_keeps_the_topic(kafka, ours, 
     assert [topic for topic, described in topics.items() if described.partitions] == [name]
 
 
+def test_tables_get_topics_with_the_prefix_of_a_team(kafka, ours):
+    with psycopg.connect(ours, autocommit=True, options="-c ksql.output.topic.name.prefix=payments-") as team:
+        team.execute('CREATE TABLE "payments-named" (n int)')
+        team.execute("CREATE TABLE team_model AS SELECT 1 AS n")
+        team.execute("CREATE TABLE team_seed (n int)")
+        with team.transaction():
+            for statement in ("DROP TABLE team_seed", "CREATE TABLE team_seed (n int)", "INSERT INTO team_seed VALUES (2)"):
+                team.execute(statement)
+        assert team.execute("SELECT * FROM team_model, team_seed").fetchall() == [(1, 2)]
+    with Admin(kafka.bootstrap) as admin:
+        topics = {topic for topic in admin.describe_topics(None).topics if topic.startswith(("payments-", "team_"))}
+    assert topics == {"payments-named", "payments-team_model", "payments-team_seed"}
+
+
 def test_table_from_a_query_keeps_the_values_of_ksqldb_types(connection):
     at = "CAST('2024-01-01T01:02:03.004' AS TIMESTAMP)"
     connection.execute(f"""

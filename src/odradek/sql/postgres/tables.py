@@ -43,7 +43,8 @@ class PlainTables:
         self._transactions = transactions
         self._definitions = definitions
         self._warn = warn
-        self._interim_topics: dict[str, str] = {}
+        # By table, its interim topic and its final one.
+        self._interim_topics: dict[str, tuple[str, str]] = {}
         transactions.after_definitions = self._restore_topic_names
 
     async def run(self, piece: StatementText) -> Answer | None:
@@ -93,29 +94,35 @@ class PlainTables:
         message = "A row replaces any earlier row with the same primary key." * has_key
         return Answer(tag="CREATE TABLE", message=message, warnings=warnings)
 
+    def _topic_of(self, name: str) -> str:
+        """A team can also put its prefix into the table's name."""
+        prefix = self._session.settings.planning["ksql.output.topic.name.prefix"]
+        return prefix + unfolded(name).removeprefix(prefix)
+
     async def _skipped(self, name: str, *, if_not_exists: bool) -> Answer | None:
         """Check that the name is free. The topic of a plain table that was dropped or renamed does not occupy it."""
-        topic, catalog = unfolded(name), self._session.catalog
+        topic, catalog = self._topic_of(name), self._session.catalog
         is_released = topic in self._transactions.rows.definitions.deleted_topics
         is_released |= any(source.is_plain_table and source.topic == topic for source in catalog.sources.values())
         if catalog.noun(name) is None and (is_released or not await self._session.has_topic(topic)):
             return None
+        taken = topic if catalog.noun(name) is None else unfolded(name)
         if not if_not_exists:
-            raise PostgresError(DUPLICATE_TABLE, f'relation "{topic}" already exists')
-        return Answer(tag="CREATE TABLE", message=f'relation "{topic}" already exists, skipping')
+            raise PostgresError(DUPLICATE_TABLE, f'relation "{taken}" already exists')
+        return Answer(tag="CREATE TABLE", message=f'relation "{taken}" already exists, skipping')
 
     async def _declare(self, name: str, columns: str, *, has_key: bool, comment: str = "") -> list[str]:
-        wanted, deleted = unfolded(name), self._transactions.rows.definitions.deleted_topics
+        wanted, deleted = self._topic_of(name), self._transactions.rows.definitions.deleted_topics
         topic, suffix = wanted, 1
         while topic in deleted or self._session.catalog.users_of(topic) or await self._session.has_topic(topic):
             suffix += 1
             topic = f"{wanted}__{suffix}"
         if wanted in deleted:
-            self._interim_topics[name] = topic
+            self._interim_topics[name] = topic, wanted
         kind, storage = ("TABLE", "FORMAT = 'JSON'") if has_key else ("STREAM", "VALUE_FORMAT = 'JSON', RETENTION_MS = -1")
         properties = f"{_topic_property(topic)}, PARTITIONS = 1, {storage}"
         text = f"{CREATE_PLAIN_TABLE}{comment} {kind} {backquoted(name)} ({columns}) WITH ({properties});"
-        return await self._define(text, f"CREATE TABLE {wanted}", must_wait=self._session.settings.dialect.is_standard)
+        return await self._define(text, f"CREATE TABLE {unfolded(name)}", must_wait=self._session.settings.dialect.is_standard)
 
     async def create_as(self, statement: CreateAsSelect, read: Callable[[QueryStatement], Awaitable[Rows]]) -> Answer:
         """Create a table with the current result of a query."""
@@ -149,14 +156,14 @@ class PlainTables:
     async def _restore_topic_names(self) -> None:
         """A table that has replaced another has an interim topic, because the old rows were kept until the commit."""
         interim_topics, self._interim_topics = self._interim_topics, {}
-        for name, interim in interim_topics.items():
+        for name, (interim, wanted) in interim_topics.items():
             source = self._session.catalog.sources.get(name)
             if source is None or source.topic != interim:
                 continue
             try:
-                await self._move(source, unfolded(name))
+                await self._move(source, wanted)
             except SqlError as error:
-                self._warn(f"The transaction has committed, but the topic {interim} was not renamed to {unfolded(name)}: {error.message}")
+                self._warn(f"The transaction has committed, but the topic {interim} was not renamed to {wanted}: {error.message}")
             finally:
                 self._transactions.rows.discard()
 

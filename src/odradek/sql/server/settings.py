@@ -168,7 +168,7 @@ PLANNING: Final[tuple[Setting[object], ...]] = (
     ARITHMETIC,
     COLLATIONS,
     ALLOW_SHRINK,
-    string("ksql.output.topic.name.prefix", "", "The prefix of the topics that CREATE ... AS names itself."),
+    string("ksql.output.topic.name.prefix", "", "The prefix of the topics of CREATE ... AS and of plain tables."),
     string("ksql.persistence.default.format.key", "KAFKA", "The default KEY_FORMAT."),
     optional_string("ksql.persistence.default.format.value", "The default VALUE_FORMAT."),
     optional_string("ksql.persistence.wrap.single.values", "The default WRAP_SINGLE_VALUE.", validator=OneOfAnyCase(("true", "false"))),
