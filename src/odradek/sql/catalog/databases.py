@@ -53,6 +53,8 @@ class SourceChange(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     removed: tuple[str, ...] = ()
     is_final: bool = False
     collations: tuple[CatalogCollation, ...] = ()
+    # These are added to those of the source.
+    qualifiers: dict[str, str] = {}
 
 
 @dataclass(frozen=True)
@@ -81,6 +83,8 @@ class DatabaseSource:
     publishes_defaults: bool | None = None
     # By the name of a collation, the id of its description in `odradek.sql.collations.known`.
     collation_ids: Mapping[str, str] = field(default_factory=dict)
+    # The SQL name of each schema whose usual one was taken.
+    qualifiers: Mapping[str, str] = field(default_factory=dict)
 
     @property
     def connector(self) -> str:
@@ -116,10 +120,19 @@ class DatabaseSource:
         schemas = followed_schemas(self.url, self.scope)
         return not schemas or schema in schemas
 
+    @property
+    def schemas(self) -> set[str]:
+        """The database's schemas that have a SQL name."""
+        return {self.url.default_schema, *self.qualifiers, *(table.schema for table in self.tables.values())}
+
+    def qualifier(self, schema: str) -> str:
+        """`shop` for the default schema, and `shop_sales` for another, because tools expect a table's name to have two parts."""
+        if schema == self.url.default_schema:
+            return self.name.lower()
+        return self.qualifiers.get(schema) or f"{self.name.lower()}_{schema.replace('.', '_')}"
+
     def table_name(self, schema: str, table: str) -> str:
-        """`shop.orders` in the default schema, and `shop_sales.items` in another, because tools expect a name to have two parts."""
-        qualifier = self.name.lower() if schema == self.url.default_schema else f"{self.name.lower()}_{schema.replace('.', '_')}"
-        return f"{stored_name(qualifier)}.{stored_name(table)}"
+        return f"{stored_name(self.qualifier(schema))}.{stored_name(table)}"
 
     def may_have_table(self, name: str) -> bool:
         return "." in name and name.upper().startswith((f"{self.name}.", f"{self.name}_"))

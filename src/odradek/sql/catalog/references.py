@@ -119,7 +119,7 @@ def _with_children(reference: SourceRef, catalog: Catalog) -> SourceRef | Subque
     if table is None or table.upstream is None or not table.upstream.children:
         return reference
     for child in table.upstream.children:
-        if child not in catalog.sources:
+        if child not in catalog.sources or catalog.sources[child].database != table.database:
             hint = f"Add it to FOR TABLES. DESCRIBE SOURCE {table.database} shows the state of each table."
             raise SqlError(f"{table.name} includes the rows of {child}, which is not available.", reference.position, hint)
     items = tuple(SelectExpression(ColumnRef(column.name, label=column.label)) for column in table.visible_columns)

@@ -77,6 +77,7 @@ def _create(statement: CreateDatabaseSource, catalog: Catalog, new_id: str) -> C
         problems=existing.problems,
         table_topics=existing.table_topics,
         collation_ids=existing.collation_ids,
+        qualifiers=existing.qualifiers,
     )
     if updated == existing or statement.if_not_exists:
         message = f"The source {name} {'already exists' if statement.if_not_exists else 'is unchanged'}."

@@ -20,6 +20,7 @@ from odradek.sql.catalog.model import Source, Upstream
 from odradek.sql.catalog.plan import Read
 from odradek.sql.ddl.change_notices import with_source_types
 from odradek.sql.ddl.declarations import check_column_names
+from odradek.sql.ddl.schema_names import name_taken
 from odradek.sql.ddl.source_collations import described_source, superseded_collations, with_collations
 from odradek.sql.ddl.view_query import ViewQueryPlan
 from odradek.sql.errors import SqlError
@@ -36,6 +37,7 @@ def changed_catalog(catalog: Catalog, change: SourceChange) -> Catalog:
     if change.collations:
         catalog = with_collations(catalog, catalog.databases[change.source], change.collations)
     database = catalog.databases[change.source]
+    database = replace(database, qualifiers={**database.qualifiers, **change.qualifiers})
     tables = {collection: table for collection, table in database.tables.items() if collection not in change.removed}
     return with_tables(catalog, database, tables | {table.collection: table for table in change.changed})
 
@@ -61,7 +63,7 @@ def with_tables(catalog: Catalog, database: DatabaseSource, tables: Mapping[str,
             try:
                 table = _declared(database, definition)
                 if table.name in sources:
-                    raise SqlError(f"another table has the name {table.name}")
+                    raise SqlError(name_taken(table.name))
                 sources[table.name] = table
                 continue
             except SqlError as error:

@@ -13,6 +13,7 @@ from itertools import pairwise
 from typing import Final, final
 
 from odradek.changes.source_types import split_database_collation
+from odradek.sql.binder.names import matching
 from odradek.sql.catalog.databases import DatabaseSource
 from odradek.sql.catalog.references import map_references
 from odradek.sql.engine.session import EngineSession
@@ -90,8 +91,9 @@ class SearchPath:
         """The schemas that a lower-case name can mean."""
         wanted = [name]
         if self._home is not None:
-            is_default = name in (PUBLIC, self._home.url.default_schema.lower())
-            wanted.insert(0, self._home.name.lower() if is_default else f"{self._home.name.lower()}_{name}")
+            schemas = [schema for schema in self._home.schemas if schema.lower().replace(".", "_") == name.replace(".", "_")]
+            own = [self._home.url.default_schema] if name == PUBLIC else sorted(schemas, key=lambda schema: (schema != name, schema))
+            wanted = [*(self._home.qualifier(schema).lower() for schema in own), name]
         found = []
         for meaning in wanted:
             found += [meaning] if meaning in _OWN_SCHEMAS else [schema for schema in self._source_tables if schema.lower() == meaning]
@@ -108,6 +110,20 @@ class SearchPath:
             raise PostgresError(messages.UNKNOWN_TABLE, f'relation "{unfolded(name)}" does not exist', hint=hint)
         # The engine may still find an undeclared topic, or a table that the source has just added.
         return PUBLIC if PUBLIC in searched else searched[0]
+
+    def _check_source(self, schema: str, name: str) -> None:
+        """A schema of the session's database has only that database's tables. Before release 0.6, two sources could share its name."""
+        if self._home is None:
+            return
+        full_name = f"{schema}.{name}"
+        sources = self._session.catalog.sources
+        matches = [full_name] if full_name in sources else matching(full_name, sources)
+        if all(sources[match].database == self._home.name for match in matches):
+            return
+        if schema.lower() in {self._home.qualifier(own).lower() for own in self._home.schemas}:
+            message = f"{unfolded(schema)}.{unfolded(name)} is not a table of the source {unfolded(self._home.name)}"
+            hint = "Two sources share the name of this schema. Drop one of them, and create it under another name."
+            raise PostgresError(messages.UNKNOWN_TABLE, message, hint=hint)
 
     def resolve(
         self, statement: statements.Statement, piece: StatementText, qualified: Collection[Occurrence], temporary: Collection[str]
@@ -131,6 +147,7 @@ class SearchPath:
             if schema in _OWN_SCHEMAS:
                 return reference
             stored_schema = new_schemas[reference.position] = schema.upper() if schema == schema.lower() else schema
+            self._check_source(stored_schema, reference.name)
             return replace(reference, schema=stored_schema)
 
         query = map_references(inner.query, qualify)

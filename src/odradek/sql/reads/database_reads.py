@@ -20,6 +20,7 @@ from odradek.sql.binder.names import matching
 from odradek.sql.catalog.databases import DatabaseSource
 from odradek.sql.catalog.model import Source
 from odradek.sql.ddl.database_tables import outdated_columns
+from odradek.sql.ddl.schema_names import name_taken
 from odradek.sql.ddl.view_query import view_plan_of
 from odradek.sql.errors import SqlError
 from odradek.sql.faults import INCOMPLETE, Finding
@@ -153,7 +154,9 @@ class DatabaseReads:
             for collection, problem in database.problems.items():
                 table = database.tables[collection]
                 name = database.table_name(table.schema, table.table)
-                if name.upper() in missing and reads_all(permissions.caller, [table.topic]):
+                # Before release 0.6, another source's schema could take the names of this source.
+                is_displaced = problem == name_taken(name) and name in written and table.schema == database.url.default_schema
+                if (is_displaced or name.upper() in missing) and reads_all(permissions.caller, [table.topic]):
                     error = SqlError(f"The table {name} cannot be read: {problem}.")
                     error.sqlstate = INCOMPLETE
                     raise error

@@ -21,6 +21,7 @@ from odradek.client.history.core.divergence import LogDiverged
 from odradek.sql.catalog.model import Source
 from odradek.sql.ddl.commands import VIEW_STATEMENTS
 from odradek.sql.ddl.database_sources import is_database_statement, with_kept_exclusions
+from odradek.sql.ddl.schema_names import check_source_name
 from odradek.sql.ddl.view_query import view_plan_of
 from odradek.sql.errors import LimitExceeded, SqlError
 from odradek.sql.planner.environment import EXACT_PLAN, Environment
@@ -109,6 +110,7 @@ def plan_change(state: State, change: Change, number: int, environment: Environm
     # A query can have the id CLUSTER, and its termination must not be replayed as that of the whole service.
     text = "TERMINATE `CLUSTER`;" if change.text == TERMINATE_CLUSTER else change.text
     if isinstance(change.statement, CreateDatabaseSource):
+        check_source_name(change.statement.name, state.catalog)
         stored = with_kept_exclusions(change.statement, state.catalog)
         change = replace(change, statement=stored)
         # This text has no password.

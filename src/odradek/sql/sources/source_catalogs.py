@@ -28,7 +28,7 @@ from odradek.sql.catalog.databases import DatabaseSource, SourceChange
 from odradek.sql.server.command_log import is_fenced
 from odradek.sql.server.errors import Unavailable
 from odradek.sql.server.services import Services
-from odradek.sql.server.state import DATABASE_RECORD_VERSION, CommandRecord, replay
+from odradek.sql.server.state import DATABASE_RECORD_VERSION, SOURCE_NAMES_RECORD_VERSION, CommandRecord, replay
 from odradek.sql.sources.table_definitions import collation_change, next_change, table_version
 
 log = logging.getLogger("odradek.sql")
@@ -320,7 +320,7 @@ async def _append(services: Services, decide: Callable[[], Awaitable[SourceChang
             return
         state = services.state
         record = CommandRecord(
-            odradek_version=DATABASE_RECORD_VERSION,
+            odradek_version=SOURCE_NAMES_RECORD_VERSION if change.qualifiers else DATABASE_RECORD_VERSION,
             id=uuid.uuid4().hex,
             sequence=state.command_count,
             number=append.number,

@@ -19,6 +19,7 @@ from odradek.sql.catalog.catalog import Catalog
 from odradek.sql.catalog.databases import ColumnDefinition, DatabaseSource, SourceChange, TableDefinition
 from odradek.sql.collations.known import id_of
 from odradek.sql.ddl.database_tables import unused_former_tables
+from odradek.sql.ddl.schema_names import has_freed_name, new_qualifiers
 from odradek.sql.errors import SqlError
 from odradek.sql.formats.adaptation import declarable
 from odradek.sql.formats.schema_types import standard_type_of
@@ -69,9 +70,10 @@ def next_change(
         if changed and size_bytes > _COMMAND_BYTES_MAX:
             break
         changed.append(definition)
-    if not (changed or removed or unused_former_tables(catalog, database)):
+    if not (changed or removed or unused_former_tables(catalog, database) or has_freed_name(database, catalog)):
         return None
-    return SourceChange(source=database.name, changed=tuple(changed), removed=removed)
+    qualifiers = new_qualifiers(database, catalog, (table.schema for table in current.values()))
+    return SourceChange(source=database.name, changed=tuple(changed), removed=removed, qualifiers=qualifiers)
 
 
 def _definition(table: CatalogTable, version: str, described: Mapping[str, CatalogTable]) -> TableDefinition:
