@@ -53,7 +53,8 @@ def test_a_role_needs_no_privilege_on_an_excluded_column(shop):
     shop.sql(*(f"INSERT INTO {name} VALUES (1, 'a', 's3cret'), (2, 'b', 's3cret')" for name in names))
     (problem,) = shop.check(**options)["problems"]
     grants = problem["remedy"].replace("Run ", "").strip().split(";")[:-1]
-    assert len(grants) == 3 and all("mail" in grant and "hash" not in grant for grant in grants)
+    assert len(grants) == 3
+    assert all("mail" in grant and "hash" not in grant for grant in grants)
     shop.sql(*grants)
     assert shop.check(**options)["problems"] == []
 
@@ -99,6 +100,19 @@ def test_a_migration_that_the_binlog_omits_blocks_its_table(shop):
     shop.sql("ALTER TABLE accounts ADD n int", "ALTER TABLE cards ADD n int")
     tables = shop.settled()
     assert (tables["accounts"].status, tables["cards"].status) == ("blocked", "blocked")
+    assert "s3cret" not in published(shop)
+
+
+@only_postgres
+def test_a_column_that_had_an_excluded_name_only_during_a_stop_is_a_secret(shop):
+    shop.sql(*USERS)
+    shop.start(scope=scope(shop, "hash"))
+    shop.sql("ALTER TABLE users DROP hash")
+    shop.assert_equal("users")
+    shop.stop()
+    shop.sql("ALTER TABLE users ADD hash text", "UPDATE users SET hash = 's3cret'", "ALTER TABLE users RENAME hash TO digest")
+    shop.resume()
+    assert "may have its values: digest." in shop.settled()["users"].problem
     assert "s3cret" not in published(shop)
 
 

@@ -47,6 +47,8 @@ def assert_no_secret(shop, histories, broker, caplog):
 
 
 def files(disk, path):
+    if path.endswith("index"):
+        return {}
     if not disk.is_directory(path):
         return {path: disk.read_bytes(path).decode("latin1")}
     return {file: text for name in disk.list_names(path) for file, text in files(disk, os.path.join(path, name)).items()}

@@ -120,11 +120,8 @@ class _Originals:
     def __init__(self, tables: Iterable[KnownTable]) -> None:
         self._by_secret: dict[str, dict[tuple[frozenset[str], bool], KnownTable]] = defaultdict(dict)
         for table in tables:
-            self.add(table)
-
-    def add(self, table: KnownTable) -> None:
-        for name in table.secrets.keys() & table.names:
-            self._by_secret[name].setdefault((frozenset(table.names), name in table.excluded), table)
+            for name in table.secrets.keys() & table.names:
+                self._by_secret[name].setdefault((frozenset(table.names), name in table.excluded), table)
 
     def copied(self, version: TableVersion) -> dict[str, Secret]:
         names, secrets = set(version.names), {}
@@ -148,8 +145,10 @@ class ExclusionGuard:
         # It grows with each change of `known`.
         self.revision = 0
         self._originals = _Originals(())
-        # The versions of the tables' latest changes.
-        self._streamed: dict[str, KnownTable] = {}
+        # By column names and OID, the versions with secrets that the WAL has shown.
+        self._streamed: dict[frozenset[str], dict[int, KnownTable]] = defaultdict(dict)
+        # What was known when the task started.
+        self.initial: Mapping[str, KnownTable] = {}
         self._by_name: dict[str, KnownTable] = {}
         # The tables with DDL in the binlog since the last survey.
         self._logged: set[str] = set()
@@ -157,10 +156,19 @@ class ExclusionGuard:
     def update(self, tables: Mapping[str, KnownTable]) -> None:
         if all(self.known.get(identity) == table for identity, table in tables.items()):
             return
-        self.known = {**self.known, **tables}
+        self.initial = self.initial or tables
+        self.known = {**self.known, **self._former_versions(tables), **tables}
         self.revision += 1
-        self._originals = _Originals([*self._streamed.values(), *self.known.values()])
+        self._originals = _Originals(self.known.values())
         self._by_name = {table.name.lower(): table for table in sorted(self.known.values(), key=lambda table: not table.is_gone)}
+
+    def _former_versions(self, tables: Mapping[str, KnownTable]) -> dict[str, KnownTable]:
+        """A copy can still have the name that an excluded column is losing."""
+        return {
+            f"{identity} before": replace(self.known[identity], is_gone=True)
+            for identity, table in tables.items()
+            if identity in self.known and not set(self.known[identity].excluded) <= set(table.names)
+        }
 
     def survey(self, versions: Sequence[TableVersion], uncaptured: Collection[str] = ()) -> None:
         """Follow the secrets to the current versions of all captured tables. `uncaptured` has the identities of other tables."""
@@ -238,8 +246,16 @@ class ExclusionGuard:
 
     def note_original(self, version: TableVersion, secrets: dict[str, Secret]) -> None:
         """A table can be copied in a version that only the log shows."""
-        self._streamed[version.identity] = KnownTable(version.name, version.names, version.excluded, secrets)
-        self._originals.add(self._streamed[version.identity])
+        if secrets:
+            self._streamed[frozenset(version.names)][version.id] = KnownTable(version.name, secrets=secrets, root=version.root)
+
+    def copied_in_log(self, version: TableVersion) -> dict[str, Secret]:
+        """The secrets of the older tables that had the same columns."""
+        if version.identity in self.initial:
+            return {}
+        candidates = self._streamed.get(frozenset(version.names), {})
+        originals = [table for table_id, table in candidates.items() if table_id < version.id and table.root != version.root]
+        return {name: _copy_of(table, name) for table in originals for name in table.secrets}
 
     def check(self, version: TableVersion) -> Exposure:
         """For the current version of a table."""

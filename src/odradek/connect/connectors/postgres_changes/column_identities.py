@@ -7,15 +7,16 @@ of their numbers. A change is withheld, and left to a repair, unless that order 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from msgspec.structs import replace
 
-from odradek.connect.connectors.cdc.exclusion_guard import Exposure, KnownTable, TableVersion
+from odradek.connect.connectors.cdc.exclusion_guard import ExclusionGuard, Exposure, KnownTable, Secret, TableVersion
 from odradek.connect.connectors.cdc.selection import Selection, Table
 from odradek.connect.connectors.postgres.text_format import oid_array
 from odradek.connect.connectors.postgres_changes.generated import generated_columns
+from odradek.connect.connectors.postgres_changes.replica_identity import GENERATED_COLUMNS_VERSION
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection
@@ -23,12 +24,14 @@ if TYPE_CHECKING:
 _COLUMNS: Final = """
     SELECT attrelid::bigint, attnum, attname FROM pg_attribute
     WHERE attrelid = ANY (CAST(%s AS oid[])) AND attnum > 0 AND NOT attisdropped ORDER BY attnum"""
-_HISTORY: Final = """
+_HISTORY: Final = f"""
     SELECT attnum, attname, attisdropped OR attgenerated <> '' AS is_optional, age(a.xmin) BETWEEN 0 AND change_age AS is_altered,
-        change_age, n.nspname, c.relname
+        attisdropped, change_age, n.nspname, c.relname
     FROM pg_attribute a JOIN pg_class c ON c.oid = attrelid JOIN pg_namespace n ON n.oid = c.relnamespace,
         age(CAST(CAST(%s AS text) AS xid)) AS change_age
-    WHERE attrelid = %s AND attnum > 0 ORDER BY attnum"""
+    WHERE attrelid = %s AND attnum > 0
+        AND (attgenerated = '' OR current_setting('server_version_num')::int / 10000 >= {GENERATED_COLUMNS_VERSION})
+    ORDER BY attnum"""
 
 
 class Attribute(NamedTuple):
@@ -71,22 +74,16 @@ def logged_exposure(
     rows = connection.exec_driver_sql(_HISTORY, (str(change_id), lineage[0].id)).all()
     renamed = [[Table(lineage[0].id, row.nspname, row.relname), *lineage[1:]] for row in rows[:1]]
     versions = current_versions(connection, selection, renamed)
-    recognized = guard.recognized(logged)
+    recognized = guard.copied_in_log(logged) | guard.recognized(logged)
     if not versions:
-        return LoggedExposure(_exposure_of_dropped(selection, logged))
+        return LoggedExposure(_exposure_of_dropped(guard, logged, recognized))
     (current,) = versions
     attributes = [Attribute(row.attnum, row.attname.lower(), row.is_optional or row.attname in unlisted, row.is_altered) for row in rows]
     candidates = former_names(attributes, logged.names)
-    table = guard.followed(current)
-    current_names = dict(zip(current.numbers, current.names, strict=True))
-    secrets, dropped = dict(table.secrets), dict(table.dropped_secrets)
-    for name, secret in recognized.items():
-        numbers = [number for number, possible in candidates.items() if name in possible]
-        if table.numbered_secrets.keys().isdisjoint(numbers):
-            # The column had this name only between two surveys.
-            secrets |= {current_names[number]: secret for number in numbers if number in current_names}
-            dropped |= {number: secret for number in numbers if number not in current_names}
-    table = replace(table, secrets=secrets, dropped_secrets=dropped)
+    # Transaction IDs are not in commit order, so only a lasting block relies on a column having been dropped earlier.
+    existing = [attribute for attribute, row in zip(attributes, rows, strict=True) if row.is_altered or not row.attisdropped]
+    initial = guard.initial.get(current.identity, KnownTable(current.name))
+    table = _with_logged_secrets(guard.followed(current), recognized, former_names(existing, logged.names), initial.numbers)
     if table.numbered_secrets:
         guard.update({current.identity: table})
     suspects = {name: secret for number, secret in table.numbered_secrets.items() for name in candidates.get(number, ())}
@@ -101,11 +98,25 @@ def logged_exposure(
     return LoggedExposure(exposure, change_id + rows[0].change_age if is_provisional else None)
 
 
-def _exposure_of_dropped(selection: Selection, logged: TableVersion) -> Exposure:
+def _with_logged_secrets(
+    table: KnownTable, recognized: Mapping[str, Secret], candidates: Mapping[int, Collection[str]], old_numbers: Collection[int]
+) -> KnownTable:
+    """A column can have had an excluded name only between two surveys."""
+    names = dict(zip(table.numbers, table.names, strict=True))
+    secrets, dropped = table.secrets, table.dropped_secrets
+    for name, secret in recognized.items():
+        numbers = {number for number, possible in candidates.items() if name in possible}
+        if not numbers.isdisjoint(table.numbered_secrets):
+            numbers.difference_update(old_numbers)
+        secrets = {names[number]: secret for number in numbers & names.keys()} | secrets
+        dropped = dict.fromkeys(numbers - names.keys(), secret) | dropped
+    return replace(table, secrets=secrets, dropped_secrets=dropped)
+
+
+def _exposure_of_dropped(guard: ExclusionGuard, logged: TableVersion, recognized: dict[str, Secret]) -> Exposure:
     """Without the catalog, any column of a table with a secret may be that secret."""
-    guard = selection.guard
     table = guard.known.get(logged.identity, KnownTable(logged.name, is_gone=True))
-    if not table.secrets and (recognized := guard.recognized(logged)):
+    if not table.secrets and recognized:
         table = replace(table, secrets=recognized)
         guard.update({logged.identity: table})
     secrets = [*table.secrets.values(), *table.dropped_secrets.values()]
