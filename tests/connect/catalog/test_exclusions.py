@@ -1,8 +1,12 @@
 """What the generated histories of excluded columns do not reach: privileges, unlogged DDL, and the owner's decisions."""
 
+import json
+
 import pytest
 
 from odradek.changes.source_config import SourceScope
+from odradek.connect.repair.known_exclusions import KnownExclusions
+from odradek.connect.repair.state import digests, partition_of
 from tests.connect.catalog.test_table_catalog import registry as registry
 from tests.connect.catalog.test_table_catalog import shop as shop
 from tests.connect.catalog.test_table_catalog import worker as worker
@@ -86,6 +90,28 @@ def test_only_a_decision_about_a_column_publishes_it(shop):
 
     decide(shop, "token")
     assert len(shop.assert_equal("accounts")["accounts"].columns) == 4
+
+
+@both
+def test_a_source_of_release_0_5_follows_a_migration_during_its_upgrade(shop, monkeypatch):
+    excluding = scope(shop, "hash")
+    (rules,) = digests([str((shop.config(scope=excluding)["column.exclude.list"],))])
+    unstored = [{"rules": rules, "columns": json.dumps([["id", "mail", "hash"], ["hash"]])}]
+
+    async def store_names(self):
+        if unstored:
+            await self._output.advance(partition_of("exclusion", f"{shop.schema}.users"), unstored.pop())
+
+    shop.sql(*USERS, "CREATE TABLE other (id int PRIMARY KEY, digest text)")
+    with monkeypatch.context() as release:
+        release.setattr(KnownExclusions, "store", store_names)
+        shop.start(scope=excluding)
+        shop.settled()
+        shop.stop()
+    shop.sql("ALTER TABLE users RENAME TO accounts", "ALTER TABLE accounts RENAME COLUMN hash TO digest")
+    shop.resume()
+    assert "may have its values: digest." in shop.assert_equal("other")["accounts"].problem
+    assert "s3cret" not in published(shop)
 
 
 @only_mariadb
