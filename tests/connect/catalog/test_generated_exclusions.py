@@ -1,5 +1,6 @@
 """No generated history of migrations publishes a planted secret. EXCLUSION_HISTORIES sets their number for each database."""
 
+import asyncio
 import os
 import re
 from random import Random
@@ -7,7 +8,9 @@ from random import Random
 import pytest
 
 from odradek.changes.source_config import SourceScope
-from odradek.client.blocking import Admin
+from odradek.client import Admin, Consumer, TopicPartition
+from odradek.client.history.source_barrier import READING
+from odradek.connect.repair.topics import next_records
 from tests.connect.catalog.migration_histories import SECRET, SHARED_NAME, History
 from tests.connect.catalog.test_table_catalog import registry as registry
 from tests.connect.catalog.test_table_catalog import shop as shop
@@ -32,11 +35,7 @@ def migrate(shop, histories, random):
 
 def assert_no_secret(shop, histories, broker, caplog):
     """The files do not show the values of compressed batches, so the topics are read too."""
-    with Admin(shop.bootstrap) as admin:
-        topics = [
-            topic for topic in admin.describe_topics(None).topics if topic.startswith(f"{shop.name}.") or not topic.startswith("shop")
-        ]
-    places = {topic: str([(record.key, record.value, record.headers) for record in shop.records(topic)]) for topic in topics}
+    places = asyncio.run(topic_texts(shop))
     places["the log"] = str([vars(record) for record in caplog.records])
     for node in broker.nodes.values():
         places |= files(node.disk, "/")
@@ -44,6 +43,21 @@ def assert_no_secret(shop, histories, broker, caplog):
     leaks = {name: place for place, text in places.items() for name in re.findall(rf"{SECRET}-(h\d+x)", text)}
     reports = [f"{leaks[history.name]}: {script(history)}" for history in histories if history.name in leaks]
     assert not reports, "\n\n".join(reports)
+
+
+async def topic_texts(shop):
+    """All topics, except those of the earlier sources."""
+    async with Admin(shop.bootstrap) as admin, Consumer(shop.bootstrap, READING | {"isolation.level": "read_uncommitted"}) as consumer:
+        topics = (await admin.describe_topics(None)).topics
+        texts = {name: "" for name in topics if name.startswith(f"{shop.name}.") or not name.startswith("shop")}
+        partitions = [TopicPartition(name, number) for name in texts for number in range(len(topics[name].partitions))]
+        ends = await admin.log_end_offsets(partitions)
+        await consumer.assign(partitions)
+        while records := await next_records(consumer, ends):
+            for record in records:
+                texts[record.topic] += str((record.key, record.value, record.headers))
+    assert any(re.search(r"v\d", text) for name, text in texts.items() if f".{shop.schema}." in name), "the values are readable"
+    return texts
 
 
 def files(disk, path):

@@ -80,9 +80,11 @@ def test_error_does_not_quote_the_password(url, clauses, message):
 
 @pytest.mark.parametrize("dialect", DIALECTS)
 def test_scope_is_stored(dialect):
-    clauses = 'FOR SCHEMAS (app, "B") USING PUBLICATION P EXCLUDE COLUMNS (hash, "User".token) TEXT COLUMNS ("B".t.at)'
+    clauses = (
+        'FOR SCHEMAS (app, "B") USING PUBLICATION P EXCLUDE COLUMNS (hash, "User".token) PUBLISH COLUMNS (t.n) TEXT COLUMNS ("B".t.at)'
+    )
     statement = source("postgresql://a@b/c?schema=app", clauses, dialect)
-    assert statement.scope == (("B", "app"), (("app", "User", "token"), ("hash",)), (("B", "t", "at"),), "p")
+    assert statement.scope == (("B", "app"), (("app", "User", "token"), ("hash",)), (("B", "t", "at"),), "p", (("app", "t", "n"),))
     assert parse_statement(format_statement(statement)) == statement
 
 
