@@ -22,7 +22,7 @@ from tests.simulator.cluster_coordinators import simulate_cluster_coordinators
 from tests.simulator.cluster_moments import simulate_cluster_moments
 from tests.simulator.cluster_simulation import plan_of, simulate_cluster, stalling_plan, tiered_plan_of
 from tests.simulator.coordinator_simulation import CoordinatedPlan, simulate_coordinators
-from tests.simulator.durability.simulation import simulate_durability
+from tests.simulator.durability.simulation import simulate_compaction, simulate_durability
 from tests.simulator.elasticity.simulation import simulate_elasticity
 from tests.simulator.handler_simulation import simulate_handlers
 from tests.simulator.lasting.simulation import simulate_lasting_fault
@@ -54,6 +54,7 @@ SCENARIOS: Mapping[str, Callable[[int, int, int | None], Outcome]] = {
     # A moment takes about a second.
     "cluster-moments": lambda seed, seconds, lines_max: simulate_cluster_moments(seed, seconds, lines_max=lines_max),
     "durability": lambda seed, seconds, lines_max: simulate_durability(seed, seconds, lines_max=lines_max),
+    "compaction": lambda seed, seconds, lines_max: simulate_compaction(seed, seconds, lines_max=lines_max),
     "lasting-faults": lambda seed, _, lines_max: simulate_lasting_fault(seed, lines_max=lines_max),
     "elasticity": lambda seed, _, lines_max: simulate_elasticity(seed, lines_max=lines_max),
     "client": lambda seed, seconds, lines_max: simulate_client(seed, plan_of(seed, seconds), lines_max=lines_max),

@@ -83,6 +83,7 @@ SHARES: Mapping[str, tuple[int, Callable[[int], str | None]]] = {
     "cluster-coordinators": (1, _of_simulator("cluster-coordinators", CLUSTER_SECONDS)),
     "disks": (2, _of_simulator("disks", SECONDS)),
     "durability": (6, _of_simulator("durability", DURABILITY_SECONDS)),
+    "compaction": (6, _of_simulator("compaction", DURABILITY_SECONDS)),
     "lasting-faults": (1, _of_simulator("lasting-faults", DURABILITY_SECONDS)),
     "client": (2, _of_simulator("client", SECONDS)),
     "tiered": (2, _of_simulator("tiered", CLUSTER_SECONDS)),

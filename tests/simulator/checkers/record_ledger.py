@@ -5,8 +5,8 @@
     compaction         the topic has been compacted at some time, and the record is a tombstone or its key was written again
     unclean election   the topic allows them, and one took place after the leader epoch in which the record was written
 
-The ledger does not check that a deleted key stays deleted. As in Apache Kafka, a replica that is offline for longer than
-`delete.retention.ms` misses the tombstone and keeps the key.
+Nothing may return either: an aborted record, a deleted key, or a record below an acknowledged DeleteRecords offset. Only an unclean
+election excuses that, or replicas whose committed contents differ.
 """
 
 from __future__ import annotations
@@ -32,6 +32,21 @@ class Write:
     sent_ms: int
     leader_epoch: int
     offset: int | None = None
+    is_aborted: bool = False
+
+
+@dataclass(slots=True)
+class Contents:
+    """What a read_committed consumer gets from one replica: the records by offset, up to the last stable offset `end_offset`."""
+
+    start_offset: int
+    end_offset: int
+    records: dict[int, KeyValue]
+
+    def live_keys(self, from_offset: int) -> dict[bytes | None, int]:
+        """The offset of each key's latest record, unless that is a tombstone."""
+        latest = {key: offset for offset, (key, _) in sorted(self.records.items()) if offset >= from_offset}
+        return {key: offset for key, offset in latest.items() if self.records[offset][1] is not None}
 
 
 @dataclass(slots=True)
@@ -63,6 +78,7 @@ class RecordLedger:
     _writes_by_key: defaultdict[bytes | None, list[Write]] = field(default_factory=lambda: defaultdict(list))
     # The offset and the time of each DeleteRecords request.
     _deletions: list[tuple[int, int]] = field(default_factory=list)
+    _deleted_before: int = 0
     _last_unclean_epoch: int = -1
 
     def __str__(self) -> str:
@@ -77,6 +93,9 @@ class RecordLedger:
 
     def request_deletion(self, before_offset: int, now_ms: int) -> None:
         self._deletions.append((before_offset, now_ms))
+
+    def acknowledge_deletion(self, before_offset: int) -> None:
+        self._deleted_before = max(self._deleted_before, before_offset)
 
     def note_unclean_election(self, leader_epoch: int) -> None:
         """An unclean election excuses nothing unless the topic allows it."""
@@ -96,6 +115,7 @@ class RecordLedger:
             write.offset
             for write in self.acknowledged
             if write.offset is not None
+            and not write.is_aborted
             and write.offset >= from_offset
             and found.get(write.offset) != (write.key, write.value)
             and not self._may_be_missing(write, write.offset, now_ms)
@@ -105,6 +125,39 @@ class RecordLedger:
                 "nothing lost",
                 f"{holder} lacks {len(lost)} of {len(self.acknowledged)} acknowledged records of {self} ({min(lost)} to {max(lost)})",
             )
+
+    def check_contents(self, by_holder: Mapping[str, Contents]) -> None:
+        """Check the committed contents of all replicas, each alone and against each other.
+
+        Raises:
+            BrokenPromise: what a consumer reads depends on the replica, or something has returned.
+        """
+        if self._last_unclean_epoch >= 0:
+            return
+        for holder, contents in by_holder.items():
+            self._check_nothing_returned(holder, contents)
+        # Each replica applies retention on its own schedule, and a producer may write between two reads.
+        start_offset = max(contents.start_offset for contents in by_holder.values())
+        end_offset = min(contents.end_offset for contents in by_holder.values())
+        rewritten = {key for contents in by_holder.values() for offset, (key, _) in contents.records.items() if offset >= end_offset}
+        (first, expected), *others = ((holder, contents.live_keys(start_offset)) for holder, contents in by_holder.items())
+        for holder, found in others:
+            differing = sorted((offset, key) for key, offset in expected.items() ^ found.items() if key not in rewritten)
+            if differing:
+                raise BrokenPromise("equal replicas", f"only one of {first} and {holder} has these live records of {self}: {differing}")
+
+    def _check_nothing_returned(self, holder: str, contents: Contents) -> None:
+        if contents.start_offset < self._deleted_before:
+            starts = f"{holder} starts {self} at {contents.start_offset}"
+            raise BrokenPromise("deleted records stay deleted", f"{starts}, but it was deleted before {self._deleted_before}")
+        for offset, (key, value) in contents.records.items():
+            if all(write.is_aborted for write in self._writes_by_key[key] if write.value == value):
+                raise BrokenPromise("no aborted reads", f"{holder} serves the aborted record at offset {offset} of {self}")
+        for key, offset in contents.live_keys(contents.start_offset).items():
+            for write in self._writes_by_key[key]:
+                if write.offset is not None and not write.is_aborted and offset < write.offset < contents.end_offset:
+                    serves = f"{holder} serves offset {offset} of {self} as the latest record of {key!r}"
+                    raise BrokenPromise("deleted keys stay deleted", f"{serves}, but offset {write.offset} has replaced it")
 
     def _may_be_missing(self, write: Write, offset: int, now_ms: int) -> bool:
         rules = self.rules
@@ -119,4 +172,5 @@ class RecordLedger:
         return any(
             other.sent_ms >= write.sent_ms - IN_FLIGHT_MS_MAX if other.offset is None else other.offset > offset
             for other in self._writes_by_key[write.key]
+            if not other.is_aborted
         )

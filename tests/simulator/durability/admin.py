@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Mapping
 from typing import TypeVar
 
+from odradek.base.error_codes import ErrorCode
 from odradek.protocol.message import Message
 from odradek.protocol.messages import alter_partition_reassignments as reassignments
 from odradek.protocol.messages import alter_replica_log_dirs as log_dirs
@@ -20,6 +21,7 @@ TIMEOUT_MS = 300
 REPLICAS_MAX = 3
 PARTITIONS_MAX = 3
 TOPIC_RESOURCE = 2
+BROKER_RESOURCE = 4
 SET = 0
 PREFERRED, UNCLEAN = 0, 1
 
@@ -80,8 +82,11 @@ class Admin:
         assert last.offset is not None
         topic = delete_records.DeleteRecordsTopic(ledger.topic, [delete_records.DeleteRecordsPartition(ledger.index, last.offset + 1)])
         request = delete_records.DeleteRecordsRequest(topics=[topic], timeout_ms=TIMEOUT_MS)
-        await self._send(f"delete {ledger} before {last.offset + 1}", request, delete_records.DeleteRecordsResponse, 2, leader)
+        response = await self._send(f"delete {ledger} before {last.offset + 1}", request, delete_records.DeleteRecordsResponse, 2, leader)
         ledger.request_deletion(last.offset + 1, self._cluster.scene.now_ms)
+        if response is not None and response.topics[0].partitions[0].error_code == ErrorCode.NONE:
+            ledger.acknowledge_deletion(last.offset + 1)
+            self._cluster.scene.count("acknowledged deletions")
 
     async def alter_topic(self) -> None:
         """Switch a topic between retention, compaction and tiering. The controller rejects compaction of a tiered topic."""
@@ -95,6 +100,14 @@ class Admin:
         topic = self._rng.choice(self._cluster.ledgers).topic
         current = self._cluster.image.configs.of_topic(topic)
         await self._set_configs(topic, {name: self._respelled(value.strip()) for name, value in current.items()})
+
+    async def throttle(self, bytes_per_second: int) -> None:
+        """Limit how fast each broker copies the replicas that are outside their ISRs."""
+        rate = [configs.AlterableConfig("follower.replication.throttled.rate", SET, str(bytes_per_second))]
+        for broker in self._cluster.brokers:
+            resource = configs.AlterConfigsResource(BROKER_RESOURCE, str(broker.node_id), rate)
+            request = configs.IncrementalAlterConfigsRequest(resources=[resource])
+            await self._send(f"throttle to {bytes_per_second}", request, configs.IncrementalAlterConfigsResponse, 1, broker.node_id)
 
     async def add_partitions(self) -> None:
         """Add a partition to any topic, including internal ones."""
@@ -115,17 +128,22 @@ class Admin:
         request = configs.IncrementalAlterConfigsRequest(resources=[configs.AlterConfigsResource(TOPIC_RESOURCE, topic, changes)])
         await self._send(f"alter {topic} {dict(values)}", request, configs.IncrementalAlterConfigsResponse, 1)
 
-    async def _send(self, what: str, request: Message, response_type: type[Response], version: int, node_id: int | None = None) -> None:
+    async def _send(
+        self, what: str, request: Message, response_type: type[Response], version: int, node_id: int | None = None
+    ) -> Response | None:
         """Send a request to `node_id`, or to any broker that is ready."""
         scene = self._cluster.scene
         ready = [broker.node_id for broker in self._cluster.brokers if broker.is_ready and node_id in (None, broker.node_id)]
         if not ready:
-            return
+            return None
         node_id = self._rng.choice(ready)
         scene.note("admin", what, {"node": node_id})
         # A connection to a node that has restarted since the last request would fail this one.
         self._client.close()
         try:
-            scene.note("admin", "response", {"body": await self._client.ask_node(node_id, request, response_type, version)})
+            response = await self._client.ask_node(node_id, request, response_type, version)
         except NoResponse as error:
             scene.note("admin", "no response", {"reason": error})
+            return None
+        scene.note("admin", "response", {"body": response})
+        return response

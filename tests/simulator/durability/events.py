@@ -15,6 +15,7 @@ from tests.simulator.durability.admin import Admin
 from tests.simulator.durability.cluster import Cluster
 from tests.simulator.durability.machines import DIFFERENCES, REMOTE_STORE_DIFFERENCES, Machine
 from tests.simulator.durability.plan import Event
+from tests.simulator.durability.transactions import Transactions
 from tests.simulator.durability.verification import Verifier
 from tests.simulator.durability.writer import Writer
 from tests.simulator.machine.disk import CrashKind
@@ -22,6 +23,8 @@ from tests.simulator.machine.links import Link, both_ways
 
 PAUSES_MS = (0, 20, 100, 100, 600)
 BATCHES_MAX = 4
+LONG_TRAFFIC_ROUNDS = 8
+LONG_TRAFFIC_PAUSE_S = 0.5
 START_WAITS_S = (0.05, 3, 3, 3)
 # How long the flush takes that a power loss may interrupt.
 FLUSH_MS = 30
@@ -38,7 +41,8 @@ class Events:
         self._scene = cluster.scene
         self._rng = cluster.scene.rng_for("events")
         self._writer = Writer(cluster, "writer")
-        self._verifier = Verifier(cluster)
+        self._transactions = Transactions(cluster)
+        self._verifier = Verifier(cluster, self._transactions)
         # The broker that has lost data since the last recovery.
         self._damaged: Machine | None = None
         self._cut_links: list[Link] = []
@@ -62,6 +66,8 @@ class Events:
             Event.ALTER_TOPIC: admin.alter_topic,
             Event.REAPPLY_CONFIG: admin.reapply_configs,
             Event.ADD_PARTITIONS: admin.add_partitions,
+            Event.TRANSACTIONS: self._transactions.step,
+            Event.LONG_TRAFFIC: self._write_for_long,
         }
 
     async def run(self, count: int) -> None:
@@ -95,6 +101,20 @@ class Events:
             for _ in range(self._rng.randint(1, BATCHES_MAX)):
                 if not await self._writer.write(ledger):
                     break
+
+    async def _write_for_long(self) -> None:
+        """Writes need two replicas, so at most one broker stays down."""
+        down = [machine for machine in self._cluster.machines if not machine.is_up]
+        absent = self._rng.choice([machine for machine in down if machine.is_broker] or self._cluster.brokers)
+        await asyncio.gather(*(machine.start(max(START_WAITS_S)) for machine in down if machine is not absent))
+        if absent.is_up and self._scene.lacking() is None:
+            await self._transactions.step()
+            self._pick(Event.STOP, [absent])
+            await absent.stop()
+        for _ in range(LONG_TRAFFIC_ROUNDS):
+            await self._transactions.step()
+            await self._write()
+            await asyncio.sleep(LONG_TRAFFIC_PAUSE_S)
 
     async def _start(self) -> None:
         down = [machine for machine in self._cluster.machines if not machine.is_up]

@@ -179,6 +179,7 @@ def formatted_machines(world: World, plan: DurabilityPlan) -> list[Machine]:
     broker_ids = range(1, shape.brokers_count + 1)
     voter_ids = [shape.brokers_count + 1] if shape.has_dedicated_controller else list(broker_ids)
     common = {**SETTINGS, "controller.quorum.bootstrap.servers": ",".join(f"node-{one}:{CONTROLLER_PORT}" for one in voter_ids)}
+    common |= plan.settings
     if plan.has_remote_store:
         common |= REMOTE_STORE_SETTINGS
         common["rlmm.config.remote.log.metadata.topic.replication.factor"] = str(min(3, shape.brokers_count))

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from enum import Enum
 
 
@@ -36,11 +36,16 @@ class Event(Enum):
     ALTER_TOPIC = "topic config change"
     REAPPLY_CONFIG = "topic config reapplied"
     ADD_PARTITIONS = "partitions added"
+    TRANSACTIONS = "transactions"
+    # Write for several times `delete.retention.ms`, while one replica is down or copying.
+    LONG_TRAFFIC = "long traffic"
 
 
 # The relative frequency of each event is one of these. Every seed has the basic events.
 BASIC_WEIGHTS: Mapping[Event, tuple[float, ...]] = {Event.WRITE: (2, 4), Event.START: (6,), Event.STOP: (3, 6), Event.RECOVER: (0.3,)}
 OPTIONAL_WEIGHTS = (1, 2, 4)
+# Only the compaction scenario has these events.
+COMPACTION_WEIGHTS: Mapping[Event, float] = {Event.TRANSACTIONS: 2, Event.LONG_TRAFFIC: 4}
 
 STEADY_PAUSE_MS = 600
 RETENTION_MS = "1500"
@@ -99,6 +104,23 @@ THEMES = (
         remote_store_ratio=1,
     ),
 )
+COMPACTION = Theme(
+    name="compaction",
+    favoured=frozenset(
+        {Event.KILL, Event.POWER_LOSS, Event.BLACKOUT, Event.WIPE_DISK, Event.REASSIGN, Event.ELECT_LEADER, Event.DELETE_RECORDS}
+    ),
+    other_events_ratio=0.1,
+    unclean_ratio=0,
+)
+COMPACTION_SETTINGS: Mapping[str, str] = {
+    # `transactions` writes its markers without a coordinator.
+    "transaction.partition.verification.enable": "false",
+    # A producer's last batch, and so its marker, stays until the producer expires.
+    "producer.id.expiration.ms": "1500",
+    "producer.id.expiration.check.interval.ms": "500",
+    "replication.quota.window.num": "2",
+}
+SLOW_COPY_BYTES_PER_SECOND = 2_000
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -126,6 +148,10 @@ class DurabilityPlan:
     weights: Mapping[Event, float]
     # The longest pause of a producer that writes all the time. Without one, partitions are idle between `Event.WRITE`s.
     steady_pause_ms: int | None
+    retires_keys: bool = False
+    # How fast a broker copies the replicas that are outside their ISRs.
+    throttle_bytes_per_second: int | None = None
+    settings: Mapping[str, str] = field(default_factory=dict)
 
 
 def draw_plan(rng: random.Random) -> DurabilityPlan:
@@ -138,6 +164,8 @@ def draw_plan(rng: random.Random) -> DurabilityPlan:
     first_policies = (*TIERED_POLICIES, *TIERED_POLICIES, *POLICIES[2:]) if has_remote_store else (*POLICIES, *POLICIES[:1] * 3)
     weights = {event: rng.choice(choices) for event, choices in BASIC_WEIGHTS.items()}
     for event in Event:
+        if event in COMPACTION_WEIGHTS:
+            continue
         if event not in weights and rng.random() < (theme.favoured_ratio if event in theme.favoured else theme.other_events_ratio):
             weights[event] = rng.choice(OPTIONAL_WEIGHTS)
     names = ("topic-1", "topic-2")[: rng.randint(1, 2)]
@@ -154,6 +182,37 @@ def draw_plan(rng: random.Random) -> DurabilityPlan:
         flushes_every_write=flushes_every_write,
         weights=weights,
         steady_pause_ms=STEADY_PAUSE_MS if rng.random() < theme.steady_writer_ratio else None,
+    )
+
+
+def draw_compaction_plan(rng: random.Random) -> DurabilityPlan:
+    """A plan for one compacted partition with transactions, whose replicas are away or copying for longer than `delete.retention.ms`."""
+    weights = {Event.WRITE: 2, Event.START: 4, Event.STOP: 1, Event.RECOVER: 0.3, **COMPACTION_WEIGHTS}
+    for event in Event:
+        ratio = COMPACTION.favoured_ratio if event in COMPACTION.favoured else COMPACTION.other_events_ratio
+        if event not in weights and rng.random() < ratio:
+            weights[event] = rng.choice(OPTIONAL_WEIGHTS)
+    shape = Shape(rng.choice((3, 4)), has_dedicated_controller=True)
+    policy = {"cleanup.policy": "compact,delete", "retention.ms": "-1", "follower.replication.throttled.replicas": "*"}
+    # Each compaction rewrites all segments, so small ones would be most of a run's cost.
+    policy |= {"internal.segment.bytes": "8192", "segment.ms": "500", "segment.jitter.ms": "300"}
+    if rng.random() < 0.3:
+        policy["max.compaction.lag.ms"] = "700"
+    topic = replace(_draw_topic("topic-1", policy, shape, COMPACTION, rng), partitions_count=1)
+    return DurabilityPlan(
+        theme=COMPACTION,
+        shape=shape,
+        has_two_log_directories=Event.FAIL_DISK in weights or Event.MOVE_LOG_DIRECTORY in weights,
+        has_remote_store=False,
+        policies=POLICIES,
+        topics=(topic,),
+        flushes_every_write=False,
+        weights=weights,
+        steady_pause_ms=None,
+        retires_keys=True,
+        throttle_bytes_per_second=rng.choice((None, SLOW_COPY_BYTES_PER_SECOND)),
+        # With small fetches, a copy can stop between any two batches.
+        settings={**COMPACTION_SETTINGS, "replica.fetch.max.bytes": rng.choice(("1024", "1048576"))},
     )
 
 

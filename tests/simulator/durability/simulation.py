@@ -11,7 +11,7 @@ import asyncio
 from tests.simulator.durability.admin import Admin
 from tests.simulator.durability.cluster import Cluster
 from tests.simulator.durability.events import Events
-from tests.simulator.durability.plan import draw_plan
+from tests.simulator.durability.plan import draw_compaction_plan, draw_plan
 from tests.simulator.durability.writer import Writer
 from tests.simulator.machine.trace import LINES_KEPT_DEFAULT
 from tests.simulator.machine.world import World
@@ -30,6 +30,13 @@ def simulate_durability(seed: int, seconds: int, *, lines_max: int | None = LINE
     return run_scenario(world, _run(cluster, seconds), cluster.scene)
 
 
+def simulate_compaction(seed: int, seconds: int, *, lines_max: int | None = LINES_KEPT_DEFAULT) -> Outcome:
+    """Like `simulate_durability`, with long outages, slow moves and transactions on a compacted topic."""
+    world = World(seed, lines_max=lines_max)
+    cluster = Cluster(world, draw_compaction_plan(world.rng_for("plan")))
+    return run_scenario(world, _run(cluster, seconds), cluster.scene)
+
+
 async def _run(cluster: Cluster, seconds: int) -> None:
     plan = cluster.plan
     cluster.scene.note("plan", f"{plan.theme.name}, {plan.shape}", {"events": ", ".join(event.value for event in plan.weights)})
@@ -38,6 +45,8 @@ async def _run(cluster: Cluster, seconds: int) -> None:
         cluster.check()
         admin = Admin(cluster)
         await admin.create_topics()
+        if plan.throttle_bytes_per_second is not None:
+            await admin.throttle(plan.throttle_bytes_per_second)
         if plan.steady_pause_ms is not None:
             actors.create_task(Writer(cluster, "steady").run(plan.steady_pause_ms), name="steady writer")
         events = Events(cluster, admin)

@@ -2,6 +2,7 @@
 
 - Every partition has a leader and a full ISR, and every controller is a voter.
 - A consumer can read every acknowledged record that has no reason to be missing (`checkers.record_ledger`).
+- A read_committed consumer gets the same live keys from every replica, and nothing that was aborted or deleted.
 - Every replica has those records on its disk, and all replicas have the same record at the same offset.
 - No broker keeps a log of a partition that is not assigned to it. It would be reused, outdated, if the partition moved back.
 """
@@ -9,19 +10,21 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 
 from odradek.base.error_codes import ErrorCode
-from odradek.base.identifiers import METADATA_TOPIC_NAME
+from odradek.base.identifiers import DEBUGGING_REPLICA_ID, METADATA_TOPIC_NAME
 from odradek.protocol.messages import describe_quorum, fetch, list_offsets
 from odradek.records.batch import check_crc, decode_records, iterate_batches
+from odradek.records.control import ControlType, control_type_of
 from odradek.storage.files.names import LOG_SUFFIX
 from tests.simulator.checkers.history import BrokenPromise
-from tests.simulator.checkers.record_ledger import KeyValue, RecordLedger
+from tests.simulator.checkers.record_ledger import Contents, KeyValue, RecordLedger
 from tests.simulator.checkers.replica_checks import batches_of
 from tests.simulator.clients.client import NoResponse
 from tests.simulator.durability.cluster import Cluster
 from tests.simulator.durability.machines import Machine
+from tests.simulator.durability.transactions import Transactions
 from tests.simulator.machine.node import LOG_DIRECTORY
 
 RECOVERY_S_MAX = 40
@@ -31,13 +34,15 @@ RETRY_S = 0.2
 # A running broker removes a replica within this time of learning that it has moved away.
 STRAY_MS_MAX = 1_000
 EARLIEST = -2
+READ_COMMITTED = 1
 FETCH_BYTES = 1 << 20
 
 
 class Verifier:
-    """Reads from the leaders as a consumer does, and from the disks of all replicas."""
+    """Reads all replicas as a consumer does, and from their disks."""
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: Cluster, transactions: Transactions) -> None:
+        self._transactions = transactions
         self._cluster = cluster
         self._client = cluster.scene.client("verifier")
         self._stray_since_ms: dict[tuple[str, str], int] = {}
@@ -71,8 +76,9 @@ class Verifier:
         while cluster.check():
             try:
                 await self._check_recovered()
+                await self._transactions.end_all()
                 for ledger in cluster.ledgers:
-                    ledger.check("the leader", await self._consume(ledger), cluster.scene.now_ms)
+                    await self._check_consumers(ledger)
                     self._check_disks(ledger)
             except NoResponse as error:
                 if waited_s >= RECOVERY_S_MAX:
@@ -104,31 +110,43 @@ class Verifier:
             if machine.directory_id(LOG_DIRECTORY) not in known:
                 raise NoResponse(f"{machine.node.name} is not a voter")
 
-    async def _consume(self, ledger: RecordLedger) -> dict[int, KeyValue]:
-        """All records from the log start offset to the high watermark."""
-        leader = self._cluster.registration(ledger).leader
-        if leader < 0:
+    async def _check_consumers(self, ledger: RecordLedger) -> None:
+        registration = self._cluster.registration(ledger)
+        if registration.leader < 0:
             raise NoResponse(f"{ledger} has no leader")
+        contents = await self._consume(ledger, registration.leader)
+        ledger.check("the leader", contents.records, self._cluster.scene.now_ms)
+        by_holder = {f"the leader node-{registration.leader}": contents}
+        for node_id in registration.isr:
+            if node_id != registration.leader:
+                by_holder[f"node-{node_id}"] = await self._consume(ledger, node_id)
+        ledger.check_contents(by_holder)
+
+    async def _consume(self, ledger: RecordLedger, node_id: int) -> Contents:
+        """Read one replica from its log start offset to its high watermark, with read_committed."""
         found: dict[int, KeyValue] = {}
-        offset = await self._log_start_offset(ledger, leader)
+        start_offset = offset = await self._log_start_offset(ledger, node_id)
         while True:
             partition = fetch.FetchPartition(partition=ledger.index, fetch_offset=offset, partition_max_bytes=FETCH_BYTES)
-            request = fetch.FetchRequest(max_bytes=FETCH_BYTES, topics=[fetch.FetchTopic(topic=ledger.topic, partitions=[partition])])
-            result = (await self._client.ask_node(leader, request, fetch.FetchResponse, 12)).responses[0].partitions[0]
+            topic = fetch.FetchTopic(topic=ledger.topic, partitions=[partition])
+            request = fetch.FetchRequest(max_bytes=FETCH_BYTES, isolation_level=READ_COMMITTED, topics=[topic])
+            result = (await self._client.ask_node(node_id, request, fetch.FetchResponse, 12)).responses[0].partitions[0]
             if result.error_code != ErrorCode.NONE:
                 raise NoResponse(f"a fetch from offset {offset} of {ledger} fails with {ErrorCode(result.error_code).name}")
+            if result.last_stable_offset < result.high_watermark:
+                raise BrokenPromise("no hanging transactions", f"node-{node_id} hides {ledger} from offset {result.last_stable_offset} on")
             data = bytes(result.records or b"")
-            found |= _records_of([data])
+            found |= _records_of(_committed_batches(data, result.aborted_transactions or ()))
             next_offset = max((int(batch.header.next_offset()) for batch in iterate_batches(data)), default=offset)
             if next_offset >= result.high_watermark or next_offset <= offset:
-                return found
+                return Contents(start_offset, result.high_watermark, {at: record for at, record in found.items() if at >= start_offset})
             offset = next_offset
 
-    async def _log_start_offset(self, ledger: RecordLedger, leader: int) -> int:
+    async def _log_start_offset(self, ledger: RecordLedger, node_id: int) -> int:
         partition = list_offsets.ListOffsetsPartition(partition_index=ledger.index, timestamp=EARLIEST)
         topic = list_offsets.ListOffsetsTopic(name=ledger.topic, partitions=[partition])
-        request = list_offsets.ListOffsetsRequest(replica_id=-1, topics=[topic])
-        result = (await self._client.ask_node(leader, request, list_offsets.ListOffsetsResponse, 7)).topics[0].partitions[0]
+        request = list_offsets.ListOffsetsRequest(replica_id=DEBUGGING_REPLICA_ID, topics=[topic])
+        result = (await self._client.ask_node(node_id, request, list_offsets.ListOffsetsResponse, 7)).topics[0].partitions[0]
         if result.error_code != ErrorCode.NONE:
             raise NoResponse(f"ListOffsets for {ledger} fails with {ErrorCode(result.error_code).name}")
         return result.offset
@@ -157,12 +175,27 @@ def _knows_it_is_no_replica(broker: Machine, ledger: RecordLedger) -> bool:
     return partition is not None and broker.node_id not in partition.replicas
 
 
+def _committed_batches(data: bytes, aborted: Iterable[fetch.AbortedTransaction]) -> Iterator[bytes]:
+    """As in Java's consumer, a producer's batches are aborted from a listed first offset until its next abort marker."""
+    upcoming = sorted((transaction.first_offset, transaction.producer_id) for transaction in aborted)
+    aborting: set[int] = set()
+    for position, header in iterate_batches(data):
+        while upcoming and upcoming[0][0] <= header.last_offset():
+            aborting.add(upcoming.pop(0)[1])
+        if header.is_control():
+            if any(control_type_of(record.key) is ControlType.ABORT for record in decode_records(data, position)):
+                aborting.discard(header.producer_id)
+        elif header.producer_id not in aborting:
+            yield data[position : position + header.size]
+
+
 def _records_of(pieces: Iterable[bytes]) -> dict[int, KeyValue]:
     found: dict[int, KeyValue] = {}
     for data in pieces:
         for batch in iterate_batches(data):
             check_crc(data, batch.position, batch.header)
-            found |= {record.offset: (record.key, record.value) for record in decode_records(data, batch.position)}
+            if not batch.header.is_control():
+                found |= {record.offset: (record.key, record.value) for record in decode_records(data, batch.position)}
     return found
 
 

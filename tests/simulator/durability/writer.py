@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from typing import NamedTuple
 
 from odradek.base.error_codes import ErrorCode
 from odradek.protocol.messages.produce import PartitionProduceData, ProduceRequest, ProduceResponse, TopicProduceData
@@ -17,8 +18,17 @@ TIMEOUT_MS = 300
 RECORDS_MAX = 4
 PADDING_BYTES = 150
 REUSED_KEYS_COUNT = 4
+KEY_TURNOVER_MS = 1_000
 REUSED_KEY_RATIO = 0.7
 TOMBSTONE_RATIO = 0.15
+
+
+class Transaction(NamedTuple):
+    """A transaction of one batch. Its outcome is drawn in advance."""
+
+    producer_id: int
+    epoch: int
+    is_aborted: bool
 
 
 class Writer:
@@ -41,7 +51,7 @@ class Writer:
         """Close all connections, so that the next write does not fail on one to a node that has restarted."""
         self._client.close()
 
-    async def write(self, ledger: RecordLedger) -> bool:
+    async def write(self, ledger: RecordLedger, transaction: Transaction | None = None) -> bool:
         """Send one batch to a broker that considers itself the leader, which may be a deposed one; returns whether it was acknowledged."""
         scene = self._cluster.scene
         leaders = self._self_declared_leaders(ledger)
@@ -50,10 +60,12 @@ class Writer:
         node_id, leader_epoch = self._rng.choice(leaders)
         writes = [self._draw_write(leader_epoch) for _ in range(self._rng.randint(1, RECORDS_MAX))]
         for write in writes:
+            write.is_aborted = transaction is not None and transaction.is_aborted
             ledger.send(write)
-        batch = encode_batch([Record(timestamp=write.sent_ms, key=write.key, value=write.value) for write in writes])
+        batch = _batch_of(writes, transaction)
         topic = TopicProduceData(name=ledger.topic, partition_data=[PartitionProduceData(index=ledger.index, records=batch)])
         request = ProduceRequest(acks=-1, timeout_ms=TIMEOUT_MS, topic_data=[topic])
+        request.transactional_id = None if transaction is None else self._name
         try:
             response = await self._client.ask_node(node_id, request, ProduceResponse, PRODUCE_VERSION)
         except NoResponse:
@@ -80,10 +92,24 @@ class Writer:
                 found.append((broker.node_id, partition.leader_epoch))
         return found
 
+    def _draw_key_number(self) -> int:
+        """With `retires_keys`, the keys in use change over time. A later write would otherwise repair a key that a replica has wrong."""
+        first = self._cluster.scene.now_ms // KEY_TURNOVER_MS if self._cluster.plan.retires_keys else 0
+        return first + self._rng.randrange(REUSED_KEYS_COUNT)
+
     def _draw_write(self, leader_epoch: int) -> Write:
         rng = self._rng
         self._written_count += 1
         unique = f"{self._name}/{self._written_count}".encode()
-        key = b"key %d" % rng.randrange(REUSED_KEYS_COUNT) if rng.random() < REUSED_KEY_RATIO else unique
+        key = b"key %d" % self._draw_key_number() if rng.random() < REUSED_KEY_RATIO else unique
         value = None if rng.random() < TOMBSTONE_RATIO else unique + bytes(PADDING_BYTES)
         return Write(key, value, self._cluster.scene.now_ms, leader_epoch)
+
+
+def _batch_of(writes: list[Write], transaction: Transaction | None) -> bytes:
+    records = [Record(timestamp=write.sent_ms, key=write.key, value=write.value) for write in writes]
+    if transaction is None:
+        return encode_batch(records)
+    return encode_batch(
+        records, producer_id=transaction.producer_id, producer_epoch=transaction.epoch, base_sequence=0, is_transactional=True
+    )
