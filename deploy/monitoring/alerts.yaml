@@ -56,6 +56,13 @@ groups:
         annotations:
           summary: "A log directory of {{ $labels.instance }} has failed."
           description: The node's log has the disk error. Repair or replace the disk, and restart the node.
+      - alert: OdradekCompactionHeldBack
+        expr: max by (job, topic, replica) (odradek_log_cleaner_withheld_records) > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.topic }} keeps {{ $value }} expired tombstones and transaction markers for broker {{ $labels.replica }}."
+          description: They take disk space, and deleted keys are not erased. Start that broker and check its log cleaner, or drain it.
       - alert: OdradekMetadataStale
         expr: kafka_server_brokermetadatametrics_last_applied_record_lag_ms > 15000
         for: 2m

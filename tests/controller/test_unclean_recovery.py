@@ -266,3 +266,23 @@ def test_fenced_broker_is_not_elected_by_the_heartbeat_that_reports_its_failed_d
 
     assert not cluster.image.cluster.brokers[1].is_fenced
     assert partition(cluster).leader == 2
+
+
+def test_start_offset_breaks_a_tie_only_up_to_that_of_the_last_leader():
+    ends = {1: LONG, 2: LogEnd(0, 100, 40), 3: LogEnd(-1, 100, 100)}
+
+    assert [longest_log(ends, last_leader) for last_leader in (1, 2, 3, NO_LEADER)] == [1, 2, 3, 3]
+
+
+def test_winner_that_never_adopts_the_start_offset_is_reported_and_elected_after_the_timeout():
+    cluster = crashed_cluster()
+    for broker_id in (1, 2, 3):
+        come_back(cluster, broker_id, was_clean=False)
+    controller = cluster.controller
+    assert recover(cluster, {1: LONG, 2: SHORT, 3: LogEnd(0, 50, 40)}) == NO_LEADER
+    wait(cluster, TIMEOUT_MS_DEFAULT)
+
+    records = controller.recovery.elections(cluster.image, controller.leadership, *controller.recovery.slices(), cluster.now_ms)
+
+    assert [record.leader for record in records] == [1]
+    assert controller.recovery.starting_early(cluster.image, records) == ["orders-0"]

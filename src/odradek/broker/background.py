@@ -63,6 +63,7 @@ TASKS: Final[Mapping[str, Failure]] = {
     "disk watch": Failure(AGAIN, "a slow or stalled disk is noticed a second later"),
     "disk space": Failure(AGAIN, "a full directory accepts records again a second later"),
     "withdrawals": Failure(AGAIN, "a replica that cannot write leaves or returns a second later"),
+    "log start offsets": Failure(AGAIN, "DeleteRecords, and an election that waits for a deletion, complete a second later"),
     "reachability": Failure(AGAIN, "an unreachable broker hands its partitions over a second later"),
     "stale metadata": Failure(AGAIN, "a broker with stale metadata stops or resumes serving a second later"),
     "log housekeeping": Failure(AGAIN, "retention, flushes and checkpoints come a second later"),

@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     from odradek.broker.fetch.remote_reads import RemoteReads
     from odradek.broker.fetch.remote_times import RemoteTimes
     from odradek.broker.groups.coordinator import GroupCoordinator
+    from odradek.broker.logs.cleaner import LogCleaner
     from odradek.broker.logs.replica_moves import ReplicaMoves
     from odradek.broker.logs.scrubber import Scrubber
     from odradek.broker.produce.path import ProducePath
@@ -89,6 +90,7 @@ class Node:
     # None without TLS and SASL.
     credentials: CredentialWatch | None = field(init=False, default=None)
     problems: Callable[[], Iterable[Problem]] | None = field(init=False, default=None)
+    cleaner: LogCleaner | None = field(init=False, default=None)
     foreign_requests: ForeignRequests = field(init=False, default_factory=ForeignRequests)
     # The other brokers.
     brokers: BrokerPeers = field(init=False)

@@ -121,7 +121,7 @@ class NodeMetrics:
             LagMetrics(node.partitions, node.groups.loaded_shards, RemoteHighWatermarks(node.metadata, node.brokers)).families,
             ReplicaMetrics(node.partitions, upkeep.fetchers, upkeep.proposals).families,
             TopicMetrics(node.partitions, node.metadata, node.node_id).families,
-            CleanerMetrics(upkeep.cleaner, node.clock).families,
+            CleanerMetrics(upkeep.cleaner, node.clock, upkeep.cleaner.peers.withheld).families,
         )
         if node.tiered is not None and (reads := node.remote_reads) is not None:
             from odradek.broker.metrics.tiering import TieringMetrics, remote_read_families

@@ -14,6 +14,7 @@ from odradek.broker.background import Background
 from odradek.broker.configs.dynamic import SettingsChange
 from odradek.broker.foundation import Foundation
 from odradek.broker.logs.cleaner import LogCleaner
+from odradek.broker.logs.cleaner_peers import CleanerPeers
 from odradek.broker.logs.disk_watch import DiskWatch
 from odradek.broker.logs.group_commit import GroupCommit
 from odradek.broker.logs.healing.healer import Healer
@@ -31,7 +32,9 @@ from odradek.broker.replicas.directory_watch import DirectoryWatch
 from odradek.broker.replicas.follower_fetchers import FetcherParts, FollowerFetchers
 from odradek.broker.replicas.in_sync_proposals import InSyncProposals
 from odradek.broker.replicas.large_writes import LargeWrites
+from odradek.broker.replicas.last_leader_starts import LastLeaderStarts
 from odradek.broker.replicas.leader_session import FetchLimits
+from odradek.broker.replicas.log_start_sync import LogStartSync
 from odradek.broker.replicas.reachability import Reachability
 from odradek.broker.replicas.replication_throttle import ReplicationThrottle
 from odradek.broker.replicas.withdrawals import Withdrawals
@@ -75,6 +78,8 @@ class Upkeep:
         node, lifecycle, logs = foundation.node, foundation.lifecycle, foundation.logs
         throttle = ReplicationThrottle.as_follower(node.clock, node.node_id, node.settings)
         node.metadata.add(throttle)
+        self._start_sync = LogStartSync(logs, node.pool)
+        self._last_leader_starts = LastLeaderStarts(node.partitions, brokers, logs, node.pool)
         fetcher_parts = FetcherParts(
             node_id=node.node_id,
             broker_epoch=lambda: lifecycle.epoch,
@@ -85,12 +90,14 @@ class Upkeep:
             limits=FetchLimits(node.settings),
             throttle=throttle,
             large_writes=large_writes,
+            sync_log_start=self._start_sync.request,
             tiered_start=_tiered_start(node, brokers),
             connect_timeout_ms=node.settings[setting.SOCKET_CONNECTION_SETUP_TIMEOUT_MS],
         )
         self.fetchers = FollowerFetchers(fetcher_parts, tasks)
         self.proposals = InSyncProposals(node.partitions, foundation.link, node.node_id, lambda: lifecycle.epoch, node.clock)
-        self.cleaner = LogCleaner(logs, node.configuration, node.clock, node.rng, tasks, cleaner_pool)
+        cleaner_peers = CleanerPeers(node.node_id, node.partitions, node.metadata, brokers)
+        self.cleaner = node.cleaner = LogCleaner(logs, node.configuration, node.clock, node.rng, tasks, cleaner_pool, peers=cleaner_peers)
         self.group_commit = GroupCommit(asyncio.get_running_loop(), node.pool)
         self._watch = DirectoryWatch(logs, node.partitions, lifecycle, metadata_directory=metadata_log_directory(node.settings))
         stall_timeout_s = node.settings[LOG_DIR_STALL_TIMEOUT_MS] / 1000
@@ -171,6 +178,8 @@ class Upkeep:
             self._tasks.keep(foundation.assignments.run, name="directory assignments"),
             self._tasks.keep(self.proposals.run, name="in-sync replicas"),
             self._tasks.keep(self.withdrawals.run, name="withdrawals"),
+            self._tasks.keep(self._start_sync.run, name="log start offsets"),
+            self._tasks.keep(self._last_leader_starts.run, name="log start offsets"),
             self._tasks.keep(partial(watch_truncated_files, node.logs, node.pool), name="log repair"),
         ]
         if node.settings[UNREACHABLE_TIMEOUT_MS] > 0:
@@ -184,6 +193,7 @@ class Upkeep:
         node.metadata.add(foundation.lifecycle)
         node.metadata.add(self.fetchers)
         node.metadata.add(self.proposals)
+        node.metadata.add(self._last_leader_starts)
         if node.tiered is not None:
             self._running.append(self._tasks.keep(node.tiered.run, name="tiered storage"))
 

@@ -8,6 +8,9 @@ The controller elects as soon as every replica has reported. After `timeout_ms` 
 leader is back with its log directory. `PartitionChange` erases the last known leader when that directory is lost, so such a partition waits
 for every replica or for an operator's unclean election.
 
+Deleted records must not return. A winner that starts before the last leader gets until the timeout to adopt that leader's log start offset
+(`broker.replicas.last_leader_starts`).
+
 Only the reports and the timers are kept in memory. A new active controller finds the same partitions in the metadata and starts again.
 
 When a whole cluster restarts, every partition is leaderless. All work is therefore done in slices, between which the driver can yield.
@@ -25,7 +28,7 @@ from odradek.base.quick_tuple import NamedTuple
 from odradek.controller.leadership import Leadership, PlacedPartition
 from odradek.controller.partition_change import Election
 from odradek.metadata.image import MetadataImage
-from odradek.metadata.partition_registration import PartitionRegistration
+from odradek.metadata.partition_registration import NO_LEADER, PartitionRegistration
 from odradek.protocol.internal_records.metadata import PartitionChangeRecord
 
 TIMEOUT_MS_DEFAULT: Final = 30_000
@@ -37,10 +40,11 @@ PartitionKey = tuple[Uuid, int]
 
 
 class LogEnd(NamedTuple):
-    """The leader epoch of a log's last record (-1 if the log has none) and its log end offset."""
+    """The leader epoch of a log's last record (-1 if the log has none), its log end offset and its log start offset."""
 
     epoch: int
     offset: int
+    start_offset: int = 0
 
 
 class LogQuery(NamedTuple):
@@ -53,14 +57,18 @@ class LogQuery(NamedTuple):
     broker_epoch: int
 
 
-def longest_log(ends: Mapping[int, LogEnd]) -> int:
-    """Return the broker with the highest last epoch, then the highest end offset. The first one wins a tie.
+def longest_log(ends: Mapping[int, LogEnd], last_leader: int = NO_LEADER) -> int:
+    """Return the broker with the highest last epoch, then the highest end offset, then the highest start offset. The first one wins a tie.
 
-    A log that retention has emptied has no epoch. Its end offset was committed, so it beats any log that ends earlier.
+    A log that retention has emptied has no epoch. Its end offset was committed, so it beats any log that ends earlier. A start offset
+    counts only up to the last leader's, because no DeleteRecords request has gone further.
     """
+    if last_leader in ends:
+        deleted_offset = ends[last_leader].start_offset
+        ends = {broker: LogEnd(end.epoch, end.offset, min(end.start_offset, deleted_offset)) for broker, end in ends.items()}
     by_epoch = max(ends, key=ends.__getitem__)
     without_epoch = [broker for broker, end in ends.items() if end.epoch == NO_LEADER_EPOCH]
-    return max([by_epoch, *without_epoch], key=lambda broker: ends[broker].offset)
+    return max([by_epoch, *without_epoch], key=lambda broker: (ends[broker].offset, ends[broker].start_offset))
 
 
 @dataclass(slots=True)
@@ -69,6 +77,8 @@ class _Round:
 
     leader_epoch: int
     started_ms: int | None = None
+    # Since when the election has waited only for the winner's log start offset.
+    deleting_since_ms: int | None = None
     reports: dict[int, tuple[int, LogEnd]] = field(default_factory=dict)
     # When each candidate without a report was first seen, by broker id and broker epoch.
     silent_since_ms: dict[tuple[int, int], int] = field(default_factory=dict)
@@ -129,7 +139,8 @@ class UncleanRecovery:
             ends = self._log_ends(image, topic.id, index, registration)
             for broker_id in registration.replicas:
                 broker = image.cluster.brokers.get(broker_id)
-                if broker is not None and broker.is_active and broker_id not in ends:
+                is_needed = broker_id not in ends or _has_deleted_records(registration, ends, broker_id)
+                if broker is not None and broker.is_active and is_needed:
                     query = LogQuery(topic.name, topic.id, index, registration.leader_epoch, broker.epoch)
                     queries.setdefault(broker_id, []).append(query)
         return queries
@@ -157,10 +168,28 @@ class UncleanRecovery:
             silent = [(broker, image.cluster.brokers[broker].epoch) for broker in candidates if broker not in ends]
             has_timed_out = current.waited_ms(silent, now_ms) >= self._timeout_ms
             leader = _choose(registration, candidates, ends, is_unclean_allowed=is_unclean_allowed, has_timed_out=has_timed_out)
+            if leader is not None and not is_unclean_allowed and _has_deleted_records(registration, ends, leader):
+                if current.deleting_since_ms is None:
+                    current.deleting_since_ms = now_ms
+                if now_ms - current.deleting_since_ms < self._timeout_ms:
+                    continue
             record = None if leader is None else leadership.recovered(topic, index, leader)
             if record is not None:
                 records.append(record)
         return records
+
+    def starting_early(self, image: MetadataImage, elections: Sequence[PartitionChangeRecord]) -> list[str]:
+        """Return the partitions whose new leader starts before another replica, and may so serve deleted records."""
+        leaders = {(record.topic_id, record.partition_id): record.leader for record in elections}
+        names = []
+        for (topic, index, registration), _ in self._tracked(image, list(leaders)):
+            ends = self._log_ends(image, topic.id, index, registration)
+            elected = ends.get(leaders[topic.id, index])
+            last_leader_end = ends.get(registration.last_known_leader)
+            witnesses = ends.values() if last_leader_end is None else [last_leader_end]
+            if elected is not None and any(end.start_offset > elected.start_offset for end in witnesses):
+                names.append(f"{topic.name}-{index}")
+        return names
 
     def best_available(self, image: MetadataImage, leadership: Leadership, partition: PlacedPartition) -> int | None:
         """Return the leader for an operator's unclean election, which waits for no replica. None if no replica can lead."""
@@ -199,6 +228,12 @@ class UncleanRecovery:
         }
 
 
+def _has_deleted_records(registration: PartitionRegistration, ends: Mapping[int, LogEnd], broker: int) -> bool:
+    """Whether the last leader's log start offset is within the log of `broker`, which can then adopt it."""
+    end, last_leader_end = ends.get(broker), ends.get(registration.last_known_leader)
+    return end is not None and last_leader_end is not None and end.start_offset < last_leader_end.start_offset <= end.offset
+
+
 def _choose(
     registration: PartitionRegistration,
     candidates: Sequence[int],
@@ -210,7 +245,7 @@ def _choose(
     """Return the replica to elect, or None to keep waiting. `candidates` are the replicas that can lead now."""
     if len(ends) == len(registration.replicas):
         # The winner may not be a candidate until it has reported its new log directory. A shorter log must not overtake it.
-        return longest_log({broker: ends[broker] for broker in (*candidates, *ends)})
+        return longest_log({broker: ends[broker] for broker in (*candidates, *ends)}, registration.last_known_leader)
     if is_unclean_allowed:
         has_compared = all(broker in ends for broker in candidates) and any(ends[broker].offset > 0 for broker in candidates)
         may_elect = has_compared or has_timed_out
@@ -227,4 +262,4 @@ def _best_of(registration: PartitionRegistration, candidates: Sequence[int], end
     reported = {broker: ends[broker] for broker in candidates if broker in ends}
     silent = [broker for broker in candidates if broker not in ends]
     # A replica that has not reported may have records. One that has reported an empty log has none.
-    return silent[0] if silent and not any(end.offset > 0 for end in reported.values()) else longest_log(reported)
+    return silent[0] if silent and not any(end.offset > 0 for end in reported.values()) else longest_log(reported, last_leader)

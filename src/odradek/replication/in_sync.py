@@ -44,7 +44,7 @@ class Proposal(NamedTuple):
 class InSyncReplicas:
     """The ISR during one leadership. `is_eligible(broker, epoch)` returns whether the broker is active and still has that epoch."""
 
-    __slots__ = ("_followers", "_in_sync", "_is_eligible", "_is_to_repeat", "_lag_max_ms", "_leader_id", "_proposal")
+    __slots__ = ("_followers", "_in_sync", "_is_eligible", "_is_to_repeat", "_lag_max_ms", "_leader_id", "_proposal", "_start_offset_min")
 
     def __init__(
         self,
@@ -62,6 +62,7 @@ class InSyncReplicas:
         self._in_sync = frozenset(in_sync)
         self._proposal: Proposal | None = None
         self._is_to_repeat = False
+        self._start_offset_min = 0
         # Each ISR member gets the full lag time to send its first fetch.
         self._followers = {
             replica: FollowerProgress(caught_up_at_ms=now_ms if replica in self._in_sync else UNKNOWN)
@@ -135,6 +136,10 @@ class InSyncReplicas:
             if follower.caught_up_at_ms != UNKNOWN:
                 follower.caught_up_at_ms = min(follower.caught_up_at_ms + deaf_ms, now_ms)
 
+    def require_log_start(self, offset: int) -> None:
+        """Let a follower join the ISR only after it has deleted the records below `offset`, which it would otherwise serve as a leader."""
+        self._start_offset_min = max(self._start_offset_min, offset)
+
     def low_watermark(self, log_start_offset: int, is_alive: Callable[[int], bool]) -> int:
         """Return the smallest log start offset of the leader (`log_start_offset`) and its live followers."""
         starts = [follower.log_start_offset for replica, follower in self._followers.items() if is_alive(replica)]
@@ -174,6 +179,7 @@ class InSyncReplicas:
                     wanted.add(replica)
             elif (
                 follower.end_offset >= max(high_watermark, epoch_start_offset)
+                and max(follower.log_start_offset, 0) >= self._start_offset_min
                 and now_ms - follower.fetched_at_ms <= self._lag_max_ms
                 and self._is_eligible(replica, follower.broker_epoch)
             ):

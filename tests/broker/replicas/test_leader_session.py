@@ -22,7 +22,8 @@ class Following:
     def __init__(self, *topics: str) -> None:
         self.node = SmallNode()
         limits = FetchLimits(Settings.of(BROKER_SETTINGS, {"node.id": str(NODE_ID)}))
-        self.session = LeaderSession(LEADER, self.node.partitions, limits, "node-1")
+        self.to_sync = []
+        self.session = LeaderSession(LEADER, self.node.partitions, limits, "node-1", self.to_sync.append)
         for topic in topics:
             self.follow(topic)
 

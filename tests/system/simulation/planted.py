@@ -28,6 +28,7 @@ from tests.system.simulation.planted_cluster_bugs import (
     followers_join_before_they_have_caught_up,
     proposed_sets_count_at_once,
 )
+from tests.system.simulation.planted_compaction_bugs import PLANTED_COMPACTION_BUGS
 from tests.system.simulation.planted_coordinator_bugs import PLANTED_COORDINATOR_BUGS, former_members_commit_offsets_in_transactions
 from tests.system.simulation.planted_lasting_bugs import PLANTED_LASTING_BUGS
 from tests.system.simulation.planted_moments import (
@@ -71,6 +72,7 @@ SCENARIO_OF: Final[Mapping[Plant, Scenario]] = {
     **PLANTED_STREAMS_GROUP_BUGS,
     **PLANTED_SHARE_BUGS,
     **PLANTED_LASTING_BUGS,
+    **PLANTED_COMPACTION_BUGS,
 }
 
 

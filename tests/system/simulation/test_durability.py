@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.simulator.durability.simulation import simulate_durability
+from tests.simulator.durability.simulation import simulate_compaction, simulate_durability
 from tests.simulator.simulate import KeptSeed, read_kept_seeds
 
 SECONDS = 20
@@ -30,6 +30,15 @@ def test_sample_of_seeds_loses_nothing() -> None:
     gc.collect()
 
     assert [what for what in REQUIRED if not counts[what]] == []
+
+
+@pytest.mark.parametrize("seed", [1, 3, 4, 16])
+def test_replicas_stay_equal_through_long_outages_and_slow_moves(seed: int) -> None:
+    outcome = simulate_compaction(seed, 8)
+    gc.collect()
+
+    assert outcome.failure is None, outcome.scenario()
+    assert outcome.counts["acknowledged"] > 0
 
 
 @pytest.mark.parametrize("kept", KEPT_SEEDS, ids=lambda kept: f"{kept.seed}-{kept.seconds}")

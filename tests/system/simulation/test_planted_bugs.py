@@ -24,6 +24,7 @@ SAMPLE = (
     "high_watermark_is_one_ahead",
     "votes_are_not_waited_for",
     "segments_go_without_a_copy",
+    "markers_are_removed_early",
     "full_replicas_keep_their_leadership",
     "offsets_are_committed_before_records_are_handed_out",
 )

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Final, final
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import StorageFailure
 from odradek.base.steps import Steps
+from odradek.broker.replicas.log_start_sync import sync_log_starts
 from odradek.broker.replicas.partition import Partition
 from odradek.broker.requests.context import RequestContext
 from odradek.broker.requests.slices import Pacer
@@ -26,7 +27,6 @@ from odradek.protocol.messages.delete_records import (
     DeleteRecordsResponse,
     DeleteRecordsTopicResult,
 )
-from odradek.storage.directories.checkpoints import Checkpoint
 from odradek.storage.errors import OffsetOutOfRange
 
 if TYPE_CHECKING:
@@ -61,7 +61,7 @@ def _delete(node: Node, request: DeleteRecordsRequest) -> Steps[DeleteRecordsRes
 
 @final
 class _Deletion:
-    """One partition whose deletion below `offset` must reach all live replicas."""
+    """One partition whose deletion below `offset` must reach all live replicas and the ELR."""
 
     __slots__ = ("_is_over", "offset", "outcome", "partition")
 
@@ -85,6 +85,8 @@ class _Deletion:
         if refusal != ErrorCode.NONE:
             self._end(refusal, NO_LOW_WATERMARK)
         elif low_watermark >= self.offset:
+            if self.partition.followers is not None:
+                self.partition.followers.in_sync.require_log_start(self.offset)
             self._end(ErrorCode.NONE, low_watermark)
         else:
             return False
@@ -116,13 +118,9 @@ async def _make_durable(node: Node, deletions: list[_Deletion]) -> None:
     If the disk is too full for the checkpoint, the records are still deleted and their segments freed, but the result is an error because
     the deletion is not durable yet.
     """
-    work = node.logs.checkpoints.begin(Checkpoint.LOG_STARTS)
-    await asyncio.get_running_loop().run_in_executor(node.pool, work.run)
-    node.logs.checkpoints.end(work)
-    unwritten = {directory.path for directory, _ in work.failures}
+    failed = await sync_log_starts(node.logs, node.pool, (deletion.partition for deletion in deletions))
     for deletion in deletions:
-        log = deletion.partition.log
-        if log.is_offline or log.directory.rpartition("/")[0] in unwritten:
+        if deletion.partition in failed:
             deletion.outcome.error_code = ErrorCode.KAFKA_STORAGE_ERROR
             deletion.outcome.low_watermark = NO_LOW_WATERMARK
 

@@ -11,6 +11,7 @@ Version 4: flexible (KIP-482).
 from __future__ import annotations
 
 from collections.abc import Awaitable
+from functools import partial
 from typing import Final, cast
 
 from odradek.base.error_codes import ErrorCode
@@ -19,6 +20,7 @@ from odradek.base.steps import Steps, map_in_steps
 from odradek.broker.configs import description
 from odradek.broker.configs.log_levels import levels
 from odradek.broker.handlers.broker_probes import brokers_to_probe, probe_brokers
+from odradek.broker.logs import cleaner_progress
 from odradek.broker.node import Node
 from odradek.broker.requests.context import RequestContext
 from odradek.broker.requests.large_responses import EncodedArray
@@ -78,6 +80,10 @@ def _result(
     node: Node, request: DescribeConfigsRequest, resource: DescribeConfigsResource, context: RequestContext
 ) -> DescribeConfigsResult:
     result = DescribeConfigsResult(resource_type=resource.resource_type, resource_name=resource.resource_name)
+    if _is_progress_query(node, resource):
+        progress_of = None if node.cleaner is None else node.cleaner.progress_of
+        result.configs = cleaner_progress.progress_entries(resource.configuration_keys or (), progress_of)
+        return result
     wanted = description.Wanted(
         keys=frozenset(resource.configuration_keys or ()),
         synonyms=request.include_synonyms,
@@ -106,6 +112,8 @@ def _result(
         problems = node.foreign_requests.problems(node.node_id, node.clock.monotonic_ms())
         if node.problems is not None:
             problems += node.problems()
+        if node.cleaner is not None:
+            problems += node.cleaner.peers.problems(partial(_is_visible, node, context))
         entries = [DescribeConfigsResourceResult(name=PROBLEMS_KEY, value=encode_problems(problems), read_only=True)]
     if resource.resource_type == ResourceType.BROKER and resource.resource_name and wanted.keys == {CREDENTIALS_KEY} and node.credentials:
         entries = [DescribeConfigsResourceResult(name=CREDENTIALS_KEY, value=node.credentials.describe(), read_only=True)]
@@ -118,11 +126,19 @@ def _corrupt_segments(node: Node) -> DescribeConfigsResourceResult:
     return DescribeConfigsResourceResult(name=CORRUPT_SEGMENTS_KEY, value=str(count), read_only=True)
 
 
-def _stalled_tables(node: Node, context: RequestContext) -> DescribeConfigsResourceResult:
-    def is_visible(topic: str) -> bool:
-        return node.access is None or node.access.may(context, AclOperation.DESCRIBE, ResourceKind.TOPIC, topic)
+def _is_visible(node: Node, context: RequestContext, topic: str) -> bool:
+    return node.access is None or node.access.may(context, AclOperation.DESCRIBE, ResourceKind.TOPIC, topic)
 
-    value = "{}" if node.tables is None else node.tables.describe_stalled(is_visible)
+
+def _is_progress_query(node: Node, resource: DescribeConfigsResource) -> bool:
+    keys = resource.configuration_keys
+    if not keys or resource.resource_type != ResourceType.BROKER or resource.resource_name != str(node.node_id):
+        return False
+    return all(key.startswith(cleaner_progress.KEY_PREFIX) for key in keys)
+
+
+def _stalled_tables(node: Node, context: RequestContext) -> DescribeConfigsResourceResult:
+    value = "{}" if node.tables is None else node.tables.describe_stalled(partial(_is_visible, node, context))
     return DescribeConfigsResourceResult(name=STALLED_TABLES_KEY, value=value, read_only=True)
 
 

@@ -24,6 +24,8 @@ from odradek.base.identifiers import TopicPartition
 from odradek.broker.background import Tasks
 from odradek.broker.configs.dynamic import DynamicConfiguration
 from odradek.broker.logs.cleaner_pace import CleanerEnded, CleanerPace, CleaningStopped, IoThrottle
+from odradek.broker.logs.cleaner_peers import CleanerPeers
+from odradek.broker.logs.cleaner_progress import Progress
 from odradek.broker.logs.cleaner_thread import in_thread
 from odradek.broker.logs.leases import POLL_INTERVAL_S, wait_for_grant
 from odradek.config.broker.log_settings import (
@@ -67,8 +69,11 @@ class LogCleaner:
         rng: random.Random,
         tasks: Tasks,
         given: Executor | None = None,
+        *,
+        peers: CleanerPeers,
     ) -> None:
         """If `given` is set, all work runs in that pool and the throttle never sleeps."""
+        self.peers = peers
         self._logs = logs
         self._configuration = configuration
         self._clock = clock
@@ -93,11 +98,13 @@ class LogCleaner:
         self.delay_ms_max = 0
         self.last_look_ms = clock.monotonic_ms()
         self.last_duration_ms = 0
+        self._peers_due_ms = 0
 
     async def run(self) -> None:
         """Clean what is due until cancelled."""
         while True:
             self._wake.clear()
+            await self._check_peers()
             if self._has_thread_to_spare():
                 dirty = await self._look()
                 if dirty is not None:
@@ -139,6 +146,23 @@ class LogCleaner:
         """Clean a log again that has been repaired."""
         self._uncleanable.pop(held.topic_partition, None)
         self._exceeded_limits.pop(held.topic_partition, None)
+
+    def progress_of(self, topic_id: bytes, index: int) -> Progress | None:
+        """The report for another broker's cleaner."""
+        return self.peers.progress_of(topic_id, index, self._can_compact)
+
+    def _can_compact(self, held: Log) -> bool:
+        is_running = self._configuration[LOG_CLEANER_ENABLE] and self._configuration[LOG_CLEANER_THREADS] > 0
+        has_failed = held.topic_partition in self._uncleanable or held.topic_partition in self._postponed_ms
+        return is_running and not has_failed and _is_compactable(held)
+
+    async def _check_peers(self) -> None:
+        """Once per backoff, find the logs whose expired tombstones the other replicas no longer need."""
+        if self._clock.monotonic_ms() < self._peers_due_ms:
+            return
+        for held in await self.peers.released_logs([held for held in self._logs if held.configuration.is_compacted]):
+            self._expiry_of(held).on_released(self._clock.now_ms())
+        self._peers_due_ms = self._clock.monotonic_ms() + self._configuration[LOG_CLEANER_BACKOFF_MS]
 
     async def _end_idle_processes(self) -> None:
         if self._runner is not None and self._runner.processes.has_idle():
@@ -194,9 +218,10 @@ class LogCleaner:
             dirty = dirty_log(held, self._clock.now_ms())
             await self._make_durable(held, dirty.end_offset, pace)
             runner = await self._load_runner(pace)
+            bounds = await self.peers.begin_cleaning(held, dirty.end_offset)
             if lease.is_revoked:
                 raise CleaningStopped
-            cleaned = await runner.clean(dirty, lease, self._clock.now_ms(), self._rng.getrandbits(128), pace)
+            cleaned = await runner.clean(dirty, lease, self._clock.now_ms(), self._rng.getrandbits(128), pace, bounds=bounds)
             if cleaned is None:
                 self._postpone(held)
             else:
@@ -249,6 +274,8 @@ class LogCleaner:
     def _note_cleaned(self, dirty: DirtyLog, end_offset: int, statistics: CleaningStatistics) -> None:
         dirty.log.first_dirty_offset = end_offset
         self._expiry_of(dirty.log).on_cleaned(end_offset, self._clock.now_ms())
+        self.peers.end_cleaning(dirty.log, statistics.withheld_records)
+        self._postponed_ms.pop(dirty.log.topic_partition, None)
         self.statistics = statistics
         log.info(
             "compacted log",
@@ -297,9 +324,13 @@ class LogCleaner:
 def _can_be_cleaned(held: Log) -> bool:
     """Retention is over soon and worth waiting for. A move or an upload could block a cleaner thread for hours."""
     is_free = all(lease.work is Work.RETENTION for lease in held.owner.leases)
+    return is_free and _is_compactable(held)
+
+
+def _is_compactable(held: Log) -> bool:
     # Recovery rescans a log from an unresolved gap on, and would mistake the cleaner's gaps for lost records.
     is_intact = held.hole_offset is None and not held.known_damage()
-    return is_free and held.configuration.is_compacted and not held.is_offline and is_intact
+    return held.configuration.is_compacted and not held.is_offline and is_intact
 
 
 def _runner_type() -> type[CleanerRunner]:

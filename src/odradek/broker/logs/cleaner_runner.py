@@ -22,6 +22,7 @@ from odradek.config.broker.log_settings import (
 from odradek.storage.cleaner.cleanable import DirtyLog
 from odradek.storage.cleaner.cleaning import CleanerMemory, Cleaning, discard
 from odradek.storage.cleaner.plan import CleaningPlan, plan_cleaning
+from odradek.storage.cleaner.removal_bounds import RemovalBounds
 from odradek.storage.cleaner.statistics import CleaningStatistics
 from odradek.storage.errors import is_shortage
 from odradek.storage.files.filesystem import RealFileSystem
@@ -53,7 +54,9 @@ class CleanerRunner:
         self._threads = threads
         self._configuration = configuration
 
-    async def clean(self, dirty: DirtyLog, lease: Lease, now_ms: int, secret: int, pace: CleanerPace) -> Cleaned | None:
+    async def clean(
+        self, dirty: DirtyLog, lease: Lease, now_ms: int, secret: int, pace: CleanerPace, *, bounds: RemovalBounds
+    ) -> Cleaned | None:
         """Clean a log under a granted lease. Returns None if the cleaning made no progress or was abandoned.
 
         Raises:
@@ -62,7 +65,7 @@ class CleanerRunner:
             CleanerEnded: the cleaner process was killed.
             OSError, StorageFailure: the disk failed or is full.
         """
-        plan = plan_cleaning(dirty, now_ms)
+        plan = plan_cleaning(dirty, now_ms, bounds)
         with self._cleaning(plan, secret, pace) as cleaning:
             groups = await self._read_keys(lease, cleaning, pace)
             if cleaning.end_offset <= plan.first_dirty_offset:

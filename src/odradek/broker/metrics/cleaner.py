@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import AsyncIterator, Callable, Iterable, Mapping
 from typing import Final, Protocol, final
 
 from odradek.base.clock import Clock
@@ -31,6 +31,11 @@ MEMORY: Final = Metric(
 DELAY: Final = Metric(
     "kafka_log_logcleaner_max_compaction_delay_secs", (), "Longest delay of a compaction beyond max.compaction.lag.ms, in seconds."
 )
+WITHHELD: Final = Metric(
+    "odradek_log_cleaner_withheld_records",
+    ("topic", "replica"),
+    "Expired tombstones and transaction markers that are kept for a replica that is down, out of sync or unable to compact.",
+)
 
 
 class CleanerFigures(Protocol):
@@ -47,7 +52,8 @@ class CleanerFigures(Protocol):
 
 @final
 class CleanerMetrics:
-    def __init__(self, cleaner: CleanerFigures, clock: Clock) -> None:
+    def __init__(self, cleaner: CleanerFigures, clock: Clock, withheld: Callable[[], Mapping[int, Mapping[str, int]]] = dict) -> None:
+        self._withheld = withheld
         self._cleaner = cleaner
         self._clock = clock
 
@@ -66,3 +72,4 @@ class CleanerMetrics:
         yield RECOPIED, [((), 100 * statistics.written_bytes // max(1, statistics.cleaned_bytes))]
         yield MEMORY, [((), int(100 * statistics.keys_ratio))]
         yield DELAY, [((), cleaner.delay_ms_max / 1000)]
+        yield WITHHELD, [((topic, str(replica)), count) for replica, counts in self._withheld().items() for topic, count in counts.items()]

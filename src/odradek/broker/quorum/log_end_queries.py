@@ -1,8 +1,8 @@
-"""Queries a broker for the last leader epoch and the end offset of its leaderless replicas.
+"""Queries a broker for the last leader epoch and the start and end offsets of its leaderless replicas.
 
 Apache Kafka 4.3 has no request for this (KIP-966 proposes GetReplicaLogInfo), so the query uses two that every broker serves on a follower:
 
-- ListOffsets with the debugging replica id returns the log end offset.
+- ListOffsets with the debugging replica id returns the log start and end offsets.
 - A Fetch past the log end returns the end offset of its `last_fetched_epoch` as the diverging epoch (KIP-595). A binary search over the
   epochs finds the lowest one that reaches the log end, which is the epoch of the last record. No records are transferred.
 
@@ -15,7 +15,7 @@ from collections.abc import Iterable, Sequence
 from typing import Final
 
 from odradek.base.error_codes import ErrorCode
-from odradek.base.identifiers import DEBUGGING_REPLICA_ID, LATEST_TIMESTAMP, NO_LEADER_EPOCH
+from odradek.base.identifiers import DEBUGGING_REPLICA_ID, EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, NO_LEADER_EPOCH
 from odradek.base.quick_dataclass import dataclass
 from odradek.broker.quorum.broker_peers import BrokerPeers
 from odradek.controller.unclean_recovery import LogEnd, LogQuery
@@ -61,20 +61,25 @@ async def query_log_ends(brokers: BrokerPeers, broker_id: int, queries: Sequence
     """
     ends: dict[LogQuery, LogEnd] = {}
     for start in range(0, len(queries), PARTITIONS_PER_REQUEST_MAX):
-        offsets = await _end_offsets(brokers, broker_id, queries[start : start + PARTITIONS_PER_REQUEST_MAX])
-        searches = {query: _EpochSearch(offset, 0, query.leader_epoch + 1) for query, offset in offsets.items()}
+        chunk = queries[start : start + PARTITIONS_PER_REQUEST_MAX]
+        offsets = await _offsets(brokers, broker_id, chunk, LATEST_TIMESTAMP)
+        start_offsets = await _offsets(brokers, broker_id, list(offsets), EARLIEST_TIMESTAMP) if offsets else {}
+        searches = {query: _EpochSearch(offsets[query], 0, query.leader_epoch + 1) for query in start_offsets}
         while searches:
             searches = await _narrow(brokers, broker_id, searches)
-            ends |= {query: LogEnd(search.found, search.end_offset) for query, search in searches.items() if search.low == search.high}
+            for query, search in searches.items():
+                if search.low == search.high:
+                    # A log that has lost its first segments in a power loss reports its true start as its end.
+                    ends[query] = LogEnd(search.found, search.end_offset, min(start_offsets[query], search.end_offset))
             searches = {query: search for query, search in searches.items() if search.low < search.high}
     return ends
 
 
-async def _end_offsets(brokers: BrokerPeers, broker_id: int, queries: Sequence[LogQuery]) -> dict[LogQuery, int]:
+async def _offsets(brokers: BrokerPeers, broker_id: int, queries: Sequence[LogQuery], timestamp: int) -> dict[LogQuery, int]:
     request = ListOffsetsRequest(replica_id=DEBUGGING_REPLICA_ID)
     for of_topic in _by_topic(queries):
         partitions = [
-            ListOffsetsPartition(partition_index=query.partition, current_leader_epoch=query.leader_epoch, timestamp=LATEST_TIMESTAMP)
+            ListOffsetsPartition(partition_index=query.partition, current_leader_epoch=query.leader_epoch, timestamp=timestamp)
             for query in of_topic
         ]
         request.topics.append(ListOffsetsTopic(name=of_topic[0].topic, partitions=partitions))

@@ -141,6 +141,8 @@ class RecoveryDriver:
                 return
             now_ms = self._clock.monotonic_ms()
             records = controller.recovery.elections(controller.image, controller.leadership, keys, now_ms)
+            if early := controller.recovery.starting_early(controller.image, records):
+                log.warning("unclean recovery elected replicas that may have deleted records", extra={"partitions": ",".join(early)})
             self._driver.write(records)
             elected_count += len(records)
             overdue |= controller.recovery.overdue(controller.image, keys, now_ms)

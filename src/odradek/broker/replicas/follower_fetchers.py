@@ -62,6 +62,7 @@ class FetcherParts:
     limits: FetchLimits
     throttle: ReplicationThrottle
     large_writes: LargeWrites
+    sync_log_start: Callable[[Partition], None]
     # Initializes replicas whose leader has moved the start of its log to remote storage.
     tiered_start: TieredStart | None = None
     # `socket.connection.setup.timeout.ms`.
@@ -173,7 +174,7 @@ class _Fetcher:
         self._leader = leader
         self._parts = parts
         self._tasks = tasks
-        self.session = LeaderSession(leader, parts.partitions, parts.limits, f"node-{parts.node_id}")
+        self.session = LeaderSession(leader, parts.partitions, parts.limits, f"node-{parts.node_id}", parts.sync_log_start)
         self._copier = ReplicaCopier(self.session, parts.partitions, parts.throttle, parts.large_writes, self._on_written)
         self._connection: FrameConnection | None = None
         # Wakes `run`.

@@ -68,9 +68,9 @@ class Followers:
                 return progress
         return None
 
-    def low_watermark(self, log_start_offset: int) -> int:
-        """`InSyncReplicas.low_watermark` over the unfenced brokers."""
-        return self.in_sync.low_watermark(log_start_offset, self._is_alive)
+    def low_watermark(self, log_start_offset: int, eligible_leaders: tuple[int, ...]) -> int:
+        """`InSyncReplicas.low_watermark` over the unfenced brokers and the ELR, whose members can lead without another fetch."""
+        return self.in_sync.low_watermark(log_start_offset, lambda replica: replica in eligible_leaders or self._is_alive(replica))
 
     def end_offsets(self) -> list[int]:
         return self.in_sync.end_offsets(self._clock.monotonic_ms())

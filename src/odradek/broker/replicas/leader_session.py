@@ -11,6 +11,7 @@ mypyc compiles this module.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Final, final
 
 from librt.strings import BytesWriter, write_i16_be, write_i32_be, write_i64_be
@@ -100,9 +101,14 @@ class LeaderSession:
         "_limits",
         "_partitions",
         "_session_id",
+        "_sync_log_start",
+        "_unsynced",
     )
 
-    def __init__(self, leader: int, partitions: PartitionRegistry, limits: FetchLimits, client_id: str) -> None:
+    def __init__(
+        self, leader: int, partitions: PartitionRegistry, limits: FetchLimits, client_id: str, sync_log_start: Callable[[Partition], None]
+    ) -> None:
+        self._sync_log_start = sync_log_start
         self._leader = leader
         self._partitions = partitions
         self._limits = limits
@@ -112,6 +118,8 @@ class LeaderSession:
         # Followed partitions to list in the next request, and those that are backing off outside the session.
         self._changed: dict[FollowedPartition, None] = {}
         self._delayed: dict[FollowedPartition, None] = {}
+        # Partitions whose log start offset was not durable at the last request. Every request lists them until it is.
+        self._unsynced: dict[FollowedPartition, None] = {}
         # Partitions to remove from the leader's session with the next request.
         self._forgotten: dict[tuple[bytes, int], None] = {}
         self._session_id: i64 = NO_SESSION
@@ -187,6 +195,7 @@ class LeaderSession:
 
     def _take_out(self, followed: FollowedPartition) -> None:
         self._changed.pop(followed, None)
+        self._unsynced.pop(followed, None)
         if followed.is_in_session:
             followed.is_in_session = False
             self._forgotten[followed.topic_id, followed.index] = None
@@ -238,6 +247,9 @@ class LeaderSession:
     def _take_changed(self, now_ms: i64) -> list[tuple[FollowedPartition, Partition]]:
         """Return the partitions to list in this request. One that is not available locally yet is delayed."""
         named: list[tuple[FollowedPartition, Partition]] = []
+        if self._unsynced:
+            self._changed.update(self._unsynced)
+            self._unsynced.clear()
         for followed in list(self._changed):
             partition = self._partitions.by_id(followed.topic_id, followed.index)
             if partition is None or partition.leader_id != self._leader:
@@ -252,7 +264,10 @@ class LeaderSession:
                 # The log may have been truncated. Consumers that fetch from this follower are not polled while they are idle.
                 partition.log_start_moved()
             followed.leader_epoch = partition.leader_epoch
-            followed.log_start_offset = partition.log.log_start_offset
+            followed.log_start_offset = partition.start_offset_to_report()
+            if partition.synced_start_offset < partition.log.log_start_offset:
+                self._unsynced[followed] = None
+                self._sync_log_start(partition)
             followed.log_end_offset = partition.log.log_end_offset
             followed.last_epoch = partition.log.leader_epochs.latest_epoch
             named.append((followed, partition))
@@ -281,6 +296,8 @@ class LeaderSession:
         wait_ms = limits.wait_max_ms
         if self._delayed:
             wait_ms = max(0, min(wait_ms, self.due_ms() - now_ms))
+        if self._unsynced:
+            wait_ms = min(wait_ms, WRITE_POLL_MS)
         write_i32_be(out, i32(wait_ms))
         write_i32_be(out, i32(limits.bytes_min))
         write_i32_be(out, i32(limits.response_bytes_max))

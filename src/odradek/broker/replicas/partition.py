@@ -83,6 +83,7 @@ class Partition:
         "produce_rules",
         "registration",
         "replicated_bytes",
+        "synced_start_offset",
         "topic",
         "topic_id",
     )
@@ -107,6 +108,8 @@ class Partition:
         self.leader_epoch = NO_LEADER_EPOCH
         # The log end offset when this node became the leader; -1 on a follower.
         self.leader_epoch_start_offset = -1
+        # A log start offset that survives a crash (`log_start_sync`).
+        self.synced_start_offset = log.log_start_offset
         self.is_leader = False
         self.is_stopped = False
         # Whether this replica has left the partition to the others because it cannot write (`withdrawals`).
@@ -222,6 +225,7 @@ class Partition:
             self.followers = None
         elif self.followers is None or is_new_epoch:
             self.followers = self._follow_up(registration)
+            self.followers.in_sync.require_log_start(self.log.log_start_offset)
         else:
             self.followers.in_sync.on_registration(registration.working_replicas, registration.isr)
 
@@ -303,9 +307,12 @@ class Partition:
 
     @property
     def low_watermark(self) -> int:
-        """The smallest log start offset of the live replicas. Records below it are deleted on all of them."""
+        """The smallest log start offset of the live or electable replicas. Records below it are deleted on all of them."""
         start = self.log.log_start_offset
-        return start if self.followers is None else self.followers.low_watermark(start)
+        registration = self.registration
+        if self.followers is None or registration is None:
+            return start
+        return self.followers.low_watermark(start, registration.eligible_leader_replicas)
 
     def _count_in_sync(self) -> None:
         registration = self.registration
@@ -418,6 +425,14 @@ class Partition:
         if has_moved:
             self.log_start_moved()
         return has_moved
+
+    def start_offset_to_report(self) -> int:
+        """The log start offset for a follower's next fetch, which the leader takes as durable."""
+        log = self.log
+        self.synced_start_offset = min(self.synced_start_offset, log.log_start_offset)
+        # A reset makes the start of an empty log durable, and the leader must recognize such a log (`starts_after`).
+        is_reset = log.log_start_offset == log.log_end_offset and log.leader_epochs.latest_epoch == NO_LEADER_EPOCH
+        return log.log_start_offset if is_reset else self.synced_start_offset
 
     def log_start_moved(self) -> None:
         """Wake waiting fetches and DeleteRecords requests after the log start offset of this replica or a follower has moved."""

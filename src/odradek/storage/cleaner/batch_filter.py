@@ -2,7 +2,8 @@
 
 A record is retained if it is the latest for its key, or if it comes after the range that the first pass read. A tombstone is retained until
 the delete horizon in its batch header, which is set when the cleaner first sees it. Aborted records are discarded. A transaction marker is
-retained until its delete horizon, which is set once the records of its transaction are gone.
+retained until its delete horizon, which is set once the records of its transaction are gone. Both also stay while another replica
+may need them (`removal_bounds`).
 
 An empty batch is retained if it is a producer's last batch or the last batch of the cleaned range. Unchanged batches are written as slices
 of the input block.
@@ -60,7 +61,17 @@ class LastBatch:
 class CleaningRules:
     """The inputs shared by all batches of one compaction. `end_offset` is the upper bound of the cleanable range."""
 
-    __slots__ = ("delete_retention_ms", "end_offset", "last_batches", "latest", "now_ms", "record_bytes_max", "transactions")
+    __slots__ = (
+        "delete_retention_ms",
+        "end_offset",
+        "last_batches",
+        "latest",
+        "markers_offset",
+        "now_ms",
+        "record_bytes_max",
+        "tombstones_offset",
+        "transactions",
+    )
 
     def __init__(
         self,
@@ -71,6 +82,9 @@ class CleaningRules:
         now_ms: i64,
         delete_retention_ms: i64,
         record_bytes_max: i64,
+        *,
+        tombstones_offset: i64,
+        markers_offset: i64,
     ) -> None:
         self.latest = latest
         self.transactions = transactions
@@ -79,6 +93,8 @@ class CleaningRules:
         self.now_ms = now_ms
         self.delete_retention_ms = delete_retention_ms
         self.record_bytes_max = record_bytes_max
+        self.tombstones_offset = tombstones_offset
+        self.markers_offset = markers_offset
 
 
 @final
@@ -104,6 +120,7 @@ class BatchFilter:
         "kept_records",
         "position",
         "read_records",
+        "withheld_records",
     )
 
     def __init__(self, rules: CleaningRules, end: SegmentEnd) -> None:
@@ -122,6 +139,7 @@ class BatchFilter:
         self.position: i64 = 0
         self.read_records: i64 = 0
         self.kept_records: i64 = 0
+        self.withheld_records: i64 = 0
 
     def begin_block(self, block: bytes) -> None:
         """Continue with `block`, which starts at a batch boundary and may end in a partial batch. Call `take_parts` first."""
@@ -175,6 +193,9 @@ class BatchFilter:
             self._is_marker_needless = self._is_needless(header, start)
             has_horizon = attributes & DELETE_HORIZON_FLAG != 0
             is_gone = self._is_marker_needless and has_horizon and header.base_timestamp <= rules.now_ms
+            if is_gone and header.base_offset >= rules.markers_offset:
+                is_gone = False
+                self.withheld_records += header.record_count
         elif attributes & TRANSACTIONAL_FLAG != 0:
             is_gone = rules.transactions.is_aborted(header.producer_id, header.last_offset())
         self._is_empty_kept = self._is_last_of_producer(header) or header.next_offset() == rules.end_offset
@@ -229,16 +250,14 @@ class BatchFilter:
             if not walk.advance():
                 return True
             offset = base_offset + walk.offset_delta
-            if (
-                is_control
-                or offset > read_until
-                or (
-                    walk.key_begin >= 0
-                    and (walk.has_value or keeps_tombstones)
-                    and offset >= latest.get(body, walk.key_begin, walk.key_end)
-                )
-            ):
+            if is_control or offset > read_until:
                 kept.keep(walk)
+            elif walk.key_begin >= 0 and offset >= latest.get(body, walk.key_begin, walk.key_end):
+                if walk.has_value or keeps_tombstones:
+                    kept.keep(walk)
+                elif offset >= self._rules.tombstones_offset:
+                    kept.keep(walk)
+                    self.withheld_records += 1
         return False
 
     def _close_batch(self) -> None:

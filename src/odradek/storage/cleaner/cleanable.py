@@ -88,6 +88,11 @@ def first_dirty_offset_of(log: Log) -> int:
     return offset
 
 
+def clean_offset_of(log: Log) -> int:
+    """The offset below which the log is compacted, even if `tombstone_expiry` has marked it dirty again."""
+    return max(first_dirty_offset_of(log), log.repeats_cleaning_until)
+
+
 def dirtiest(logs: Iterable[DirtyLog]) -> DirtyLog | None:
     """The next log to compact, or None if none is due."""
     return max((log for log in logs if log.is_due), key=lambda log: log.dirty_ratio, default=None)

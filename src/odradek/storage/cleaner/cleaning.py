@@ -65,6 +65,8 @@ class Cleaning:
             plan.now_ms,
             plan.configuration.delete_retention_ms,
             plan.configuration.max_decompressed_message_bytes,
+            tombstones_offset=plan.bounds.tombstones_offset,
+            markers_offset=plan.bounds.markers_offset,
         )
         self.end_offset = plan.first_dirty_offset
         self.statistics = CleaningStatistics()
@@ -151,6 +153,7 @@ class Cleaning:
                     self._pace(size)
         statistics.read_records += int(kept.read_records)
         statistics.kept_records += int(kept.kept_records)
+        statistics.withheld_records += int(kept.withheld_records)
         made.end.mark_written()
         for aborted in self._rules.transactions.take_kept():
             made.transaction_index.append(aborted)

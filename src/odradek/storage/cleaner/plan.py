@@ -8,6 +8,7 @@ from odradek.base.quick_dataclass import dataclass
 from odradek.config.topic.log_configuration import LogConfiguration
 from odradek.storage.cleaner.batch_filter import LastBatch
 from odradek.storage.cleaner.cleanable import DirtyLog
+from odradek.storage.cleaner.removal_bounds import UNBOUNDED, RemovalBounds
 from odradek.storage.files.filesystem import FileSystem
 from odradek.storage.segment.transaction_index import AbortedTransaction
 
@@ -28,9 +29,10 @@ class CleaningPlan:
     aborted: tuple[AbortedTransaction, ...]
     last_batches: Mapping[int, LastBatch]
     now_ms: int
+    bounds: RemovalBounds
 
 
-def plan_cleaning(dirty: DirtyLog, now_ms: int) -> CleaningPlan:
+def plan_cleaning(dirty: DirtyLog, now_ms: int, bounds: RemovalBounds = UNBOUNDED) -> CleaningPlan:
     """Build the compaction plan from the log's current state.
 
     Raises:
@@ -53,4 +55,5 @@ def plan_cleaning(dirty: DirtyLog, now_ms: int) -> CleaningPlan:
             if entry.last_data_offset() < dirty.end_offset
         },
         now_ms=now_ms,
+        bounds=bounds,
     )

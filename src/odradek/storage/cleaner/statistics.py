@@ -15,5 +15,7 @@ class CleaningStatistics:
     written_bytes: int = 0
     read_records: int = 0
     kept_records: int = 0
+    # The expired tombstones and markers that were kept for other replicas.
+    withheld_records: int = 0
     # The utilization of the offset map, from 0 to 1.
     keys_ratio: float = 0.0

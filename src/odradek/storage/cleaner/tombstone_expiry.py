@@ -21,16 +21,19 @@ class TombstoneExpiry:
         self._log = log
         # In descending order. There are several after `delete.retention.ms` was lowered.
         self._horizons_ms: list[int] = []
-        self._repeats_until = -1
         if log.first_dirty_offset is not None:
             self.on_cleaned(log.first_dirty_offset, now_ms)
 
     def on_cleaned(self, end_offset: int, now_ms: int) -> None:
-        if end_offset > self._repeats_until:
+        if end_offset > self._log.repeats_cleaning_until:
             horizon_ms = now_ms + self._log.configuration.delete_retention_ms
             self._horizons_ms = [*(one for one in self._horizons_ms if one > horizon_ms), horizon_ms]
-        if end_offset >= self._repeats_until:
-            self._repeats_until = -1
+        if end_offset >= self._log.repeats_cleaning_until:
+            self._log.repeats_cleaning_until = -1
+
+    def on_released(self, now_ms: int) -> None:
+        """Schedule a compaction now, because other replicas no longer need what the last one kept for them."""
+        self._horizons_ms = [*(horizon_ms for horizon_ms in self._horizons_ms if horizon_ms > now_ms), now_ms]
 
     def mark_dirty_if_due(self, now_ms: int) -> None:
         """Call this while the log is not being cleaned."""
@@ -38,4 +41,4 @@ class TombstoneExpiry:
         is_due = self._horizons_ms and self._horizons_ms[-1] <= now_ms and log.configuration.max_compaction_lag_ms != LONG_MAX
         if is_due and first_dirty_offset_of(log) == log.log_end_offset:
             self._horizons_ms = [one for one in self._horizons_ms if one > now_ms]
-            self._repeats_until, log.first_dirty_offset = log.log_end_offset, log.log_start_offset
+            log.repeats_cleaning_until, log.first_dirty_offset = log.log_end_offset, log.log_start_offset

@@ -60,15 +60,15 @@ class CleanedTransactions:
         self._begin_until(offset)
         if control_type is ControlType.ABORT:
             aborted = self._ongoing.pop(producer_id, None)
-            if aborted is None or not aborted.has_records:
-                return True
-            self._kept.append(aborted.transaction)
+            if aborted is not None and aborted.has_records:
+                self._kept.append(aborted.transaction)
+                return False
+        elif control_type is not ControlType.COMMIT:
             return False
-        if control_type is ControlType.COMMIT:
-            if producer_id not in self._committed:
-                return True
-            self._committed.discard(producer_id)
-        return False
+        # An aborted batch that was copied after it had been emptied is not in the transaction index, and so counts as committed.
+        has_batches = producer_id in self._committed
+        self._committed.discard(producer_id)
+        return not has_batches
 
     def take_kept(self) -> list[AbortedTransaction]:
         """The aborted transactions whose markers were kept since the last call, in the order of the markers."""

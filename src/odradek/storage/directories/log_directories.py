@@ -514,6 +514,7 @@ class LogDirectories:
             on_shortage=partial(self._write_did_not_fit, directory),
             on_room=directory.note_write,
             on_flushed_cut=self._write_points_in_logs,
+            on_start_lowered=lambda: self.checkpoints.write(Checkpoint.LOG_STARTS),
             on_new_segment=self._note_new_segment,
             on_flushed=lambda time_ms: self.on_flushed(time_ms),
             on_suspect=lambda partition, offset: self.on_suspect(partition, offset),

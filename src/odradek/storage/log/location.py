@@ -49,6 +49,8 @@ class DiskListener:
     on_shortage: Callable[[OSError, Callable[[], None]], bool] = _refuse_nothing_more
     on_room: Callable[[], None] = _nothing
     on_flushed_cut: Callable[[], None] = _nothing
+    # Durably records that the log start offset has moved back. Recovery would delete the new records below the old one.
+    on_start_lowered: Callable[[], None] = _nothing
     on_new_segment: Callable[[], None] = _nothing
     # Receives the duration of each flush, in milliseconds.
     on_flushed: Callable[[int], None] = _nothing

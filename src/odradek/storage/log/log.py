@@ -43,7 +43,7 @@ from odradek.storage.segment.segment import Segment
 class Log(ReadableLog):
     """The log of one partition."""
 
-    __slots__ = ("_flusher", "first_dirty_offset", "hole_offset", "owner", "topic_id", "unset_timestamps")
+    __slots__ = ("_flusher", "first_dirty_offset", "hole_offset", "owner", "repeats_cleaning_until", "topic_id", "unset_timestamps")
 
     def __init__(self, location: LogLocation, configuration: LogConfiguration, loaded: LoadedLog) -> None:
         super().__init__(location, configuration, loaded)
@@ -52,6 +52,8 @@ class Log(ReadableLog):
         self.hole_offset = loaded.hole_offset
         # Where the last cleaning ended. None if the log was never cleaned.
         self.first_dirty_offset: int | None = None
+        # The end of the clean range while it is compacted again to remove its tombstones, and otherwise -1.
+        self.repeats_cleaning_until = -1
         # None until a timestamp lookup scans the log.
         self.unset_timestamps: UnsetTimestamps | None = None
         self.owner = LogOwner()
@@ -325,6 +327,7 @@ class Log(ReadableLog):
         self.finish_cut()
         if self.first_dirty_offset is not None:
             self.first_dirty_offset = min(self.first_dirty_offset, offset)
+        self.repeats_cleaning_until = min(self.repeats_cleaning_until, offset)
         if removes_records:
             self.unset_timestamps = None
             # Other records will get these offsets, and local retention must not take them for copied.

@@ -70,7 +70,7 @@ class LogTruncation:
         self._segments.active.truncate_to(offset, self._location.clock.now_ms())
         self._leader_epochs.truncate_from_end(offset)
         self._leader_epochs.write_changes()
-        tail.log_start_offset = min(offset, int(tail.log_start_offset))
+        self._set_log_start(min(offset, int(tail.log_start_offset)))
         self._writer.attach_active(offset)
         rebuild_producers(
             self._producers,
@@ -97,9 +97,15 @@ class LogTruncation:
         self._writer.names_version += 1
         self._leader_epochs.clear()
         self._leader_epochs.write_changes()
-        tail.log_start_offset = offset if log_start_offset is None else log_start_offset
+        self._set_log_start(offset if log_start_offset is None else log_start_offset)
         self._writer.attach_active(offset)
         tail.high_watermark = max(offset, int(tail.log_start_offset))
+
+    def _set_log_start(self, offset: int) -> None:
+        is_lowered = offset < self._tail.log_start_offset
+        self._tail.log_start_offset = offset
+        if is_lowered:
+            self._location.disk.on_start_lowered()
 
     def _remove_for_good(self, segments: list[Segment]) -> None:
         """Remove segments durably before their offsets are reused, or a power loss could restore them under another leader's epochs."""

@@ -178,7 +178,8 @@ class ProducerStates:
         if entry is None:
             entry = self.entries[producer_id] = ProducerEntry(producer_id, header.producer_epoch)
         entry.add_batch(header.producer_epoch, header.last_sequence(), header.last_offset(), header.last_offset_delta, header.max_timestamp)
-        if header.is_transactional() and entry.transaction_first_offset < 0:
+        # Only compaction empties a batch, after its transaction has ended. The next leader may no longer have that marker.
+        if header.is_transactional() and header.record_count > 0 and entry.transaction_first_offset < 0:
             entry.transaction_first_offset = header.base_offset
             self.begin_transaction(producer_id, int(header.base_offset))
 
