@@ -53,6 +53,11 @@ COMMAND: Final = Entry(
             "odradek.cli.topic.compact",
             examples=("odradek topic compact customers --dry-run", "odradek topic compact customers --yes"),
         ),
+        "verify": Entry(
+            "compare the replicas of topics, and copy differing ones again",
+            "odradek.cli.topic.verify",
+            examples=("odradek topic verify", "odradek topic verify customers -p 0 --copy-from 1 --yes"),
+        ),
         "delete": Entry(
             "delete topics with all their records",
             "odradek.cli.topic.delete",

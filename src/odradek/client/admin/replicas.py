@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
+from typing import TYPE_CHECKING
 
 from odradek.base.identifiers import TopicPartition
 from odradek.client.admin.core.cluster_calls import WHOLE_CLUSTER
+from odradek.client.admin.core.config_calls import DescribeSettings, Resource
 from odradek.client.admin.core.replica_calls import (
     DescribeReplicaSizes,
     ElectLeaders,
@@ -17,9 +19,13 @@ from odradek.client.admin.core.replica_calls import (
     Replica,
 )
 from odradek.client.admin.operations import Operations
-from odradek.client.arguments import as_partitions
+from odradek.client.arguments import as_partition, as_partitions
 from odradek.client.connection.core.keyed_call import Outcomes
 from odradek.client.connection.requester import Deadline
+from odradek.config.resource_type import ResourceType
+
+if TYPE_CHECKING:
+    from odradek.client.admin.replica_comparison import ComparedReplicas, OnProgress
 
 
 class ReplicaOperations(Operations):
@@ -77,3 +83,20 @@ class ReplicaOperations(Operations):
         """
         partitions = as_partitions(partitions)
         return (await self._requester.ask(DescribeReplicaSizes(partitions), [broker_id], Deadline.after(timeout_s))).single()
+
+    async def compare_replicas(
+        self, partition: TopicPartition, broker_ids: Sequence[int], *, on_progress: OnProgress | None = None
+    ) -> ComparedReplicas:
+        """Compare what a read_committed consumer gets from these in-sync replicas, whatever each has compacted.
+
+        Raises CorruptRecords if a batch cannot be read.
+
+        >>> (await admin.compare_replicas(TopicPartition("orders", 0), [1])).differences.count
+        0
+        """
+        from odradek.client.admin.replica_comparison import SETTING_NAMES, ReplicaComparison
+
+        partition = as_partition(partition)
+        described = await self._questions.one(DescribeSettings(SETTING_NAMES), Resource(ResourceType.TOPIC, partition.topic))
+        settings = {name: setting.value for name, setting in described.items()}
+        return await ReplicaComparison(self._questions, partition, broker_ids, settings, on_progress).run()

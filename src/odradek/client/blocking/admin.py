@@ -150,6 +150,7 @@ class Admin(PerProcessClient[asynchronous_admin.Admin]):
     elect_leaders = blocking(AdminClient.elect_leaders)
     replica_ends = blocking(AdminClient.replica_ends)
     replica_sizes = blocking(AdminClient.replica_sizes)
+    compare_replicas = blocking(AdminClient.compare_replicas)
 
     list_transactions = blocking(AdminClient.list_transactions)
     describe_transactions = blocking(AdminClient.describe_transactions)

@@ -48,9 +48,10 @@ class Replica(NamedTuple):
 
 @final
 class ListReplicaEnds:
-    """The log end offset of each replica, as its own broker has it."""
+    """The log end offset of each replica, as its own broker has it. Another special `timestamp` selects its log start offset."""
 
-    def __init__(self) -> None:
+    def __init__(self, timestamp: int = LATEST_TIMESTAMP) -> None:
+        self._timestamp = timestamp
         self.lookup: KnownBroker[Replica] = KnownBroker(lambda replica: replica.broker_id)
 
     def asks(self, keys: Collection[Replica]) -> Iterator[Ask[Replica]]:
@@ -59,7 +60,7 @@ class ListReplicaEnds:
                 ListOffsetsTopic(
                     name=name,
                     partitions=[
-                        ListOffsetsPartition(partition_index=one.partition.partition, timestamp=LATEST_TIMESTAMP) for one in replicas
+                        ListOffsetsPartition(partition_index=one.partition.partition, timestamp=self._timestamp) for one in replicas
                     ],
                 )
                 for name, replicas in groupby(part, key=lambda replica: replica.partition.topic)
