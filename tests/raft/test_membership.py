@@ -241,3 +241,25 @@ def test_update_from_an_earlier_epoch_is_refused() -> None:
     effects = quorum.ask(UpdateVoterRequest(epoch=quorum.node.epoch - 1, voter=a_voter(2, port=9999)))
 
     assert outcome(effects) is ErrorCode.FENCED_LEADER_EPOCH
+
+
+@pytest.mark.parametrize("removed", [FIRST, SECOND], ids=["leader", "follower"])
+def test_running_voter_is_not_removed_when_another_has_just_stopped(removed: Voter) -> None:
+    quorum = Quorum(FIRST, SECOND, THIRD)
+    quorum.now_ms += 1
+    quorum.ask(RemoveVoterRequest(voter=removed.key))
+    quorum.fetch(SECOND.key)
+    quorum.now_ms += 2000
+
+    assert outcome(quorum.step(DeadlineReached())) is ErrorCode.INVALID_REQUEST
+    assert quorum.voter_ids == [1, 2, 3]
+
+
+def test_stopped_voter_is_removed_when_the_others_have_fetched() -> None:
+    quorum = Quorum(FIRST, SECOND, THIRD)
+    quorum.now_ms += 1
+    quorum.ask(RemoveVoterRequest(voter=THIRD.key))
+    quorum.fetch(SECOND.key)
+
+    assert outcome(quorum.fetch(SECOND.key)) is ErrorCode.NONE
+    assert quorum.voter_ids == [1, 2]

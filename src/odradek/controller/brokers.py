@@ -7,6 +7,7 @@ controller gives every broker a full session.
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from typing import Final
 
 from odradek.base.decision import Decision
@@ -15,6 +16,7 @@ from odradek.base.errors import RequestRefused
 from odradek.base.identifiers import Uuid, is_reserved_uuid, uuid_to_text
 from odradek.base.quick_dataclass import dataclass
 from odradek.base.standstill import Standstill
+from odradek.config.resource_type import ResourceType
 from odradek.controller.leadership import Leadership
 from odradek.metadata.cluster import BrokerRegistration
 from odradek.metadata.feature_levels import (
@@ -30,6 +32,7 @@ from odradek.protocol.internal_records.metadata import (
     BrokerEndpoint,
     BrokerFeature,
     BrokerRegistrationChangeRecord,
+    ConfigRecord,
     RegisterBrokerRecord,
     UnregisterBrokerRecord,
 )
@@ -242,8 +245,13 @@ class BrokerDecisions:
         stale = self.sessions.stale_broker(self.image, self.now_ms)
         return [] if stale is None else self.leadership.on_fenced(stale)
 
-    def unregister(self, request: UnregisterBrokerRequest) -> Decision[MetadataRecord, UnregisterBrokerResponse]:
+    def unregister(
+        self, request: UnregisterBrokerRequest, voter_ids: Collection[int] = ()
+    ) -> Decision[MetadataRecord, UnregisterBrokerResponse]:
         """Permanently remove a broker's registration at an operator's request.
+
+        Unlike in Kafka, a retired node also loses its dynamic settings, such as a cordon, which the next node with its id would inherit.
+        No client can delete them, because only a running broker accepts changes to its own settings.
 
         Raises:
             RequestRefused: BROKER_ID_NOT_REGISTERED.
@@ -252,9 +260,18 @@ class BrokerDecisions:
         if broker is None:
             raise RequestRefused(ErrorCode.BROKER_ID_NOT_REGISTERED, f"Broker ID {request.broker_id} is not currently registered")
         records = self.leadership.on_unregistered(broker.node_id)
+        if broker.is_fenced and broker.node_id not in voter_ids and not self._has_replicas(broker.node_id):
+            records += [
+                ConfigRecord(resource_type=ResourceType.BROKER, resource_name=str(broker.node_id), name=name, value=None)
+                for name in self.image.configs.of_broker(broker.node_id)
+            ]
         records.append(UnregisterBrokerRecord(broker_id=broker.node_id, broker_epoch=broker.epoch))
         self.sessions.forget(broker.node_id)
         return Decision(records=records, response=UnregisterBrokerResponse(), is_atomic=False)
+
+    def _has_replicas(self, broker_id: int) -> bool:
+        topics = self.image.topics.by_id.values()
+        return any(broker_id in partition.replicas for topic in topics for partition in topic.partitions.values())
 
     def _next_state(
         self, broker: BrokerRegistration, session: BrokerSession, request: BrokerHeartbeatRequest, *, is_caught_up: bool

@@ -338,7 +338,7 @@ class Controller:
         return _widened(self._brokers(situation).heartbeat(heartbeat, registration_offset=offset))
 
     def _unregister_broker(self, request: Message, situation: Situation) -> ControllerDecision:
-        return _widened(self._brokers(situation).unregister(cast("UnregisterBrokerRequest", request)))
+        return _widened(self._brokers(situation).unregister(cast("UnregisterBrokerRequest", request), situation.presence.voter_ids))
 
     def _register_controller(self, request: Message, situation: Situation) -> ControllerDecision:
         return _widened(decide_register_controller(self._image, cast("ControllerRegistrationRequest", request)))

@@ -7,7 +7,8 @@ A new voter must already be caught up; otherwise nothing could be committed unti
 without counting itself, until the change is committed, and then resigns.
 
 Requests are validated in the same order and with the same errors as in Apache Kafka (`AddVoterHandler`, `RemoveVoterHandler`,
-`UpdateVoterHandler`).
+`UpdateVoterHandler`). Unlike Kafka, the leader writes a removal only after a majority of the remaining voters has fetched again. Without
+that majority the record could be neither committed nor withdrawn, and the quorum would stop.
 """
 
 from __future__ import annotations
@@ -92,14 +93,35 @@ def on_versions(replica: Replica, leader: Leader, node_id: int, response: Versio
 
 
 def on_remove_requested(replica: Replica, ticket: int, request: RemoveVoterRequest, now_ms: int) -> None:
-    """Handle RemoveRaftVoter."""
+    """Handle RemoveRaftVoter. `settle` writes the change."""
     leader = replica.role
     refusal = _refusal_to_remove(replica, request)
     if refusal is not None or not isinstance(leader, Leader):
         _refuse(replica, ticket, refusal)
         return
-    leader.change = VoterChange(ticket=ticket, deadline_ms=now_ms + replica.timeouts.request_timeout_ms)
-    leader.change.offset = _write(replica, leader, replica.voters.without(request.voter.node_id))
+    deadline_ms = now_ms + replica.timeouts.request_timeout_ms
+    leader.change = VoterChange(ticket=ticket, removed=request.voter, requested_at_ms=now_ms, deadline_ms=deadline_ms)
+
+
+def _continue_removal(replica: Replica, leader: Leader, now_ms: int) -> None:
+    """Write a requested removal once a majority of the remaining voters is known to be running, or reject it at its deadline."""
+    change = leader.change
+    if change is None or change.removed is None or change.offset is not None:
+        return
+    remaining = replica.voters.without(change.removed.node_id)
+    silent = [
+        str(node_id)
+        for node_id, voter in remaining.by_node_id.items()
+        if node_id != leader.leader_id and leader.progress_of(voter.key).fetched_at_ms < change.requested_at_ms
+    ]
+    if len(remaining.by_node_id) - len(silent) >= remaining.majority:
+        change.offset = _write(replica, leader, remaining)
+    elif change.deadline_ms <= now_ms:
+        message = (
+            f"The quorum would lose its majority without voter {change.removed.node_id}. "
+            f"First start or remove the voters that are not fetching: {', '.join(silent)}"
+        )
+        _complete(replica, leader, ErrorCode.INVALID_REQUEST, message)
 
 
 def on_update_requested(replica: Replica, ticket: int, request: UpdateVoterRequest, now_ms: int) -> None:
@@ -116,8 +138,12 @@ def on_update_requested(replica: Replica, ticket: int, request: UpdateVoterReque
 def settle(replica: Replica, now_ms: int) -> None:
     """Complete a voter change that is committed or has timed out. The leader resigns once its own removal is committed."""
     leader = replica.role
+    if replica.joins_by_itself and _is_confirmed_voter(replica):
+        # From here on only an operator removes this vote, and auto-join must not undo that before the node is stopped.
+        replica.joins_by_itself = False
     if not isinstance(leader, Leader) or leader.high_watermark is None:
         return
+    _continue_removal(replica, leader, now_ms)
     change = leader.change
     if change is not None:
         if change.offset is not None and change.offset < leader.high_watermark:
@@ -274,6 +300,13 @@ def _complete(replica: Replica, leader: Leader, error: ErrorCode, message: str |
 def _refuse(replica: Replica, ticket: int, refusal: Refusal | None) -> None:
     assert refusal is not None, "only a leader changes the voters"
     replica.do(Respond(ticket, VoterChangeResponse(leader=replica.role.leader, error=refusal.error, message=refusal.message)))
+
+
+def _is_confirmed_voter(replica: Replica) -> bool:
+    """Whether this replica is in the current, committed voter set. The set that it has read from its disk may be outdated."""
+    role = replica.role
+    is_current = isinstance(role, Leader) or (isinstance(role, Follower) and role.has_committed_end)
+    return is_current and replica.is_voter and replica.history.voters_offset < replica.committed_offset
 
 
 def _is_caught_up(leader: Leader, key: VoterKey, now_ms: int) -> bool:

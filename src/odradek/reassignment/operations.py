@@ -77,8 +77,12 @@ class Balance:
             for broker_id, disks in sorted(load.disks.items())
             if disks and all(disk.headroom_bytes() < 0 for disk in disks)
         ]
+        cordoned = [
+            f"broker {broker_id} receives no replicas, because it is cordoned; `odradek broker uncordon {broker_id}` changes that"
+            for broker_id in sorted(layout.brokers.cordoned)
+        ]
         kept = [move for move in disk_moves if (move.partition, move.broker_id) not in removed]
-        return replace(plan, disk_moves=kept, warnings=[*plan.warnings, *crowded])
+        return replace(plan, disk_moves=kept, warnings=[*plan.warnings, *crowded, *cordoned])
 
 
 @final

@@ -149,8 +149,9 @@ def test_vote_is_taken_away(cluster: Shell, quorum: Quorum) -> None:
     assert (request.voter_id, request.voter_directory_id) == (3, directory(3))
 
 
-def test_who_loses_its_vote_and_still_runs_is_named(cluster: Shell) -> None:
+def test_who_loses_its_vote_and_still_runs_is_named(cluster: Shell, quorum: Quorum) -> None:
     """It would have a vote again a moment later, where it joins by itself."""
+    quorum.voters.append(state(5))
     running, gone = (cluster("quorum", "remove-voter", node, "--yes").err for node in ("2", "3"))
 
     assert "node 2 is still running and may become a voter again: stop it to prevent that" in running
@@ -162,6 +163,7 @@ def test_who_loses_its_vote_and_still_runs_is_named(cluster: Shell) -> None:
     [
         (["add-voter", "2", "kafka-2:9093"], "node 2 is already a voter"),
         (["add-voter", "9", "kafka-9:9093"], "the quorum does not know node 9"),
+        (["remove-voter", "2"], "the quorum would lose its majority without node 2"),
         (["remove-voter", "4"], "node 4 is not a voter; the voters are 1, 2, 3"),
     ],
 )

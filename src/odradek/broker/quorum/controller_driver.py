@@ -209,7 +209,7 @@ class ControllerDriver:
             raise RequestRefused(ErrorCode.REQUEST_TIMED_OUT, "The controller has more requests than it can write.")
         started_ms = self._clock.monotonic_ms()
         situation = self._situation(api_version, principal)
-        if message.API_KEY == api_keys.UPDATE_FEATURES:
+        if message.API_KEY in (api_keys.UPDATE_FEATURES, api_keys.UNREGISTER_BROKER):
             situation = replace(situation, presence=self._presence())
         decision = self._controller.decide(message, situation)
         if self._raises_kraft_version(message, decision.response):

@@ -13,6 +13,7 @@ from odradek.cli.output.table import TABLE
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.consistent_view import agreeing_view
 from odradek.client.admin.core.replica_calls import Replica
+from odradek.client.admin.replica_layout import cordoned_brokers
 from odradek.client.admin.replica_mover import replica_sizes
 
 _COLUMNS: Final = ("broker", "address", "rack", "state", "leads", "replicas", "size")
@@ -34,6 +35,7 @@ def run(options: argparse.Namespace) -> int:
         replicas = Counter(replica.broker_id for replica in held)
         serving = {broker.node_id for broker in brokers.brokers.values() if not broker.is_fenced}
         found = await replica_sizes(admin, [replica for replica in held if replica.broker_id in serving])
+        cordoned = await cordoned_brokers(admin, serving)
         sizes = Counter[int]()
         for replica, size in found.items():
             sizes[replica.broker_id] += size
@@ -42,18 +44,19 @@ def run(options: argparse.Namespace) -> int:
         for broker_id in sorted({*brokers.brokers, *replicas}):
             broker = brokers.brokers.get(broker_id)
             size_bytes = sizes[broker_id] if broker_id in serving else None
+            state = "gone" if broker is None else "fenced" if broker.is_fenced else "serves"
             rows.append(
                 {
                     "broker": broker_id,
                     "address": None if broker is None else str(broker.address),
                     "rack": None if broker is None else broker.rack,
-                    "state": "gone" if broker is None else "fenced" if broker.is_fenced else "serves",
+                    "state": f"{state}, cordoned" if broker_id in cordoned and options.output == TABLE else state,
                     "leads": leads[broker_id],
                     "replicas": replicas[broker_id],
                     **(
                         {"size": None if size_bytes is None else bytes_text(size_bytes)}
                         if options.output == TABLE
-                        else {"size_bytes": size_bytes}
+                        else {"size_bytes": size_bytes, "cordoned": broker_id in cordoned}
                     ),
                 }
             )

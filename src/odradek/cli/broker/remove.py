@@ -18,11 +18,11 @@ from odradek.cli.problems import CommandFailed
 from odradek.cli.quorum.voters import unregister_departed_controller
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.consistent_view import agreeing_view
-from odradek.client.admin.core.cluster_calls import BrokerListing, QuorumDescription
+from odradek.client.admin.core.cluster_calls import BrokerListing
 from odradek.client.connection.core.cluster import Cluster
-from odradek.client.errors import UnsupportedByBroker
 from odradek.reassignment.checks import check_known, check_no_hidden_topics
 from odradek.reassignment.joining import PAUSE_S, is_fetching
+from odradek.reassignment.votes import quorum_of
 
 # The quorum's leader needs some time to notice that a node has stopped.
 STOP_WAIT_S_MAX: Final = 5.0
@@ -38,7 +38,7 @@ def run(options: argparse.Namespace) -> int:
     async def effect(admin: AdminClient) -> Report:
         broker_ids = await selected_brokers(admin, options.brokers)
         await _check_removable(admin, broker_ids)
-        quorum = await _quorum(admin)
+        quorum = await quorum_of(admin)
         voters = {} if quorum is None else {broker_id: quorum.voters[broker_id] for broker_id in broker_ids if broker_id in quorum.voters}
         fixed = [broker_id for broker_id, voter in voters.items() if voter.directory_id == ZERO_UUID]
         named = ", ".join(map(str, broker_ids))
@@ -85,7 +85,7 @@ async def _refuse_running(admin: AdminClient, broker_ids: Sequence[int]) -> None
     """
     clock = asyncio.get_running_loop().time
     end_s = clock() + STOP_WAIT_S_MAX
-    while (quorum := await _quorum(admin)) is not None and (running := [one for one in broker_ids if is_fetching(quorum, one)]):
+    while (quorum := await quorum_of(admin)) is not None and (running := [one for one in broker_ids if is_fetching(quorum, one)]):
         if clock() >= end_s:
             raise CommandFailed(
                 f"node {running[0]} is still running",
@@ -107,10 +107,3 @@ def _refuse_needed(broker: BrokerListing, cluster: Cluster) -> None:
             f"broker {broker.node_id} has {held} replica{'' if held == 1 else 's'}",
             help_line=f"move them first: odradek broker drain {broker.node_id}",
         )
-
-
-async def _quorum(admin: AdminClient) -> QuorumDescription | None:
-    try:
-        return await admin.describe_quorum()
-    except UnsupportedByBroker:
-        return None

@@ -68,10 +68,10 @@ def as_command_failure() -> Iterator[None]:
     try:
         yield
     except OperationFailed as error:
-        raise _failure(error) from error
+        raise operation_failure(error) from error
 
 
-def _failure(error: OperationFailed) -> CommandFailed:
+def operation_failure(error: OperationFailed) -> CommandFailed:
     return CommandFailed(str(error), why=error.why, help_line=error.help_line)
 
 
@@ -114,7 +114,7 @@ async def run_operation(
         between_disks = f", and {_counted(len(outcome.disk_moves), 'replica')} between disks" if outcome.disk_moves else ""
         lines = [moved_text(outcome.moves, outcome.sizes) + between_disks]
     failures = [failed(f"cannot move {partition}", error) for partition, error in outcome.failed.items()]
-    failures += [] if outcome.error is None else [_failure(outcome.error)]
+    failures += [] if outcome.error is None else [operation_failure(outcome.error)]
     return Report(lines, failures, len(outcome.moves) + len(outcome.disk_moves), notes + outcome.notes)
 
 

@@ -28,6 +28,7 @@ from odradek.client.admin.admin_client import AdminClient, connected
 from odradek.client.admin.core.cluster_calls import BrokerListing, QuorumDescription
 from odradek.client.admin.core.voter_calls import NewVoter
 from odradek.client.admin.registered_controllers import registered_controllers
+from odradek.client.admin.replica_layout import cordoned_brokers
 from odradek.client.connection.broker_connection import VERSION, ClientIdentity
 from odradek.client.connection.core.address import parse_addresses
 from odradek.client.errors import ClientError
@@ -176,7 +177,9 @@ class _Candidate:
     async def _add_voters(self, quorum: QuorumDescription, observers: Collection[int], machines: Mapping[int, str]) -> bool:
         connector = connector_with(controller_client_settings(self._settings))
         controllers = await registered_controllers(list(quorum.endpoints.values()), _IDENTITY, timeout_s=TIMEOUT_S, connector=connector)
-        added = new_machine_voters(quorum.voters, [observer for observer in observers if observer in controllers], machines)
+        # A cordoned node is being retired, and may be stopped at any time.
+        eligible = (controllers.keys() & observers) - await cordoned_brokers(self._admin, observers)
+        added = new_machine_voters(quorum.voters, eligible, machines)
         if self._node_id not in added:
             # This keeps a waiting node from undoing `quorum remove-voter` for another node that is still running.
             return False

@@ -11,7 +11,8 @@ from odradek.client import AdminClient, ClientError
 from odradek.client.admin.core.move_progress import MoveProgress
 from odradek.console.view.formats import counted
 from odradek.reassignment.execution import Limits, execute
-from odradek.reassignment.operations import Operation
+from odradek.reassignment.operations import Drain, Operation
+from odradek.reassignment.votes import hand_over_votes
 
 log = logging.getLogger("odradek.console")
 
@@ -39,6 +40,9 @@ class Job:
     async def _run(self, admin: AdminClient, operation: Operation, plan: Plan, limits: Limits) -> None:
         try:
             outcome = await execute(admin, operation, plan, limits, lambda progress: setattr(self, "progress", progress))
+            if isinstance(operation, Drain) and not outcome.failed and outcome.error is None:
+                handover = await hand_over_votes(admin, operation.leaving)
+                outcome.notes += handover.notes(is_done=True)
         except ClientError as error:
             self.result = str(error)
         except Exception:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import time
+from dataclasses import replace
 from typing import Final
 
 from starlette.responses import Response
@@ -20,6 +21,7 @@ from odradek.console.pages.topics import offsets_at
 from odradek.reassignment.execution import Limits
 from odradek.reassignment.ongoing import list_moves
 from odradek.reassignment.operations import Balance, Drain, Operation
+from odradek.reassignment.votes import plan_handover
 
 routes: Final = Routes()
 
@@ -45,6 +47,9 @@ def _operation(query: Fields) -> tuple[str, Operation, list[object]]:
 async def plan_page(page: Page) -> Response:
     title, operation, words = _operation(page.query)
     plan = await operation.plan(page.access.patient_admin)
+    if isinstance(operation, Drain):
+        handover = await plan_handover(page.admin, operation.leaving)
+        plan = replace(plan, warnings=[*plan.warnings, *handover.notes(is_done=False)])
     moves = page.sliced([*plan.moves, *plan.disk_moves])
     return page.render("operations/plan.html", heading=title, plan=plan, moves=moves, command=page.command(*words, "--dry-run"))
 

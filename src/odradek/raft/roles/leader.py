@@ -42,7 +42,7 @@ class ParkedFetch:
 
 @dataclass(slots=True, kw_only=True)
 class VoterChange:
-    """A pending voter change: an addition of `added`, or a removal if that is None.
+    """A pending voter change: an addition of `added`, or a removal of `removed`.
 
     `ticket` identifies the request and is None once it is answered. `offset` is the voters record's offset, or None until it is written.
     """
@@ -50,6 +50,8 @@ class VoterChange:
     ticket: int | None
     deadline_ms: int
     added: Voter | None = None
+    removed: VoterKey | None = None
+    requested_at_ms: int = NEVER_MS
     is_acknowledged_early: bool = False
     offset: int | None = None
 
