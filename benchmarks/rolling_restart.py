@@ -66,7 +66,7 @@ def bootstrap_of(cluster: Cluster) -> str:
     return ",".join(f"{cluster.host}:{node.port}" for node in cluster.nodes)
 
 
-def _is_in_sync(cluster: Cluster) -> bool:
+def is_in_sync(cluster: Cluster) -> bool:
     try:
         with Admin(bootstrap_of(cluster)) as admin:
             found = admin.describe_topics(None)
@@ -89,7 +89,7 @@ def cluster_under_load(
     with ExitStack() as stack:
         cluster = candidate.start(directory)
         stack.callback(cluster.kill)
-        wait_until(lambda: _is_in_sync(cluster), "the cluster to start")
+        wait_until(lambda: is_in_sync(cluster), "the cluster to start")
         bootstrap = bootstrap_of(cluster)
         applications = [stack.enter_context(closing(Application(*named, bootstrap, directory))) for named in programs.items()]
         wait_for_progress(applications)
@@ -106,7 +106,7 @@ def measure(candidate: ClusterCandidate, programs: Mapping[str, Program], direct
             print(f"restarting node {node.node_id} of {candidate.name}", file=sys.stderr)
             node.end(signal.SIGTERM)
             cluster.start_node(node)
-            wait_until(lambda: _is_in_sync(cluster), f"node {node.node_id} to rejoin the ISR")
+            wait_until(lambda: is_in_sync(cluster), f"node {node.node_id} to rejoin the ISR")
             try:
                 wait_for_progress(applications)
             except NotMeasurable as reason:

@@ -153,6 +153,16 @@ class PartitionRegistration:
         withdrawn = self.withdrawn_replicas
         return tuple(replica for replica in self.replicas if replica not in withdrawn) if withdrawn else self.replicas
 
+    @property
+    def established_count(self) -> int:
+        """The number of replicas that caps `min.insync.replicas`. Unlike in Kafka, one that is still being copied does not count.
+
+        A new replica in the ELR does count: the controller may elect it, so no record must be committed without it.
+        """
+        if not self.adding_replicas:
+            return len(self.replicas)
+        return len(self.replicas) - len(set(self.adding_replicas).difference(self.isr, self.eligible_leader_replicas))
+
     def directory_of(self, broker_id: int) -> Uuid:
         """The log directory that holds the replica of `broker_id`, which must be one of the replicas."""
         return self.directories[self.replicas.index(broker_id)]

@@ -19,4 +19,6 @@ def progress_text(progress: MoveProgress) -> str:
         parts.append(f"{bytes_text(progress.bytes_done)} of {bytes_text(progress.bytes_total)}")
     if progress.left_ms is not None:
         parts += [f"{bytes_text(progress.bytes_per_s)}/s", f"{duration_text(progress.left_ms)} left"]
+    if progress.obstacle is not None:
+        parts.append("not catching up")
     return ", ".join(parts)

@@ -72,9 +72,18 @@ async def execute(
     """
     outcome = Outcome()
     note = on_note or outcome.notes.append
+    obstacle: str | None = None
+
+    def report(progress: MoveProgress) -> None:
+        nonlocal obstacle
+        if progress.obstacle not in (None, obstacle):
+            obstacle = progress.obstacle
+            note(f"warning: {obstacle}")
+        on_progress(progress)
+
     with closing(Throttle(admin, (await admin.describe_cluster()).cluster_id, note)) as throttle:
         try:
-            await _run_rounds(admin, operation, plan, limits, throttle, on_progress, note, outcome)
+            await _run_rounds(admin, operation, plan, limits, throttle, report, note, outcome)
             outcome.notes += await throttle.remove()
         except (ClientError, asyncio.CancelledError):
             if throttle.is_set:

@@ -201,7 +201,8 @@ async def _plan(
         )
     if topics := await _topics_below_min_isr(admin, moves):
         warnings.append(
-            f"these topics have one replica and reject acks=all writes while it is copied: {', '.join(topics)}; "
+            "on brokers of Apache Kafka, or of Odradek before 0.6, "
+            f"these topics with one replica reject acks=all writes while it is copied: {', '.join(topics)}; "
             f"to avoid that: odradek topic alter TOPIC --set {MIN_ISR_NAME}=1"
         )
     return replace(plan_of(layout.replicas, layout.brokers.racks, load, moves), blocked=blocked or {}, warnings=warnings)
@@ -214,7 +215,7 @@ def _loses_rack(move: Move, racks: Mapping[int, str | None]) -> bool:
 
 
 async def _topics_below_min_isr(admin: AdminClient, moves: Sequence[Move]) -> list[str]:
-    """The topics that fall below their minimum ISR during the moves. It is capped at the number of replicas, which a move raises."""
+    """The topics that fall below their minimum ISR during the moves. Kafka caps it at the number of replicas, which a move raises."""
     topics = sorted({move.partition.topic for move in moves if len(move.before) == 1 and move.added_ids})
     described = (await admin.settings.describe([Resource(ResourceType.TOPIC, name) for name in topics], [MIN_ISR_NAME])).done
     return sorted(one.name for one, found in described.items() if MIN_ISR_NAME in found and int(found[MIN_ISR_NAME].value or 1) > 1)

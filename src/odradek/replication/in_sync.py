@@ -155,6 +155,13 @@ class InSyncReplicas:
             if replica in counted or (self._is_caught_up(follower, now_ms) and self._is_eligible(replica, follower.broker_epoch))
         ]
 
+    def is_awaited(self, replica: int, now_ms: int) -> bool:
+        """Whether `end_offsets` includes this follower, so that delaying it would delay producers."""
+        if replica in self._in_sync or (self._proposal is not None and replica in self._proposal.broker_epochs):
+            return True
+        follower = self._followers.get(replica)
+        return follower is not None and self._is_caught_up(follower, now_ms) and self._is_eligible(replica, follower.broker_epoch)
+
     def readable_from(self, offset: int) -> list[tuple[int, FollowerProgress]]:
         """Return the in-sync followers that can serve a fetch from `offset`. A lagging follower would make its consumers lag too."""
         return [

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+
 import pytest
 
 from odradek.base.error_codes import ErrorCode
@@ -51,6 +53,41 @@ def test_new_replica_is_copied_no_faster_than_the_rate_of_either_side(
         await move(cluster, 1, 2)
 
         assert waited_ms[0] <= world.around.clock.now_ms() - began_ms < waited_ms[1]
+
+    world.run(scenario())
+
+    assert world.mistakes == []
+
+
+@pytest.mark.parametrize("sides", [["leader"], ["follower"], ["leader", "follower"]], ids="+".join)
+@pytest.mark.parametrize(("before", "after"), [((1, 2), (1, 3)), ((1,), (1, 3))], ids=["replicated", "single replica"])
+def test_throttled_move_finishes_and_delays_no_write(sides, before, after, monkeypatch):
+    """The writes take over half of the rate, so the move cannot finish if replication to the ISR counts too."""
+    monkeypatch.setattr("tests.simulator.machine.socket.STALLED_RATIO", 0)
+    world = World(seed=1)
+    cluster = Cluster(world, {"replica.fetch.max.bytes": "100000"})
+    now_ms = world.around.clock.now_ms
+
+    async def scenario() -> None:
+        await cluster.start()
+        await create_on(cluster, *before, min_insync_replicas="2")
+        for _ in range(15):
+            await cluster.produce("orders", bytes(10_000))
+        for side in sides:
+            await set_config(cluster, ResourceType.TOPIC, "orders", f"{side}.replication.throttled.replicas", "*")
+            for broker in "13":
+                await set_config(cluster, ResourceType.BROKER, broker, f"{side}.replication.throttled.rate", str(BYTES_PER_SECOND))
+        moving = asyncio.create_task(move(cluster, *after))
+        latencies_ms = []
+        while not moving.done():
+            sent_ms = now_ms()
+            await cluster.produce("orders", bytes(500))
+            latencies_ms.append(now_ms() - sent_ms)
+            await asyncio.sleep(max(50 - latencies_ms[-1], 0) / 1_000)
+        await moving
+
+        assert len(latencies_ms) > 10
+        assert max(latencies_ms) < 200
 
     world.run(scenario())
 

@@ -5,7 +5,14 @@ from __future__ import annotations
 from odradek.balancer.moves import Move
 from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import TopicPartition
-from odradek.client.admin.core.move_progress import AT_ONCE_MAX, LOOKS_UNTIL_TAKEN_BACK, MoveProgress, MovesUnderWay
+from odradek.client.admin.core.move_progress import (
+    AT_ONCE_MAX,
+    LOOKS_UNTIL_TAKEN_BACK,
+    NO_GAIN_MS_MAX,
+    CatchUpWatch,
+    MoveProgress,
+    MovesUnderWay,
+)
 from odradek.client.admin.core.replica_calls import Replica
 from odradek.client.admin.core.replication_throttle import RATE_NAMES, REPLICAS_NAMES, ThrottleChanges, limited_replicas, restored_rates
 from odradek.client.admin.core.topic_calls import ListChange
@@ -128,3 +135,18 @@ def test_throttle_restores_the_rates_of_the_operator_even_after_a_second_command
     assert restored_rates(history, first) == own, "the second command was interrupted before it changed the rates"
     assert restored_rates(history[1:], second) == own, "the first command has deleted its record"
     assert restored_rates(history, {"1": {LEADER_RATE: "777", FOLLOWER_RATE: "20"}}) == {"1": {FOLLOWER_RATE: None}}
+
+
+def test_move_that_does_not_catch_up_is_explained():
+    def obstacles(*sizes):
+        watch = CatchUpWatch()
+        return [
+            watch.obstacle({Replica(FIRST, 3): copied}, {FIRST: leader}, step * NO_GAIN_MS_MAX // 2)
+            for step, (copied, leader) in enumerate(sizes)
+        ]
+
+    assert obstacles((0, 100), (20, 110), (40, 120)) == [None] * 3
+    assert obstacles((5, 100), (5, 100), (5, 100))[-1].startswith("broker 3 has stopped copying orders-0;")
+    _, early, outrun, recovered = obstacles((0, 100), (10, 120), (20, 140), (90, 160))
+    assert (early, recovered) == (None, None)
+    assert outrun.startswith("broker 3 copies orders-0 no faster than it is written;")

@@ -151,5 +151,5 @@ def _in_sync(partition: Partition) -> int:
 
 
 def _minimum(partition: Partition) -> int:
-    assigned_count = 0 if partition.registration is None else len(partition.registration.replicas)
+    assigned_count = 0 if partition.registration is None else partition.registration.established_count
     return effective_min_in_sync(partition.log.configuration.min_insync_replicas, assigned_count)

@@ -317,7 +317,7 @@ class Partition:
     def _count_in_sync(self) -> None:
         registration = self.registration
         if registration is not None:
-            wanted = self._in_sync_min = effective_min_in_sync(self.log.configuration.min_insync_replicas, len(registration.replicas))
+            wanted = self._in_sync_min = effective_min_in_sync(self.log.configuration.min_insync_replicas, registration.established_count)
             # The ISR of a single-replica partition is empty while its broker is fenced.
             self._in_sync_count = 1 if len(registration.replicas) == 1 else len(registration.isr)
             self.has_enough_in_sync = wanted <= 1 or len(registration.isr) >= wanted

@@ -279,7 +279,7 @@ class ReplicaCopier:
         throttle = self._throttle
         if throttle.is_active:
             throttle.on_copied(partition, int(fetched.end - fetched.start))
-            if not throttle.may_fetch(partition):
+            if not throttle.may_fetch(partition, int(fetched.high_watermark)):
                 self._session.hold(followed, now_ms + THROTTLED_MS)
 
     def _finish_cut(self, followed: FollowedPartition, partition: Partition, now_ms: i64) -> None:

@@ -1,7 +1,10 @@
 """Replication quotas: limits the replication rate of selected replicas and leaves the others unthrottled (KIP-73).
 
-`kafka-reassign-partitions --throttle` sets a rate for each broker and a list of throttled replicas for each topic. A replica in the ISR is
-never throttled, because that would delay producers too (`ReplicaManager#shouldLeaderThrottle`).
+`kafka-reassign-partitions --throttle` sets a rate for each broker and a list of throttled replicas for each topic.
+
+A throttle limits only the extra copying, which differs from Kafka in two ways. Replication to the ISR does not count towards the rate,
+because it could use all of it. A replica that has caught up is not delayed while it waits to join the ISR, because the high watermark,
+and so every producer, waits for it.
 
 With self-balancing, a second rate limits the replicas that reassignments are adding, unless an operator's throttle covers them. It is
 derived from the partitions' metadata, so no setting is written, and there is nothing to restore after a controller failover.
@@ -9,7 +12,7 @@ derived from the partitions' metadata, so no setting is written, and there is no
 
 from __future__ import annotations
 
-from typing import final
+from typing import Final, final
 
 from odradek.base.clock import Clock
 from odradek.base.identifiers import Uuid
@@ -17,6 +20,7 @@ from odradek.broker.replicas.partition import Partition
 from odradek.config.broker.dynamic import FOLLOWER_REPLICATION_THROTTLED_RATE, LEADER_REPLICATION_THROTTLED_RATE
 from odradek.config.broker.network_settings import REPLICATION_QUOTA_WINDOW_NUM, REPLICATION_QUOTA_WINDOW_SIZE_SECONDS
 from odradek.config.broker.own_settings import SELF_BALANCING_ENABLE, SELF_BALANCING_THROTTLE_BYTES_PER_SECOND
+from odradek.config.broker.replication_settings import REPLICA_LAG_TIME_MAX_MS
 from odradek.config.setting import Setting
 from odradek.config.settings import Settings
 from odradek.config.topic.settings import FOLLOWER_REPLICATION_THROTTLED_REPLICAS, LEADER_REPLICATION_THROTTLED_REPLICAS
@@ -25,6 +29,8 @@ from odradek.metadata.image import MetadataImage
 from odradek.replication.quota import RateLimit
 
 ALL_PARTITIONS = "*"
+# One response carries about this much time's worth of throttled records. In-sync partitions share the fetcher, and wait for it.
+BURST_MS: Final = 50
 
 
 def rate_of(image: MetadataImage, node_id: int, setting: Setting[int]) -> int:
@@ -37,7 +43,18 @@ def rate_of(image: MetadataImage, node_id: int, setting: Setting[int]) -> int:
 class ReplicationThrottle:
     """The leader-side or follower-side throttle of broker `node_id`; a metadata subscriber."""
 
-    __slots__ = ("_clock", "_move_rate", "_moving", "_node_id", "_partitions_by_topic", "_rate", "_rate_setting", "_replicas_setting")
+    __slots__ = (
+        "_caught_up_at_ms",
+        "_clock",
+        "_lag_max_ms",
+        "_move_rate",
+        "_moving",
+        "_node_id",
+        "_partitions_by_topic",
+        "_rate",
+        "_rate_setting",
+        "_replicas_setting",
+    )
 
     def __init__(
         self, rate_setting: Setting[int], replicas_setting: Setting[tuple[str, ...]], settings: Settings, clock: Clock, node_id: int
@@ -48,6 +65,9 @@ class ReplicationThrottle:
         self._move_rate = _move_rate(settings)
         # The topic ids and indexes of this broker's partitions that are getting new replicas. It stays empty without `_move_rate`.
         self._moving: set[tuple[Uuid, int]] = set()
+        # When each of this broker's throttled replicas outside the ISR last reached its leader's high watermark.
+        self._caught_up_at_ms: dict[tuple[Uuid, int], int] = {}
+        self._lag_max_ms = settings[REPLICA_LAG_TIME_MAX_MS]
         self._clock = clock
         self._node_id = node_id
         # The throttled partition indexes on this broker; None means all.
@@ -67,6 +87,7 @@ class ReplicationThrottle:
         """Apply changes to the reassignments, the rate and the topics' throttled replicas."""
         if self._move_rate is not None:
             self._follow_reassignments(delta)
+        self._caught_up_at_ms = {key: at_ms for key, at_ms in self._caught_up_at_ms.items() if self._is_joining(image, *key)}
         if not delta.configs.changed:
             return
         self._rate.limit = rate_of(image, self._node_id, self._rate_setting)
@@ -81,6 +102,11 @@ class ReplicationThrottle:
                 self._partitions_by_topic[topic] = indexes
             else:
                 self._partitions_by_topic.pop(topic, None)
+
+    def _is_joining(self, image: MetadataImage, topic_id: Uuid, index: int) -> bool:
+        topic = image.topics.by_id.get(topic_id)
+        state = None if topic is None else topic.partitions.get(index)
+        return state is not None and self._node_id in state.replicas and self._node_id not in state.isr
 
     def _follow_reassignments(self, delta: MetadataDelta) -> None:
         if deleted := delta.topics.deleted_topics:
@@ -97,16 +123,27 @@ class ReplicationThrottle:
         """Whether any replica is throttled; most of the time none is."""
         return bool(self._partitions_by_topic or self._moving)
 
-    def may_copy(self, partition: Partition, follower: int) -> bool:
-        """Whether `follower` may receive more records of the partition now."""
+    def burst_bytes(self, partition: Partition, follower: int) -> int | None:
+        """How many throttled bytes a response to `follower` may carry now, or None if this partition must not be delayed."""
         rate = self._rate_for(partition, follower)
-        if rate is None or (partition.registration is not None and follower in partition.registration.isr):
-            return True
-        return not rate.is_exceeded(self._clock.monotonic_ms())
+        if rate is None:
+            return None
+        now_ms = self._clock.monotonic_ms()
+        if partition.followers is not None and partition.followers.in_sync.is_awaited(follower, now_ms):
+            return None
+        return 0 if rate.is_exceeded(now_ms) else max(rate.limit * BURST_MS // 1_000, 1)
 
-    def may_fetch(self, partition: Partition) -> bool:
-        """Whether this broker may fetch more records of the partition now."""
-        return self.may_copy(partition, self._node_id)
+    def may_fetch(self, partition: Partition, leader_high_watermark: int) -> bool:
+        """Whether this broker may fetch more records of the partition now, after a response with this high watermark."""
+        rate = self._rate_for(partition, self._node_id)
+        if rate is None:
+            return True
+        key = (partition.topic_id, partition.index)
+        now_ms = self._clock.monotonic_ms()
+        if partition.log.log_end_offset >= leader_high_watermark:
+            self._caught_up_at_ms[key] = now_ms
+        is_awaited = key in self._caught_up_at_ms and now_ms - self._caught_up_at_ms[key] <= self._lag_max_ms
+        return is_awaited or not rate.is_exceeded(now_ms)
 
     def on_copied(self, partition: Partition, size: int, follower: int | None = None) -> None:
         """Count `size` bytes of the partition as sent to `follower`, or else as received."""
@@ -115,11 +152,13 @@ class ReplicationThrottle:
 
     def _rate_for(self, partition: Partition, follower: int) -> RateLimit | None:
         """The limit that the follower's bytes count towards. An operator's throttle needs both a listed replica and a rate."""
+        state = partition.registration
+        if state is None or follower in state.isr:
+            return None
         is_listed = self._is_listed(partition)
-        if self._moving and not (is_listed and self._rate.limit != self._rate_setting.default):
-            state = partition.registration
-            if state is not None and follower in state.adding_replicas and follower not in state.isr:
-                return self._move_rate
+        has_own_throttle = is_listed and self._rate.limit != self._rate_setting.default
+        if self._moving and not has_own_throttle and follower in state.adding_replicas:
+            return self._move_rate
         return self._rate if is_listed else None
 
     def _is_listed(self, partition: Partition) -> bool:

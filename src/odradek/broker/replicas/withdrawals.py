@@ -168,7 +168,7 @@ class Withdrawals:
             configuration = partition.log.configuration
             if actual not in unwritable:
                 return actual
-        min_in_sync = effective_min_in_sync(configuration.min_insync_replicas, len(registration.replicas))
+        min_in_sync = effective_min_in_sync(configuration.min_insync_replicas, registration.established_count)
         if directory is not None and directory.is_crawling and not directory.space.is_full:
             min_in_sync = max(min_in_sync, SLOW_DISK_SUCCESSORS_MIN)
         if registration.has_leader and can_others_continue(self._node_id, registration.isr, self._full_brokers, min_in_sync):
@@ -184,7 +184,7 @@ class Withdrawals:
             incapable = self._full_brokers | self._silent_brokers
         if not has_reason or not registration.has_leader or self._metadata.image.features.metadata_version_or_minimum < DIRECTORY_IDS_SINCE:
             return False
-        min_in_sync = effective_min_in_sync(partition.log.configuration.min_insync_replicas, len(registration.replicas))
+        min_in_sync = effective_min_in_sync(partition.log.configuration.min_insync_replicas, registration.established_count)
         return should_unreachable_withdraw(self._node_id, registration.leader, registration.isr, incapable, min_in_sync)
 
     def _can_be_replaced(self, partition: Partition, registration: PartitionRegistration) -> bool:
@@ -193,5 +193,5 @@ class Withdrawals:
             return False
         brokers = image.cluster.brokers
         live = [replica for replica in registration.working_replicas if replica in brokers and brokers[replica].is_active]
-        min_in_sync = effective_min_in_sync(partition.log.configuration.min_insync_replicas, len(registration.replicas))
+        min_in_sync = effective_min_in_sync(partition.log.configuration.min_insync_replicas, registration.established_count)
         return can_others_take_over(self._node_id, registration.isr, live, min_in_sync)

@@ -8,6 +8,7 @@ The changes are separate requests, ordered so that a rejection leaves the smalle
 from __future__ import annotations
 
 import argparse
+import sys
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
@@ -18,6 +19,7 @@ from odradek.cli.common.cluster_command import Report, add_change_arguments, add
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.cli.topic.arguments import add_topic_arguments, described_topics, nothing_asked, refused, results, unset_names
 from odradek.cli.topic.create import count
+from odradek.cli.topic.grow import repartitioning_warnings
 from odradek.cli.topic.protection import add_force_argument, check_alteration
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.replica_mover import start_moves
@@ -75,6 +77,10 @@ def run(options: argparse.Namespace) -> int:
     async def effect(admin: AdminClient) -> Report:
         topics = described_topics(await admin.describe_topics(names), names)
         await check_alteration(admin, options, names, partitions=options.partitions, settings=settings)
+        for name, topic in topics.items():
+            if options.partitions is not None and options.partitions > len(topic.partitions):
+                for warning in await repartitioning_warnings(admin, name):
+                    print(warning if len(topics) == 1 else f"{warning} ({name})", file=sys.stderr)
         if not options.dry_run and not is_wanted(options, f"Change {', '.join(names)}?"):
             return not_wanted()
         outcome = _Outcome()

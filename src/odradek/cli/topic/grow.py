@@ -33,13 +33,7 @@ def run(options: argparse.Namespace) -> int:
                 help_line="a topic can only grow; use `odradek topic copy` to copy it to a smaller one",
             )
         await check_alteration(admin, options, [name], partitions=options.partitions, settings={})
-        described = await admin.topic_settings([name], ["cleanup.policy"])
-        settings = described.done.get(name, {})
-        notes = ["warning: new records of a key may go to a different partition, so their order relative to older records is lost"]
-        notes += unreadable_settings(described.refused)
-        if (policy := settings.get("cleanup.policy")) is not None and "compact" in (policy.value or ""):
-            notes.append("warning: the topic is compacted, and will keep a key's last record in both the old and the new partition")
-        notes += await growth_warnings(admin, name)
+        notes = await repartitioning_warnings(admin, name)
         # Show the warnings before the prompt.
         if not options.dry_run and not options.yes:
             print("\n".join(notes), file=sys.stderr)
@@ -59,3 +53,15 @@ def run(options: argparse.Namespace) -> int:
         return report
 
     return change(options, effect)
+
+
+async def repartitioning_warnings(admin: AdminClient, name: str) -> list[str]:
+    """What adding partitions does to the keys and to the readers of a topic."""
+    described = await admin.topic_settings([name], ["cleanup.policy"])
+    settings = described.done.get(name, {})
+    notes = ["warning: new records of a key may go to a different partition, so their order relative to older records is lost"]
+    notes += unreadable_settings(described.refused)
+    if (policy := settings.get("cleanup.policy")) is not None and "compact" in (policy.value or ""):
+        notes.append("warning: the topic is compacted, and will keep a key's last record in both the old and the new partition")
+    notes += await growth_warnings(admin, name)
+    return notes

@@ -9,15 +9,17 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from odradek.balancer.moves import Move
 from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import TopicPartition
-from odradek.client.admin.core.move_progress import AT_ONCE_MAX, MoveOutdated, MoveProgress, MoveStalled, MovesUnderWay
+from odradek.client.admin.core.move_progress import AT_ONCE_MAX, CatchUpWatch, MoveOutdated, MoveProgress, MoveStalled, MovesUnderWay
 from odradek.client.admin.core.replica_calls import Reassignment, Replica
 from odradek.client.admin.core.replication_throttle import RATE_NAMES, limited_replicas
 from odradek.client.admin.replica_layout import cordoned_brokers, ongoing_moves, target_replicas
+from odradek.client.connection.core.cluster import Cluster
 from odradek.client.errors import ClientError, Refused
 
 if TYPE_CHECKING:
@@ -75,6 +77,7 @@ async def move_replicas(
     in the controller and continues when that broker returns.
     """
     under_way = MovesUnderWay(moves, sizes, concurrency)
+    watch = CatchUpWatch()
     clock = asyncio.get_running_loop().time
     began_s = clock()
     pause_s = PAUSE_S_MIN
@@ -95,6 +98,8 @@ async def move_replicas(
             admin, [Replica(partition, one) for partition, move in under_way.moving.items() for one in move.added_ids]
         )
         progress = under_way.progress(copied, int((clock() - began_s) * 1_000))
+        leader_sizes = await _leader_sizes(admin, cluster, under_way.moving)
+        progress = replace(progress, obstacle=watch.obstacle(copied, leader_sizes, progress.elapsed_ms))
         on_progress(progress)
         if under_way.is_over:
             # The controller's automatic leader rebalance would take minutes.
@@ -108,6 +113,15 @@ async def move_replicas(
         bytes_done = progress.bytes_done
         await asyncio.sleep(pause_s)
         pause_s = min(pause_s * PAUSE_GROWTH, PAUSE_S_MAX)
+
+
+async def _leader_sizes(admin: AdminClient, cluster: Cluster, partitions: Collection[TopicPartition]) -> dict[TopicPartition, int]:
+    leaders = [
+        Replica(partition, found.leader_id)
+        for partition in partitions
+        if (found := cluster.partition(partition)) is not None and found.leader_id in cluster.brokers
+    ]
+    return {leader.partition: size for leader, size in (await replica_sizes(admin, leaders)).items()}
 
 
 async def start_moves(admin: AdminClient, moves: Mapping[TopicPartition, Move]) -> dict[TopicPartition, ClientError]:

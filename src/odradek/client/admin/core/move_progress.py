@@ -19,6 +19,8 @@ AT_ONCE_MAX: Final = 50
 LOOKS_UNTIL_TAKEN_BACK: Final = 30
 # A rate that is measured over a shorter time is unreliable.
 RATE_KNOWN_AFTER_MS: Final = 1_000
+# Several quota windows, because a low throttle copies in bursts.
+NO_GAIN_MS_MAX: Final = 30_000
 
 
 @final
@@ -42,6 +44,8 @@ class MoveProgress:
     bytes_total: int
     bytes_before: int
     elapsed_ms: int
+    # Why the running moves will not finish as they are, and what to do.
+    obstacle: str | None = None
 
     @property
     def bytes_per_s(self) -> int:
@@ -52,9 +56,39 @@ class MoveProgress:
 
     @property
     def left_ms(self) -> int | None:
-        """The estimated remaining time, or None while the rate is unknown."""
+        """The estimated remaining time, or None while the rate is unknown or the moves do not catch up."""
         rate = self.bytes_per_s
-        return max(self.bytes_total - self.bytes_done, 0) * 1_000 // rate if rate else None
+        return max(self.bytes_total - self.bytes_done, 0) * 1_000 // rate if rate and self.obstacle is None else None
+
+
+@final
+class CatchUpWatch:
+    """Notices when no new replica has come closer to its leader for `NO_GAIN_MS_MAX`."""
+
+    def __init__(self) -> None:
+        self._smallest_lags: dict[Replica, int] = {}
+        self._copied: Mapping[Replica, int] = {}
+        self._gained_at_ms = 0
+        self._copied_at_ms = 0
+
+    def obstacle(self, copied: Mapping[Replica, int], leader_sizes: Mapping[TopicPartition, int], now_ms: int) -> str | None:
+        """Take the current sizes of the new replicas and of their leaders, and return why the moves do not finish, if that is so."""
+        lags = {replica: leader_sizes[replica.partition] - size for replica, size in copied.items() if replica.partition in leader_sizes}
+        known = self._smallest_lags
+        self._smallest_lags = {replica: min(lag, known.get(replica, lag)) for replica, lag in lags.items()}
+        if not lags or self._smallest_lags != known:
+            self._gained_at_ms = now_ms
+        if copied != self._copied:
+            self._copied, self._copied_at_ms = copied, now_ms
+        if now_ms - self._gained_at_ms < NO_GAIN_MS_MAX:
+            return None
+        slowest = max(lags, key=self._smallest_lags.__getitem__)
+        if now_ms - self._copied_at_ms >= NO_GAIN_MS_MAX:
+            return f"broker {slowest.broker_id} has stopped copying {slowest.partition}; check its log, its disk and the throttle"
+        return (
+            f"broker {slowest.broker_id} copies {slowest.partition} no faster than it is written; "
+            "interrupt the command, and repeat it with a higher --throttle"
+        )
 
 
 @final
