@@ -62,7 +62,7 @@ A listener can have its own `max.connections`, `max.connection.creation.rate` an
 """
 
 OWN_INTRODUCTION: Final = """\
-These settings are read from the file. Kafka's tools do not know them.
+These settings are read from the file, unless they are marked as dynamic. Kafka's tools do not know them.
 
 """
 

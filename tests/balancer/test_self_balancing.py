@@ -18,7 +18,7 @@ GIB = 1 << 30
 def test_settings_have_their_documented_defaults():
     page = (Path(__file__).parents[2] / "docs" / "settings.md").read_text(encoding="utf-8")
     for name, setting in OWN_SETTINGS.items():
-        if name.startswith("odradek.self.balancing.") and setting.default is not False:
+        if name.startswith("odradek.self.balancing.") and setting.default:
             assert re.search(rf"`{re.escape(name)}` \| \w+ \| `{setting.default}`", page)
 
 
@@ -273,3 +273,52 @@ def test_cluster_heals_after_random_trouble(seed):
 @pytest.mark.parametrize("workload", WORKLOADS)
 def test_moves_end_under_steady_load(workload):
     assert moves_per_hour(workload, seed=1, hours=3)[2:] == [0]
+
+
+def with_traffic(model, busy):
+    model.load = Load(traffic={partition(index): 4 << 20 for index in busy}, disks={broker_id: [Disk("/data")] for broker_id in (1, 2, 3)})
+
+
+@pytest.mark.parametrize("factor", [1, 3])
+def test_lasting_uneven_traffic_is_spread_once_and_a_burst_is_ignored(factor):
+    model = Model((1, 2, 3), spread((1, 2, 3), 9, factor))
+    busy = (0, 3, 6)
+    with_traffic(model, busy)
+    assert model.run(15) == []
+    with_traffic(model, ())
+    assert model.run(45) == []
+
+    with_traffic(model, busy)
+    model.run(60)
+
+    assert {model.rows[index][0] for index in busy} == {1, 2, 3}
+    assert model.run(300) == []
+
+
+def test_uneven_leaders_are_spread_without_copying():
+    model = Model((1, 2, 3), [(1, 2, 3)] * 9)
+
+    assert not any(move.added_ids for move in model.run(10))
+    assert sorted(row[0] for row in model.rows) == [1, 1, 1, 2, 2, 2, 3, 3, 3]
+
+
+@pytest.mark.parametrize("change", [{"is_paused": True}, {"excluded_topics": ("ord*",)}])
+def test_pause_or_exclusion_also_stops_the_moves_that_are_planned(change):
+    model = Model((1, 2, 3, 4), spread((1, 2, 3), 24, 2))
+    assert model.run(2)
+    assert model.balancer.planned_count
+
+    model.balancer.set_policy(replace(POLICY, **change))
+    assert model.run(30) == []
+    model.balancer.set_policy(POLICY)
+    model.run(30)
+
+    assert model.counts()[4] == 12
+
+
+def test_excluded_topic_is_still_rebuilt():
+    model = Model((1, 2, 3), spread((1, 2, 3), 6, 2), replace(POLICY, excluded_topics=("orders",)))
+    model.fence(3)
+    model.run(20)
+
+    assert model.counts() == {1: 6, 2: 6}

@@ -1,7 +1,8 @@
 """Plans the reassignments that balance a cluster while copying little data.
 
-The goals, in order of priority: spread each partition over the racks, relieve full disks, and even out bytes, traffic, replica counts and
-preferred leaders. A later goal never worsens an earlier one. Fenced and cordoned brokers neither gain nor lose replicas.
+The goals, in order of priority: spread each partition over the racks, relieve full disks, and even out bytes, traffic, replica counts,
+each topic's replicas and the preferred leaders. A later goal never worsens an earlier one.
+Fenced and cordoned brokers neither gain nor lose replicas.
 """
 
 from __future__ import annotations
@@ -16,10 +17,15 @@ from odradek.balancer.leveling import Leveling
 from odradek.balancer.load import NO_LOAD, Disk, Load
 from odradek.balancer.moves import Move, ReplicaIds
 from odradek.balancer.placement import MEBIBYTE, TOLERANCE_DEFAULT, Dimension, Placement, Tolerance
+from odradek.balancer.topic_spread import TopicSpread
 from odradek.base.identifiers import TopicPartition
 
 # A step for one goal can enable a step for another, so the goals are repeated. Nearly all plans need two rounds.
 ROUNDS_MAX: Final = 8
+# Filling new brokers topic by topic can force corrections between the others. If a plan copies more than this multiple of the bytes that
+# brokers gain, or leaves the leaders uneven, the next depth is tried (`TopicSpread.fill_idle_brokers`). None skips that step.
+COPY_RATIO_MAX: Final = 1.2
+FILL_DEPTHS: Final = (1, 0.5, 0, None)
 
 
 def plan_balance(
@@ -36,19 +42,40 @@ def plan_balance(
     Ongoing and `pinned` partitions count towards the totals but stay as they are. So do those with a replica on a cordoned broker,
     because Apache Kafka after 4.3.1 rejects every reassignment that lists such a broker.
     """
-    placement = Placement(replicas, brokers, load, ongoing, tolerance=tolerance)
     fixed = {*pinned, *(move.partition for move in ongoing)}
-    movable = [
-        index for index, one in enumerate(placement.partitions) if one not in fixed and brokers.cordoned.isdisjoint(placement.rows[index])
-    ]
-    _spread_over_racks(placement, movable)
-    _spread_over_machines(placement, movable)
-    _relieve_full_disks(placement, movable, load)
-    _level(placement, movable)
-    leaders = Leaders(placement, movable, tolerance)
-    leaders.even_counts()
-    leaders.even_traffic()
-    return placement.moves()
+    attempts: dict[tuple[bool, float], list[Move]] = {}
+    for depth in FILL_DEPTHS:
+        placement = Placement(replicas, brokers, load, ongoing, tolerance=tolerance)
+        movable = [
+            index
+            for index, partition in enumerate(placement.partitions)
+            if partition not in fixed and brokers.cordoned.isdisjoint(placement.rows[index])
+        ]
+        _spread_over_racks(placement, movable)
+        _spread_over_machines(placement, movable)
+        _relieve_full_disks(placement, movable, load)
+        has_filled = depth is not None and TopicSpread(placement, movable).fill_idle_brokers(depth)
+        _level(placement, movable)
+        if TopicSpread(placement, movable).relieve_crowded_brokers():
+            _level(placement, movable)
+        leaders = Leaders(placement, movable, tolerance)
+        leaders.even_out()
+        moves = placement.moves()
+        flaws = (not leaders.is_even_within(TOLERANCE_DEFAULT.ratio), max(_copy_ratio(moves, load) - COPY_RATIO_MAX, 0))
+        attempts.setdefault(flaws, moves)
+        if not has_filled or not any(flaws):
+            break
+    return attempts[min(attempts)]
+
+
+def _copy_ratio(moves: Sequence[Move], load: Load) -> float:
+    """The copied bytes, relative to those that brokers gain. No plan with the same result can copy less than that."""
+    received, deleted = Counter[int](), Counter[int]()
+    for move in moves:
+        size = load.sizes.get(move.partition, 0)
+        received.update(dict.fromkeys(move.added_ids, size))
+        deleted.update(dict.fromkeys(move.removed_ids, size))
+    return received.total() / max((received - deleted).total(), 1)
 
 
 def _spread_over_racks(placement: Placement, movable: Sequence[int]) -> None:

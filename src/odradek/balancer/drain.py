@@ -1,8 +1,8 @@
 """Plans the reassignments that empty brokers, either before they are shut down or after they were lost.
 
-The largest partitions are placed first, each on the least loaded broker that racks and disk space allow. A replacement takes the same
-position in the replica list, so it inherits a preferred leadership. No other replica moves, except that a partition that moves anyway
-also leaves its cordoned brokers where it can (`Placement.leave_cordoned`).
+The largest partitions are placed first, each on the least loaded broker that racks and disk space allow. No other replica moves,
+except that a partition that moves anyway also leaves its cordoned brokers where it can (`Placement.leave_cordoned`). The preferred leaders
+are then evened out, unless a named replacement inherits them.
 """
 
 from __future__ import annotations
@@ -10,9 +10,10 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 
 from odradek.balancer.brokers import Brokers
+from odradek.balancer.leaders import Leaders
 from odradek.balancer.load import NO_LOAD, Load
 from odradek.balancer.moves import Move, ReplicaIds
-from odradek.balancer.placement import Placement
+from odradek.balancer.placement import TOLERANCE_DEFAULT, Placement
 from odradek.base.identifiers import TopicPartition
 
 # One broker, or the brokers of a machine.
@@ -59,13 +60,36 @@ def plan_drain(
             target = placement.best_target(index, others, preferred(index) or _safe_targets(brokers, source, others))
             if target is not None:
                 placement.replace(index, source, target, f"broker {source} is {'being drained' if source in live else 'down'}")
-    moves = []
-    for index in affected:
-        reasons = [placement.reasons.get(index, "the reassignment is already in progress")]
-        if index in placement.reasons and gone.isdisjoint(placement.rows[index]):
-            reasons += [f"broker {one} is cordoned" for one in placement.leave_cordoned(index, preferred(index))]
-        moves.append(Move(placement.partitions[index], befores[index], tuple(placement.rows[index]), ", and ".join(reasons)))
-    return sorted(moves, key=lambda move: move.partition)
+    replanned = [index for index in placement.reasons if gone.isdisjoint(placement.rows[index])]
+    for index in replanned:
+        for cordoned in placement.leave_cordoned(index, preferred(index)):
+            placement.reasons[index] += f", and broker {cordoned} is cordoned"
+    if replanned and gone and not replacement_ids(replacement):
+        _even_leaders(placement, replanned, origins)
+    return [
+        Move(
+            placement.partitions[index],
+            befores.get(index, placement.original[index]),
+            tuple(placement.rows[index]),
+            placement.reasons.get(index, "the reassignment is already in progress"),
+        )
+        for index in sorted({*affected, *placement.reasons})
+        if index in befores or tuple(placement.rows[index]) != placement.original[index]
+    ]
+
+
+def _even_leaders(placement: Placement, moving: Sequence[int], ongoing: Collection[TopicPartition]) -> None:
+    """Reorder the replicas of the partitions that move anyway, and those of others only if the leaders are still uneven."""
+    targets = set(placement.targets)
+    idle = [
+        index
+        for index, partition in enumerate(placement.partitions)
+        if partition not in ongoing and targets.issuperset(placement.rows[index])
+    ]
+    leaders = Leaders(placement, sorted(set(moving).intersection(idle)), TOLERANCE_DEFAULT)
+    leaders.even_out()
+    if not leaders.is_even_within(TOLERANCE_DEFAULT.ratio):
+        Leaders(placement, idle, TOLERANCE_DEFAULT).even_out()
 
 
 def _safe_targets(brokers: Brokers, source: int, others: Collection[int]) -> list[int]:

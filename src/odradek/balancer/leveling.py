@@ -11,9 +11,10 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right, insort
 from collections.abc import Iterable, Sequence
+from math import inf
 from typing import Final, final
 
-from odradek.balancer.placement import Dimension, Placement
+from odradek.balancer.placement import MEBIBYTE, TOLERANCE_DEFAULT, Dimension, Placement
 
 # The replicas that a step tries on each side of the ideal amount, and those of each broker that it tries for a swap.
 CANDIDATES_MAX: Final = 48
@@ -27,6 +28,10 @@ LACKING_MIN: Final = 2
 BATCH_RATIO_MAX: Final = 1 / 32
 # A swap copies two replicas, so it must shift at least this part of the larger one.
 SWAP_GAIN_MIN: Final = 0.2
+# Replica counts alone justify copying only a partition below this part of the average size. A larger one must even out the bytes too.
+CHEAP_RATIO: Final = 0.25
+# The first sweep takes only topics of which the source has more than the target. Later sweeps give that up step by step.
+TOPIC_SURPLUS_MINS: Final = (1, 0, -inf)
 
 
 @final
@@ -41,6 +46,9 @@ class Leveling:
         self._values = [dimension.values[index] for index in order]
         self._first_positive_rank = bisect_right(self._values, 0)
         self._is_count = dimension is placement.counts
+        self._cheap_bytes = max(CHEAP_RATIO * sum(placement.sizes) / len(placement.sizes), MEBIBYTE)
+        leaders_mean = len(placement.rows) / len(placement.targets)
+        self._leaders_max = leaders_mean + max(TOLERANCE_DEFAULT.ratio * leaders_mean, 1)
         # For each broker, the sorted positions in `order` of its replicas.
         self._held: dict[int, list[int]] = {broker_id: [] for broker_id in placement.targets}
         for rank, index in enumerate(order):
@@ -49,10 +57,15 @@ class Leveling:
                     self._held[broker_id].append(rank)
         # Where the last search for a cheap replica succeeded, by source and target. The replicas before it were unsuitable.
         self._resume_ranks: dict[tuple[int, int], int] = {}
+        self._topic_surplus_min: float = TOPIC_SURPLUS_MINS[0]
 
     def run(self) -> bool:
         """Make steps until none is possible. Returns whether there was one."""
-        has_moved = self._sweep(is_swapping=False)
+        has_moved = False
+        for surplus_min in TOPIC_SURPLUS_MINS:
+            self._topic_surplus_min = surplus_min
+            self._resume_ranks.clear()
+            has_moved |= self._sweep(is_swapping=False)
         return (not self._is_count and self._sweep(is_swapping=True)) or has_moved
 
     def _sweep(self, *, is_swapping: bool) -> bool:
@@ -97,7 +110,9 @@ class Leveling:
             if reason and values[rank] > allowance:
                 break
             index = order[rank]
-            if not can_move(index, source, target):
+            if self._placement.topic_surplus(index, source, target) < self._topic_surplus_min or not can_move(index, source, target):
+                continue
+            if not self._is_worthwhile(index, source, target):
                 continue
             for guard in self._guards:
                 if not guard.allows(source, target, guard.values[index]):
@@ -108,6 +123,15 @@ class Leveling:
                 self._apply(rank, source, target, reason)
                 allowance -= values[rank]
         return bool(reason)
+
+    def _is_worthwhile(self, index: int, source: int, target: int) -> bool:
+        """A small gain justifies neither a large copy nor leaderships that the target could never pass on."""
+        placement, dimension = self._placement, self._dimension
+        if not self._is_count:
+            adds_excess_leader = len(placement.rows[index]) == 1 and placement.sole_counts[target] + 1 > self._leaders_max
+            return not adds_excess_leader or dimension.values[index] >= dimension.gap_min
+        size, stored = placement.sizes[index], placement.stored
+        return size <= self._cheap_bytes or stored.totals[source] - size >= stored.mean >= stored.totals[target] + size
 
     def _cheapest(self, source: int, target: int) -> Iterable[int]:
         held = self._held[source]

@@ -5,6 +5,7 @@ Every figure is optional. A partition without a size counts only as a replica, a
 
 from __future__ import annotations
 
+from collections import Counter, deque
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final, final
@@ -14,6 +15,9 @@ from odradek.base.identifiers import TopicPartition
 # A disk is relieved above the first ratio, down to the second, and never filled beyond the second. The gap prevents oscillation.
 FULL_RATIO: Final = 0.9
 FILL_RATIO_MAX: Final = 0.8
+# Uneven traffic is lasting if each of these periods has it. A period averages many measurements, because producers write in bursts.
+LASTING_PERIODS: Final = 4
+MEASUREMENTS_PER_PERIOD: Final = 10
 
 
 @final
@@ -76,6 +80,35 @@ def measured_load(disks: Mapping[int, Sequence[Disk]], earlier: Load = NO_LOAD, 
         if rate := growth * 1_000 // elapsed_ms if growth >= 0 else earlier.traffic.get(partition, 0):
             traffic[partition] = rate
     return Load(sizes, traffic, disks)
+
+
+@final
+class TrafficHistory:
+    """The write rates of the last `LASTING_PERIODS`."""
+
+    def __init__(self) -> None:
+        self._periods: deque[Mapping[TopicPartition, int]] = deque(maxlen=LASTING_PERIODS)
+        self._sums = Counter[TopicPartition]()
+        self._measurements_count = 0
+
+    def add(self, traffic: Mapping[TopicPartition, int]) -> None:
+        self._sums.update(traffic)
+        self._measurements_count += 1
+        if self._measurements_count % MEASUREMENTS_PER_PERIOD == 0:
+            self._periods.append({partition: total // MEASUREMENTS_PER_PERIOD for partition, total in self._sums.items()})
+            self._sums.clear()
+
+    @property
+    def periods(self) -> Sequence[Mapping[TopicPartition, int]]:
+        """The rates of each period, or nothing until all have passed."""
+        return self._periods if len(self._periods) == LASTING_PERIODS else ()
+
+    def average(self) -> dict[TopicPartition, int]:
+        """The rates over the complete periods."""
+        sums = Counter[TopicPartition]()
+        for rates in self._periods:
+            sums.update(rates)
+        return {partition: total // len(self._periods) for partition, total in sums.items()}
 
 
 def size_text(size_bytes: float) -> str:

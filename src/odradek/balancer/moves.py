@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
+from fnmatch import fnmatchcase
 from typing import final
 
 from odradek.base.identifiers import TopicPartition
@@ -52,3 +53,10 @@ class DiskMove:
     target: str
     size_bytes: int
     reason: str = field(default="", compare=False)
+
+
+def partitions_matching(replicas: ReplicaIds, patterns: Collection[str]) -> set[TopicPartition]:
+    """The partitions whose topic matches one of the shell-style `patterns`."""
+    topics = {partition.topic for partition in replicas}
+    matching = {topic for topic in topics if any(fnmatchcase(topic, pattern) for pattern in patterns)}
+    return {partition for partition in replicas if partition.topic in matching}

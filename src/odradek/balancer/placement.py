@@ -6,6 +6,7 @@ time. Space that a move frees is not offered to other moves, because moves run c
 
 from __future__ import annotations
 
+from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final, final
@@ -17,6 +18,10 @@ from odradek.balancer.moves import Move, ReplicaIds
 MEBIBYTE: Final = 1 << 20
 # A partition below this part of the average counts as empty. Moving it would not help, so it is free to even out the replica counts.
 NEGLIGIBLE_RATIO: Final = 0.02
+# Counts that differ by one cannot be made more even.
+UNEVEN: Final = 2
+# Among brokers whose loads differ by less than this part of the average, a new replica goes to the one with the fewest of its topic.
+SIMILAR_LOAD_RATIO: Final = 0.1
 
 
 @final
@@ -97,6 +102,10 @@ class Placement:
         self.partitions = sorted(replicas)
         self.original = [replicas[partition] for partition in self.partitions]
         self.rows = rows = [list(row) for row in self.original]
+        self.topics = [partition.topic for partition in self.partitions]
+        self.topic_counts = counts_by_topic(self.topics, rows)
+        # The partitions with one replica, whose leadership can move only with their data.
+        self.sole_counts = Counter(row[0] for row in rows if len(row) == 1)
         self.racks = brokers.racks
         self.machines = brokers.machines
         self.targets = targets = sorted(brokers.targets.difference(leaving))
@@ -107,7 +116,7 @@ class Placement:
         self.traffic = Dimension(_significant(rates), rows, targets, rate_text).widen(tolerance.ratio, tolerance.traffic_bytes_per_s)
         self.reasons: dict[int, str] = {}
         self._cordoned = brokers.cordoned
-        self._dimensions = (self.counts, self.stored, self.traffic)
+        self.dimensions = (self.counts, self.stored, self.traffic)
         self._incoming = dict.fromkeys(targets, 0)
         self._disk_sharers = _disk_sharers(targets, brokers.machines, load)
         self._headroom: dict[int, tuple[float, float]] = {}
@@ -173,21 +182,14 @@ class Placement:
         """The broker that should hold the partition in addition to `others`, or None if no broker has space for it.
 
         The machine and then the rack with the fewest replicas of the partition win, then a broker in `preferred`, one with headroom, and
-        the least loaded.
+        the least loaded. Among similar loads, the fewest replicas of the topic decide.
         """
         racks = self.racks
         used = [racks[broker_id] for broker_id in others if broker_id in racks]
         candidates = [one for one in self.targets if one not in others]
         crowding = {candidate: (self.neighbours_count(candidate, others), used.count(racks[candidate])) for candidate in candidates}
-        weighted = [(one.totals, one.values[index] / one.mean**2) for one in self._dimensions if one.values[index] and one.mean]
-        scores = dict.fromkeys(candidates, 0.0)
-        # Each weight is the partition's share of the average broker, so the quantity that it adds most to decides.
-        for totals, weight in weighted:
-            for one in candidates:
-                scores[one] += totals[one] * weight
-        if not self.counts.mean:
-            scores = {one: self.counts.totals[one] for one in candidates}
-        candidates.sort(key=scores.__getitem__)
+        loads = self._relative_loads(index, candidates)
+        candidates.sort(key=loads.__getitem__)
         for level in sorted(set(crowding.values())):
             tier = [candidate for candidate in candidates if crowding[candidate] == level]
             for pool, fits in (
@@ -195,15 +197,40 @@ class Placement:
                 (tier, self.has_headroom),
                 (tier, self.has_space),
             ):
-                for one in pool:
-                    if fits(index, one):
-                        return one
+                idlest = next((candidate for candidate in pool if fits(index, candidate)), None)
+                if idlest is not None:
+                    similar = [candidate for candidate in pool if loads[candidate] <= loads[idlest] + SIMILAR_LOAD_RATIO]
+                    similar.sort(key=self.topic_counts[self.topics[index]].__getitem__)
+                    return next(candidate for candidate in similar if fits(index, candidate))
         return None
+
+    def _relative_loads(self, index: int, candidates: Sequence[int]) -> dict[int, float]:
+        """Each broker's load, where 1 is the average. The quantity that the partition adds most to has the most weight."""
+        shares = [
+            (dimension.totals, mean, dimension.values[index] / mean)
+            for dimension in self.dimensions
+            # `Dimension.mean` lacks the replicas that have been placed since, and is 0 if all targets were empty.
+            if dimension.values[index] and (mean := sum(dimension.totals.values()) / max(len(self.targets), 1))
+        ]
+        shares_total = sum(share for _, _, share in shares)
+        loads = dict.fromkeys(candidates, 0.0)
+        for totals, mean, share in shares:
+            weight = share / shares_total / mean
+            for candidate in candidates:
+                loads[candidate] += totals[candidate] * weight
+        return loads
+
+    def topic_surplus(self, index: int, source: int, target: int) -> int:
+        """How many more replicas of the partition's topic `source` has than `target`."""
+        counts = self.topic_counts[self.topics[index]]
+        return counts[source] - counts[target]
 
     def replace(self, index: int, source: int, target: int, reason: str) -> None:
         """Move a replica. The target takes its position in the list, so it inherits a preferred leadership."""
         row = self.rows[index]
         row[row.index(source)] = target
+        if len(row) == 1:
+            self.sole_counts.update({source: -1, target: 1})
         self.count(index, source, -1)
         self.count(index, target, 1)
         self.reasons.setdefault(index, reason)
@@ -224,8 +251,9 @@ class Placement:
 
     def count(self, index: int, broker_id: int, sign: int) -> None:
         """Add a replica to a broker's totals, or subtract it."""
+        self.topic_counts[self.topics[index]][broker_id] += sign
         if broker_id in self._incoming:
-            for dimension in self._dimensions:
+            for dimension in self.dimensions:
                 dimension.totals[broker_id] += sign * dimension.values[index]
             if broker_id not in self.original[index]:
                 self._reserve(broker_id, sign * self.sizes[index])
@@ -234,6 +262,15 @@ class Placement:
         """The differences from the original replicas, in the order in which they were decided."""
         changed = ((index, tuple(self.rows[index]), reason) for index, reason in self.reasons.items())
         return [Move(self.partitions[index], self.original[index], row, why) for index, row, why in changed if row != self.original[index]]
+
+
+def counts_by_topic(topics: Sequence[str], rows: Iterable[Sequence[int]]) -> dict[str, defaultdict[int, int]]:
+    """How often each broker appears in the rows of each topic."""
+    counts: dict[str, defaultdict[int, int]] = {topic: defaultdict(int) for topic in dict.fromkeys(topics)}
+    for topic, row in zip(topics, rows, strict=True):
+        for broker_id in row:
+            counts[topic][broker_id] += 1
+    return counts
 
 
 def rate_text(bytes_per_s: float) -> str:

@@ -7,7 +7,7 @@ reassignments that it finds as an operator's, which it changes only when they wa
 - Redundancy: a move keeps the replication factor, and the controller removes a replica only after its replacement has joined the ISR.
   Balancing moves only partitions whose replicas are all in sync, and only while every broker with replicas is up.
 - Stability: balancing starts at a wider tolerance than it ends at, a plan must reduce the imbalance that started it, and a partition that
-  has moved stays for `COOLDOWN_INTERVALS`.
+  has moved stays for `COOLDOWN_INTERVALS`. Only lasting traffic starts a plan.
 """
 
 from __future__ import annotations
@@ -15,23 +15,26 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import Final, final
+from typing import Final, NamedTuple, final
 
 from odradek.balancer.balance import plan_balance
 from odradek.balancer.cluster_state import ClusterState, awaited_replicas
 from odradek.balancer.disks import plan_disks
-from odradek.balancer.load import Load
-from odradek.balancer.moves import DiskMove, Move
-from odradek.balancer.placement import Placement, Tolerance
+from odradek.balancer.leaders import leader_dimensions
+from odradek.balancer.load import Load, TrafficHistory
+from odradek.balancer.moves import DiskMove, Move, partitions_matching
+from odradek.balancer.placement import Dimension, Placement, Tolerance
 from odradek.balancer.repair import Reasons, plan_repairs
 from odradek.base.identifiers import TopicPartition
 from odradek.metadata.image import MetadataImage
 from odradek.metadata.partition_registration import NO_LEADER, PartitionRegistration
 
-# Balancing starts when a broker's replica count or bytes are outside the first tolerance, and brings them inside the second.
-# It also starts when a partition could span more racks.
-TRIGGER: Final = Tolerance(ratio=0.2, size_bytes=2 << 30)
-GOAL: Final = Tolerance(ratio=0.1, size_bytes=1 << 30, traffic_bytes_per_s=5 << 20)
+# Balancing starts when a broker's bytes, lasting traffic, replicas or leaders are outside the first tolerance, and brings them inside the
+# second. It also starts when a partition could span more racks.
+TRIGGER: Final = Tolerance(ratio=0.2, size_bytes=2 << 30, traffic_bytes_per_s=4 << 20)
+GOAL: Final = Tolerance(ratio=0.1, size_bytes=1 << 30, traffic_bytes_per_s=2 << 20)
+# A plan must reduce uneven traffic by this part of the average broker's traffic. A smaller gain may be noise in the measurements.
+TRAFFIC_GAIN_MIN: Final = 0.3
 COOLDOWN_INTERVALS: Final = 120
 # The pause after a plan that found nothing to move, because the imbalance may be one that no plan can fix.
 BACKOFF_INTERVALS: Final = 10
@@ -49,6 +52,8 @@ class Policy:
     moves_max: int
     down_percentage_max: int
     deletion_delay_ms: int = 0
+    is_paused: bool = False
+    excluded_topics: tuple[str, ...] = ()
 
     @property
     def stall_ms(self) -> int:
@@ -97,6 +102,15 @@ class SelfBalancer:
         self._drained_epochs: dict[int, int] = {}
         self._plan_obstacle: str | None = None
         self._deferred_repairs_count = 0
+        self._traffic = TrafficHistory()
+        self._traffic_due_ms = 0
+
+    def set_policy(self, policy: Policy) -> None:
+        """Apply changed settings, and drop the moves that were planned with the old ones."""
+        if policy != self._policy:
+            self._policy = policy
+            self._waiting.clear()
+            self._deferred_repairs_count = 0
 
     @property
     def planned_count(self) -> int:
@@ -112,6 +126,11 @@ class SelfBalancer:
             self._idle_since_ms = None
         elif self._idle_since_ms is None:
             self._idle_since_ms = now_ms
+        if now_ms >= self._traffic_due_ms:
+            self._traffic.add(load.traffic)
+            self._traffic_due_ms = now_ms + self._policy.interval_ms
+        if self._policy.is_paused:
+            return Actions()
         actions = self._decide(cluster, load, now_ms)
         self._started |= {move.partition: move.after for move in actions.moves}
         self._started |= {move.partition: move.after for move in actions.redirected if move.partition in self._started}
@@ -263,12 +282,16 @@ class SelfBalancer:
         """Return moves between disks if they relieve a full one, or else queue the moves between brokers."""
         self._plan_obstacle = None
         unhealthy = {partition for partition, state in cluster.states.items() if not _is_healthy(state)}
-        if disk_moves := plan_disks(load, unhealthy | {partition for partition, _ in self._disk_moved_at_ms}, only_full=True)[0]:
+        pinned = unhealthy | partitions_matching(cluster.replicas, self._policy.excluded_topics)
+        if disk_moves := plan_disks(load, pinned | {partition for partition, _ in self._disk_moved_at_ms}, only_full=True)[0]:
             return disk_moves[: self._policy.moves_max]
         full_disk = _full_disk(cluster, load)
-        if full_disk or any(_imbalance(cluster, load)):
-            moves = plan_balance(cluster.replicas, cluster.brokers, load, pinned=unhealthy | self._moved_at_ms.keys(), tolerance=GOAL)
-            if _helps(cluster, load, moves):
+        periods = [replace(load, traffic=rates) for rates in self._traffic.periods]
+        has_uneven_traffic = bool(periods) and all(period.traffic and _uneven_traffic(cluster, period) for period in periods)
+        if full_disk or has_uneven_traffic or any(_imbalance(cluster, load)):
+            averaged = replace(load, traffic=self._traffic.average() or load.traffic)
+            moves = plan_balance(cluster.replicas, cluster.brokers, averaged, pinned=pinned | self._moved_at_ms.keys(), tolerance=GOAL)
+            if _helps(cluster, load, moves) or (has_uneven_traffic and all(_evens_traffic(cluster, period, moves) for period in periods)):
                 self._waiting.extend(moves)
             else:
                 self._balance_due_ms = now_ms + BACKOFF_INTERVALS * self._policy.interval_ms
@@ -289,14 +312,50 @@ def _full_disk(cluster: ClusterState, load: Load) -> str | None:
     return None
 
 
-def _imbalance(cluster: ClusterState, load: Load, moves: Sequence[Move] = ()) -> tuple[int, float, float]:
-    """The racks and machines that partitions lack after `moves`, and how far bytes and replica counts are outside `TRIGGER`, in total."""
-    placement = Placement(cluster.replicas | {move.partition: move.after for move in moves}, cluster.brokers, load, tolerance=TRIGGER)
-    counts, stored = placement.counts, placement.stored
+class Imbalance(NamedTuple):
+    """The racks and machines that partitions lack, and how far the brokers are outside `TRIGGER`, in total."""
+
+    missing_racks: int
+    size_bytes: float
+    replicas: float
+    leaders: float
+
+
+def _imbalance(cluster: ClusterState, load: Load, moves: Sequence[Move] = ()) -> Imbalance:
+    """The imbalance after `moves`."""
+    placement = _placement_after(cluster, load, moves)
+    leader_counts, _ = leader_dimensions(placement, TRIGGER)
+    return Imbalance(
+        missing_racks=_missing_count(placement, placement.racks) + _missing_count(placement, placement.machines),
+        size_bytes=_excess(placement.stored),
+        replicas=_count_excess(placement.counts),
+        leaders=_count_excess(leader_counts),
+    )
+
+
+def _uneven_traffic(cluster: ClusterState, load: Load, moves: Sequence[Move] = ()) -> float:
+    """How far the writes to the brokers' replicas, and to their leaders, are outside `TRIGGER` after `moves`."""
+    placement = _placement_after(cluster, load, moves)
+    _, leader_traffic = leader_dimensions(placement, TRIGGER)
+    return _excess(placement.traffic) + _excess(leader_traffic)
+
+
+def _evens_traffic(cluster: ClusterState, load: Load, moves: Sequence[Move]) -> bool:
+    gain = _uneven_traffic(cluster, load) - _uneven_traffic(cluster, load, moves)
+    return gain > TRAFFIC_GAIN_MIN * _placement_after(cluster, load, ()).traffic.mean
+
+
+def _placement_after(cluster: ClusterState, load: Load, moves: Sequence[Move]) -> Placement:
+    return Placement(cluster.replicas | {move.partition: move.after for move in moves}, cluster.brokers, load, tolerance=TRIGGER)
+
+
+def _excess(dimension: Dimension) -> float:
+    return sum(map(dimension.excess, dimension.totals.values()))
+
+
+def _count_excess(counts: Dimension) -> float:
     slack = TRIGGER.ratio * counts.mean
-    uneven = sum(max(abs(total - counts.mean) - slack, 0) for total in counts.totals.values() if counts.excess(total))
-    missing_count = _missing_count(placement, placement.racks) + _missing_count(placement, placement.machines)
-    return missing_count, sum(map(stored.excess, stored.totals.values())), uneven
+    return sum(max(abs(total - counts.mean) - slack, 0) for total in counts.totals.values() if counts.excess(total))
 
 
 def _missing_count(placement: Placement, racks: Mapping[int, str | None]) -> int:

@@ -357,7 +357,7 @@ class NodeRun:
     ) -> None:
         """Run a controller-only node until `stop` is set."""
         self._control.begin(foundation, tasks)
-        await self._metrics.open(foundation.node, self._server, None, tasks, self._control.balancing)
+        await self._metrics.open(foundation.node, self._server, None, tasks, lambda: self._control.balancing)
         self._probes.is_serving = True
         ready(self._report(foundation))
         self._watch_turns()
@@ -389,7 +389,7 @@ class NodeRun:
         upkeep.staleness.listeners += (self._server.suspend, self._probes.on_stale_metadata)
         upkeep.begin_registered()
         self._serve(node, tasks, upkeep)
-        await self._metrics.open(node, self._server, upkeep, tasks, self._control.balancing)
+        await self._metrics.open(node, self._server, upkeep, tasks, lambda: self._control.balancing)
         report = self._report(foundation)
         login = dict if self._entrance is None else self._entrance.own_client_settings
         tables = KeeperProcess(self._settings, node.node_id, own_address(self._settings, foundation.ports), tasks, login)

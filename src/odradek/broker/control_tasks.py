@@ -69,11 +69,16 @@ class ControlTasks:
             tasks.keep(watch.run, name="processes of brokers"),
             tasks.keep(recovery.run, name="unclean recovery"),
         ]
-        if node.settings[SELF_BALANCING_ENABLE]:
+        self._start_balancing_if_enabled(foundation, tasks)
+        node.configuration.on_change(lambda _: self._start_balancing_if_enabled(foundation, tasks))
+
+    def _start_balancing_if_enabled(self, foundation: Foundation, tasks: Background) -> None:
+        node = foundation.node
+        if self.balancing is None and self._tasks and node.configuration[SELF_BALANCING_ENABLE]:
             # A node without self-balancing never imports the planner.
             from odradek.broker.quorum.balancing_driver import BalancingDriver
 
-            self.balancing = BalancingDriver(foundation.controller, self._brokers, node.settings, node.clock, node.pool)
+            self.balancing = BalancingDriver(foundation.controller, self._brokers, node.configuration, node.clock, node.pool)
             self._tasks.append(tasks.keep(self.balancing.run, name="self-balancing"))
 
     def _on_broker_refused(self, foundation: Foundation, broker_id: int) -> None:

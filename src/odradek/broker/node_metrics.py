@@ -65,7 +65,9 @@ class NodeMetrics:
         self._sources.append(at_hand(times.families))
         return times
 
-    async def open(self, node: Node, server: Server, upkeep: Upkeep | None, tasks: Background, balancing: BalancingDriver | None) -> None:
+    async def open(
+        self, node: Node, server: Server, upkeep: Upkeep | None, tasks: Background, balancing: Callable[[], BalancingDriver | None]
+    ) -> None:
         """Register the metrics sources and start serving. `upkeep` is None on a controller-only node."""
         if self._endpoint is None:
             return
@@ -74,6 +76,7 @@ class NodeMetrics:
         from odradek.broker.metrics.process import ProcessMetrics
         from odradek.broker.metrics.quorum import QuorumMetrics
         from odradek.broker.metrics.quorum_traffic import QuorumTraffic
+        from odradek.broker.metrics.self_balancing import self_balancing_families
         from odradek.broker.metrics.workers import worker_families
 
         quorum = QuorumMetrics(node.quorum, node.metadata, node.node_id, node.clock)
@@ -90,10 +93,7 @@ class NodeMetrics:
             self._sources.append(at_hand(lambda: _fault_families(node, upkeep)))
         if node.credentials is not None:
             self._sources.append(at_hand(node.credentials.families))
-        if balancing is not None:
-            from odradek.broker.metrics.self_balancing import self_balancing_families
-
-            self._sources.append(at_hand(lambda: self_balancing_families(balancing)))
+        self._sources.append(at_hand(lambda: self_balancing_families(balancing())))
         if upkeep is not None:
             self._add_broker_sources(node, upkeep)
         await self._endpoint.open(tasks, lambda: exposition(self._sources))

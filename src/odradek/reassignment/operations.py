@@ -11,7 +11,7 @@ from odradek.balancer.balance import plan_balance
 from odradek.balancer.disks import plan_disks
 from odradek.balancer.drain import Replacement, plan_drain, replacement_ids
 from odradek.balancer.load import FILL_RATIO_MAX, Load
-from odradek.balancer.moves import Move
+from odradek.balancer.moves import Move, partitions_matching
 from odradek.balancer.placement import TOLERANCE_DEFAULT, Tolerance
 from odradek.balancer.plan import Plan, plan_of
 from odradek.balancer.replication_factor import highest_replication_factor, place_replicas
@@ -56,6 +56,7 @@ class Balance:
 
     sample_ms: int = SAMPLE_MS_DEFAULT
     tolerance: Tolerance = TOLERANCE_DEFAULT
+    excluded_topics: Sequence[str] = ()
     repeats: ClassVar[bool] = False
 
     async def plan(self, admin: AdminClient, stalled: Collection[TopicPartition] = ()) -> Plan:
@@ -68,8 +69,11 @@ class Balance:
                 move.partition: move for move in plan_drain(layout.replicas, layout.brokers, (), layout.ongoing, load, stalled=redirected)
             }
         replicas = {**layout.replicas, **{partition: move.after for partition, move in ongoing.items()}}
-        disk_moves, evened = plan_disks(load, ongoing)
-        moves = plan_balance(replicas, layout.brokers, evened, list(ongoing.values()), pinned=_leaderless(layout), tolerance=self.tolerance)
+        excluded = partitions_matching(replicas, self.excluded_topics)
+        disk_moves, evened = plan_disks(load, excluded.union(ongoing))
+        pinned = excluded.union(_leaderless(layout))
+        moves = plan_balance(replicas, layout.brokers, evened, list(ongoing.values()), pinned=pinned, tolerance=self.tolerance)
+        moves += _preferred_elections(layout, pinned.union(ongoing, (move.partition for move in moves)))
         removed = {(move.partition, broker_id) for move in moves for broker_id in move.removed_ids}
         plan = await _plan(admin, layout, load, [*ongoing.values(), *moves])
         crowded = [
@@ -81,8 +85,11 @@ class Balance:
             f"broker {broker_id} receives no replicas, because it is cordoned; `odradek broker uncordon {broker_id}` changes that"
             for broker_id in sorted(layout.brokers.cordoned)
         ]
+        unmatched = [
+            f"no topic matches the excluded {pattern!r}" for pattern in self.excluded_topics if not partitions_matching(replicas, [pattern])
+        ]
         kept = [move for move in disk_moves if (move.partition, move.broker_id) not in removed]
-        return replace(plan, disk_moves=kept, warnings=[*plan.warnings, *crowded, *cordoned])
+        return replace(plan, disk_moves=kept, warnings=[*plan.warnings, *crowded, *cordoned, *unmatched])
 
 
 @final
@@ -178,6 +185,17 @@ class ChangeReplicationFactor:
             if len(after) == factor and (partition in origins or after != layout.replicas[partition])
         ]
         return await _plan(admin, layout, load, moves, {partition: NO_SPACE for partition, after in placed.items() if len(after) < factor})
+
+
+def _preferred_elections(layout: ReplicaLayout, skipped: Collection[TopicPartition]) -> list[Move]:
+    """Return leaderships to the preferred leaders, as after a restart. These moves keep their replicas, and end with an election."""
+    targets = layout.brokers.targets
+    return [
+        Move(partition, row, row, f"broker {found.leader_id} leads it, but broker {row[0]} is its preferred leader")
+        for partition, row in sorted(layout.replicas.items())
+        if partition not in skipped and targets.issuperset(row)
+        if (found := layout.cluster.partition(partition)) is not None and found.leader_id != row[0] and row[0] in found.in_sync_ids
+    ]
 
 
 def _leaderless(layout: ReplicaLayout) -> list[TopicPartition]:

@@ -24,6 +24,7 @@ from odradek.config.broker.listeners import controller_listeners, reachable_endp
 from odradek.config.broker.table import BROKER_SETTINGS
 from odradek.config.resource_type import ConfigSource, ResourceType
 from odradek.config.settings import Settings
+from odradek.metadata.feature_levels import KRAFT_VERSION
 from odradek.reassignment.errors import OperationFailed
 from odradek.reassignment.joining import is_fetching
 
@@ -63,6 +64,14 @@ async def quorum_of(admin: AdminClient) -> QuorumDescription | None:
         return await admin.describe_quorum()
     except UnsupportedByBroker:
         return None
+
+
+async def is_static(admin: AdminClient, quorum: QuorumDescription) -> bool:
+    """Whether `controller.quorum.voters` fixes the voters. Their leader may still report the directory ids that they fetch with."""
+    if any(voter.directory_id == ZERO_UUID for voter in quorum.voters.values()):
+        return True
+    kraft_version = (await admin.features.describe()).by_name.get(KRAFT_VERSION)
+    return kraft_version is not None and kraft_version.level == 0
 
 
 async def plan_handover(admin: AdminClient, leaving: Collection[int], preferred: Collection[int] = ()) -> Handover:
@@ -126,7 +135,7 @@ async def _plan(
     if not retiring and len(staying) >= voters_max:
         return Handover(voters=staying)
     running = {node_id for node_id in (*quorum.voters, *quorum.observers) if is_fetching(quorum, node_id)}
-    if any(voter.directory_id == ZERO_UUID for voter in quorum.voters.values()):
+    if await is_static(admin, quorum):
         warning = (
             f"the quorum is static, so {len(quorum.voters) // 2 + 1} of the voters {_listed(quorum.voters)} must keep running; "
             "to hand votes over, run `odradek feature set kraft.version=1` and repeat the command"

@@ -7,7 +7,9 @@ import pytest
 
 from odradek.base.identifiers import TopicPartition
 from odradek.broker.metrics.self_balancing import self_balancing_families
+from odradek.client.admin.core.config_calls import Resource
 from odradek.client.admin.core.topic_calls import NewTopic
+from odradek.config.resource_type import ResourceType
 from tests.simulator.checkers.replica_checks import batches_of
 from tests.simulator.clients.programs import Machine
 from tests.simulator.elasticity.cluster import ElasticCluster
@@ -194,3 +196,23 @@ def test_move_that_loses_one_of_two_targets_keeps_the_other():
         assert [fields["broker"] for fields in cluster.reported("unless it returns")] == [4]
 
     simulate(scenario)
+
+
+@pytest.mark.parametrize("at_start", ["true", "false"])
+def test_dynamic_settings_pause_it_start_it_and_exclude_topics(at_start):
+    enable, exclude = "odradek.self.balancing.enable", "odradek.self.balancing.exclude.topics"
+    defaults = Resource(ResourceType.BROKER, "")
+
+    async def scenario(cluster, admin, fill):
+        (await admin.settings.alter({defaults: {enable: "false"}})).all()
+        assert (await admin.settings.alter({defaults: {enable: "later"}})).refused
+        await fill([(1,)] * 6, MIB // 16)
+        await asyncio.sleep(6)
+        assert (await admin.settings.describe([defaults])).single()[enable].value == "false"
+        (await admin.settings.alter({defaults: {enable: "true", exclude: TOPIC}})).all()
+        await asyncio.sleep(6)
+        assert not cluster.reported("moves a partition")
+        (await admin.settings.alter({defaults: {exclude: None}})).all()
+        await cluster.until("the balance", lambda: cluster.counts()[1] == 2 and not cluster.has_moves())
+
+    simulate(scenario, {enable: at_start})

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 
 from odradek.broker.configs.dynamic import DynamicConfiguration
 from odradek.config.broker.automatic_replication import MIN_ISR_NAME, automatic_values
-from odradek.config.broker.dynamic import DYNAMIC_ONLY_SETTINGS, DYNAMIC_SETTINGS
+from odradek.config.broker.dynamic import DYNAMIC_SETTINGS
 from odradek.config.broker.listener_overrides import parse_listener_override
 from odradek.config.broker.log_settings import LOG_FLUSH_INTERVAL_MS, LOG_FLUSH_SCHEDULER_INTERVAL_MS
 from odradek.config.broker.own_settings import AUDIT_TOPIC, AUTOMATIC_REPLICATION_SETTINGS
@@ -187,7 +187,7 @@ def _setting_behind(name: str) -> Setting[object] | None:
         # The tools read it to protect that topic.
         return AUDIT_TOPIC
     override = parse_listener_override(name)
-    return DYNAMIC_ONLY_SETTINGS.get(name) if override is None else override.setting
+    return DYNAMIC_SETTINGS.get(name) if override is None else override.setting
 
 
 def _entry(

@@ -15,7 +15,9 @@ PENDING: Final = Metric("odradek_self_balancing_pending_moves", (), "Moves betwe
 BLOCKED: Final = Metric("odradek_self_balancing_blocked", (), "1 while self-balancing waits for an operator, else 0.")
 
 
-def self_balancing_families(balancing: BalancingDriver) -> Iterator[Family]:
+def self_balancing_families(balancing: BalancingDriver | None) -> Iterator[Family]:
+    if balancing is None:
+        return
     yield ACTIONS, [((action,), count) for action, count in balancing.counts.items()]
     yield PENDING, [((), balancing.pending_count)]
     yield BLOCKED, [((), int(balancing.obstacle is not None))]

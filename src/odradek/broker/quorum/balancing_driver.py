@@ -11,6 +11,7 @@ import logging
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from concurrent.futures import Executor
+from dataclasses import replace
 from functools import partial
 from typing import Final, cast, final
 
@@ -21,11 +22,11 @@ from odradek.base.clock import Clock
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import ProtocolViolation, RequestRefused
 from odradek.base.identifiers import TopicPartition
+from odradek.broker.configs.dynamic import DynamicConfiguration
 from odradek.broker.quorum.broker_peers import BrokerPeers
 from odradek.broker.quorum.controller_driver import ControllerDriver
 from odradek.config.broker import own_settings
 from odradek.config.broker.log_settings import LOG_SEGMENT_DELETE_DELAY_MS
-from odradek.config.settings import Settings
 from odradek.controller.reassignment import redirect
 from odradek.controller.refusal import Refusal
 from odradek.metadata.image import MetadataImage
@@ -47,11 +48,15 @@ REST_FACTOR: Final = 10
 class BalancingDriver:
     """A task of every controller with `odradek.self.balancing.enable`. It acts only while that controller is active."""
 
-    def __init__(self, driver: ControllerDriver, brokers: BrokerPeers, settings: Settings, clock: Clock, pool: Executor) -> None:
+    def __init__(
+        self, driver: ControllerDriver, brokers: BrokerPeers, configuration: DynamicConfiguration, clock: Clock, pool: Executor
+    ) -> None:
         self._driver = driver
         self._brokers = brokers
         self._clock = clock
         self._pool = pool
+        self._configuration = configuration
+        settings = configuration.static
         self._policy = Policy(
             interval_ms=settings[own_settings.SELF_BALANCING_INTERVAL_MS],
             broker_timeout_ms=settings[own_settings.SELF_BALANCING_BROKER_TIMEOUT_MS],
@@ -86,6 +91,8 @@ class BalancingDriver:
         balancer = SelfBalancer(self._policy)
         while self._is_active_in(epoch):
             await self._measure_when_due()
+            policy = self._current_policy()
+            balancer.set_policy(policy)
             image, started_ms = self._driver.controller.image, self._clock.monotonic_ms()
             decide = partial(balancer.decide, image, self._load, started_ms, has_disk_moves=self._has_disk_moves)
             actions = await asyncio.get_running_loop().run_in_executor(self._pool, decide)
@@ -93,6 +100,9 @@ class BalancingDriver:
             rest_ms = min(REST_FACTOR * (self._clock.monotonic_ms() - started_ms), self._policy.interval_ms)
             if not self._is_active_in(epoch):
                 return
+            if policy != self._current_policy():
+                # The operator has paused it or excluded a topic during the planning.
+                continue
             try:
                 balancer.on_rejected(await self._act(actions, image))
                 await asyncio.sleep(rest_ms / 1_000)
@@ -101,6 +111,13 @@ class BalancingDriver:
                 # The controller is no longer active, or cannot write now. The next round starts from the metadata.
                 log.debug("self-balancing request failed", extra={"reason": str(error)})
                 await asyncio.sleep(self._policy.interval_ms / 1_000)
+
+    def _current_policy(self) -> Policy:
+        return replace(
+            self._policy,
+            is_paused=not self._configuration[own_settings.SELF_BALANCING_ENABLE],
+            excluded_topics=self._configuration[own_settings.SELF_BALANCING_EXCLUDE_TOPICS],
+        )
 
     def _is_active_in(self, epoch: int) -> bool:
         return self._driver.is_active and self._driver.raft.node.epoch == epoch

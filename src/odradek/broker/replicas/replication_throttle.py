@@ -17,10 +17,16 @@ from typing import Final, final
 from odradek.base.clock import Clock
 from odradek.base.identifiers import Uuid
 from odradek.broker.replicas.partition import Partition
-from odradek.config.broker.dynamic import FOLLOWER_REPLICATION_THROTTLED_RATE, LEADER_REPLICATION_THROTTLED_RATE
+from odradek.config.broker.dynamic import (
+    FOLLOWER_REPLICATION_THROTTLED_RATE,
+    LEADER_REPLICATION_THROTTLED_RATE,
+    applicable,
+    merged_settings,
+)
 from odradek.config.broker.network_settings import REPLICATION_QUOTA_WINDOW_NUM, REPLICATION_QUOTA_WINDOW_SIZE_SECONDS
 from odradek.config.broker.own_settings import SELF_BALANCING_ENABLE, SELF_BALANCING_THROTTLE_BYTES_PER_SECOND
 from odradek.config.broker.replication_settings import REPLICA_LAG_TIME_MAX_MS
+from odradek.config.resource_type import CLUSTER_DEFAULT, ResourceType
 from odradek.config.setting import Setting
 from odradek.config.settings import Settings
 from odradek.config.topic.settings import FOLLOWER_REPLICATION_THROTTLED_REPLICAS, LEADER_REPLICATION_THROTTLED_REPLICAS
@@ -54,6 +60,7 @@ class ReplicationThrottle:
         "_rate",
         "_rate_setting",
         "_replicas_setting",
+        "_settings",
     )
 
     def __init__(
@@ -63,6 +70,7 @@ class ReplicationThrottle:
         self._replicas_setting = replicas_setting
         self._rate = _rate_limit(rate_setting.default, settings)
         self._move_rate = _move_rate(settings)
+        self._settings = settings
         # The topic ids and indexes of this broker's partitions that are getting new replicas. It stays empty without `_move_rate`.
         self._moving: set[tuple[Uuid, int]] = set()
         # When each of this broker's throttled replicas outside the ISR last reached its leader's high watermark.
@@ -90,6 +98,12 @@ class ReplicationThrottle:
         self._caught_up_at_ms = {key: at_ms for key, at_ms in self._caught_up_at_ms.items() if self._is_joining(image, *key)}
         if not delta.configs.changed:
             return
+        if self._move_rate is None and delta.configs.is_changed(ResourceType.BROKER, CLUSTER_DEFAULT):
+            # Self-balancing may have been enabled dynamically. The rate outlasts a pause, because moves in progress continue.
+            defaults, _ = applicable(image.configs.of_cluster(), is_per_broker=False)
+            self._move_rate = _move_rate(merged_settings(self._settings, defaults))
+            if self._move_rate is not None:
+                self._follow_reassignments(delta)
         self._rate.limit = rate_of(image, self._node_id, self._rate_setting)
         for topic in delta.configs.changed_topics:
             entries = self._replicas_setting.parse(image.configs.of_topic(topic).get(self._replicas_setting.name, ""))

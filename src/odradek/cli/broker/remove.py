@@ -9,7 +9,6 @@ import asyncio
 from collections.abc import Sequence
 from typing import Final
 
-from odradek.base.identifiers import ZERO_UUID
 from odradek.cli.broker.selection import broker_or_machine, selected_brokers
 from odradek.cli.cluster.replica_moves import as_command_failure
 from odradek.cli.common.cluster_command import Report, add_change_arguments, add_cluster_arguments, change, is_wanted, not_wanted
@@ -22,7 +21,7 @@ from odradek.client.admin.core.cluster_calls import BrokerListing
 from odradek.client.connection.core.cluster import Cluster
 from odradek.reassignment.checks import check_known, check_no_hidden_topics
 from odradek.reassignment.joining import PAUSE_S, is_fetching
-from odradek.reassignment.votes import quorum_of
+from odradek.reassignment.votes import is_static, quorum_of
 
 # The quorum's leader needs some time to notice that a node has stopped.
 STOP_WAIT_S_MAX: Final = 5.0
@@ -40,7 +39,7 @@ def run(options: argparse.Namespace) -> int:
         await _check_removable(admin, broker_ids)
         quorum = await quorum_of(admin)
         voters = {} if quorum is None else {broker_id: quorum.voters[broker_id] for broker_id in broker_ids if broker_id in quorum.voters}
-        fixed = [broker_id for broker_id, voter in voters.items() if voter.directory_id == ZERO_UUID]
+        fixed = list(voters) if quorum is not None and voters and await is_static(admin, quorum) else []
         named = ", ".join(map(str, broker_ids))
         if not options.dry_run:
             if not is_wanted(options, f"Unregister broker {named}, and remove it from the quorum if it is a voter?"):

@@ -29,11 +29,14 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         metavar="TIME",
         help=f"how long to measure traffic; 0 ignores it; default: {SAMPLE_MS_DEFAULT // 1_000}s",
     )
+    parser.add_argument(
+        "--exclude", action="append", default=[], metavar="TOPIC", help="do not move it; `*` is a wildcard; can be repeated"
+    )
     add_move_arguments(parser)
 
 
 def run(options: argparse.Namespace) -> int:
-    operation = Balance(options.sample, Tolerance(options.tolerance))
+    operation = Balance(options.sample, Tolerance(options.tolerance), options.exclude)
     nothing = "replicas and leaders are already balanced, as far as racks allow"
     return change(options, lambda admin: run_operation(admin, options, operation, nothing=nothing))
 

@@ -159,6 +159,8 @@ def _plan_lines(plan: Plan, options: argparse.Namespace) -> list[str]:
     count = len(plan.moves) + len(plan.disk_moves)
     if count > len(rows):
         lines.append(f"and {count - len(rows)} more")
+    if elections_count := sum(move.before == move.after for move in plan.moves):
+        lines.append(f"the preferred leader takes over {_counted(elections_count, 'partition')}, without copying")
     return [*lines, "", *_balance_lines(plan), "", f"partitions {count}, {cost_text(plan, options.throttle)}"]
 
 

@@ -63,6 +63,7 @@ DYNAMIC_ONLY_SETTINGS: Mapping[str, Setting[object]] = {
 }
 DYNAMIC_SETTINGS: Mapping[str, Setting[object]] = {
     **{name: row for name, row in BROKER_SETTINGS.items() if row.is_dynamic},
+    **{name: row for name, row in OWN_SETTINGS.items() if row.is_dynamic},
     **DYNAMIC_ONLY_SETTINGS,
 }
 

@@ -1,4 +1,4 @@
-"""Node settings that Apache Kafka does not have. They can be set only in the properties file, and Kafka's tools do not know them.
+"""Node settings that Apache Kafka does not have. Nearly all can be set only in the properties file, and Kafka's tools do not know them.
 
 They are not in `BROKER_SETTINGS`, which DescribeConfigs returns and which matches Kafka's table exactly.
 """
@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from odradek.config.broker.quorum_addresses import QuorumVoters
-from odradek.config.declaration import boolean, integer, listing, long, optional_string, password, string
+from odradek.config.declaration import CLUSTER_WIDE, boolean, integer, listing, long, optional_string, password, string
 from odradek.config.setting import Setting
 
 LEADER_IMBALANCE_PER_BROKER_PERCENTAGE = integer(
@@ -53,7 +53,16 @@ UNCLEAN_RECOVERY_TIMEOUT_MS = integer(
 SELF_BALANCING_ENABLE = boolean(
     "odradek.self.balancing.enable",
     False,
-    "Whether the active controller moves replicas to new brokers, off lost brokers and off nearly full disks. Set it on every node.",
+    "Whether the active controller moves replicas to new brokers, off lost brokers and off nearly full disks. Set it on every node, "
+    "or as a dynamic cluster default, which also pauses and resumes it.",
+    scope=CLUSTER_WIDE,
+)
+
+SELF_BALANCING_EXCLUDE_TOPICS = listing(
+    "odradek.self.balancing.exclude.topics",
+    (),
+    "The topics that self-balancing moves only to rebuild lost replicas. `*` matches any characters.",
+    scope=CLUSTER_WIDE,
 )
 
 SELF_BALANCING_INTERVAL_MS = integer(
