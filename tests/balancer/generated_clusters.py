@@ -72,6 +72,7 @@ def results(seed, *, is_growth):
         "leaders": max(abs(leaders[broker_id] - even) for broker_id in brokers.racks) / max(even / 10, 1),
         "copied": copied / max((totals - stored(before, load)).total(), 1),
         "bytes": max(max(map(totals.__getitem__, rack)) * len(rack) / sum(map(totals.__getitem__, rack)) for rack in racks),
+        "replicas": crowding({TopicPartition("all", number): row for number, row in enumerate(after.values())}, racks),
         "topic replicas": crowding(after, racks),
         "topic leaders": crowding({partition: row[:1] for partition, row in after.items()}, [list(brokers.racks)]),
         "second plan": len(plan_balance(after, brokers, load)) if is_growth else 0,

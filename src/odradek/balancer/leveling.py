@@ -29,7 +29,7 @@ BATCH_RATIO_MAX: Final = 1 / 32
 # A swap copies two replicas, so it must shift at least this part of the larger one.
 SWAP_GAIN_MIN: Final = 0.2
 # Replica counts alone justify copying only a partition below this part of the average size. A larger one must even out the bytes too.
-CHEAP_RATIO: Final = 0.25
+CHEAP_RATIO: Final = 0.15
 # The first sweep takes only topics of which the source has more than the target. Later sweeps give that up step by step.
 TOPIC_SURPLUS_MINS: Final = (1, 0, -inf)
 
@@ -48,7 +48,8 @@ class Leveling:
         self._is_count = dimension is placement.counts
         self._cheap_bytes = max(CHEAP_RATIO * sum(placement.sizes) / len(placement.sizes), MEBIBYTE)
         leaders_mean = len(placement.rows) / len(placement.targets)
-        self._leaders_max = leaders_mean + max(TOLERANCE_DEFAULT.ratio * leaders_mean, 1)
+        # The other half of the tolerance is left for swaps.
+        self._leaders_max = leaders_mean + max(TOLERANCE_DEFAULT.ratio / 2 * leaders_mean, 1)
         # For each broker, the sorted positions in `order` of its replicas.
         self._held: dict[int, list[int]] = {broker_id: [] for broker_id in placement.targets}
         for rank, index in enumerate(order):

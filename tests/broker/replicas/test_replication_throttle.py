@@ -64,6 +64,7 @@ def test_new_replica_is_copied_no_faster_than_the_rate_of_either_side(
 def test_throttled_move_finishes_and_delays_no_write(sides, before, after, monkeypatch):
     """The writes take over half of the rate, so the move cannot finish if replication to the ISR counts too."""
     monkeypatch.setattr("tests.simulator.machine.socket.STALLED_RATIO", 0)
+    monkeypatch.setattr("tests.simulator.machine.pool.LONG_RATIO", 0)
     world = World(seed=1)
     cluster = Cluster(world, {"replica.fetch.max.bytes": "100000"})
     now_ms = world.around.clock.now_ms

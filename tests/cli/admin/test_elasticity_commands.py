@@ -70,6 +70,26 @@ def fill(operator, topic, mebibytes_by_partition):
     operator(write)
 
 
+def test_balance_elects_the_preferred_leader_unless_its_topic_is_excluded(operator, run):
+    operator.create("orders", [1, 2, 3])
+    first = TopicPartition("orders", 0)
+
+    def awaited(replica_ids, leader_id):
+        for broker in operator(lambda admin: admin.describe_topics([])).brokers.values():
+            wait_until(
+                lambda broker=broker: Operator(str(broker.address))(lambda admin: admin.describe_topics(["orders"])).partition(first),
+                accept=lambda found: (found.replica_ids, found.leader_id) == (replica_ids, leader_id),
+            )
+
+    operator(lambda admin: admin.reassign_replicas({first: [2, 1, 3]})).all()
+    awaited((2, 1, 3), 1)
+
+    assert "orders" not in run("cluster", "balance", "--dry-run", "--exclude", "ord*").out
+    run("cluster", "balance", "--yes")
+
+    awaited((2, 1, 3), 2)
+
+
 def test_balance_moves_by_size_and_shows_its_plan(operator, run):
     operator.create("orders", [1], [1], [1], [2], [2], [2], [3], [3], [3], settings={"min.insync.replicas": "1"})
     fill(operator, "orders", {0: 3, 1: 3, 2: 3})

@@ -58,7 +58,8 @@ def test_dry_runs_change_nothing(shell: Shell, topic: str) -> None:
     before = shell("topic", "list").out
     for words in (["create", "planned"], ["alter", topic, "--partitions", "5", "--set", "retention.ms=1"], ["delete", topic]):
         planned = shell("topic", *words, "--dry-run")
-        assert (planned.code, planned.err) == (ExitCode.DONE, "")
+        warning = "warning: new records of a key may go to a different partition, so their order relative to older records is lost\n"
+        assert (planned.code, planned.err) == (ExitCode.DONE, warning if "--partitions" in words else "")
         assert all("would" in line for line in planned.out.splitlines()[1:])
 
     assert shell("topic", "list").out == before

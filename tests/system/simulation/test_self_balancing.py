@@ -106,7 +106,7 @@ def test_full_disk_is_relieved_within_its_broker(monkeypatch, has_restart):
     disks = Disks(monkeypatch)
 
     async def scenario(cluster, admin, fill):
-        await fill([(1, 2, 3)] * 6, MIB)
+        await fill([(1, 2, 3), (2, 3, 1), (3, 1, 2)] * 2, MIB)
         machine = cluster.machines[cluster.controller_id]
         if has_restart:
             await admin.alter_broker_settings([machine.node_id], {"replica.alter.log.dirs.io.max.bytes.per.second": 200_000})
