@@ -5,8 +5,6 @@ None of it reports the state of a source or a table. For a source with a catalog
 - **Headers and the transaction topic are data.** Each describes one event or transaction, and a reader needs it on reaching that event,
   which can be days later. The catalog is compacted to the present state, and Kafka does not order two topics.
 - **A barrier request is a command.** A reader with Write on the catalog could mark any table as ready. The response is in the catalog.
-- **A reader's committed offsets show what it needs.** A source publishes a new column's default as events only for the groups that do
-  not declare that they follow the catalog; see `odradek.client.history.event_readers`.
 - **Connect's REST API manages the connector**, also while no task runs to write a record. No read of a table or a view calls it.
 
 `odradek.client.history.source_groups` adapts the sources without a catalog, and release 0.4.

@@ -177,7 +177,7 @@ def report_for_events(table: CatalogTable, *, includes_routine: bool) -> TableRe
     if condition is not Condition.EQUAL:
         return TableReport(table.topic, condition, difference_warning(table.topic, table.problem.rstrip(".;")))
     if table.unpublished:
-        remedy = "If this lasts, run `odradek connect compare CONNECTOR TABLE --repair --force`"
+        remedy = "The source is publishing them again, unless it has PUBLISH_DEFAULTS = FALSE"
         reason = f"older rows lack the default of {', '.join(table.unpublished)} so far. {remedy}"
         return TableReport(table.topic, Condition.DOUBTFUL, difference_warning(table.topic, reason))
     return TableReport(table.topic)

@@ -18,9 +18,10 @@ from odradek.changes.url_options import LIBPQ_OPTIONS, SERVER_OPTIONS, TLS_OPTIO
 
 CONNECTOR_CLASSES: Final = {POSTGRESQL: "postgres-changes", MYSQL: "mysql-changes"}
 CATALOG_DEFAULTS: Final = "table.catalog.defaults"
+PUBLISH_DEFAULTS: Final = "table.catalog.defaults.publish"
 _SNAPSHOT_WHILE_STREAMING: Final = "snapshot.while.streaming"
 # These change what a topic's consumers get, and the sources of release 0.4 lack them.
-_LIFELONG_SETTINGS: Final = (CATALOG_DEFAULTS, _SNAPSHOT_WHILE_STREAMING)
+_LIFELONG_SETTINGS: Final = (CATALOG_DEFAULTS, PUBLISH_DEFAULTS, _SNAPSHOT_WHILE_STREAMING)
 # A larger change blocks its table.
 RECORD_BYTES_MAX: Final = 16 << 20
 # A view that falls further behind skips to a later commit. Retention deletes whole segments.

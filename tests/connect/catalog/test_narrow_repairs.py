@@ -11,7 +11,7 @@ from odradek.client import Admin
 from odradek.client.history.source_watch import SourceWatch
 from odradek.connect.connectors.cdc.incremental import Windows
 from odradek.connect.connectors.postgres_changes.wal_stream import WalStream
-from odradek.connect.repair import default_fills, job
+from odradek.connect.repair import job
 from odradek.connect.repair.catalog_topic import CatalogTopic
 from odradek.connect.repair.missing_value_encoding import decoded_constant
 from odradek.connect.repair.narrow_jobs import FillJob, RangeJob
@@ -217,7 +217,7 @@ def test_constant_defaults_wider_types_and_restarts_read_no_rows(shop, rows_read
     shop.sql("CREATE TABLE t (n int PRIMARY KEY, note varchar(5))", "INSERT INTO t VALUES (1, 'a'), (2, 'b'), (3, 'c')")
     shop.sql("CREATE TABLE log (n int, note varchar(5))", "INSERT INTO log SELECT * FROM t UNION ALL SELECT * FROM t")
     shop.sql(*["ALTER TABLE log REPLICA IDENTITY FULL"] * shop.is_postgres)
-    shop.start()
+    shop.start(table_catalog_defaults_publish="false")
     widen = "ALTER note TYPE" if shop.is_postgres else "MODIFY note"
     assert rows_read(*alter_both("ADD gift int NOT NULL DEFAULT 7", "ALTER gift SET DEFAULT 8")) == 0
     assert rows_read(*alter_both("ADD vacant int", f"{widen} varchar(9)")) == 0
@@ -239,9 +239,7 @@ def test_constant_defaults_wider_types_and_restarts_read_no_rows(shop, rows_read
 
 
 @only_postgres
-def test_a_reader_of_events_gets_the_defaults_that_the_catalog_had(shop, rows_read, monkeypatch):
-    monkeypatch.setattr(default_fills, "CHECK_INTERVAL_S", 0)
-    monkeypatch.setattr(default_fills, "CHECK_SHARE_MAX", 1)
+def test_a_reader_of_events_gets_the_defaults_that_the_catalog_had(shop, rows_read):
     defaults = {
         "bool": "false", "text": "''", "char(3)": "'é'", "numeric": "1.50", "float4": "0.1", "float8": "0.1::float8 + 0.2",
         "bytea": "'ab'", "timestamptz": "now()", "timestamp": "now()", "date": "'2026-01-02'", "interval": "'1 month 2 s'",
@@ -250,7 +248,7 @@ def test_a_reader_of_events_gets_the_defaults_that_the_catalog_had(shop, rows_re
     }  # fmt: skip
     shop.sql("CREATE TYPE mood AS ENUM ('low')", "CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t VALUES (1)")
     shop.sql(f"ALTER DATABASE {shop.name} SET DateStyle = German", f"ALTER DATABASE {shop.name} SET extra_float_digits = 0")
-    shop.start()
+    shop.start(table_catalog_defaults_publish="false")
     clauses = [f"ADD c{number} {kind} DEFAULT {value}" for number, (kind, value) in enumerate(defaults.items())]
     assert rows_read(f"ALTER TABLE t {', '.join(clauses)}") == 0
     table = shop.settled()["t"]
@@ -259,13 +257,13 @@ def test_a_reader_of_events_gets_the_defaults_that_the_catalog_had(shop, rows_re
         async with Admin(shop.bootstrap) as admin:
             watch = SourceWatch(admin, table.topic, follows_progress=True)
             assert "older rows lack the default of c0" in await watch.warning()
+            await asyncio.to_thread(shop.start)
             while await watch.warning():
                 await asyncio.sleep(0.1)
 
     asyncio.run(watch_topic())
     _, filled = published_rows(shop, table)
     assert repr(list(filled.values())[1:]) == repr([decoded_constant(column.missing_value) for column in table.columns[1:]])
-    assert shop.settled()["t"].offsets_for(None) == table.ready_offsets
 
 
 @only_postgres

@@ -1,6 +1,5 @@
 """CREATE SOURCE with `odradek up`, on PostgreSQL and MariaDB. The databases themselves are the oracle."""
 
-import asyncio
 import os
 import subprocess
 import sys
@@ -14,11 +13,9 @@ import pymysql
 import pytest
 
 import odradek.apply
-from odradek import client
 from odradek.cli.main import main
 from odradek.client import TopicPartition
 from odradek.client.blocking import Admin
-from odradek.client.history.event_readers import topics_with_readers
 from odradek.sql import SqlError, connect, subscribe
 from tests.sql.subscriptions.support import Copy, next_batch
 from tests.support.database_server import DatabaseServer, missing_reason
@@ -210,9 +207,28 @@ def test_mariadb_is_followed_and_dropped(platform):
         assert leftovers(platform, "blog") == []
 
 
-async def topics_read_as_events(bootstrap, topics):
-    async with client.Admin(bootstrap) as admin:
-        return await topics_with_readers(admin, topics)
+def test_views_follow_their_tables_while_a_default_is_published(platform):
+    tables = """
+        CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t SELECT generate_series(1, 1500);
+        CREATE TABLE log AS SELECT id / 2 AS id FROM t; ALTER TABLE log REPLICA IDENTITY FULL"""
+    database, url = new_database(platform, "filled", tables)
+    query = "SELECT count(*) AS n FROM filled.t JOIN filled.log ON t.id = log.id"
+    sql = platform.sql
+
+    def assert_followed(change):
+        database.execute(change)
+        eventually(lambda: outcome(sql, "SELECT * FROM filled_pairs"), database.execute(query.replace("filled.", "")).fetchall())
+
+    with database, Admin(platform.bootstrap) as admin:
+        sql.execute(f"CREATE SOURCE filled FROM '{url}'")
+        sql.execute(f"CREATE MATERIALIZED VIEW filled_pairs AS {query}")
+        assert_followed("ALTER TABLE t ADD gift int DEFAULT 7; ALTER TABLE log ADD gift int DEFAULT 7")
+        assert_followed("DELETE FROM log WHERE id = 5; DELETE FROM t WHERE id = 6")
+        partitions = [TopicPartition(f"filled.public.{name}", 0) for name in ("t", "log")]
+        eventually(lambda: min(admin.log_end_offsets(partitions).values()) >= 3_000, True)
+        assert_followed("INSERT INTO log VALUES (7, 1)")
+        eventually(lambda: outcome(sql, "SELECT sum(gift) FROM filled.log"), [(1498 * 7 + 1,)])
+        sql.execute("DROP SOURCE filled CASCADE")
 
 
 def test_older_rows_have_the_default_of_a_new_column_without_events(platform):
@@ -224,7 +240,7 @@ def test_older_rows_have_the_default_of_a_new_column_without_events(platform):
         eventually(lambda: outcome(sql, "SELECT * FROM gifts.t"), database.execute("SELECT * FROM t ORDER BY id").fetchall())
 
     with database, Admin(platform.bootstrap) as admin:
-        sql.execute(f"CREATE SOURCE gifts FROM '{url}'")
+        sql.execute(f"CREATE SOURCE gifts FROM '{url}' WITH (PUBLISH_DEFAULTS = FALSE)")
         sql.execute("CREATE MATERIALIZED VIEW gift_ids AS SELECT id FROM gifts.t")
         assert_followed("SELECT")
         assert_followed("""ALTER TABLE t ADD n int NOT NULL DEFAULT 7, ADD "Is wrapped" bool DEFAULT false""")
@@ -236,7 +252,6 @@ def test_older_rows_have_the_default_of_a_new_column_without_events(platform):
             ksql.execute("SET 'auto.offset.reset' = 'earliest'")
             assert list(ksql.execute("SELECT id, n FROM gifts.t EMIT CHANGES LIMIT 3")) == [(1, 7), (2, 7), (3, 100)]
         assert list(admin.log_end_offsets([TopicPartition("gifts.public.t", 0)]).values()) == [3]
-        assert asyncio.run(topics_read_as_events(platform.bootstrap, ["gifts.public.t"])) == set()
 
         assert_followed("ALTER TABLE t RENAME n TO former")
         assert_followed("ALTER TABLE t ADD n int")

@@ -127,9 +127,14 @@ def test_source_of_release_0_4_keeps_publishing_defaults_when_its_statement_is_r
     shop.run(f"CREATE OR REPLACE SOURCE @ FROM '{URL}' WITH (STALENESS_LIMIT = '1 MINUTE')")
     assert shop.configs() == [released]
 
-    for clause, expected in (("WITH (PUBLISH_DEFAULTS = FALSE)", "true"), ("WITH (PUBLISH_DEFAULTS = TRUE)", "false"), ("", "false")):
+    shop.run(f"CREATE OR REPLACE SOURCE @ FROM '{URL}' WITH (PUBLISH_DEFAULTS = TRUE)")
+    assert shop.configs() == [released]
+
+    enabled = released | {"table.catalog.defaults": "true"}
+    disabled = enabled | {"table.catalog.defaults.publish": "false"}
+    for clause, expected in (("WITH (PUBLISH_DEFAULTS = FALSE)", disabled), ("", disabled), ("WITH (PUBLISH_DEFAULTS = TRUE)", enabled)):
         shop.run(f"CREATE OR REPLACE SOURCE @ FROM '{URL}' {clause}")
-        assert shop.configs() == [released | {"table.catalog.defaults": expected}]
+        assert shop.configs() == [expected]
 
 
 def test_source_warns_of_a_default_that_its_events_lack(shop):

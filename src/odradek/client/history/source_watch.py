@@ -6,15 +6,11 @@ their only source of reports. Otherwise, and while a worker of release 0.4 runs 
 
 from __future__ import annotations
 
-import asyncio
 import math
-from contextlib import suppress
 from typing import Final, final
 
 from odradek.changes.readability import Reader, SourceReport, TableReport, decide, report_for_events
 from odradek.client.admin.admin_client import AdminClient, wall_clock_ms
-from odradek.client.errors import ClientError
-from odradek.client.history.event_readers import register_reader, unregister_reader
 from odradek.client.history.source_groups.reports import GroupReports
 from odradek.client.history.source_groups.tables import SourceTable, read_source_table
 from odradek.client.history.table_record import TableRecord
@@ -33,8 +29,6 @@ class SourceReports:
         self._admin, self._timeout_s, self._denied_retry_s = admin, timeout_s, denied_retry_s
         self._groups = GroupReports(admin, timeout_s=timeout_s, denied_retry_s=denied_retry_s)
         self._records: dict[str, TableRecord] = {}
-        # The topics whose source this reader has asked to publish the rows that lack a default.
-        self._requested: set[str] = set()
 
     async def refresh(self, topic: str, age_s_max: float = 0.0, *, is_table: bool = True, follows_progress: bool = True) -> None:
         """A result younger than `age_s_max` is kept."""
@@ -46,8 +40,6 @@ class SourceReports:
         is_quiet = described is None or source is None or bool(decide(TableReport(topic), source, _READER, wall_clock_ms()))
         if follows_progress and is_quiet:
             await self._groups.refresh_source(topic, age_s_max)
-        if is_table:
-            await self._request_rows(topic, is_needed=bool(described and described.unpublished))
 
     def table(self, topic: str, *, includes_routine: bool = False) -> TableReport:
         """See `report_for_events`."""
@@ -68,19 +60,6 @@ class SourceReports:
                 del self._records[next(iter(self._records))]
             self._records[topic] = TableRecord(self._admin, topic, timeout_s=self._timeout_s, denied_retry_s=self._denied_retry_s)
         return self._records[topic]
-
-    async def _request_rows(self, topic: str, *, is_needed: bool) -> None:
-        """The source publishes the rows with a new column's default only for a reader that it can find."""
-        if is_needed == (topic in self._requested):
-            return
-        with suppress(ClientError, TimeoutError):
-            async with asyncio.timeout(self._timeout_s):
-                if is_needed:
-                    await register_reader(self._admin, topic)
-                    self._requested.add(topic)
-                else:
-                    await unregister_reader(self._admin, topic)
-                    self._requested.discard(topic)
 
 
 @final

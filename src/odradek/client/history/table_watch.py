@@ -15,7 +15,7 @@ from odradek.client.admin.admin_client import AdminClient
 from odradek.client.errors import ClientError
 from odradek.client.history.completeness import TableTopic
 from odradek.client.history.core.completeness import Cause, ReadProgress
-from odradek.client.history.core.offset_values import FOLLOWS_CATALOG, value_name
+from odradek.client.history.core.offset_values import value_name
 
 CAUGHT_UP: Final = "read"
 _INTERVAL_S: Final = 30.0
@@ -41,11 +41,9 @@ class TableWatch:
         self._findings: dict[TopicPartition, MutableMapping[str, int]] = {}
         self._ends: dict[TopicPartition, tuple[int, int]] = {}
         self._announced: set[str] = set()
-        self._cataloged: set[str] = set()
 
     async def add_topics(self, names: Iterable[str], cataloged: Collection[str] = ()) -> None:
         """For the `cataloged` topics, the caller follows the source's catalog itself."""
-        self._cataloged.update(cataloged)
         added = {
             name: TableTopic(self._admin, name, follows_progress=self._follows_progress, checks_source=name not in cataloged)
             for name in names
@@ -73,8 +71,6 @@ class TableWatch:
 
     def on_started(self, partition: TopicPartition, position: int, findings: MutableMapping[str, int]) -> None:
         """`findings` are those of the committed offset. They are updated in place."""
-        if partition.topic in self._cataloged:
-            findings[value_name(FOLLOWS_CATALOG, partition.topic)] = 1
         if partition.topic in self._topics:
             self._progress[partition] = ReadProgress(position, findings.setdefault(value_name(CAUGHT_UP, partition.topic), self._now_ms()))
             self._findings[partition] = findings

@@ -31,6 +31,8 @@ class AddedColumns(msgspec.Struct, frozen=True, omit_defaults=True):
     publishing: frozenset[str] = frozenset()
     # The lower-case names that events or views may know with other values. A new column with such a name needs a fill.
     retired: tuple[str, ...] = ()
+    # Where an interrupted default fill continues. The rows before it have all `unpublished` columns.
+    fill_position: str = ""
 
     @property
     def text(self) -> str:
@@ -45,7 +47,7 @@ class AddedColumns(msgspec.Struct, frozen=True, omit_defaults=True):
         if len(msgspec.json.encode(self.constants | usable)) > CONSTANTS_BYTES_MAX:
             return self
         unpublished = self.unpublished | {name for name, constant in usable.items() if constant.missing_value}
-        return replace(self, constants=self.constants | usable, unpublished=unpublished)
+        return replace(self, constants=self.constants | usable, unpublished=unpublished, fill_position="")
 
     def without(self, columns: Collection[str]) -> AddedColumns:
         """For columns that are gone, or that a repair will give to every row."""
@@ -56,6 +58,10 @@ class AddedColumns(msgspec.Struct, frozen=True, omit_defaults=True):
 
     def before_repair(self, *, is_fill: bool) -> AddedColumns:
         return replace(self, publishing=self.unpublished if is_fill else frozenset())
+
+    def interrupted_at(self, position: str) -> AddedColumns:
+        """For a default fill that stops early. It must start over if a column was added while it ran."""
+        return replace(self, publishing=frozenset(), fill_position=position if self.publishing == self.unpublished else "")
 
     def after_repair(self) -> AddedColumns:
         return replace(self, unpublished=self.unpublished - self.publishing, publishing=frozenset())

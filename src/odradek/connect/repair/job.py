@@ -309,6 +309,10 @@ class TableJob:
                 return
             size_bytes += _size_bytes(chunk)
 
+    async def _may_send(self) -> bool:
+        """A fill's table is in use, so its rows must not show another migration before the catalog does. It needs the turn."""
+        return await self._watch.verify() and self._name not in self._watch.restarted and self._capture.stream_position() is not None
+
     async def _send_chunk(self, window: Window, progress: Progress) -> None:
         state = self._watch.states[self._name]
         records, offset = self._records(window, self._capture.source(self._shape.table)), state._asdict()

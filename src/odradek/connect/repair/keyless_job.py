@@ -14,7 +14,7 @@ import threading
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import Any, Final, final
+from typing import Any, Final
 
 from odradek.changes.catalog import ROW_KEY
 from odradek.changes.channels import REPAIR_HEADER
@@ -33,15 +33,14 @@ from odradek.connect.repair.scope import Scope
 
 BATCH_ROWS: Final = 1_024
 _RETRY_S: Final = 0.05
-_HEADERS: Final = (ConnectHeader(REPAIR_HEADER, "row", STRING),)
 
 
-@final
 class KeylessJob(TableJob):
     def __init__(self, parts: Parts, name: str, row_keys: RowKeys, odd_values: OddValues) -> None:
         super().__init__(parts, name)
         self._odd_values = odd_values
         self._row_keys = row_keys
+        self._headers = (ConnectHeader(REPAIR_HEADER, self._row_mark, STRING),)
         # A cancelled job leaves its thread running, and the table must not be closed during a read.
         self._reading = threading.Lock()
         self._table: WholeTable | None = None
@@ -186,5 +185,5 @@ class KeylessJob(TableJob):
     def _record(self, key: str, row: dict[str, Any] | None, source: dict[str, Any]) -> ConnectRecord:
         record = self._builder.record("r", None, None, source, source["ts_ms"])
         record.value["after"] = row and self._events.completed(row)
-        record.key, record.key_schema, record.headers = {ROW_KEY: key}, self._builder.key_schema, _HEADERS
+        record.key, record.key_schema, record.headers = {ROW_KEY: key}, self._builder.key_schema, self._headers
         return record

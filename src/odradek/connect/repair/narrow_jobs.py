@@ -19,7 +19,6 @@ from odradek.connect.repair.topics import TIMEOUT_S, Offsets
 _CLOCK_SKEW_MS: Final = 60_000
 
 
-@final
 class FillJob(TableJob):
     """Publishes each row again. It arrives between two transactions with its current values, so the other columns stay exact."""
 
@@ -33,8 +32,8 @@ class FillJob(TableJob):
         await self._snapshot()
 
     async def _send_chunk(self, window: Window, progress: Progress) -> None:
-        # The table is in use, so the rows must not show another migration before the catalog does. The chunk is read again otherwise.
-        if await self._watch.verify() and self._name not in self._watch.restarted and self._capture.stream_position() is not None:
+        # The chunk is read again otherwise.
+        if await self._may_send():
             await super()._send_chunk(window, progress)
 
 

@@ -1,4 +1,4 @@
-"""Runs the repairs and comparisons of a CDC task, one at a time, between its polls. Repairs come first."""
+"""Runs the repairs and comparisons of a CDC task, one at a time, between its polls. Repairs come first, and default fills last."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from odradek.connect.data.schema import STRING
 from odradek.connect.plugin.connector import RETAINED
 from odradek.connect.plugin.errors import ConnectError, RetriableError, ToleranceExceeded
 from odradek.connect.repair.cataloging import Cataloging
-from odradek.connect.repair.default_fills import DefaultFills
+from odradek.connect.repair.default_fills import DefaultFillJob, DefaultFills, KeylessDefaultFillJob
 from odradek.connect.repair.drift import Drift
 from odradek.connect.repair.earlier_rows import EarlierRows
 from odradek.connect.repair.first_snapshots import FirstSnapshots
@@ -36,7 +36,7 @@ from odradek.connect.repair.range_filter import ScopeUnusable
 from odradek.connect.repair.reader_warnings import ReaderWarnings
 from odradek.connect.repair.requirements import comparison_problems, record_format, repair_problems, unwraps
 from odradek.connect.repair.row_keys import RowKeys
-from odradek.connect.repair.scope import Scope
+from odradek.connect.repair.scope import DEFAULTS, Scope
 from odradek.connect.repair.size_limits import SizeLimits
 from odradek.connect.repair.skipped_truncates import SkippedTruncates
 from odradek.connect.repair.state import (
@@ -121,6 +121,7 @@ class Repairs:
         self._job: asyncio.Task[None] | None = None
         # A table, or the action of a request.
         self._job_name = ""
+        self._is_default_fill = False
         self._retry_s: dict[str, float] = {}
         # From when a change of a blocked table prompts the next attempt, because it may have removed the cause.
         self._early_retry_s: dict[str, float] = {}
@@ -308,10 +309,11 @@ class Repairs:
         if self._cataloging:
             await self._snapshots.advance()
             await self._odd_values.settle()
-            await self._default_fills.start_if_needed()
+            await self._default_fills.schedule()
             await self._cataloging.after_send()
             await self._exclusions.store()
             await self._drop_outdated_jobs()
+            await self._interrupt_default_fill()
         if self._job is None and self._capture.connection_count and (work := self._next_job()):
             self._job_name, self._job, self._capture.control.has_job = work[0], asyncio.create_task(work[1]), True
         if is_due or was_active != self._capture.control.has_job:
@@ -335,17 +337,37 @@ class Repairs:
             if self._job_name == COMPARE:
                 await self._cancel()
 
-    def _next_job(self) -> tuple[str, Coroutine[Any, Any, None]] | None:
-        waiting = {action: one for action, one in self._requests.items() if self._answered.get(action) != one.id}
-        if REPAIR in waiting:
-            return REPAIR, self._accept_repair(waiting[REPAIR])
+    def _waiting_requests(self) -> dict[str, TableRequest]:
+        return {action: request for action, request in self._requests.items() if self._answered.get(action) != request.id}
+
+    def _due_tables(self) -> list[str]:
         now_s = time.monotonic()
         pending = [name for name, state in self._watch.states.items() if state.is_pending and not self._watch.is_ruled_out(name)]
-        if due := [name for name in pending if not self._watch.states[name].first_snapshot and self._retry_s.get(name, 0.0) <= now_s]:
+        return [name for name in pending if not self._watch.states[name].first_snapshot and self._retry_s.get(name, 0.0) <= now_s]
+
+    def _due_repairs(self) -> list[str]:
+        return [name for name in self._due_tables() if self._watch.states[name].needs_repair]
+
+    async def _interrupt_default_fill(self) -> None:
+        """Readers and users wait for the other jobs. The fill continues afterwards from its position."""
+        if self._job is not None and self._is_default_fill and (self._waiting_requests() or self._due_repairs()):
+            await self._cancel()
+
+    def _next_job(self) -> tuple[str, Coroutine[Any, Any, None]] | None:
+        waiting = self._waiting_requests()
+        self._is_default_fill = False
+        if REPAIR in waiting:
+            return REPAIR, self._accept_repair(waiting[REPAIR])
+        if due := self._due_repairs():
             # A table that is truncated again and again must not hold back the others.
             name = min(due, key=lambda one: (one <= self._job_name, one))
             return name, self._repair(name)
-        return (COMPARE, self._compare(waiting[COMPARE])) if COMPARE in waiting else None
+        if COMPARE in waiting:
+            return COMPARE, self._compare(waiting[COMPARE])
+        if fills := self._due_tables():
+            self._is_default_fill = True
+            return fills[0], self._repair(fills[0])
+        return None
 
     async def _repair(self, name: str) -> None:
         if not self._watch.is_current or self._watch.states[name].problem:
@@ -376,6 +398,8 @@ class Repairs:
                     await self._watch.update(name, problem=str(error) or type(error).__name__)
                     await self._output.flush()
             return
+        if self._is_default_fill and self._watch.states[name].is_pending:
+            return
         if name in self._drift.marked:
             async with self._turns.take():
                 await self._drift.on_equal(name)
@@ -386,7 +410,10 @@ class Repairs:
     def _repair_job(self, name: str) -> TableJob:
         shape, scope = self._watch.shapes.get(name), Scope.parse(self._watch.states[name].scope)
         if shape is not None and shape.has_row_keys:
-            return KeylessJob(self._parts, name, self._row_keys, self._odd_values)
+            job_class = KeylessDefaultFillJob if scope == DEFAULTS else KeylessJob
+            return job_class(self._parts, name, self._row_keys, self._odd_values)
+        if scope == DEFAULTS:
+            return DefaultFillJob(self._parts, name)
         if scope is None:
             return TableJob(self._parts, name)
         return FillJob(self._parts, name) if scope.columns else RangeJob(self._parts, name, scope)

@@ -25,6 +25,7 @@ _TABLES: Final = f"""
 _ADD: Final = """
     INSERT INTO counts VALUES (?, ?, ?)
     ON CONFLICT (digest) DO UPDATE SET count = count + excluded.count, row_id = coalesce(row_id, excluded.row_id)"""
+_NEXT_COUNTS: Final = "SELECT digest, count FROM counts WHERE digest >= ? AND digest != ? ORDER BY digest LIMIT ?"
 _CHANGES: Final = {"r": 1, "c": 1, "d": -1}
 
 
@@ -50,7 +51,7 @@ class RowCounts:
 
     def add_published(self, keys: Iterable[str]) -> None:
         """Count rows by the keys that they have in the topic."""
-        self._database.executemany(_ADD, ((key.partition("-")[0], 1, None) for key in keys))
+        self._database.executemany(_ADD, ((digest_of(key), 1, None) for key in keys))
 
     def _store(self, record: ConnectRecord, source: bytes | None) -> int | None:
         content = pickle.dumps(_row_of(record))
@@ -91,10 +92,14 @@ class RowCounts:
         self.is_settled = True
         return self._database.execute("SELECT 1 FROM counts WHERE count < 0").fetchone() is None
 
-    def keys(self, count: int) -> Iterator[list[str]]:
-        """The keys of all rows, in batches. Those that change meanwhile may be missing or outdated."""
+    def has(self, key: str) -> bool:
+        digest, _, number = key.partition("-")
+        return int(number) < self._count(digest)
+
+    def keys(self, count: int, *, first_digest: str = "") -> Iterator[list[str]]:
+        """The keys of the rows in batches, ordered by digest. Those that change meanwhile may be missing or outdated."""
         last, batch = "", list[str]()
-        while rows := self._database.execute("SELECT digest, count FROM counts WHERE digest > ? LIMIT ?", (last, count)).fetchall():
+        while rows := self._database.execute(_NEXT_COUNTS, (last or first_digest, last, count)).fetchall():
             last = rows[-1][0]
             for digest, equal_rows in rows:
                 for number in range(equal_rows):
@@ -143,6 +148,11 @@ class RowKeys:
         counts.drop_snapshot()
         return counts
 
+    def settled(self, topic: str) -> RowCounts | None:
+        """The exact counts at the position of the stream, if they are known."""
+        counts = self._counts.get(topic)
+        return counts if counts is not None and counts.is_settled else None
+
     def omit_constants(self, event: ConnectRecord) -> None:
         """Correct the digest in an event's key."""
         constants = self._added_columns(event.topic).constants
@@ -175,6 +185,10 @@ class RowKeys:
             if not (has_row_key and counts.apply(record)):
                 wrong.add(record.topic)
         return wrong
+
+
+def digest_of(key: str) -> str:
+    return key.partition("-")[0]
 
 
 def _row_of(event: ConnectRecord) -> dict[str, Any]:

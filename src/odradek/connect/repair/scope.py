@@ -62,5 +62,5 @@ class Scope(msgspec.Struct, frozen=True, omit_defaults=True):
         )
 
 
-# A fill for the readers that do not know missing values. No column has this name, so all stay ready. Any other repair displaces it.
+# The scope of `default_fills`. No column has this name, so all stay ready. Any other repair displaces it.
 DEFAULTS: Final = Scope(columns=frozenset({""}))

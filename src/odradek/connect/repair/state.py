@@ -15,7 +15,7 @@ from odradek.connect.core.configs import Written
 from odradek.connect.core.source_offsets import Fields, SourceOffsets
 from odradek.connect.plugin.connector import RETAINED
 from odradek.connect.repair.added_columns import AddedColumns, parse_added_columns
-from odradek.connect.repair.scope import Scope
+from odradek.connect.repair.scope import DEFAULTS, Scope
 
 # The offset topic has a connector's requests under its name with this prefix.
 REQUESTS_PREFIX: Final = "odradek.tables:"
@@ -82,6 +82,11 @@ class TableState(NamedTuple):
     @property
     def is_pending(self) -> bool:
         return self.phase not in (Phase.OK, Phase.MISSING)
+
+    @property
+    def needs_repair(self) -> bool:
+        """Whether more than a default fill is pending."""
+        return self.is_pending and self.scope != DEFAULTS.text
 
     @property
     def added(self) -> AddedColumns:

@@ -144,8 +144,9 @@ class Watch:
             scope = _union(state.next_scope, scope)
         if scope is not None:
             scope = Scope.parse(scope.text)
-        added = state.added.without(state.added.constants) if scope is None else state.added.before_repair(is_fill=bool(scope.columns))
-        if not state.is_pending:
+        added = state.added.interrupted_at(state.position) if state.scope == DEFAULTS.text else state.added
+        added = added.without(added.constants) if scope is None else added.before_repair(is_fill=bool(scope.columns))
+        if not state.needs_repair:
             log.info("a topic needs a repair", extra={"table": name, "reason": reason})
         await self.update(
             name,
@@ -169,7 +170,7 @@ class Watch:
             await self.update(name, problem=shape.problem, is_suspended=True)
         if scope is None or scope.has_deletes:
             self.recountable.discard(name)
-        elif not state.is_pending and shape is not None and shape.has_row_keys:
+        elif not state.needs_repair and shape is not None and shape.has_row_keys:
             self.recountable.add(name)
         self.restarted.add(name)
         self._is_flushed = self.is_current = False
@@ -177,7 +178,7 @@ class Watch:
     async def _queue_repair(self, name: str, reason: str, scope: Scope) -> None:
         """Like `require_repair`, but a pending repair continues first. An application can cause these faster than a repair ends."""
         state = self.states[name]
-        if not state.is_pending or state.first_snapshot or state.scope == DEFAULTS.text or self.shapes[name].has_row_keys:
+        if not state.needs_repair or state.first_snapshot or self.shapes[name].has_row_keys:
             await self.require_repair(name, reason, scope)
             return
         queued = scope if state.next_scope is None else _union(state.next_scope, scope)
@@ -273,7 +274,7 @@ class Watch:
         """Store those that can replace a fill. The keys of a table without a primary key depend on them, so not during its count."""
         shape = self.shapes.get(name)
         is_recountable = name in self.recountable
-        if shape is None or shape.problem or (shape.has_row_keys and self.states[name].is_pending and not is_recountable):
+        if shape is None or shape.problem or (shape.has_row_keys and self.states[name].needs_repair and not is_recountable):
             return
         has_defaults = self._capture.settings.table_catalog_defaults
         needed = {column: value for column, value in values.items() if (shape.has_row_keys if value is None else has_defaults)}
@@ -448,7 +449,7 @@ class Watch:
         if shape.has_row_keys and not (reason or self._definitions is not None):
             reason = "it has no primary key, so its rows are counted at each start"
             scope = None if is_snapshot_next else Scope(lacks_counts=True)
-        if not (reason or state.is_pending) and is_incomplete:
+        if not (reason or state.needs_repair) and is_incomplete:
             reason, scope = "its topic cannot stay complete", None
         if reason:
             await self.require_repair(name, reason, scope)

@@ -139,14 +139,13 @@ class DatabaseStatus:
 
 
 def _default_warnings(tables: Collection[CatalogTable]) -> list[str]:
-    """The source cannot find a consumer without a group, and has no other way to reach its user."""
     columns = [f"{table.collection}.{column}" for table in tables for column in table.unpublished]
     if not columns:
         return []
     listed = ", ".join(columns[:_LISTED_COLUMNS_MAX]) + ", ..." * (len(columns) > _LISTED_COLUMNS_MAX)
     return [
-        f"The older events lack the default of {listed}. SQL applies it, but a Kafka consumer without a group does not get it. "
-        "If you have such a consumer, replace the source WITH (PUBLISH_DEFAULTS = TRUE)."
+        f"The older events lack the default of {listed}. SQL applies it, but sinks and other consumers do not have it. "
+        "The source is publishing those rows again, unless it has PUBLISH_DEFAULTS = FALSE."
     ]
 
 

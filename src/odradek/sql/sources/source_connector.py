@@ -7,7 +7,13 @@ from contextlib import contextmanager, suppress
 from http import HTTPStatus
 from typing import Any, Final, NamedTuple, final
 
-from odradek.changes.source_config import CATALOG_DEFAULTS, column_patterns, missing_column_problem, with_lifelong_settings
+from odradek.changes.source_config import (
+    CATALOG_DEFAULTS,
+    PUBLISH_DEFAULTS,
+    column_patterns,
+    missing_column_problem,
+    with_lifelong_settings,
+)
 from odradek.config.redaction import HIDDEN, secrets_of
 from odradek.sql.catalog.databases import DatabaseSource
 from odradek.sql.errors import SqlError
@@ -66,8 +72,10 @@ class SourceConnector:
         config = self._database.connector_config(statement.password, statement.key_password)
         if current is not None:
             config = with_lifelong_settings(config, current)
-        if self._database.publishes_defaults is not None:
-            config[CATALOG_DEFAULTS] = "false" if self._database.publishes_defaults else "true"
+        if self._database.publishes_defaults:
+            config.pop(PUBLISH_DEFAULTS, None)
+        elif self._database.publishes_defaults is not None:
+            config |= {CATALOG_DEFAULTS: "true", PUBLISH_DEFAULTS: "false"}
         if current is None or any(current.get(name) != config.get(name) for name in _LOGIN_SETTINGS):
             return config
         return {name: current[name] for name in _PASSWORD_SETTINGS if name in current} | config

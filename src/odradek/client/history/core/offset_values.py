@@ -10,8 +10,6 @@ from typing import Final
 UNKNOWN_TIME: Final = -1
 VERSION: Final = 2
 HEAD: Final = struct.Struct(">bq")
-# The kind of value with which a reader declares that it follows the catalog of a topic's source.
-FOLLOWS_CATALOG: Final = "catalog"
 
 
 def value_name(kind: str, topic: str) -> str:

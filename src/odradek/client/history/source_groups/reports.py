@@ -11,15 +11,9 @@ from odradek.changes.readability import SourceReport, TableReport
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.errors import BrokerError, ClientError
 from odradek.client.history.source_groups.heartbeats import Heartbeat, heartbeat_group, read_heartbeats, report_of_earlier_release
-from odradek.client.history.source_groups.status import GROUP_SUFFIX, read_report
-from odradek.client.history.source_groups.tables import tables_group
+from odradek.client.history.source_groups.status import read_report
 
 _RETRY_S: Final = 5.0
-
-
-def groups_of_source(topic: str) -> tuple[str, ...]:
-    """The groups in which a source commits offsets for one of its topics."""
-    return heartbeat_group(topic), tables_group(topic), topic + GROUP_SUFFIX
 
 
 @final

@@ -44,9 +44,13 @@ class CdcSettings(ExactSourceSettings, TlsSettings):
         default=False,
     )
     table_catalog_defaults: bool = setting(
-        "With table.catalog, [announce a new column's constant default](reference/cdc.md#constant-defaults) in the catalog "
-        "instead of publishing every row again.",
+        "With table.catalog, [announce a new column's constant default](reference/cdc.md#constant-defaults) in the catalog, "
+        "so that SQL can read the column immediately.",
         default=False,
+    )
+    table_catalog_defaults_publish: bool = setting(
+        "Publish every row with such a default again, in the background. Without it, the topic's consumers do not get the default.",
+        default=True,
     )
     topic_repair_check_interval_ms: int = setting(
         "How often to check the definitions of the tables, and with topic.repair also the topics.", default=5_000, minimum=100
@@ -196,6 +200,8 @@ class CdcSettings(ExactSourceSettings, TlsSettings):
             problems["snapshot.while.streaming"] = "snapshot.while.streaming=true needs table.catalog=true"
         if self.table_catalog_defaults and not self.table_catalog:
             problems["table.catalog.defaults"] = "table.catalog.defaults=true needs table.catalog=true"
+        if not (self.table_catalog_defaults_publish or self.table_catalog_defaults):
+            problems["table.catalog.defaults.publish"] = "table.catalog.defaults.publish=false needs table.catalog.defaults=true"
         if unknown := set(self.skipped_operations) - {"c", "u", "d", "t", "none"}:
             problems["skipped.operations"] = f"skipped.operations accepts c, u, d, t and none, but not {', '.join(sorted(unknown))}"
         return problems
