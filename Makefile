@@ -22,9 +22,8 @@ SHARED_LIBRARY := $(wildcard src/odradek__mypyc.*.so)
 ifdef SAMPLE
 export ODRADEK_SAMPLE := $(SAMPLE)
 endif
-# ROOM and CABLES are the former names.
+# ROOM is the former name.
 FOLDER := $(ROOM)
-SPLIT_NETWORK ?= $(CABLES)
 ifdef FOLDER
 # Every folder below tests that has tests in it or below it.
 FOLDERS := $(shell cd tests && find . -name 'test_*.py' | awk -F/ '{ folder = $$2; for (i = 3; i <= NF; i++) { print folder; folder = folder "/" $$i } }' | sort -u)
@@ -33,7 +32,7 @@ GENERATORS := tools.generate_protocol tools.generate_compatibility tools.generat
 # The slowest comes first, so that `make -j2` runs the others alongside it.
 CHECKS := check-types check-types-darwin check-layers check-generated check-format check-lint
 
-.PHONY: help audit docs run test test-fresh test-kills known-folder simulate seeds type-matrix plain-loop soak planted-bugs torture torture-cluster churn exactly-once generations migration elasticity large-cluster integrations differential faults check $(CHECKS) format compile wheel benchmark pure clean
+.PHONY: help audit docs run test test-fresh known-folder check $(CHECKS) format compile wheel benchmark pure clean
 .DEFAULT_GOAL := help
 
 help:
@@ -96,8 +95,12 @@ search: | $(BIN)/python
 	@MAKE='$(MAKE_COMMAND)' $(BIN)/python -m tests.searches $(if $(filter command,$(origin NAME)),$(NAME)) \
 	  $(addprefix --seed=,$(SEED)) $(addprefix --count=,$(COUNT)) $(addprefix --minutes=,$(MINUTES))
 
-test-kills: $(VENV)/.development $(VENV)/.compiled
-	$(BIN)/python -m tests.repeat kills $(or $(ROUNDS),30) -k '$(ONLY)'
+# Each search is also a target. bash has its own SECONDS, so that variable gets another name.
+SEARCHES := $(shell sed -n 's/^\[\([a-z0-9-]*\)\]$$/\1/p' $(wildcard tests/searches.toml) </dev/null)
+.PHONY: $(SEARCHES)
+$(SEARCHES): export PYTEST_ARGUMENTS := $(PYTEST_ARGUMENTS)
+$(SEARCHES): $(VENV)/.development $(VENV)/.compiled
+	@VENV='$(VENV)' DURATION_S='$(SECONDS)' $(BIN)/python -m tests.searches --recipe $@
 
 # Runs before the slow checks.
 known-folder:
@@ -106,169 +109,6 @@ ifneq ($(filter-out $(FOLDERS),$(FOLDER)),)
 	@echo '  help: FOLDER= takes one of $(FOLDERS)' >&2
 	@exit 1
 endif
-
-# A seed takes a few seconds. SCENARIO= (formerly STORY=) selects one scenario, and SEEDS=0 then runs until Ctrl-C. A failing seed is
-# printed with the command that replays it, and is added to the tests.
-simulate: $(VENV)/.development $(VENV)/.compiled
-	@for scenario in $(or $(SCENARIO),$(STORY),records coordinators cluster cluster-moments cluster-coordinators disks durability lasting-faults client application handlers share streams-group); do \
-	  PYTHONPATH=src:. $(BIN)/python -m tests.simulator.simulate --scenario $$scenario --seeds $(or $(SEEDS),200) --seconds $(or $(SECONDS),20) \
-	    $(if $(FIRST),--first $(FIRST)) --keep tests/system/simulation/kept_seeds_of_$$scenario.txt || failed=1; \
-	done; exit $${failed:-0}
-
-type-matrix: $(VENV)/.development $(VENV)/.compiled
-	PYTHONPATH=src:. $(BIN)/python -m tests.values.matrix --seeds $(or $(RANGE),0:2000)
-
-seeds: $(VENV)/.development $(VENV)/.compiled
-	PYTHONPATH=src:. $(BIN)/python -m tests.simulator.volume --counts $(or $(COUNTS),$(VENV)/seeds.txt) --minutes $(or $(MINUTES),60)
-
-plain-loop: $(VENV)/.development $(VENV)/.compiled
-	$(BIN)/python -m tests.streams.plain_loop --seeds $(or $(SEEDS),0:1000)
-
-.PHONY: sql-views sql-tables sql-release sql-standard
-sql-views: $(VENV)/.development $(VENV)/.compiled
-	set -e; for options in '--mode shuffled --seeds 200' '--cases tpch' '--cases large' '--mode replaced --seeds 4' '--mode processes --seeds 3' '--mode shared --seeds 20' '--seeds 210'; do \
-		$(BIN)/python -m tests.sql.views.comparison $$options $(if $(SEED),--first $(SEED)); done
-	$(BIN)/python -m tests.sql.views.comparison.index_reads $(if $(SEED),--first $(SEED))
-
-.PHONY: released-views
-released-views: $(VENV)/.development $(VENV)/.compiled
-	$(BIN)/python -m tests.sql.views.released_views $(CHECKOUT) $(if $(SEED),--first $(SEED))
-
-.PHONY: sql-transactions
-sql-transactions: $(VENV)/.development $(VENV)/.compiled
-	HISTORIES=100 $(BIN)/pytest tests/sql/views/transactions/test_sequencing.py
-	$(BIN)/python -m tests.sql.views.transactions.comparison $(if $(SEED),--seed $(SEED))
-
-sql-tables: $(VENV)/.development $(VENV)/.compiled
-	$(BIN)/python -m tests.sql.planner.batch_comparison 1000 $(SEED)
-
-sql-standard: $(VENV)/.development $(VENV)/.compiled
-	$(BIN)/python -m tests.sql.standard.comparison $(if $(SEED),--seed $(SEED))
-
-.PHONY: sql-regress sql-cache sql-reads
-sql-regress: $(VENV)/.development $(VENV)/.compiled
-	$(BIN)/python -m tests.sql.standard.regression $(DIRECTORY)
-
-sql-cache: $(VENV)/.development $(VENV)/.compiled
-	$(BIN)/python -m tests.sql.adhoc.cache_comparison $(or $(COUNT),30) $(SEED)
-
-sql-reads: $(VENV)/.development $(VENV)/.compiled
-	$(BIN)/python -m tests.sql.reads.route_comparison 2000 $(SEED)
-	$(BIN)/python -m tests.sql.copies.read_comparison $(or $(COUNT),20) $(SEED)
-	$(BIN)/python -m tests.sql.copies.captured_comparison $(or $(COUNT),20) $(SEED)
-
-sql-release: $(VENV)/.development $(VENV)/.compiled
-	$(BIN)/python -m tests.sql.adhoc.release_comparison $(or $(RELEASE_PYTHON),$(error set RELEASE_PYTHON)) 800 $(SEED)
-
-soak: $(VENV)/.development $(VENV)/.compiled
-	$(BIN)/python -m tests.soak.soak --minutes $(or $(MINUTES),60) $(if $(SEED),--seed $(SEED))
-
-planted-bugs: $(VENV)/.development $(VENV)/.compiled
-	ODRADEK_PLANTED=all $(BIN)/pytest $(PYTEST_ARGUMENTS) -k bug tests/system/simulation/test_planted_bugs.py tests/raft
-
-faults: $(VENV)/.development $(VENV)/.compiled
-	ODRADEK_FAULTS=full $(BIN)/pytest tests/storage/faults
-
-# Process crashes only. A round takes about two seconds. The directory of a failed run is kept.
-torture: $(VENV)/.development $(VENV)/.compiled
-	PYTHONPATH=src:. $(BIN)/python -m tests.system.integration.torture --rounds $(or $(ROUNDS),100) $(if $(SEED),--seed $(SEED))
-
-# About ten seconds a round.
-torture-cluster: $(VENV)/.development $(VENV)/.compiled
-	PYTHONPATH=src:. $(BIN)/python -m tests.system.integration.cluster_torture --rounds $(or $(ROUNDS),$(if $(SECONDS),1,20)) \
-	  $(if $(SECONDS),--seconds $(SECONDS)) $(if $(SEED),--seed $(SEED)) $(if $(SPLIT_NETWORK),--cables) $(if $(DELAY),--delay $(DELAY))
-
-.PHONY: hosts
-# Needs root, iproute2 and nftables. It changes only namespaces that it creates.
-hosts: $(VENV)/.development $(VENV)/.compiled
-	$(BIN)/python -m tests.system.hosts $(FAULTS) $(if $(SEED),--seed $(SEED)) $(if $(AGAINST),--against $(AGAINST))
-
-.PHONY: torture-tls fuzz-c
-torture-tls: $(VENV)/.development $(VENV)/.compiled
-	$(BIN)/python -m tests.system.integration.tls_torture $(or $(ROUNDS),20) $(SEED)
-
-fuzz-c: $(VENV)/.development $(VENV)/.compiled
-	$(BIN)/python -m tests.system.fuzz.c_modules $(or $(CASES),500000) $(SEED)
-
-# Fifty members in five processes. Without PROTOCOL=, both protocols run in turn.
-churn: $(VENV)/.development $(VENV)/.compiled
-	PYTHONPATH=src:. $(BIN)/python -m tests.system.integration.churn --seconds $(or $(SECONDS),120) \
-	  $(if $(SEED),--seed $(SEED)) $(if $(PROTOCOL),--protocol $(PROTOCOL)) $(if $(AGAINST),--against $(AGAINST))
-
-.PHONY: subscriptions
-subscriptions: $(VENV)/.development $(VENV)/.compiled
-	$(BIN)/python -m tests.sql.subscriptions.histories --count $(or $(COUNT),30) $(if $(SEED),--first $(SEED))
-
-.PHONY: handlers
-handlers: $(VENV)/.development $(VENV)/.compiled
-	$(BIN)/python -m tests.system.integration.handler_histories --count $(or $(COUNT),200) $(if $(SEED),--first $(SEED)) $(if $(AGAINST),--against $(AGAINST))
-
-# Uses librdkafka and, if Java is installed, Apache Kafka's client. A round takes about three minutes.
-exactly-once: $(VENV)/.development $(VENV)/.compiled
-	PYTHONPATH=src:. $(BIN)/python -m tests.system.integration.exactly_once --rounds $(or $(ROUNDS),5) $(if $(SEED),--seed $(SEED))
-
-# Maven downloads the jars once. RELEASE=2.8.2 tests one release, and does not update the table in docs/reference/client.md.
-generations: $(VENV)/.development $(VENV)/.compiled
-	PYTHONPATH=src:. $(BIN)/python -m tests.system.generations.run $(if $(RELEASE),--release $(RELEASE))
-
-migration: $(VENV)/.development $(VENV)/.compiled
-	PYTHONPATH=src:. $(BIN)/python -m tests.system.migration.run $(if $(RELEASE),--release $(RELEASE))
-
-elasticity: $(VENV)/.development $(VENV)/.compiled
-	PYTHONPATH=src:. $(BIN)/python -m tests.simulator.elasticity.sweep
-
-large-cluster: $(VENV)/.development $(VENV)/.compiled
-	PYTHONPATH=src:. $(BIN)/python -m tests.simulator.large_cluster --brokers 100 --batch 17
-
-integrations: $(VENV)/.development $(VENV)/.compiled
-	$(BIN)/python examples/run.py $(RECIPE)
-
-differential: $(VENV)/.development $(VENV)/.compiled
-	set -e; for program in records takeover; do for database in postgres mysql; do $(BIN)/python -m tests.connect.differential.$$program $$database; done; done
-	$(BIN)/python -m tests.connect.differential.transformations
-	$(BIN)/python -m tests.connect.differential.histories
-	$(BIN)/python -m tests.connect.differential.migrations
-	$(BIN)/pytest tests/connect/differential/mysql_features.py
-
-# micromamba installs the programs that are not on the PATH. Kubernetes 1.31 ignores minReadySeconds, so it tests the pause between nodes.
-.PHONY: chart
-chart: $(VENV)/.development $(VENV)/.compiled
-	set -e; for pair in helm:kubernetes-helm etcd:etcd kube-apiserver:kubernetes-server=1.31; do \
-	  prefix=$$HOME/.cache/odradek/$${pair%:*}; PATH=$$PATH:$$prefix/bin; \
-	  command -v $${pair%:*} || micromamba create --yes --prefix "$$prefix" --channel conda-forge $${pair#*:}; \
-	done; $(BIN)/pytest tests/system/deployment/chart_admission.py tests/system/deployment/chart_rollout.py tests/system/deployment/chart_platform.py
-
-.PHONY: apply-pairs
-apply-pairs: $(VENV)/.development $(VENV)/.compiled
-	$(BIN)/python -m tests.cli.apply.pairs $(if $(SEED),--seed $(SEED)) $(if $(COUNT),--count $(COUNT)) $(if $(BROKER),--broker $(BROKER))
-
-.PHONY: copies
-copies: $(VENV)/.development $(VENV)/.compiled
-	$(BIN)/python -m tests.connect.copies.comparison $(if $(FIRST),--first $(FIRST)) $(if $(SEED),--seed $(SEED)) $(if $(COUNT),--count $(COUNT))
-	$(if $(SEED),,$(BIN)/python -m tests.connect.copies.statement.comparison $(if $(FIRST),--first $(FIRST)) $(if $(COUNT),--count $(COUNT)))
-
-.PHONY: source-copies
-source-copies: $(VENV)/.development $(VENV)/.compiled
-	$(BIN)/python -m tests.connect.copies.statement.comparison $(if $(FIRST),--first $(FIRST)) $(if $(SEED),--seed $(SEED)) $(if $(COUNT),--count $(COUNT))
-
-.PHONY: superset
-# Superset 6.1.0 omits two of its dependencies, and fails with a later Flask-Caching.
-superset: $(VENV)/.development $(VENV)/.compiled
-	@$(PIP_INSTALL) uv
-	$(BIN)/uv venv --quiet --allow-existing --python $(BIN)/python build/superset
-	$(BIN)/uv pip install --quiet --python build/superset/bin/python apache-superset==6.1.0 psycopg2-binary rich cachetools 'flask-caching<2.4'
-	SUPERSET_PYTHON=build/superset/bin/python $(BIN)/pytest tests/sql/tools/superset/check_superset.py
-
-.PHONY: column-types
-column-types: $(VENV)/.development $(VENV)/.compiled
-	$(BIN)/python -m tests.connect.column_types.comparison $(if $(SEED),--seed $(SEED))
-	$(BIN)/python -m tests.sql.source_types.comparison $(if $(SEED),--seed $(SEED))
-
-.PHONY: generated-requests
-generated-requests: $(VENV)/.development $(VENV)/.compiled
-	set -e; for brokers in 1 3; do for authorizer in '' --no-authorizer; do \
-	  $(BIN)/python -m tests.system.generated_requests --seeds $(or $(SEEDS),0:4) --brokers $$brokers $$authorizer --shrink; \
-	done; done
 
 check: $(CHECKS)
 

@@ -5,6 +5,8 @@ from pathlib import Path
 
 import pytest
 
+from tests import searches
+
 PROJECT = Path(__file__).resolve().parents[2]
 GUARANTEES = (PROJECT / "docs" / "guarantees.md").read_text(encoding="utf-8")
 TESTING = (PROJECT / "docs" / "internals" / "testing.md").read_text(encoding="utf-8")
@@ -37,7 +39,7 @@ def test_every_guarantee_has_a_test():
 def test_every_command_has_a_make_target_or_a_test_path():
     table = TESTING.partition("## Commands")[2].partition("\n## ")[0]
     commands = [[word for word in command.split() if "=" not in word] for command in re.findall(r"^\| `([^`]+)` \|", table, re.MULTILINE)]
-    targets = set(re.findall(r"^([a-z-]+):", (PROJECT / "Makefile").read_text(), re.MULTILINE))
+    targets = set(re.findall(r"^([a-z-]+):", (PROJECT / "Makefile").read_text(), re.MULTILINE)) | searches.BY_NAME.keys()
 
     assert commands
     for program, argument in commands:

@@ -61,8 +61,5 @@ def test_make_run_does_not_wait_for_the_compiler_when_the_build_is_outdated(tmp_
     assert plan.index("tools/install.py") < plan.index("background_build.py") < plan.index("odradek up --all")
 
 
-@pytest.mark.parametrize(
-    ("goal", "former", "current"), [("test", "ROOM=raft", "FOLDER=raft"), ("torture-cluster", "CABLES=1", "SPLIT_NETWORK=1")]
-)
-def test_former_variable_names_still_work(goal, former, current):
-    assert planned(former, goal=goal).stdout == planned(current, goal=goal).stdout != planned(goal=goal).stdout
+def test_former_variable_name_still_works():
+    assert planned("ROOM=raft").stdout == planned("FOLDER=raft").stdout != planned().stdout
