@@ -119,15 +119,14 @@ def test_done_callback_and_name_of_a_task_belong_to_one_attempt(node):
     assert [event for event in events if event != "done"] == ["record handler"] * 4
 
 
-def test_attempts_that_leave_no_trace_share_a_task(node):
+def test_attribute_of_a_task_belongs_to_one_attempt(node):
     orders = Orders(node, "a" * 200)
     first_offsets = set()
 
     async def handle(record):
-        # Unlike a reference, an attribute does not end the reuse.
         task = asyncio.current_task()
         task.first_offset = getattr(task, "first_offset", record.offset)
         first_offsets.add(task.first_offset)
 
     process(orders, handle)
-    assert len(first_offsets) < 100
+    assert first_offsets == set(range(200))

@@ -1,7 +1,7 @@
-"""Runs handler calls in asyncio tasks. Each attempt is as isolated as in a task of its own; `task_reuse.py` has the one shortcut.
+"""Runs each attempt of a handler in its own asyncio task.
 
-A task takes its call only when it runs, so no handler starts after a stop or a revocation. Tasks are added a few at a time, so that a
-handler that never suspends needs few of them.
+A task takes its call only when it runs, so no handler starts after a stop or a revocation. Tasks are added a few at a time, so that few
+of them find no call.
 """
 
 from __future__ import annotations
@@ -17,7 +17,6 @@ from typing import TYPE_CHECKING, Final, final
 from odradek.client.processing.core.dispatcher import Call
 from odradek.client.processing.core.options import ProcessOptions
 from odradek.client.processing.handler import Handler, timeout_error
-from odradek.client.processing.task_reuse import fingerprint, is_unchanged
 from odradek.client.serialization import WouldWait
 
 if TYPE_CHECKING:
@@ -48,7 +47,6 @@ class TaskRunner:
         self._loop = asyncio.get_running_loop()
         # The tasks that have not taken a call yet.
         self._idle: set[asyncio.Task[None]] = set()
-        self._turn = 0
         self._turn_end_s = _NO_TURN
         self._may_start_in_turn = True
         self._warns_of_blocking = options.concurrency > 1 or options.timeout_s is not None
@@ -76,11 +74,10 @@ class TaskRunner:
         return now_s > self._turn_end_s
 
     def _end_turn(self) -> None:
-        self._turn += 1
         self._turn_end_s = _NO_TURN
 
     async def _work(self) -> None:
-        """This loop is the cost per record, so its usual path has few calls."""
+        """This is the cost per record, so its usual path has few calls."""
         task = asyncio.current_task()
         assert task is not None
         workers, dispatcher, clock = self._workers, self._dispatcher, self._loop.time
@@ -88,38 +85,29 @@ class TaskRunner:
         while task not in self._idle or self._is_turn_over(clock()):
             await asyncio.sleep(0)
         self._idle.remove(task)
-        if not self._may_start_in_turn:
+        if not self._may_start_in_turn or workers.is_halted:
             return
-        turn = self._turn
-        unused = fingerprint(task)
         now_s = clock()
-        is_first_call = True
-        while not workers.is_halted:
-            call = dispatcher.start_next(now_s)
-            if call is None:
-                workers.schedule_wake(now_s)
-                return
-            if dispatcher.free_slots and (is_first_call or not self._idle):
-                self._add_tasks(_TASKS_PER_START, now_s)
-            is_first_call = False
-            if workers.needs_timeout_timer:
-                workers.start_timeout_timer(now_s)
-            call.runner = task
-            try:
-                returned = self._start(call)
-                if returned is not None and (type(returned) is CoroutineType or inspect.isawaitable(returned)):
-                    returned = await returned
-            except GeneratorExit:
-                raise
-            except BaseException as error:  # from the application's code; also SystemExit, which has to reach it through `process`
-                workers.on_error(call, error)
-                break
+        call = dispatcher.start_next(now_s)
+        if call is None:
+            workers.schedule_wake(now_s)
+            return
+        if dispatcher.free_slots > len(self._idle):
+            self._add_tasks(_TASKS_PER_START, now_s)
+        if workers.needs_timeout_timer:
+            workers.start_timeout_timer(now_s)
+        call.runner = task
+        try:
+            returned = self._start(call)
+            if returned is not None and (type(returned) is CoroutineType or inspect.isawaitable(returned)):
+                returned = await returned
+        except GeneratorExit:
+            raise
+        except BaseException as error:  # from the application's code; also SystemExit, which has to reach it through `process`
+            workers.on_error(call, error)
+        else:
             call.runner = None
-            now_s = clock()
-            workers.on_return(call, returned, now_s)
-            # A task factory may keep state for each task.
-            if self._turn != turn or now_s > self._turn_end_s or self._loop.get_task_factory() or not is_unchanged(task, unused):
-                break
+            workers.on_return(call, returned, clock())
         if not workers.is_halted:
             self._add_tasks(1, clock())
 
