@@ -20,6 +20,7 @@ from pathlib import Path
 from typing import Final
 
 PROJECT: Final = Path(__file__).resolve().parents[1]
+LAST_RELEASE: Final = "d3b563c0"
 DIFFERENCES: Final = Path(__file__).with_name("release_differences.toml")
 PUBLIC_PACKAGES: Final = frozenset(
     f"odradek.{name}" for name in ("apply", "client", "client.blocking", "connect", "serde", "sql", "streams", "testing")

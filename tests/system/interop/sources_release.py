@@ -1,16 +1,19 @@
-"""Record a followed PostgreSQL database and its views (format 7), for `test_sources_releases.py`.
+"""Record a followed PostgreSQL database and its views (since format 7), for `test_sources_releases.py`.
 
     python -m tests.system.interop.sources_release CHECKOUT COMMIT
 
 The archive includes PostgreSQL's data directory, with the slot, the publications and the event triggers that the release created.
+Since format 8, it also has stacked views, a sink and a mirror.
 """
 
+import json
 import os
 import shutil
 import signal
 import subprocess
 import sys
 import tempfile
+from contextlib import suppress
 from pathlib import Path
 
 import httpx
@@ -39,12 +42,33 @@ STORED_CHANGES = (
     "UPDATE orders SET stage = 'paid' WHERE id < 3; UPDATE orders SET stage = 'delivered' WHERE id = 3; DELETE FROM orders WHERE id = 6",
     "ALTER TABLE orders ADD COLUMN coupon text DEFAULT 'none'",
     "INSERT INTO log VALUES ('same')",
+    # 0.5.0 leaves this default unpublished, because only views read the table.
+    "ALTER TABLE customers ADD COLUMN tier int DEFAULT 3",
 )
 VIEWS = {
     "revenue": "SELECT c.id, sum(o.price) AS total, count(*) AS n FROM shop.orders o JOIN shop.customers c ON c.id = o.customer GROUP BY 1",
     "settled": "SELECT id, placed FROM shop.orders WHERE stage > 'new'",
     "ada": "SELECT id, length(notes) AS size FROM shop.customers WHERE email = 'ADA@example.org' AND country = 'CZ'",
     "repeats": "SELECT line, count(*) AS n FROM shop.log GROUP BY line",
+}
+# Each reads the previous one.
+STACKED_VIEWS = {
+    "regulars": "SELECT id, total FROM revenue WHERE n > 1",
+    "summary": "SELECT count(*) AS customers, sum(total) AS total FROM regulars",
+}
+SINK = "orders-copy"
+ORDERS_TOPIC = "shop.public.orders"
+AVRO = "io.confluent.connect.avro.AvroConverter"
+SINK_CONFIG = {
+    "connector.class": "debezium-jdbc-sink",
+    "topics": ORDERS_TOPIC,
+    "key.converter": AVRO,
+    "value.converter": AVRO,
+    "table.name.format": "orders",
+    "insert.mode": "upsert",
+    "primary.key.mode": "record_key",
+    "delete.enabled": "true",
+    "schema.evolution": "basic",
 }
 
 
@@ -58,6 +82,14 @@ class StoredPostgres(DatabaseServer):
     @property
     def url(self):
         return f"postgresql://{self.user}@127.0.0.1:{self.port}/postgres"
+
+    @property
+    def sink_url(self):
+        return self.url.removesuffix("postgres") + "copies"
+
+    @property
+    def sink_connection(self):
+        return {"connection.url": f"jdbc:postgresql://127.0.0.1:{self.port}/copies", "connection.username": self.user}
 
     def installed_version(self):
         """The major version, as in the file PG_VERSION."""
@@ -84,18 +116,54 @@ class Sources(Processing):
     def sql(self):
         return odradek.sql.connect(f"http://127.0.0.1:{self.sql_port}", dialect="standard")
 
-    def call_connector(self, method, action, body=None):
-        (name,) = httpx.get(f"{self.connect}/connectors", timeout=WAIT_S).json()
+    def connectors(self):
+        return set(httpx.get(f"{self.connect}/connectors", timeout=WAIT_S).json())
+
+    def has_pipeline(self):
+        """Whether there are stacked views, a sink and a mirror."""
+        return SINK in self.connectors()
+
+    def call_connector(self, method, action, body=None, name=None):
+        """The default is the source's connector."""
+        if name is None:
+            (name,) = self.connectors() - {SINK}
         return httpx.request(method, f"{self.connect}/connectors/{name}/{action}", json=body, timeout=WAIT_S).raise_for_status()
+
+    def stop_connector(self, name):
+        self.call_connector("PUT", "stop", name=name)
+        eventually(lambda: self.call_connector("GET", "status", name=name).json()["tasks"], [], WAIT_S)
 
     def check(self, database):
         """Wait until every table and view has the database's rows, without warnings."""
         tables = database.execute("SELECT tablename FROM pg_tables WHERE schemaname = 'public'")
         queries = {f"shop.{table}": f"SELECT * FROM {table}" for (table,) in tables} | VIEWS
+        if self.has_pipeline():
+            definitions = ", ".join(f"{name} AS ({query})" for name, query in (VIEWS | STACKED_VIEWS).items())
+            queries |= {name: f"WITH {definitions} SELECT * FROM {name}" for name in STACKED_VIEWS}
         with self.sql() as sql:
             for name, query in queries.items():
                 expected = sorted(database.execute(query.replace("shop.", "")))
                 eventually(lambda name=name: _rows_or_problem(sql, name), expected, WAIT_S)
+
+    def check_sink(self, server, database):
+        query = "SELECT id, customer, price, placed, coupon FROM orders ORDER BY id"
+        with psycopg.connect(server.sink_url, autocommit=True) as copies:
+
+            def rows():
+                with suppress(psycopg.errors.UndefinedTable, psycopg.errors.UndefinedColumn):
+                    return copies.execute(query).fetchall()
+
+            eventually(rows, database.execute(query).fetchall(), WAIT_S)
+
+    def events(self, topic=ORDERS_TOPIC):
+        """Empty if the topic does not exist yet."""
+        output = self.run(f"consume {topic} -e -o json -b {self.bootstrap} --registry {self.registry}", check=False)
+        return [json.loads(line)["value"] for line in output.splitlines()]
+
+    def mirror_orders(self):
+        """Run the mirror until it has each event exactly once."""
+        with self.started(f"mirror run --from a={self.bootstrap} --to b={self.bootstrap} --topics {ORDERS_TOPIC}"):
+            eventually(lambda: self.events(f"a.{ORDERS_TOPIC}"), self.events(), WAIT_S)
 
 
 def _rows_or_problem(sql, name):
@@ -114,15 +182,19 @@ def main(checkout, name):
             database.execute(TABLES)
             sql.execute("SET 'session.timeout.ms' = '6000'")
             sql.execute(f"CREATE SOURCE shop FROM '{server.url}'")
-            for view, query in VIEWS.items():
+            for view, query in (VIEWS | STACKED_VIEWS).items():
                 sql.execute(f"CREATE MATERIALIZED VIEW {view} AS {query}")
+            database.execute("CREATE DATABASE copies")
+            platform.call_connector("PUT", "config", SINK_CONFIG | server.sink_connection, SINK)
             platform.check(database)
             for change in STORED_CHANGES:
                 database.execute(change)
             platform.check(database)
-            # It must not connect to this port again, which may belong to another program when the archive is opened.
-            platform.call_connector("PUT", "stop")
-            eventually(lambda: platform.call_connector("GET", "status").json()["tasks"], [], WAIT_S)
+            platform.check_sink(server, database)
+            platform.mirror_orders()
+            # They must not connect to this port again, which may belong to another program when the archive is opened.
+            for connector in platform.connectors():
+                platform.stop_connector(connector)
         server.stop_and_store()
         platform.archive(RELEASES / f"{name}.tar.xz")
 

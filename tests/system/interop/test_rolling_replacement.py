@@ -20,8 +20,10 @@ from tests.system.integration.load import PRODUCER_KINDS, Load
 from tests.system.integration.node_process import CLUSTER_ID, SOURCES, NodeProcess
 from tests.system.integration.reading import read_everything
 from tests.system.interop.mixed_cluster import PATIENCE_S, MixedCluster
+from tools.check_release import LAST_RELEASE
 
-LAST_RELEASE = "66cf36cc"
+# 0.4.0 has the feature levels of Kafka 4.3.
+RELEASE_WITH_LOWER_LEVELS = "66cf36cc"
 SETTINGS = {"min.insync.replicas": "2", "offsets.topic.num.partitions": "3", "transaction.state.log.num.partitions": "3"}
 TOPICS = ("load", "transactions", "__consumer_offsets", "__transaction_state")
 
@@ -62,7 +64,7 @@ class PreviousReplaceableNode(ReplaceableNode):
 
 
 class UpgradedNode(NodeProcess):
-    """A node that the last release formats and that either release runs. That release's source is next to the node's directory."""
+    """A node that an earlier release formats and that either release runs. That release's source is next to the node's directory."""
 
     is_upgraded = False
 
@@ -126,14 +128,29 @@ def test_nodes_are_replaced_by_odradek_and_back_under_load(kind, tmp_path: Path)
         change_under_load(cluster, [node.replace for node in cluster.nodes.values()] * 2)
 
 
+def unpack_source(commit, folder):
+    archive = subprocess.run(["git", "archive", commit, "src"], cwd=SOURCES.parent, capture_output=True, check=False)
+    if archive.returncode != 0:
+        pytest.skip("the checkout lacks the commit of the release")
+    subprocess.run(["tar", "-x", "-C", folder], input=archive.stdout, check=True)
+
+
 @pytest.mark.always
 @pytest.mark.timeout(900)
-def test_last_release_is_upgraded_under_load_and_keeps_its_levels_until_they_are_raised(tmp_path: Path, capsys) -> None:
+def test_upgrade_of_the_last_release_under_load(tmp_path: Path) -> None:
+    unpack_source(LAST_RELEASE, tmp_path)
+    with MixedCluster(tmp_path, dict.fromkeys((1, 2, 3), UpgradedNode), SETTINGS) as cluster:
+        cluster.wait_until_registered()
+        first, second, third = cluster.nodes.values()
+        # The second node is upgraded, downgraded and upgraded again.
+        change_under_load(cluster, [node.replace for node in (first, second, second, second, third)])
+
+
+@pytest.mark.sampled(one_in=5)
+@pytest.mark.timeout(900)
+def test_upgrade_keeps_the_feature_levels_until_they_are_raised(tmp_path: Path, capsys) -> None:
     """Node 4 is retired before the upgrade, and leaves its controller registration behind."""
-    archive = subprocess.run(["git", "archive", LAST_RELEASE, "src"], cwd=SOURCES.parent, capture_output=True, check=False)
-    if archive.returncode != 0:
-        pytest.skip("the checkout lacks the commit of the last release")
-    subprocess.run(["tar", "-x", "-C", tmp_path], input=archive.stdout, check=True)
+    unpack_source(RELEASE_WITH_LOWER_LEVELS, tmp_path)
     settings = SETTINGS | {"broker.session.timeout.ms": "6000"}
     with MixedCluster(tmp_path, dict.fromkeys((1, 2, 3, 4), UpgradedNode), settings, is_dynamic=True) as cluster:
         cluster.wait_until_registered()

@@ -1,6 +1,4 @@
-"""Format 7: a source resumes from the slot that a release created, and its views follow (see `sources_release.py`)."""
-
-import json
+"""A source resumes from the slot that a release created, and its views, sink and mirror follow (see `sources_release.py`)."""
 
 import psycopg
 import pytest
@@ -8,6 +6,7 @@ import pytest
 from tests.support.archives import unpack
 from tests.support.database_server import missing_reason
 from tests.support.odradek_node import SOURCE
+from tests.support.polling import eventually
 from tests.system.interop import sources_release as stored
 
 pytestmark = [
@@ -33,9 +32,20 @@ MIGRATIONS = (
 
 def operations(platform):
     """The kinds of the change events of one table, in which a second snapshot or a duplicate would show."""
-    output = platform.run(f"consume shop.public.orders -e -o json -b {platform.bootstrap} --registry {platform.registry}")
-    events = [json.loads(line)["value"] for line in output.splitlines()]
-    return [event["op"] for event in events if event]
+    return [event["op"] for event in platform.events() if event]
+
+
+def check_pipeline(platform, server, database):
+    platform.call_connector("PATCH", "config", server.sink_connection, stored.SINK)
+    platform.call_connector("PUT", "resume", name=stored.SINK)
+    platform.check_sink(server, database)
+    platform.stop_connector(stored.SINK)
+    platform.mirror_orders()
+
+    def tiers():
+        return {event["after"]["id"]: event["after"].get("tier") for event in platform.events("shop.public.customers")}
+
+    eventually(tiers, {1: 3, 2: 3}, stored.WAIT_S)
 
 
 @pytest.mark.parametrize("archive", sorted(stored.RELEASES.glob("*.tar.xz")), ids=lambda archive: archive.name.partition(".")[0])
@@ -55,6 +65,8 @@ def test_source_resumes_follows_migrations_and_is_dropped_whole(archive, tmp_pat
         platform.call_connector("PUT", "resume")
         platform.check(database)
         assert operations(platform) == [*stored_operations, "u", "d"]
+        if platform.has_pipeline():
+            check_pipeline(platform, server, database)
 
         for migration in MIGRATIONS:
             database.execute(migration)
