@@ -33,6 +33,7 @@ LONG_FILES = (
     "tests/tooling/test_distribution.py",
     "tests/tooling/test_install.py",
     "tests/tooling/test_make_run.py",
+    "tests/tooling/test_released_programs.py",
 )
 
 

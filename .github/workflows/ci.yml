@@ -27,6 +27,8 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+          # The tests unpack earlier releases.
+          fetch-depth: 0
       - run: |
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           apt-get update
