@@ -173,6 +173,7 @@ class Keeper:
         self._scene.note(self.name, f"delete records of {partition} before {offset}", {"error": code.name, "low": result.low_watermark})
         if code is ErrorCode.NONE:
             self._scene.checker.log_start_seen(partition, asked, result.low_watermark, self._scene.now_ms)
+            partition.firm_log_start = max(partition.firm_log_start, offset)
             self._scene.count("records deleted")
         elif code in UNKNOWN:
             self._scene.check_unknown(topic, code)
