@@ -282,3 +282,25 @@ def test_nothing_above_the_last_stable_offset_is_cleaned() -> None:
 
     assert shelf.log.first_dirty_offset == 1
     assert len(records_of(shelf.log)) == 3
+
+
+def test_index_repair_does_not_reopen_a_transaction_whose_marker_was_removed() -> None:
+    shelf = compacted_shelf()
+    shelf.append_batch(keyed(("a", "aborted"), producer_id=1, producer_epoch=0, base_sequence=0, is_transactional=True))
+    shelf.append_batch(keyed(("b", "x" * 200)))
+    # The producer snapshot at this offset has the open transaction.
+    second = shelf.log.roll().base_offset
+    shelf.append_batch(marker(ControlType.ABORT))
+    shelf.append_batch(keyed(("c", "x" * 200)))
+    make_cleanable(shelf.log)
+    expire_producers(shelf)
+    for _ in range(3):
+        clean(shelf.log, shelf.clock.now_ms())
+        shelf.clock.advance(COMPACTED.delete_retention_ms)
+    assert [header.base_offset for header in headers_of(shelf.log)] == [1, 3]
+    shelf.filesystem.unlink(f"{shelf.path}/{second:020}.index")
+
+    log = shelf.open(recovery_point=4)
+    log.high_watermark = 4
+
+    assert log.last_stable_offset == 4

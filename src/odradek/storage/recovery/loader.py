@@ -328,6 +328,10 @@ class _Loading:
         """Scan a segment that counts as flushed."""
         with self._repairs.of(segment):
             self._recover_from(segment)
+        following = self._segments.higher(segment.base_offset)
+        if following is not None and self._producers.has_snapshot_at(following.base_offset):
+            # Continue from that snapshot. The scan started from an older one, with open transactions whose markers may be compacted away.
+            self._replayed_to = -1
 
     def _recover_from(self, segment: Segment) -> int:
         """Scan one segment, starting from the producer state at its base offset. Returns the number of truncated bytes."""
