@@ -90,3 +90,18 @@ def test_gap_of_an_elected_leader_does_not_hide_later_records_after_another_cras
     log = machine.crash_and_start(logs).get(FIRST)
 
     assert (log.hole_offset, log.log_end_offset) == (None, 4)
+
+
+def test_move_to_another_directory_includes_the_batch_that_a_thread_is_writing():
+    machine = Machine(["/data", "/other"])
+    logs = machine.start()
+    log = logs.create(FIRST, TOPIC_ID, machine.configuration)
+    log.append_as_follower(fetched(0))
+    log.append_as_follower(fetched(1), is_written=False)
+    log.tail.begin_write()
+    (target,) = (directory for directory in logs.directories if directory is not logs.directory_of(FIRST))
+
+    logs.go_on_in(target, FIRST, logs.copy_to(target, FIRST))
+    log.append_as_follower(fetched(2))
+
+    assert read_values(machine.crash_and_start(logs).get(FIRST)) == [(0, b"value"), (1, b"value"), (2, b"value")]

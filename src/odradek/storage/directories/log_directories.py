@@ -376,6 +376,8 @@ class LogDirectories:
             OSError: a disk failed, and the log is not moved.
         """
         held, former = self._logs[partition], self._directory_of[partition]
+        # A write that a thread has started goes to the old file, so it must finish before the last bytes are copied.
+        held.write_staged()
         flush = held.begin_flush()
         copy.catch_up(held.size_by_segment())
         self.checkpoints.write_before_move(directory, held)
