@@ -11,7 +11,7 @@ import sys
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol, final, runtime_checkable
+from typing import TYPE_CHECKING, Any, Final, Protocol, final, runtime_checkable
 
 from odradek.base.dependency_errors import DependencyUnavailable
 from odradek.base.dependency_errors import WouldWait as WouldWait
@@ -20,8 +20,8 @@ from odradek.base.identifiers import TopicPartition
 from odradek.client.errors import ClientError
 from odradek.client.producer.core.record_parts import headers_of
 from odradek.client.record_types import Value
-from odradek.client.serializer_forms import STATE_THE_FORM, Form, Recognized, is_from, recognize
-from odradek.client.serializer_trial import Trial
+from odradek.client.serializer_fallback import FallbackCaller, is_topic_name
+from odradek.client.serializer_forms import STATE_THE_FORM, Form, Recognized, is_from, reads_second_parameter, recognize, warn_if_ambiguous
 from odradek.records.record import Header
 
 if TYPE_CHECKING:
@@ -54,7 +54,6 @@ PairSerializer = Callable[[str, Any, Any, list[Header]], tuple[bytes | None, byt
 _FORMS_WITH_HEADERS: Final = (Form.RECORD, Form.METHOD_WITH_HEADERS, Form.DATA_AND_CONTEXT)
 # The registry's responses for an unknown, incompatible or invalid schema.
 _RECORD_FAULT_STATUSES: Final = (404, 409, 422)
-_FRAMING_BYTES_MAX: Final = 32
 IS_IN_LOOP: Final[ContextVar[bool]] = ContextVar("odradek_is_in_loop", default=False)
 
 
@@ -106,7 +105,7 @@ def function_serializer(serializer: Serializer | RecordSerializer, argument: str
         Misuse: the serializer has no known form. The message calls it `argument`.
     """
     recognized = recognize(serializer, "serialize", argument)
-    return None if recognized.form in _FORMS_WITH_HEADERS else _without_headers(recognized, argument, reads_bytes=False)
+    return None if recognized.form in _FORMS_WITH_HEADERS else _without_headers(recognized, argument)
 
 
 def pair_serializer(
@@ -130,9 +129,9 @@ def serializing(
     if form is Form.RECORD:
         return lambda topic, data, headers: function(topic, data, is_key=is_key, headers=headers)
     if form not in _FORMS_WITH_HEADERS:
-        plain = _without_headers(recognized, argument, reads_bytes=False)
+        plain = _without_headers(recognized, argument)
         return lambda topic, data, headers: plain(topic, data)
-    call = _with_headers(recognized, argument, is_key=is_key, reads_bytes=False)
+    call = _with_headers(recognized, argument, is_key=is_key)
 
     def serialize(topic: str, data: Any, headers: list[Header]) -> Any:
         serialized = call(topic, data, headers)
@@ -155,14 +154,14 @@ def deserializing(
     function, form = recognized.function, recognized.form
     if form is Form.RECORD:
         return lambda topic, data, headers: function(topic, data, is_key=is_key, headers=headers)
-    if form is Form.DATA and recognized.doubt is None:
+    if form is Form.DATA and recognized.hint is None and not recognized.is_ambiguous:
         return lambda topic, data, headers: None if data is None else function(data)
     if form is Form.TOPIC_AND_DATA:
         return lambda topic, data, headers: function(topic, data)
     if form not in _FORMS_WITH_HEADERS:
-        plain = _without_headers(recognized, argument, reads_bytes=True)
+        plain = _without_headers(recognized, argument)
         return lambda topic, data, headers: plain(topic, data)
-    call = _with_headers(recognized, argument, is_key=is_key, reads_bytes=True)
+    call = _with_headers(recognized, argument, is_key=is_key)
     # Any call may send a blocking request.
     may_wait = _uses_confluent_registry(function)
 
@@ -178,10 +177,11 @@ def _field(is_key: bool) -> str:
     return "key" if is_key else "value"
 
 
-def _without_headers(recognized: Recognized, argument: str, *, reads_bytes: bool) -> TopicSerializer:
-    function, form, doubt = recognized
-    if doubt is not None:
-        return Trial(function, doubt, argument, reads_bytes=reads_bytes).call
+def _without_headers(recognized: Recognized, argument: str) -> TopicSerializer:
+    warn_if_ambiguous(recognized, argument)
+    function, form, hint, _ = recognized
+    if hint is not None:
+        return FallbackCaller(function, hint, argument).call
     if form is Form.TOPIC_AND_DATA:
         return function
     if form is Form.DATA:
@@ -189,46 +189,39 @@ def _without_headers(recognized: Recognized, argument: str, *, reads_bytes: bool
     if form is Form.METHOD_OF_TOPIC_AND_DATA:
         return lambda topic, data: None if data is None else function(topic, data)
 
+    # Such a function may replace a missing key with the topic's name.
+    may_replace_null = reads_second_parameter(function)
+    is_confirmed = False
+
     def call_and_check(topic: str, data: Any) -> Any:
+        nonlocal is_confirmed
         result = function(topic, data)
-        if _may_be_topic_name(result, topic) and _ignores_data(function, topic, data, result):
+        if is_confirmed or (may_replace_null and isinstance(data, str | bytes | None) and not data):
+            return result
+        if is_topic_name(result, topic, data):
             raise Misuse(f"{argument} was called with (topic, data) and returned the topic's name: {STATE_THE_FORM}")
+        is_confirmed = data is not None and not is_topic_name(result, topic, None)
         return result
 
     return call_and_check
 
 
-def _may_be_topic_name(result: object, topic: str) -> bool:
-    """Whether `result` is little more than the name, as it would be in text, JSON, MessagePack or a pickle."""
-    if not isinstance(result, bytes | str) or len(result) > len(topic) + _FRAMING_BYTES_MAX:
-        return False
-    text = result if isinstance(result, str) else result.decode("latin-1")
-    return topic in text
-
-
-def _ignores_data(function: Callable[..., Any], topic: str, data: object, result: object) -> bool:
-    other = b"other data" if isinstance(data, bytes) else "other data"
-    try:
-        return data != other and bool(function(topic, other) == result)
-    except Exception:  # it has read the data
-        return False
-
-
-def _with_headers(recognized: Recognized, argument: str, *, is_key: bool, reads_bytes: bool) -> Callable[[str, Any, list[Header]], Any]:
-    function, form, doubt = recognized
+def _with_headers(recognized: Recognized, argument: str, *, is_key: bool) -> Callable[[str, Any, list[Header]], Any]:
+    warn_if_ambiguous(recognized, argument)
+    function, form, hint, _ = recognized
     if form is Form.METHOD_WITH_HEADERS:
         return lambda topic, data, headers: None if data is None else function(topic, headers, data)
     # A program that has not imported confluent-kafka needs only the attributes of its context.
     confluent = sys.modules.get("confluent_kafka.serialization")
-    context = _Context if confluent is None else confluent.SerializationContext
+    context = _SerializationContext if confluent is None else confluent.SerializationContext
     field = _field(is_key) if confluent is None else confluent.MessageField(_field(is_key))
     uses_registry = _uses_confluent_registry(function)
-    trial = None if doubt is None else Trial(function, doubt, argument, reads_bytes=reads_bytes)
+    caller = None if hint is None else FallbackCaller(function, hint, argument)
 
     def call_with_context(topic: str, data: Any, headers: list[Header]) -> Any:
         try:
-            if trial is not None:
-                return trial.call(topic, data, context(topic, field, headers))
+            if caller is not None:
+                return caller.call(topic, data, context(topic, field, headers))
             return None if data is None else function(data, context(topic, field, headers))
         except Exception as error:
             if uses_registry and _is_registry_outage(error):
@@ -250,7 +243,10 @@ def _is_registry_outage(error: Exception) -> bool:
     return isinstance(error, ConnectionError | TimeoutError) or is_from(error, "httpx") or is_from(error, "httpx2")
 
 
-class _Context(NamedTuple):
-    topic: str
-    field: str
-    headers: list[Header]
+class _SerializationContext:
+    """Not a tuple or a dataclass, so that a function that mistakes it for the data cannot encode it as JSON."""
+
+    def __init__(self, topic: str, field: str, headers: list[Header]) -> None:
+        self.topic = topic
+        self.field = field
+        self.headers = headers

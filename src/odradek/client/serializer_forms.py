@@ -3,14 +3,16 @@
 kafka-python, aiokafka, confluent-kafka and Odradek each call a serializer differently, and a call in the wrong form often succeeds:
 `orjson.dumps(topic, value)` serializes the topic's name.
 
-Release 0.3 called every function with `(topic, data)`, and 0.4 chose by the parameters' names. Programs of both must work. So the names
-only tell which call 0.4 made. Where the releases disagree, the function's code decides, or else a trial (`serializer_trial.py`).
+The form is decided at construction, without a call: from `called_with`, the class, the signature and the parameters that the code reads.
+Release 0.3 called every function with `(topic, data)`, and 0.4 chose by the parameters' names. A function that fits both gets the call
+of 0.4, and `serializer_fallback.py` handles its failure.
 """
 
 from __future__ import annotations
 
 import dis
 import inspect
+import warnings
 from collections.abc import Callable, Sequence
 from enum import Enum, auto
 from functools import partial
@@ -31,6 +33,10 @@ _DATA_NAMES: Final = frozenset(
 )
 _CONTEXT_NAMES: Final = frozenset({"c", "context", "ctx", "serialization_context"})
 _FALLBACK_NAMES: Final = frozenset({"default", "default_value", "empty", "fallback", "missing", "on_error", "otherwise"})
+# Release 0.4 did not know the names that these sets add.
+_TOPIC_SYNONYMS: Final = frozenset({"channel", "dest", "destination", "queue", "source", "stream", "target", "to"})
+_TOPIC_HINTS: Final = _POSSIBLE_TOPIC_NAMES | _TOPIC_SYNONYMS
+_DATA_HINTS: Final = _DATA_NAMES | {"content", "item", "s", "self", "text"}
 _POSITIONAL: Final = (Parameter.POSITIONAL_ONLY, Parameter.POSITIONAL_OR_KEYWORD)
 _FORMS: Final = "pass a function of (data), (topic, data) or (data, ctx)"
 STATE_THE_FORM: Final = 'state its form, as in odradek.client.called_with(function, "data") or called_with(function, "topic", "data")'
@@ -55,21 +61,21 @@ class Form(Enum):
     RECORD = auto()
 
 
-class Doubt(Enum):
-    """Why a function that seems to take the data first may take `(topic, data)` instead."""
+class Hint(Enum):
+    """What the signature suggests about a function that accepts the data first, and also `(topic, data)`."""
 
-    # Its signature is missing, or hidden by a wrapper.
-    ARGUMENT_COUNT = auto()
-    # It is compiled, and has an optional second parameter.
-    BUILT_IN = auto()
-    # It may read both arguments.
-    ARGUMENT_ORDER = auto()
+    DATA_FIRST = auto()
+    TOPIC_FIRST = auto()
+    NEITHER = auto()
 
 
 class Recognized(NamedTuple):
     function: Callable[..., Any]
     form: Form
-    doubt: Doubt | None = None
+    # None unless `(topic, data)` is the fallback for `form`.
+    hint: Hint | None = None
+    # Whether the call may be wrong without failing.
+    is_ambiguous: bool = False
 
 
 _STATED_FORMS: Final = {("data",): Form.DATA, ("topic", "data"): Form.TOPIC_AND_DATA, ("data", "ctx"): Form.DATA_AND_CONTEXT}
@@ -120,25 +126,21 @@ def recognize(given: Any, method: Method, argument: str, *, prefers_data: bool =
     return recognized
 
 
-def option_default(function: Callable[..., Any]) -> object:
-    """The second parameter's default, such as `"utf-8"`, `8` or `False`. None if it is empty, and so could stand for absent data."""
-    second = _second_parameter(function)
-    if second is None or second.default is Parameter.empty:
-        return None
-    default = second.default
-    has_content = isinstance(default, str | bytes | int | float | tuple | list | dict) and bool(default)
-    return default if has_content or isinstance(default, bool) or callable(default) else None
+def warn_if_ambiguous(recognized: Recognized, argument: str) -> None:
+    """Issue a Python warning at the application's line that passed the function."""
+    if not recognized.is_ambiguous:
+        return
+    level, frame = 1, inspect.currentframe()
+    while frame is not None and frame.f_globals.get("__name__", "").startswith("odradek."):
+        level, frame = level + 1, frame.f_back
+    name = getattr(recognized.function, "__qualname__", type(recognized.function).__qualname__)
+    warnings.warn(f"{argument} ({name}) gets the data first, but may expect (topic, data): {STATE_THE_FORM}", stacklevel=level)
 
 
-def has_fallback(function: Callable[..., Any]) -> bool:
-    """Whether the second parameter is named like the result for invalid data. That is a hint, and no proof."""
-    second = _second_parameter(function)
-    return second is not None and second.name in _FALLBACK_NAMES
-
-
-def _second_parameter(function: Callable[..., Any]) -> Parameter | None:
-    parameters = _parameters(function) or []
-    return parameters[1] if len(parameters) > 1 else None
+def reads_second_parameter(function: Callable[..., Any]) -> bool:
+    """Whether the function names a second positional parameter, and may read it."""
+    names = [parameter.name for parameter in _parameters(function) or () if parameter.kind in _POSITIONAL]
+    return len(names) > 1 and not _ignores(function, names[1])
 
 
 def is_from(given: object, package: str) -> bool:
@@ -182,18 +184,51 @@ def _verified(function: Callable[..., Any], form: Form) -> Recognized:
         return Recognized(function, Form.PRESUMED_TOPIC_AND_DATA)
     if hasattr(function, "__wrapped__") and not _accepts(function, 0):
         # The wrapper has its own parameters, and may pass them on in any order.
-        return Recognized(function, Form.TOPIC_AND_DATA) if _is_async(function) else Recognized(function, form, Doubt.ARGUMENT_ORDER)
+        signature = signature_of(function, follow_wrapped=False)
+        own = [] if signature is None else list(signature.parameters.values())
+        return Recognized(function, Form.TOPIC_AND_DATA) if _is_async(function) else _with_open_form(function, form, own)
     parameters = _parameters(function) or []
     names = [parameter.name for parameter in parameters if parameter.kind in (*_POSITIONAL, Parameter.VAR_POSITIONAL)]
     if len(names) < 2:
-        return Recognized(function, form, Doubt.ARGUMENT_COUNT)
+        return _with_open_form(function, form, parameters)
     if _ignores(function, names[1]):
         return Recognized(function, form)
     # No release has called an asynchronous function in another form.
     if _ignores(function, names[0]) or (_is_async(function) and not is_from(function, "confluent_kafka")):
         return Recognized(function, Form.TOPIC_AND_DATA)
-    is_built_in = _code_of(function) is None and not isinstance(function, type)
-    return Recognized(function, form, Doubt.BUILT_IN if is_built_in else Doubt.ARGUMENT_ORDER)
+    return _with_open_form(function, form, parameters)
+
+
+def _with_open_form(function: Callable[..., Any], form: Form, parameters: Sequence[Parameter]) -> Recognized:
+    """Choose the fallback of a function that may read both of its arguments."""
+    positional = [parameter for parameter in parameters if parameter.kind in _POSITIONAL]
+    if len(positional) < 2:
+        # Only the error of a call shows that a hidden signature needs two arguments.
+        names_data = bool(positional) and positional[0].name in _DATA_HINTS
+        return Recognized(function, form, Hint.NEITHER if names_data else Hint.TOPIC_FIRST)
+    first, second = (parameter.name.strip("_") for parameter in positional[:2])
+    # After the data, `key` is usually an encryption key or a field's name.
+    may_be_data = second in _DATA_HINTS and second != "key" and not isinstance(positional[1].default, bool)
+    if first in ("topic", "topic_name") or (first in _TOPIC_SYNONYMS and may_be_data):
+        return Recognized(function, Form.PRESUMED_TOPIC_AND_DATA)
+    if _is_option(positional[1]):
+        return Recognized(function, form, is_ambiguous=may_be_data and first not in _DATA_HINTS)
+    if first in _TOPIC_HINTS or (may_be_data and first not in _DATA_HINTS):
+        hint = Hint.TOPIC_FIRST
+    elif second == "ctx" or (first in _DATA_HINTS and not may_be_data):
+        hint = Hint.DATA_FIRST
+    else:
+        hint = Hint.NEITHER
+    return Recognized(function, form, hint, is_ambiguous=hint is not Hint.DATA_FIRST and _code_of(function) is not None)
+
+
+def _is_option(parameter: Parameter) -> bool:
+    """Whether the parameter has a default such as `"utf-8"`, `8` or `False`. An empty default could represent absent data."""
+    default = parameter.default
+    if default is Parameter.empty:
+        return False
+    has_content = isinstance(default, str | bytes | int | float | tuple | list | dict) and bool(default)
+    return has_content or isinstance(default, bool) or callable(default) or parameter.name in _FALLBACK_NAMES
 
 
 def _accepts(function: Callable[..., Any], count: int) -> bool:
@@ -276,7 +311,7 @@ def _form_of_two(function: Callable[..., Any], first: str, second: str) -> Form:
         return Form.DATA_AND_CONTEXT
     if first.strip("_") in _DATA_NAMES and second.strip("_") not in _DATA_NAMES:
         return Form.DATA_AND_CONTEXT
-    return Form.PRESUMED_TOPIC_AND_DATA
+    return Form.TOPIC_AND_DATA if _ignores(function, first) else Form.PRESUMED_TOPIC_AND_DATA
 
 
 def _form_with_optional(names: Sequence[str]) -> Form:

@@ -25,7 +25,6 @@ from odradek.client.serialization import (
     deserializing,
     without_waiting,
 )
-from odradek.client.serializer_trial import UnknownForm
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -222,9 +221,6 @@ class RecordDelivery:
                 done, error = self._deserialized_here(records)
         except WouldWait:
             done, error = await asyncio.to_thread(self._deserialized_here, records)
-        if isinstance(error, UnknownForm) and not done:
-            # A caller that skips unreadable records would skip them all.
-            raise error
         if error is not None and not done:
             raise UnreadableRecord(records[0], error) from error
         return done

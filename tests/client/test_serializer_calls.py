@@ -6,23 +6,25 @@ import json
 import pickle
 import zlib
 from types import SimpleNamespace
+from unittest.mock import create_autospec
 
 import pytest
 from confluent_kafka.serialization import SerializationContext, StringSerializer
 
-from odradek.client import Misuse, TopicPartition, called_with
+from odradek.client import Misuse, called_with
 from odradek.client.blocking import Consumer, Producer
 from odradek.client.serialization import WouldWait, check_may_wait, deserializing, function_serializer, serializing, without_waiting
 from odradek.streams.serdes import Serde, SerdeUse
 
-NAMES = ["t", "c", "ctx", "context", "destination", "item", "value", "m", "name"]
+pytestmark = pytest.mark.filterwarnings("ignore:.*called_with")
+
+NAME_PAIRS = list(itertools.product(["t", "destination", "name", "where"], ["c", "context", "item", "value", "m", "order"]))
 VALUES = [{"id": 7}, "thé", "", 0, 3, [], None]
 TOPIC_BODIES = {
     serializing: [
         "json.dumps({1}).encode()",
         "CODECS[{0}].dumps({1})",
         "log({0}) or pickle.dumps({1})",
-        "log({0}) or zlib.compress(repr({1}).encode())",
         "None if {1} is None else {0}.encode() + json.dumps({1}).encode()",
         "json.dumps({1}, sort_keys={0}.startswith('o'))",
         "json.dumps(locals()['{1}'])",
@@ -78,9 +80,11 @@ def differences(adapt, functions, meant):
 
 
 @pytest.mark.parametrize("adapt", [serializing, deserializing])
-def test_function_of_topic_and_data_works_with_any_names(adapt):
-    functions = generated(list(itertools.permutations(NAMES, 2)), ["{}, {}", "{}, {}=None", "{}='', {}=None, more=1"], TOPIC_BODIES[adapt])
-    assert differences(adapt, functions, lambda function, data: function("orders", data))[:5] == []
+def test_function_of_topic_and_data_works_with_other_names(adapt):
+    functions = generated(NAME_PAIRS, ["{}, {}", "{}, {}=None", "{}='', {}=None, more=1"], TOPIC_BODIES[adapt])
+    found = differences(adapt, functions, lambda function, data: function("orders", data))
+    # A null stays null until a record has shown the form.
+    assert [(source, results) for source, first, results in found if first is not None or results[0] is not None] == []
 
 
 @pytest.mark.parametrize("adapt", [serializing, deserializing])
@@ -88,9 +92,7 @@ def test_function_of_data_and_an_option_works_with_any_names(adapt):
     names = list(itertools.product(["t", "value", "name", "order"], ["c", "context", "option", "item"]))
     functions = generated(names, ["{}, {}=None"], OPTION_BODIES[adapt])
     found = differences(adapt, functions, lambda function, data: None if data is None else function(data))
-    # An empty first record is also valid as this option, so both calls work. That record fails, and a later one decides.
-    undecidable = [case for case in found if "or 'utf-8'" in case[0] and case[1] in ("", 0, []) and isinstance(case[2], Misuse)]
-    assert found == undecidable
+    assert found == []
 
 
 @pytest.mark.parametrize("adapt", [serializing, deserializing])
@@ -105,10 +107,14 @@ def joined(first, second=None):
     return f"{first}:{second}"
 
 
-@pytest.mark.parametrize("data", ["tea", None])
-def test_function_that_encodes_both_arguments_fails_until_its_form_is_stated(data):
-    with pytest.raises(Misuse, match=r"value_serializer accepts the data as its first and as its second .*called_with"):
-        function_serializer(joined, "value_serializer")("orders", data)
+@pytest.mark.parametrize(("client", "argument"), [(Producer, "value_serializer"), (Consumer, "key_deserializer")])
+def test_ambiguous_function_warns_at_construction(kafka, client, argument):
+    with pytest.warns(UserWarning, match=rf"{argument} \(joined\) gets the data first.*called_with"):
+        client(kafka.bootstrap, **{argument: joined}).close()
+
+
+def test_function_that_encodes_both_arguments_gets_the_data_first_until_its_form_is_stated():
+    assert function_serializer(joined, "value_serializer")("orders", "tea") == "tea:None"
     assert serializing(called_with(joined, "topic", "data"), is_key=False)("orders", "tea", []) == "orders:tea"
     assert serializing(called_with(joined, "data"), is_key=False)("orders", "tea", []) == "tea:None"
 
@@ -133,7 +139,7 @@ def test_invalid_first_record_fails_and_decides_nothing(function):
     assert call("orders", [1], []) == "orders:[1]"
 
 
-def test_result_that_differs_in_every_call_is_no_evidence():
+def test_names_of_a_destination_and_its_item_decide():
     nonces = itertools.count()
 
     def encrypt(destination, item=None):
@@ -177,7 +183,7 @@ def test_adapters_that_were_written_for_topic_and_data_work():
         assert serializing(function, is_key=False)("orders", "tea", []) == b"tea"
 
 
-def test_blocking_request_interrupts_the_trial():
+def test_blocking_request_is_not_a_failed_call():
     call = deserializing(lambda source, raw=None: (source, raw and check_may_wait()), is_key=False)
     with without_waiting(), pytest.raises(WouldWait):
         call("orders", b"tea", ())
@@ -202,12 +208,11 @@ def results_of(adapt, function, records):
         lambda value, compress=False: zlib.compress(value.encode()) if compress else value,
     ],
 )
-def test_option_that_changes_the_result_keeps_its_default_with_a_warning(function, caplog):
+def test_option_that_changes_the_result_keeps_its_default(function):
     assert results_of(serializing, function, [None, "tea", "cake"]) == [None, function("tea"), function("cake")]
-    assert caplog.text.count("value_serializer gets the data as its first argument") == 1
 
 
-def test_default_of_an_option_does_not_overrule_the_trial():
+def test_data_can_have_a_default():
     assert results_of(serializing, lambda to, item="none": json.dumps(item, sort_keys=to == "audit"), ["tea"]) == ['"tea"']
 
 
@@ -235,28 +240,41 @@ def test_unknown_first_value_gets_the_default():
     assert results_of(deserializing, lambda raw, default=None: codes.get(raw, default), [b"?", b"N"]) == [None, "new"]
 
 
-def test_later_record_corrects_an_assumed_form(caplog):
+def test_later_record_corrects_an_assumed_form():
     codes = {b"N": "new", b"P": "paid"}
     assert results_of(deserializing, lambda a, b=None: codes.get(a, b), [b"?", b"N", b"?"])[1:] == ["new", None]
-    assert "form is uncertain" in caplog.text
 
 
-def test_trial_of_a_function_with_state_warns(caplog):
-    numbers = itertools.count()
-    results_of(serializing, lambda value, encoding="utf-8": json.dumps(value).encode(encoding), ["tea"])
-    assert caplog.text == ""
-    results_of(serializing, lambda value, encoding="utf-8": json.dumps([next(numbers), value]).encode(encoding), ["tea"])
-    assert "may have changed a function's state" in caplog.text
+@pytest.mark.filterwarnings("error")
+@pytest.mark.parametrize("default", ["orders", None, "", False, 1])
+@pytest.mark.parametrize("first_error", [None, ConnectionError("down"), TypeError("invalid"), KeyError("id")])
+def test_function_with_side_effects_gets_each_record_once(default, first_error):
+    calls = []
+
+    def upload(value, prefix=default):
+        calls.append((value, prefix))
+        if value == "bad":
+            raise first_error
+        return f"{prefix}/{len(calls)}"
+
+    call = serializing(upload, is_key=False)
+    if first_error is not None:
+        with pytest.raises(type(first_error)):
+            call("orders", "bad", [])
+        assert calls.pop() == ("bad", default)
+    assert [call("orders", data, []) for data in (None, {"id": 1}, "tea")] == [None, f"{default}/1", f"{default}/2"]
+    assert calls == [({"id": 1}, default), ("tea", default)]
 
 
-def test_unknown_form_is_not_an_unreadable_record(kafka, topic):
-    with Producer(kafka.bootstrap) as producer:
-        producer.send(topic, "tea", partition=0)
-    with Consumer(kafka.bootstrap, {"auto.offset.reset": "earliest"}, value_deserializer=joined) as consumer:
-        consumer.assign([TopicPartition(topic, 0)])
-        for _ in range(2):
-            with pytest.raises(Misuse, match="called_with"):
-                consumer.get(timeout_s=30)
+def test_result_that_contains_the_topic_causes_no_further_call():
+    calls = []
+    assert results_of(serializing, lambda t, v: calls.append(v) or f"{t}/{len(calls)}", ["tea", "cake"]) == ["orders/1", "orders/2"]
+
+
+def test_autospecced_mock_gets_each_record_once():
+    function = create_autospec(lambda value, indent=None: b"", return_value=b"tea")
+    assert results_of(serializing, function, [1]) == [b"tea"]
+    function.assert_called_once_with(1)
 
 
 @pytest.mark.parametrize("default", [False, None])
@@ -282,26 +300,3 @@ def test_invalid_first_record_does_not_make_a_flag_the_data(default):
 @pytest.mark.parametrize("first", [b"", b"bad"])
 def test_unusual_first_record_does_not_make_an_option_the_data(function, first):
     assert results_of(deserializing, function, [first, b"true"]) == [function(first), function(b"true")]
-
-
-def test_invalid_first_record_does_not_rule_out_the_topic(caplog):
-    call = deserializing(lambda source, raw=None: {"deleted": source} if raw is None else json.loads(raw), is_key=False)
-    call("orders", b"bad", ())
-    assert "form is uncertain" in caplog.text
-    with pytest.raises(Misuse):
-        call("orders", b"[1]", ())
-
-
-def test_function_that_hashes_both_arguments_gets_the_topic():
-    assert results_of(serializing, lambda t, c: str(zlib.crc32(f"{t}/{c}".encode())), ["tea"]) == [str(zlib.crc32(b"orders/tea"))]
-
-
-def test_null_before_any_evidence_stays_null_with_a_warning(caplog):
-    assert results_of(serializing, lambda t, c: b"Y" if t and c is True else b"N", [None, True, None]) == [None, b"Y", b"N"]
-    assert "form is uncertain" in caplog.text
-
-
-def test_function_that_prints_its_context_only_for_invalid_data_does_not_get_the_topic():
-    call = deserializing(lambda raw, ctx: json.loads(raw) if isinstance(raw, bytes) else f"invalid in {ctx}", is_key=False)
-    with pytest.raises(Misuse):
-        call("orders", b"[1]", ())
