@@ -31,7 +31,7 @@ SWAP_GAIN_MIN: Final = 0.2
 # Replica counts alone justify copying only a partition below this part of the average size. A larger one must even out the bytes too.
 CHEAP_RATIO: Final = 0.15
 # The first sweep takes only topics of which the source has more than the target. Later sweeps give that up step by step.
-TOPIC_SURPLUS_MINS: Final = (1, 0, -inf)
+TOPIC_SURPLUS_MINS: Final = (1, 0, -2, -inf)
 
 
 @final
@@ -63,7 +63,8 @@ class Leveling:
     def run(self) -> bool:
         """Make steps until none is possible. Returns whether there was one."""
         has_moved = False
-        for surplus_min in TOPIC_SURPLUS_MINS:
+        # Even replica counts are not worth piling the smallest topic onto one broker.
+        for surplus_min in TOPIC_SURPLUS_MINS[:-1] if self._is_count else TOPIC_SURPLUS_MINS:
             self._topic_surplus_min = surplus_min
             self._resume_ranks.clear()
             has_moved |= self._sweep(is_swapping=False)
