@@ -25,8 +25,11 @@ from odradek.protocol.messages.api_versions import ApiVersionsRequest, ApiVersio
 
 ResponseType = TypeVar("ResponseType", bound=Message)
 
-# Maximum idle connections per address. More are needed only in rare bursts.
-IDLE_MAX: Final = 4
+# The idle connections per address. Each concurrent transaction can need one, and a new one costs a TLS handshake and an authentication.
+IDLE_MAX: Final = 256
+# Those beyond this number are closed when they have not been needed for a while.
+IDLE_KEPT: Final = 4
+SURPLUS_IDLE_S_MAX: Final = 60.0
 CORRELATION_IDS: Final = 1 << 31
 
 
@@ -39,11 +42,12 @@ class Address(NamedTuple):
 
 @final
 class _Connection:
-    __slots__ = ("exchange", "session", "version_max_by_key")
+    __slots__ = ("exchange", "idle_since_s", "session", "version_max_by_key")
 
     def __init__(self, exchange: FrameExchange, session: SaslSession | None) -> None:
         self.exchange = exchange
         self.session = session
+        self.idle_since_s = 0.0
         self.version_max_by_key: dict[int, int] = {}
 
 
@@ -156,6 +160,10 @@ class PeerClient:
 
     def _release(self, address: Address, connection: _Connection) -> None:
         idle = self._idle.setdefault(address, [])
+        now_s = connection.idle_since_s = asyncio.get_running_loop().time()
+        # Requests take the newest connection, so the first one has been idle for longest.
+        while len(idle) >= IDLE_KEPT and now_s - idle[0].idle_since_s >= SURPLUS_IDLE_S_MAX:
+            idle.pop(0).exchange.close()
         if self._is_closed or len(idle) >= IDLE_MAX:
             connection.exchange.close()
         else:
