@@ -75,6 +75,8 @@ class AvroSerde(Generic[Value]):
         self._is_strict = self._choice.settings[setting.VALIDATE_STRICT]
         self._schemas: ParsedSchemas[ParsedAvro] = ParsedSchemas(self._choice, self._parse)
         self._readers: BoundedCache[tuple[Schema, Schema, bool], Callable[[bytes], Any]] = BoundedCache(PARSED_MAX)
+        # Streams compares the fields of this class between deployments.
+        self._model = schema if isinstance(schema, type) else None
         self._class = AvroClass(schema) if isinstance(schema, type) else None
         self._schemas.own = None if schema is None else self._own(self._class.schema if self._class is not None else schema)
 

@@ -80,6 +80,8 @@ class JsonSchemaSerde(Generic[Value]):
         self._encode = encode
         self._decode = decode
         self._schemas: ParsedSchemas[_Parsed] = ParsedSchemas(self._choice, self._parse)
+        # Streams compares the fields of this class between deployments.
+        self._model = schema if isinstance(schema, type) else None
         self._class = JsonClass(schema) if isinstance(schema, type) else None
         self._schemas.own = None if schema is None else self._own(self._class.schema if self._class is not None else schema)
 

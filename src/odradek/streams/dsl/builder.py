@@ -203,6 +203,7 @@ class StreamsBuilder:
             "", checked_name(topic), options.key if key is None else key, options.value if value is None else value, timestamp, offset_reset
         )
         spec = table_store(self.graph, options, topic + "-", source.key_serde, source.value_serde)
+        spec.keeps_source_bytes = spec.value_serde is source.value_serde and source.value_serde.reads_input_from_store()
         source.name = names.node("KSTREAM-SOURCE-", name, "-source")
         source.is_table = not source.key_serde.window_suffix_bytes
         return source, TableSource(spec), names.node("KTABLE-SOURCE-", name)

@@ -72,6 +72,7 @@ class _Windowing:
         least = self.windows.retention_ms_min()
         retention_ms = least if options.retention is None else to_ms(options.retention, "retention", minimum=least)
         arguments = spec_arguments(graph, options, prefix, key, value)
+        arguments["definition"] = (self.windows.definition(),)
         return self.windows.store(
             arguments
             | {"retention_ms": retention_ms, "is_time_indexed": self.emits_on_close, "extra_retention_ms": int(self.windows.includes_end)}
@@ -206,6 +207,7 @@ class AggregatableStream(Generic[K, V, ResultKey]):
         table = self._aggregate("KSTREAM-AGGREGATE-", aggregation, _without_value_type(store), UNKNOWN, None)
         assert table.operator.store is not None
         table.operator.store.view = view
+        table.operator.store.definition += tuple(_figure_definition(name, columns[name]) for name in sorted(columns))
         return table.map_values(view)
 
     def _aggregate(
@@ -293,6 +295,13 @@ class CogroupedStreams(Generic[K, A, ResultKey]):
         operator = CogroupMerge([_table_operator(step) for step in steps])
         merge = graph.add(steps, ProcessorStep(graph.names.node("COGROUPKSTREAM-MERGE-", name, "-cogroup-merge"), operator))
         return Table(graph, merge, windowing.key_serde(spec), spec.value_serde, sources, operator=operator)
+
+
+def _figure_definition(name: str, aggregator: Aggregator) -> str:
+    """Such as `total=sum(cents)`. Its checksum is stored, so the text must not change. The application's functions cannot be compared."""
+    is_built_in = getattr(aggregator.start, "__module__", None) == aggregations.__name__
+    kind = aggregator.start.__qualname__.partition(".")[0] if is_built_in else "custom"
+    return f"{name}={kind}({aggregator.of if isinstance(aggregator.of, str) else ''})"
 
 
 def _without_value_type(store: StoreLike) -> Materialized:

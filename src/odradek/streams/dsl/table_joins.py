@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, TypedDict, TypeVar, Unpack, overload
 
-from odradek.streams.dsl.graph import GraphNode, ProcessorStep, SourceStep
+from odradek.streams.dsl.graph import Graph, GraphNode, ProcessorStep, SourceStep, TableSourceStep
 from odradek.streams.dsl.handles import TableHandle
 from odradek.streams.dsl.join_steps import InternalSinkStep, TableJoinStep
 from odradek.streams.dsl.materialized import AnySerde, Materialized, StoreLike, materialized, table_store
@@ -301,6 +301,7 @@ class TableJoins(TableHandle[K, V]):
             is_queryable=False,
         )
         left_store, left_value_serde = self.operator.store, self.value_serde or graph.default_value_serde
+        _store_as_serialized(graph, self.operator.lookup().stores)
         join = ForeignKeyJoin(
             extractor=extractor,
             joiner=joiner,
@@ -389,3 +390,10 @@ def _by_key(partitioner: Partitioner | None) -> Partitioner | None:
 def _to_subscriber(topic: str, key: Any, response: Any, count: int) -> int | None:
     partition: int | None = response[2]
     return partition
+
+
+def _store_as_serialized(graph: Graph, stores: tuple[str, ...]) -> None:
+    """A subscription holds the hash of its left row as the class writes it, so the join's state depends on that class's fields."""
+    for step in graph.root.children:
+        if isinstance(step, TableSourceStep) and step.operator.store is not None and step.operator.store.name in stores:
+            step.operator.store.keeps_source_bytes = False

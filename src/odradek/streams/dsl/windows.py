@@ -88,6 +88,10 @@ class Windows(ABC):
     @abstractmethod
     def operator(self, store: Any, aggregation: Aggregation) -> TableOperator: ...
 
+    def definition(self) -> str:
+        """What determines the windows of a record, apart from their size. Its checksum is stored, so the text must not change."""
+        return "windows that follow the records"
+
     def retention_ms_min(self) -> int:
         return self.size_ms + self.grace_ms
 
@@ -106,6 +110,9 @@ class Windows(ABC):
 class _TimeWindows(Windows):
     advance_ms: int
 
+    def definition(self) -> str:
+        return f"a window every {self.advance_ms} ms"
+
     def _starts(self, timestamp: int) -> Iterable[int]:
         first = max(0, timestamp - self.size_ms + self.advance_ms) // self.advance_ms * self.advance_ms
         return range(first, timestamp + 1, self.advance_ms)
@@ -117,6 +124,9 @@ class _TimeWindows(Windows):
 @dataclass(frozen=True)
 class _UnlimitedWindows(Windows):
     start: int
+
+    def definition(self) -> str:
+        return f"a window from {self.start}"
 
     def operator(self, store: WindowSpec, aggregation: Aggregation) -> TableOperator:
         if store.is_time_indexed:

@@ -68,10 +68,21 @@ class TableOperator(ABC):
         assert self.store is not None
         return node.store(self.store.name)
 
+    def _store_writer(self, node: NodeContext) -> Callable[[Any, Any, int], bool | None]:
+        assert self.store is not None
+        context = node.context
+        write: Callable[..., bool | None] = self.open_store(node).write
+
+        def write_source_bytes(key: Any, value: Any, timestamp: int) -> bool | None:
+            record = context.record
+            return write(key, value, timestamp, None if value is None or record is None else record.value)
+
+        return write_source_bytes if self.store.keeps_source_bytes else write
+
     def writer(self, node: NodeContext) -> TableWriter:
         """Return a function that updates the store and forwards the change, either immediately or when the cache flushes."""
         store: TableStore = self.open_store(node)
-        context, forward, write, sends_old = node.context, node.forward, store.write, self.sends_old
+        context, forward, write, sends_old = node.context, node.forward, self._store_writer(node), self.sends_old
         misses = node.join_misses[self.open_store(node).name]
 
         # Java's aggregations report the initial aggregate as the old value of a new row, which a regrouping would then subtract.

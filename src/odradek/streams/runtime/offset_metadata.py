@@ -14,7 +14,7 @@ from odradek.client.history.core.offset_values import UNKNOWN_TIME as UNKNOWN_TI
 from odradek.client.history.table_watch import CAUGHT_UP
 from odradek.client.processing.core import finished_offsets
 from odradek.client.processing.core.finished_offsets import FinishedOffsets
-from odradek.streams.stores.signatures import GAP_PREFIX, SIGNATURE_PREFIX
+from odradek.streams.stores.signatures import GAP_PREFIX, MANIFEST_PREFIX, SIGNATURE_PREFIX
 
 CHANGELOG_END_PREFIX: Final = "end:"
 # The kind of value that holds a topic's partition count at the application's first start.
@@ -41,7 +41,7 @@ def encode_offset_metadata(partition_time_ms: int, values: Mapping[str, int]) ->
     """Version 2, which Kafka Streams writes since 3.3. Values that are only safeguards are omitted if they do not fit."""
     entries = {name: struct.pack(f">i{len(name.encode())}sq", len(name.encode()), name.encode(), value) for name, value in values.items()}
     size = HEAD.size + 4 + sum(map(len, entries.values()))
-    for prefix in (GAP_PREFIX, f"{FIRST_COUNT}:", f"{CAUGHT_UP}:", SIGNATURE_PREFIX, CHANGELOG_END_PREFIX):
+    for prefix in (MANIFEST_PREFIX, GAP_PREFIX, f"{FIRST_COUNT}:", f"{CAUGHT_UP}:", SIGNATURE_PREFIX, CHANGELOG_END_PREFIX):
         for name in reversed(list(entries)):
             if size > _BYTES_MAX and name.startswith(prefix):
                 size -= len(entries.pop(name))

@@ -14,6 +14,7 @@ from odradek.streams.processors.pacer import Pacer
 from odradek.streams.processors.task import Task
 from odradek.streams.runtime.clients import Clients
 from odradek.streams.runtime.error_handling import ErrorHandlers
+from odradek.streams.runtime.local_layout import LocalLayout
 from odradek.streams.runtime.state_directory import StateDirectory
 from odradek.streams.runtime.task_state import TaskState, database_kind
 from odradek.streams.settings import CACHE_BYTES, DEFAULT_DSL_STORE, DESERIALIZATION_HANDLER, LATE_TOPIC, MAX_AHEAD_MS, NUM_STREAM_THREADS
@@ -67,10 +68,12 @@ class TaskFactory:
     def _state(self, name: str, part: SubTopology, partition: int, changelogs: Mapping[TopicPartition, StoreSpec]) -> TaskState:
         has_snapshots = any(spec.has_snapshots for spec in part.stores.values())
         is_in_memory = self._settings[DEFAULT_DSL_STORE] == "in_memory" and not has_snapshots
+        persistent = [spec for spec in part.stores.values() if not (spec.in_memory or is_in_memory)]
         return TaskState(
             name,
             changelogs,
-            frozenset(store for store, spec in part.stores.items() if not (spec.in_memory or is_in_memory)),
+            frozenset(spec.name for spec in persistent),
+            layout=LocalLayout(persistent, self._settings, is_global=part.is_global),
             try_lock=partial(self._directory.try_lock, name),
             open_database=database_kind(self._settings, has_snapshots=has_snapshots),
             new_core=partial(self._core, part, partition),

@@ -35,6 +35,7 @@ from odradek.streams.runtime.partitioner_check import PartitionerCheck
 from odradek.streams.runtime.running_task import RunningTask
 from odradek.streams.runtime.state_directory import StateDirectory
 from odradek.streams.runtime.status import TaskStatus
+from odradek.streams.runtime.store_manifests import update_manifests
 from odradek.streams.runtime.task_factory import TaskFactory
 from odradek.streams.runtime.task_state import TaskState
 from odradek.streams.runtime.worker_input import WorkerInput
@@ -262,8 +263,7 @@ class TaskSet:
             if partition.partition == 0 and partition.topic in self._first_counts:
                 task.core.context.offset_metadata[metadata_key(FIRST_COUNT, partition.topic)] = self._first_counts[partition.topic]
         self.input.resume(sorted(partitions))
-        for change in update_signatures(task.core.sub_topology.stores.values(), task.core.context.offset_metadata):
-            report_incompatibility(f"{change}; undo that, or reset the application", self._clients.settings)
+        self._check_edits(task)
         for change in update_session_gaps(task.core.sub_topology.stores.values(), task.core.context.offset_metadata):
             self._warnings.add(f"existing sessions keep their former gap: {change}. To recompute them, reset the application")
             log.warning("existing sessions keep their former gap: %s", change, extra={"task": str(task_id)})
@@ -276,6 +276,18 @@ class TaskSet:
         task.start(has_watermarks=has_watermarks)
         if plan is not None and has_watermarks:
             task.progress = TaskProgress(task.core, plan, partitions, self._clients.settings)
+
+    def _check_edits(self, task: RunningTask) -> None:
+        """Raises IncompatibleTopology if the program no longer fits the task's state."""
+        settings = self._clients.settings
+        incompatibilities, warnings = update_manifests(task.core, settings[ADDITIONAL_RETENTION_MS])
+        for change in update_signatures(task.core.sub_topology.stores.values(), task.core.context.offset_metadata):
+            report_incompatibility(f"{change}; undo that, or reset the application", settings)
+        for reason in incompatibilities:
+            report_incompatibility(reason, settings)
+        for difference in warnings:
+            self._warnings.add(f"stored rows have other fields than their class: {difference}. To recompute them, reset the application")
+            log.warning("stored rows have other fields than their class: %s", difference, extra={"task": str(task.id)})
 
     def _check_completeness(self, task: RunningTask, partition: TopicPartition) -> None:
         committed = task.committed.get(partition)

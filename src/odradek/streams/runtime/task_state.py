@@ -22,6 +22,7 @@ from odradek.streams.backends.database import CorruptDatabase, Database, OpenDat
 from odradek.streams.backends.snapshots import Snapshots
 from odradek.streams.errors import StoreError
 from odradek.streams.processors.task import Task
+from odradek.streams.runtime.local_layout import LocalLayout
 from odradek.streams.runtime.state_directory import LockedDirectory
 from odradek.streams.settings import STATE_BACKEND, StreamsSettings
 from odradek.streams.stores.backend import Backend, MemoryBackend
@@ -57,6 +58,7 @@ class TaskState:
         changelogs: Mapping[TopicPartition, StoreSpec],
         persistent: frozenset[str],
         *,
+        layout: LocalLayout,
         try_lock: Callable[[], LockedDirectory | None],
         open_database: OpenDatabase,
         new_core: NewCore,
@@ -79,6 +81,7 @@ class TaskState:
         # When the state on disk was last used before it was opened, until that has been checked.
         self.unused_since_ms: int | None = None
         self._persistent = persistent
+        self._layout = layout
         self._try_lock = try_lock
         self._open_database = open_database
         self._new_core = new_core
@@ -97,6 +100,9 @@ class TaskState:
             try:
                 self._database = self._open_database(self._directory.path, self._persistent)
                 self._load_checkpoint()
+                if store := self._layout.changed_store(self._directory.path, self._database):
+                    self.wipe(f"the layout of the store {store} has changed")
+                self._layout.save(self._directory.path)
             except (CorruptDatabase, CorruptRecords) as error:
                 self.wipe(str(error))
             self.unused_since_ms = self._directory.last_used_ms()
@@ -214,6 +220,7 @@ class TaskState:
         if self._directory is not None:
             self._close_database()
             self._directory.clear()
+            self._layout.save(self._directory.path)
             self._database = self._open_database(self._directory.path, self._persistent)
 
     def _close_database(self) -> None:

@@ -34,6 +34,9 @@ class AdaptedSerde(Serde[T]):
         self._encode = _recognize(serializer, "serialize")
         self._decode = _recognize(deserializer, "deserialize")
 
+    def reads_input_from_store(self) -> bool:
+        return self._decode.form is Form.DATA
+
     def encoder(self, use: SerdeUse) -> Callable[[T], bytes]:
         function = self._encode.function
         if self._encode.form is not Form.DATA:

@@ -16,6 +16,7 @@ from typing import Any, TypeVar
 
 import msgspec
 
+from odradek.streams.serdes.model_fields import has_varying_default
 from odradek.streams.serdes.record_classes import is_pydantic_model
 from odradek.streams.serdes.round_trip import (
     checked_encoder,
@@ -55,9 +56,9 @@ def json(kind: type[T]) -> Serde[T]:
     if is_pydantic_model(kind):
         model: Any = kind
         write = partial(model.__pydantic_serializer__.to_json, by_alias=True, round_trip=True)
-        return JsonSerde(write, write, model.model_validate_json, is_immutable(kind))
+        return JsonSerde(write, write, model.model_validate_json, is_immutable(kind), declared_type=kind)
     decode: Callable[[bytes], T] = msgspec.json.Decoder(Any if kind is object else kind, dec_hook=_decode_custom).decode
-    return JsonSerde(encode_json, _encode_sorted, decode, is_immutable(kind), _kind=kind)
+    return JsonSerde(encode_json, _encode_sorted, decode, is_immutable(kind), _kind=kind, declared_type=kind)
 
 
 @dataclasses.dataclass(eq=False)
@@ -70,6 +71,10 @@ class JsonSerde(Serde[T]):
     is_immutable: bool = False
     _is_read_back: bool = True
     _kind: Any = None
+    declared_type: Any = None
+
+    def reads_input_from_store(self) -> bool:
+        return not has_varying_default(self.declared_type)
 
     def encoder(self, use: SerdeUse) -> Callable[[T], bytes]:
         encode = self._encode_key if use.is_key else self._encode_value

@@ -39,6 +39,7 @@ class RegistrySerde(Serde[T]):
 
     def __init__(self, serde: Any) -> None:
         self._serde = serde
+        self.declared_type = getattr(serde, "_model", None)
 
     def encoder(self, use: SerdeUse) -> Callable[[T], bytes]:
         serialize, (topic, is_key, context) = self._serde.serialize, use

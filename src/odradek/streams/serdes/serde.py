@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable
-from typing import Generic, NamedTuple, TypeVar
+from typing import Any, Generic, NamedTuple, TypeVar
 
 from odradek.client.serialization import Deserializer, Serializer
 from odradek.streams.context import TaskContext
@@ -32,6 +32,12 @@ class Serde(ABC, Generic[T]):
     is_immutable = False
     # The number of trailing key bytes that a sink ignores when it chooses the partition.
     window_suffix_bytes = 0
+    # The type whose declared fields are all that the serde writes, if it is known.
+    declared_type: Any = None
+
+    def reads_input_from_store(self) -> bool:
+        """Whether an input record's bytes give the same value whenever they are read, without their topic and headers."""
+        return False
 
     @abstractmethod
     def encoder(self, use: SerdeUse) -> Callable[[T], bytes]: ...

@@ -177,8 +177,9 @@ class StoreCache:
     def decoded(self, stored: bytes) -> tuple[Any, int]:
         return self._decode(stored[8:]), _TIMESTAMP.unpack_from(stored)[0]
 
-    def _put_through(self, key: bytes, value: Any, timestamp: int) -> None:
-        data = None if value is None else self._encode(value)
+    def _put_through(self, key: bytes, value: Any, timestamp: int, data: bytes | None) -> None:
+        if data is None and value is not None:
+            data = self._encode(value)
         self._backend.put(key, stored_form(data, timestamp))
         self._context.log(self._changelog_key(key), data, self._task.timestamp if data is None else timestamp)
         entry = self._entries.get(key)
@@ -187,28 +188,30 @@ class StoreCache:
             self._clean_bytes += size - entry.size
             entry.held, entry.timestamp, entry.size = (value if self._holds_objects else data), timestamp, size
 
-    def put(self, key: bytes, value: Any, timestamp: int) -> None:
+    def put(self, key: bytes, value: Any, timestamp: int, data: bytes | None = None) -> None:
+        """`data` is stored in place of the serialized value."""
         if not self._is_cached:
-            self._put_through(key, value, timestamp)
+            self._put_through(key, value, timestamp, data)
         elif (entry := self._entries.get(key)) is not None:
-            self.update(entry, value, timestamp)
+            self.update(entry, value, timestamp, data)
         else:
             # The entry is added last: if serializing fails, it must not hide the backend's value.
             entry = Entry(key, None, -1)
-            self.update(entry, value, timestamp)
+            self.update(entry, value, timestamp, data)
             self._entries[key] = entry
 
-    def update(self, entry: Entry, value: Any, timestamp: int) -> None:
+    def update(self, entry: Entry, value: Any, timestamp: int, data: bytes | None = None) -> None:
         if not self._is_cached:
-            self._put_through(entry.key, value, timestamp)
+            self._put_through(entry.key, value, timestamp, data)
             return
         task = self._task
         if entry.order and self._holds_objects:
-            entry.held, entry.data, entry.record = value, None, task.record
+            entry.held, entry.data, entry.record = value, data, task.record
             self._unmeasured_updates += 1
         else:
             # Serializing an object here measures it, and reports a value of the wrong type while its record is still in process.
-            data = None if value is None else self._encode(value)
+            if data is None and value is not None:
+                data = self._encode(value)
             if not entry.order:
                 self._dirty.append(entry)
                 self._clean_bytes -= entry.size

@@ -11,13 +11,13 @@ from odradek.client import Header
 from odradek.streams.durations import TIME_MAX
 from odradek.streams.records import RawRecord
 from odradek.streams.serdes.serde import Serde
-from odradek.streams.stores.backend import iterate
+from odradek.streams.stores.backend import Backend, iterate
+from odradek.streams.stores.segmented import has_segments_of, segment_length_ms
 from odradek.streams.stores.store import StateStore, StoreContext, StoreSpec
 
 _TIME = struct.Struct(">q")
 _TIME_AND_SEQUENCE = struct.Struct(">qi")
 _SEGMENT_AND_LENGTH = struct.Struct(">qi")
-_SEGMENT_MS_MIN = 60_000
 _SEQUENCE_MASK = 0x7FFFFFFF
 # Holds the stream time and the last sequence number. It sorts after all segments.
 _POSITION = b"\xff"
@@ -40,6 +40,13 @@ class JoinWindowSpec(StoreSpec):
     def open(self, context: StoreContext) -> JoinWindowStore:
         return JoinWindowStore(self, context)
 
+    @property
+    def retained_ms(self) -> int:
+        return self.retention_ms
+
+    def fits_entries(self, backend: Backend) -> bool:
+        return has_segments_of(backend, self.retention_ms, _TIME_AND_SEQUENCE.size)
+
     def changelog_defaults(self, additional_retention_ms: int) -> dict[str, str]:
         return {"cleanup.policy": "delete", "retention.ms": str(min(self.retention_ms + additional_retention_ms, TIME_MAX))}
 
@@ -55,7 +62,7 @@ class JoinWindowStore(StateStore):
         super().__init__(spec.name)
         self._context, self._backend, self._retention_ms = context, context.backend, spec.retention_ms
         self._retention_ms += 0 if context.follows_java else spec.extra_retention_ms
-        self._segment_ms = min(max(spec.retention_ms // 2, _SEGMENT_MS_MIN), TIME_MAX)
+        self._segment_ms = segment_length_ms(spec.retention_ms)
         values = context.serde_use(is_key=False)
         self.encode_key = spec.key_serde.encoder(context.serde_use(is_key=True))
         self.encode_value, self.decode_value = spec.value_serde.encoder(values), spec.value_serde.decoder(values)

@@ -80,8 +80,8 @@ class KeyValueStore(StateStore, Generic[K, V]):
     def serialized(self, key: K) -> bytes | None:
         return self.cache.serialized(self.encode_key(key))
 
-    def write(self, key: K, value: V | None, timestamp: int) -> bool:
-        self.cache.put(self.encode_key(key), value, timestamp)
+    def write(self, key: K, value: V | None, timestamp: int, data: bytes | None = None) -> bool:
+        self.cache.put(self.encode_key(key), value, timestamp, data)
         return True
 
     def forward_on_flush(self, listener: FlushListener, sends_old: bool) -> bool:

@@ -25,6 +25,18 @@ _SEGMENTS_PROBED_MAX = 4
 # Entries start with a non-negative segment number, so they sort before the one-byte keys of metadata and before the index.
 _STREAM_TIME_KEY = b"\xfd"
 _INDEX_PREFIX = b"\xfe"
+_SEGMENTS_END = b"\x80"
+
+
+def segment_length_ms(retention_ms: int) -> int:
+    return min(max(retention_ms // 2, _SEGMENT_MS_MIN), TIME_MAX)
+
+
+def has_segments_of(backend: Backend, retention_ms: int, suffix_bytes: int) -> bool:
+    """Whether the first and the last entry are in the segments that this retention assigns to their times."""
+    segment_ms = segment_length_ms(retention_ms)
+    entries = backend.scan(b"", _SEGMENTS_END, 1) + backend.scan(b"", _SEGMENTS_END, 1, True)
+    return all(TIME.unpack_from(key)[0] == TIME.unpack_from(key, len(key) - suffix_bytes)[0] // segment_ms for key, _ in entries)
 
 
 @dataclass(kw_only=True, eq=False)
@@ -37,6 +49,20 @@ class SegmentedSpec(StoreSpec):
     extra_retention_ms: int = 0
     # Whether the store keeps a second index by time, which emit-on-close scans.
     is_time_indexed: bool = False
+
+    @property
+    def retained_ms(self) -> int:
+        return self.retention_ms
+
+    @property
+    def local_layout(self) -> str:
+        return super().local_layout + (", time index" if self.is_time_indexed else "")
+
+    def fits_entries(self, backend: Backend) -> bool:
+        has_entries = bool(backend.scan(b"", _SEGMENTS_END, 1))
+        if self.is_time_indexed and has_entries and not backend.scan(_INDEX_PREFIX, None, 1):
+            return False
+        return has_segments_of(backend, self.retention_ms, self.key_suffix_bytes)
 
     def changelog_defaults(self, additional_retention_ms: int) -> dict[str, str]:
         return {"cleanup.policy": "compact,delete", "retention.ms": str(min(self.retention_ms + additional_retention_ms, TIME_MAX))}
@@ -56,7 +82,7 @@ class SegmentedStore(StateStore, Generic[K, V]):
         if spec.is_time_indexed:
             context = replace(context, backend=_TimeIndexedBackend(context.backend, self))
         self._context, self.retention_ms = context, spec.retention_ms + (0 if context.follows_java else spec.extra_retention_ms)
-        self.segment_ms = max(spec.retention_ms // 2, _SEGMENT_MS_MIN)
+        self.segment_ms = segment_length_ms(spec.retention_ms)
         use = context.serde_use(is_key=True)
         self.encode_key, self._decode_key = spec.key_serde.encoder(use), spec.key_serde.decoder(use)
         self._changelog_key, self._public_key = changelog_key_reader(self.suffix_bytes), self._key_reader()

@@ -18,6 +18,8 @@ from odradek.streams.stores.window import WindowSpec
 SIGNATURE_PREFIX: Final = "type:"
 # A session gap is not part of the signature, because an earlier release would take it for a changed window size.
 GAP_PREFIX: Final = "gap:"
+# The values of `runtime/store_manifests.py`.
+MANIFEST_PREFIX: Final = "m:"
 # The positions are stored, so new formats go at the end. The first stands for bytes and custom serdes, which cannot be compared.
 _FORMATS: Final = ("", "str", "int", "float", "bool", "INTEGER", "SHORT", "FLOAT", "JSON", "a registry format")
 _NAMES: Final[dict[int, str]] = {

@@ -119,6 +119,24 @@ class StoreSpec(ABC):
     # Turns a stored value into what queries show, such as a sum and a count into a mean.
     view: Callable[[Any], Any] | None = None
     topic_settings: Mapping[str, str] = field(default_factory=dict)
+    # The parameters that the stored values were computed with, such as a window's advance. Another definition needs a reset.
+    definition: tuple[str, ...] = ()
+    # Whether a source table stores its topic's values unchanged, including the fields that its class lacks.
+    keeps_source_bytes: bool = False
+
+    @property
+    def retained_ms(self) -> int | None:
+        """How long entries are kept, if they expire."""
+        return None
+
+    @property
+    def local_layout(self) -> str:
+        """What the backend's entries depend on, but the changelog's records do not."""
+        return "" if self.retained_ms is None else f"retention {self.retained_ms}"
+
+    def fits_entries(self, backend: Backend) -> bool:
+        """False if the backend's entries show that they have another layout."""
+        return True
 
     @abstractmethod
     def open(self, context: StoreContext) -> StateStore: ...

@@ -38,6 +38,10 @@ class VersionedSpec(StoreSpec):
     def open(self, context: StoreContext) -> VersionedStore[Any, Any]:
         return VersionedStore(self, context)
 
+    @property
+    def retained_ms(self) -> int:
+        return self.history_ms
+
     def changelog_defaults(self, additional_retention_ms: int) -> dict[str, str]:
         return {"cleanup.policy": "compact", "min.compaction.lag.ms": str(min(self.history_ms + _DAY_MS, TIME_MAX))}
 
@@ -124,7 +128,7 @@ class VersionedStore(StateStore, Generic[K, V]):
         existing = self.get(key, timestamp)
         return None if self.write(key, None, timestamp) is None else existing
 
-    def write(self, key: K, value: V | None, timestamp: int) -> bool | None:
+    def write(self, key: K, value: V | None, timestamp: int, data: bytes | None = None) -> bool | None:
         """Return whether this is now the latest version of the key, or None if it is older than the history retention."""
         if timestamp < 0:
             raise ValueError(f"a version of store {self.name} cannot have the negative timestamp {timestamp}")
@@ -132,7 +136,9 @@ class VersionedStore(StateStore, Generic[K, V]):
             # Java logs a rejected write. Compaction would then keep it in place of the key's real value, so we do not.
             self._context.task.drop(self.name, "late")
             return None
-        key_bytes, data = self.encode_key(key), None if value is None else self._encode(value)
+        key_bytes = self.encode_key(key)
+        if data is None and value is not None:
+            data = self._encode(value)
         self._context.log(key_bytes, data, timestamp)
         return self._insert(key_bytes, data, timestamp)
 
