@@ -67,7 +67,7 @@ TRANSACTION_TWO_PHASE_COMMIT_ENABLE = boolean(
     "transaction.two.phase.commit.enable",
     False,
     "Whether producers may use two-phase commit, whose transactions never time out and cannot be resumed after a restart; "
-    "clients cannot request it yet, because InitProducerId version 6 is not served.",
+    "no client can request it yet.",
     importance=LOW,
 )
 
