@@ -179,7 +179,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "The worker of {{ $labels.group }} at {{ $labels.instance }} is paused, because no call of its handler succeeds."
+          summary: "The worker of {{ $labels.group }} at {{ $labels.instance }} is paused for some or all records, because their calls keep failing."
           description: Its log has the error. Check the service that it calls. It resumes without a restart.
       - alert: OdradekWorkerDeadLetters
         expr: sum by (job, group) (increase(odradek_worker_dead_letters_total[15m])) > 0

@@ -2,6 +2,7 @@
 
 from odradek.client.processing.core.retry import Retry
 from odradek.client.processing.errors import RetryAfter
+from odradek.worker.outputs import send
 from odradek.worker.worker import Worker
 
-__all__ = ["Retry", "RetryAfter", "Worker"]
+__all__ = ["Retry", "RetryAfter", "Worker", "send"]

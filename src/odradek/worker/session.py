@@ -9,7 +9,7 @@ import math
 import re
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from concurrent.futures import Future
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, suppress
 from dataclasses import fields
@@ -27,7 +27,10 @@ from odradek.client.processing.core.options import ProcessOptions
 from odradek.client.processing.core.statistics import ProcessingStatistics
 from odradek.client.processing.hung_handlers import OVERDUE_S
 from odradek.client.processing.run import STOP_SHARE_FOR_HANDLERS
-from odradek.client.serialization import Deserializer, RecordDeserializer
+from odradek.client.producer.producer import Producer
+from odradek.client.serialization import Deserializer, PairSerializer, RecordDeserializer
+from odradek.worker.handler_calls import HandlerCalls
+from odradek.worker.outputs import OutputWriter
 from odradek.worker.settings import WorkerSettings
 
 log = logging.getLogger("odradek.worker")
@@ -49,6 +52,8 @@ class Job(NamedTuple):
     value_deserializer: Deserializer[Any] | RecordDeserializer[Any] | None
     lifespan: Callable[[], AbstractAsyncContextManager[object]] | None
     token: TokenSource | None
+    serialize: PairSerializer
+    producer_settings: Mapping[str, object]
 
 
 @final
@@ -73,6 +78,7 @@ class Session:
         self._loop = asyncio.get_running_loop()
         try:
             async with AsyncExitStack() as stack:
+                producer = Producer(settings=self.settings.producer(self.job.producer_settings), token=self.job.token)
                 admin = await stack.enter_async_context(Admin(settings=self.settings.admin, token=self.job.token))
                 if self._has_server:
                     with import_hint("the HTTP server of a worker", "registry"):
@@ -83,7 +89,9 @@ class Session:
                     return
                 if self.job.lifespan is not None:
                     await stack.enter_async_context(self.job.lifespan())
-                await self._consume()
+                calls = HandlerCalls(self.job.handler, self.job.serialize, OutputWriter(producer), self.job.options.timeout_s)
+                stack.push_async_callback(calls.close)
+                await self._consume(calls)
         finally:
             self.has_ended = True
 
@@ -106,7 +114,7 @@ class Session:
                 raise BrokerError(topic.error_code, f"the topic {name} does not exist")
             log.warning("a topic of the worker does not exist, and is read once it is created", extra={"topic": name})
 
-    async def _consume(self) -> None:
+    async def _consume(self, calls: HandlerCalls) -> None:
         job = self.job
         is_coroutine = inspect.iscoroutinefunction(job.handler) or inspect.iscoroutinefunction(type(job.handler).__call__)
         consumer_class = Consumer if is_coroutine else BlockingConsumer
@@ -121,9 +129,9 @@ class Session:
         topics = job.topics.pattern if isinstance(job.topics, re.Pattern) else ",".join(job.topics)
         log.info("starting the worker", extra={"group": self.settings.group_id, "topics": topics, "dlq": self._arguments["dead_letter"]})
         if isinstance(consumer, Consumer):
-            await self._process(consumer)
+            await self._process(consumer, calls)
         else:
-            await self._process_in_threads(consumer)
+            await self._process_in_threads(consumer, calls)
 
     def _check_stop_duration(self) -> None:
         """`process` also returns normally when it has abandoned handlers or its last commit, which it does only after this time."""
@@ -131,16 +139,16 @@ class Session:
         if self._stopped_s is not None and timeout_s is not None:
             self.has_stop_timed_out = time.monotonic() - self._stopped_s >= STOP_SHARE_FOR_HANDLERS * timeout_s
 
-    async def _process(self, consumer: Consumer[Any, Any]) -> None:
+    async def _process(self, consumer: Consumer[Any, Any], calls: HandlerCalls) -> None:
         await consumer.start()
         try:
             await consumer.subscribe(self.job.topics)
-            await consumer.process(self.job.handler, **self._arguments)
+            await consumer.process(calls.call_in_loop, **self._arguments)
             self._check_stop_duration()
         finally:
             await consumer.close(timeout_s=CLOSE_TIMEOUT_S)
 
-    async def _process_in_threads(self, consumer: BlockingConsumer[Any, Any]) -> None:
+    async def _process_in_threads(self, consumer: BlockingConsumer[Any, Any], calls: HandlerCalls) -> None:
         outcome: Future[BaseException | None] = Future()
 
         def process() -> None:
@@ -148,7 +156,7 @@ class Session:
                 consumer.start()
                 try:
                     consumer.subscribe(self.job.topics)
-                    consumer.process(self.job.handler, **self._arguments)
+                    consumer.process(calls.call_in_thread, **self._arguments)
                     self._check_stop_duration()
                 finally:
                     consumer.close(timeout_s=CLOSE_TIMEOUT_S)
@@ -195,7 +203,7 @@ class Session:
         if statistics is None or not statistics.has_joined:
             return ["the worker has not joined its group"]
         if statistics.is_paused_for_outage:
-            return ["the worker is paused, because no call of its handler succeeds"]
+            return ["the worker is paused for some or all records, because their calls keep failing"]
         if self._overdue_s() >= OVERDUE_S:
             return [f"a call of the handler has run for {statistics.oldest_running_s:.0f} s, and cannot be cancelled"]
         return []

@@ -11,6 +11,7 @@ from odradek.config.client.admin_settings import ADMIN_SETTINGS
 from odradek.config.client.consumer_settings import CONSUMER_SETTINGS
 from odradek.config.client.context_settings import BOOTSTRAP_DEFAULT
 from odradek.config.client.load import load_client_settings
+from odradek.config.client.producer_settings import PRODUCER_SETTINGS
 from odradek.config.declaration import listing, optional_string, password
 from odradek.config.listen_address import parse_listen_address
 from odradek.config.setting import Setting
@@ -66,6 +67,13 @@ class WorkerSettings:
                 raise SettingError(f"{setting.name} must not be empty")
             if not self.values[needed]:
                 raise SettingError(f"{setting.name} needs {needed.name}")
+
+    def producer(self, given: Mapping[str, object]) -> dict[str, object]:
+        """The producer of `send` connects as the consumer does."""
+        if given.get("transactional.id") is not None or str(given.get("acks")) == "0":
+            raise SettingError("producer_settings cannot have transactional.id or acks=0, because a commit waits for acknowledgements")
+        shared = {name: text for name, text in self.admin.items() if name in PRODUCER_SETTINGS and PRODUCER_SETTINGS[name].acts}
+        return {**shared, **given}
 
     def dead_letter_topic(self, template: str | None) -> str | None:
         """A group id can have characters that a topic name cannot."""

@@ -22,7 +22,7 @@ from odradek.client.processing.core.options import (
     check_handler,
 )
 from odradek.client.processing.core.retry import Retry
-from odradek.client.serialization import Deserializer, RecordDeserializer
+from odradek.client.serialization import Deserializer, RecordDeserializer, RecordSerializer, Serializer, pair_serializer
 from odradek.client.services.programs import check_intercepted, reject_event_loop
 from odradek.worker.launcher import launch
 from odradek.worker.session import Job, Session
@@ -56,6 +56,9 @@ class Worker:
         settings: Mapping[str, object] | None = None,
         key_deserializer: Deserializer[Any] | RecordDeserializer[Any] | None = None,
         value_deserializer: Deserializer[Any] | RecordDeserializer[Any] | None = None,
+        key_serializer: Serializer | RecordSerializer | None = None,
+        value_serializer: Serializer | RecordSerializer | None = None,
+        producer_settings: Mapping[str, object] | None = None,
         concurrency: int = 1,
         order: Order = "key",
         retry: Retry | None = DEFAULT_RETRY,
@@ -76,6 +79,7 @@ class Worker:
 
         In `dead_letter`, `{group}` is replaced by the group id. With None, a record that fails for good stops the worker.
         `lifespan` returns an async context manager that is entered before the first record and left after the last, as for a pool.
+        The serializers and `producer_settings` apply to `send`.
 
         Raises:
             Misuse: an argument is invalid.
@@ -100,7 +104,18 @@ class Worker:
             batch_wait_s=batch_wait_s,
             stop_timeout_s=stop_timeout_s,
         )
-        self._job = Job(handler, _checked_topics(topics), options, key_deserializer, value_deserializer, lifespan, token)
+        serialize = pair_serializer(key_serializer, value_serializer)
+        self._job = Job(
+            handler,
+            _checked_topics(topics),
+            options,
+            key_deserializer,
+            value_deserializer,
+            lifespan,
+            token,
+            serialize,
+            dict(producer_settings or {}),
+        )
         self.settings: dict[str, Any] = dict(settings or {})
         for name, value in ((GROUP_ID, group_id), (BOOTSTRAP_SERVERS, bootstrap)):
             if value is not None and self.settings.setdefault(name, value) != value:

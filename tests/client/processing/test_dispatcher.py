@@ -6,10 +6,11 @@ from collections import Counter
 from functools import partial
 from itertools import pairwise
 
+import httpx
 import pytest
 
 from odradek.client import Misuse, Retry, RetryAfter
-from odradek.client.processing.core.outage import ErrorKind, error_kind
+from odradek.client.processing.core.error_kinds import ErrorKind, error_kind
 from odradek.client.processing.core.retry_after import requested_delay_s
 from tests.client.processing.timeline import Timeline, backlog_of, service
 from tests.sampling import random_seed
@@ -231,6 +232,44 @@ def test_wrapped_socket_error_is_a_connection_error():
     cyclic = RuntimeError()
     cyclic.__cause__ = cyclic
     assert [error_kind(error) for error in (wrapped, KeyError(), cyclic)] == [ErrorKind.CONNECTION, ErrorKind.DATA, ErrorKind.OTHER]
+
+
+def unavailable():
+    return httpx.HTTPStatusError("", request=None, response=httpx.Response(503))
+
+
+def needed_by(offsets_in_need, error, until_s):
+    return lambda offsets, now_s: (0.01, error() if now_s < until_s and not offsets_in_need.isdisjoint(offsets) else None)
+
+
+def test_other_records_do_not_hide_an_outage_in_generated_histories():
+    rng = random.Random(random_seed())
+    for _ in range(60):
+        interval_s, share = rng.choice([0, 0.1, 20]), rng.choice([0.05, 0.5, 0.95])
+        key_count = rng.choice([2, 1_000])
+        log = [(offset * interval_s, b"%d" % rng.randrange(key_count)) for offset in range(60)]
+        in_need = {offset for offset in range(60) if rng.random() < share}
+        options = {"concurrency": rng.choice([1, 16]), "batch_size": rng.choice([None, 8]), "retry": rng.choice([None, Retry()])}
+        timeline = PausingTimeline(log, needed_by(in_need, rng.choice([ConnectionRefusedError, unavailable]), 300), rng, **options)
+        timeline.run(rng.uniform(0, 600)).rebalance()
+        timeline.run(1e6)
+        assert (len(timeline.succeeded), timeline.dead_letters, timeline.dispatcher.outage.is_waiting) == (60, {}, False)
+        check_lanes(timeline, log, "key")
+
+
+@pytest.mark.parametrize("error", [ConnectionRefusedError, ConnectionResetError, TimeoutError])
+def test_outage_of_one_service_costs_few_probes_and_delays_only_its_records(error):
+    timeline = PausingTimeline(backlog_of(400), needed_by(set(range(0, 400, 2)), error, 600)).run(300)
+    assert (len(timeline.succeeded), timeline.dispatcher.outage.is_waiting) == (200, True)
+    timeline.run(600 + PROBE_INTERVAL_S_MAX + 1)
+    assert (len(timeline.succeeded), timeline.dead_letters) == (400, {})
+    assert sum(60 < call.start_s < 600 for call in timeline.calls) < 150
+
+
+def test_records_of_a_service_that_stays_down_fail_slowly_after_the_limit():
+    log = [(float(offset), b"%d" % offset) for offset in range(400)]
+    timeline = PausingTimeline(log, needed_by(set(range(0, 400, 2)), ConnectionRefusedError, math.inf))
+    assert [len(timeline.run(end_s).dead_letters) for end_s in (LIMIT_S, 3_600, 1e5)] == [0, 105, 200]
 
 
 # Rate limits

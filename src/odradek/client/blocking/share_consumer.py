@@ -25,6 +25,7 @@ from odradek.client.keywords import (
 from odradek.client.processing.core.options import check_finished
 from odradek.client.processing.core.retry import Retry
 from odradek.client.processing.errors import RetryAfter
+from odradek.client.processing.returned_work import wait_for_returned
 from odradek.client.record_types import KeyOrBytes, ValueOrBytes
 from odradek.client.serialization import Deserializer, RecordDeserializer
 from odradek.client.share import consumer as asynchronous
@@ -196,7 +197,7 @@ class ShareConsumer(Generic[KeyOrBytes, ValueOrBytes]):
         failed_attempts = 0
         while True:
             try:
-                returned = handler(record)
+                returned = wait_for_returned(handler(record))
             except Exception as error:  # from the application's code
                 if not isinstance(error, RetryAfter):
                     failed_attempts += 1

@@ -81,15 +81,25 @@ class OutageLog:
         if outage is None:
             return
         is_reported = self._next_warning_s < math.inf
+        start_s = outage.start_s if outage.awaits_any_success else outage.partial.start_s
         if not outage.is_waiting:
             if is_reported:
                 self._next_warning_s = math.inf
                 self._logger.warning("processing has resumed: no record waits for the end of an outage any more")
-        elif now_s >= (self._next_warning_s if is_reported else outage.start_s + _OUTAGE_REPORT_DELAY_S):
+        elif now_s >= (self._next_warning_s if is_reported else start_s + _OUTAGE_REPORT_DELAY_S):
             self._next_warning_s = now_s + _OUTAGE_REPORT_INTERVAL_S
             self._warn(outage, now_s)
 
     def _warn(self, outage: OutageDetector, now_s: float) -> None:
+        if not outage.awaits_any_success:
+            self._logger.warning(
+                "some records wait for an unavailable service, and probes use no attempts: %d after %.0f s; %s. "
+                "If this error means a bad record, list it in Retry(final=...)",
+                len(outage.partial.parked),
+                now_s - outage.partial.start_s,
+                self._last_failure,
+            )
+            return
         waiting = "all records wait" if outage.is_paused else f"{len(outage.parked)} of the records wait"
         limit = ""
         if outage.release_s < math.inf:

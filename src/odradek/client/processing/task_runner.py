@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Final, final
 from odradek.client.processing.core.dispatcher import Call
 from odradek.client.processing.core.options import ProcessOptions
 from odradek.client.processing.handler import Handler, timeout_error
+from odradek.client.processing.returned_work import await_returned
 from odradek.client.serialization import WouldWait
 
 if TYPE_CHECKING:
@@ -99,8 +100,10 @@ class TaskRunner:
         call.runner = task
         try:
             returned = self._start(call)
-            if returned is not None and (type(returned) is CoroutineType or inspect.isawaitable(returned)):
+            if type(returned) is CoroutineType:
                 returned = await returned
+            if returned is not None:
+                returned = await await_returned(returned)
         except GeneratorExit:
             raise
         except BaseException as error:  # from the application's code; also SystemExit, which has to reach it through `process`
@@ -135,7 +138,7 @@ class TaskRunner:
         with self._handler.traced(call):
             try:
                 returned = self._call(argument)
-                return await returned if inspect.isawaitable(returned) else returned
+                return await await_returned(returned)
             except asyncio.CancelledError as cancellation:
                 if call.is_timed_out:
                     # The span records this error.

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Final, final
 
 from odradek.client.processing.core.dispatcher import Call
 from odradek.client.processing.handler import Handler
+from odradek.client.processing.returned_work import wait_for_returned
 from odradek.client.processing.task_runner import TURN_S
 from odradek.client.serialization import WouldWait
 
@@ -113,6 +114,8 @@ class ThreadRunner:
                     returned = context.run(self._call_with_options, call, argument)
                 else:
                     returned = context.run(handler.function, argument)
+                if returned is not None:
+                    returned = wait_for_returned(returned)
             except BaseException as error:  # `process` decides what happens
                 failure = error
             call.runner = None

@@ -10,7 +10,6 @@ A record is accepted only when its handler has returned or the application has a
 from __future__ import annotations
 
 import asyncio
-import inspect
 import logging
 import random
 from collections.abc import Callable, Iterable, Sequence
@@ -39,6 +38,7 @@ from odradek.client.keywords import (
 from odradek.client.processing.core.options import check_finished
 from odradek.client.processing.core.retry import Retry
 from odradek.client.processing.errors import RetryAfter
+from odradek.client.processing.returned_work import await_returned
 from odradek.client.record_types import KeyOrBytes, ValueOrBytes
 from odradek.client.runtime.abandonment import ClosedWhenAbandoned
 from odradek.client.runtime.client_tasks import ClientTasks
@@ -263,8 +263,8 @@ class ShareConsumer(ClosedWhenAbandoned, Generic[KeyOrBytes, ValueOrBytes]):
         while True:
             try:
                 returned = handler(record)
-                if inspect.isawaitable(returned):
-                    returned = await returned
+                if returned is not None:
+                    returned = await await_returned(returned)
                 break
             except Exception as error:  # from the application's code
                 if not isinstance(error, RetryAfter):

@@ -126,7 +126,7 @@ class Dispatcher:
         if not self.free_slots or now_s < self._rate_limit.next_call_s:
             return None
         outage = self.outage
-        if outage is not None and (outage.is_paused or outage.parked):
+        if outage is not None and (outage.is_paused or outage.parked or outage.partial.parked):
             probe = outage.start_probe(now_s)
             if probe is not None:
                 return self._start_alone(probe, now_s)
@@ -181,6 +181,9 @@ class Dispatcher:
                 self._scheduler.finish(holder)
         if self.outage is not None:
             self.outage.on_success(call.number, self._next_number, had_failed=had_failed)
+            if self.outage.partial.failing:
+                for job in call.jobs:
+                    self.outage.partial.on_success(job)
         return has_space
 
     def fail(self, call: Call, error: Exception, now_s: float) -> float | None:

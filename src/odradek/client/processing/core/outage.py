@@ -11,6 +11,8 @@ Probes alternate between parked records and untried ones, so a good record ends 
 
 If all records are bad, or a bad one blocks the only lane, no success can come. After `outage_limit_s`, some probes are therefore a
 record's last attempt. Their number grows slowly, so that a long outage causes few dead letters and a long run of bad records still ends.
+
+`partial_outage.py` protects the records that fail while others succeed.
 """
 
 from __future__ import annotations
@@ -22,27 +24,14 @@ from random import Random
 from typing import Final, final
 
 from odradek.base.backoff import Backoff
-from odradek.base.dependency_errors import DependencyUnavailable
 from odradek.client.processing.core.backlog import Backlog, RecordJob
+from odradek.client.processing.core.error_kinds import ErrorKind, error_kind
 from odradek.client.processing.core.options import ProcessOptions
+from odradek.client.processing.core.partial_outage import PROBE_BACKOFF, RELEASES_PER_LIMIT, PartialOutage
 
 FAILED_RECORDS_TO_PAUSE: Final = 10
-PROBE_BACKOFF: Final = Backoff(0.5, 10.0)
-# After the limit, one record is failed this many times in each period of `outage_limit_s`. In each further period, twice as many are.
-RELEASES_PER_LIMIT: Final = 15
 # With `until_caught_up`, no new record will end a pause, so data errors are trusted sooner.
 CAUGHT_UP_DATA_LIMIT_S: Final = 30.0
-_DATA_ERRORS: Final = (LookupError, ValueError, TypeError, AttributeError, ArithmeticError, AssertionError)
-# The limit on the causes and group members of an error that are inspected.
-_RELATED_ERRORS_MAX: Final = 32
-
-
-class ErrorKind(Enum):
-    """What an exception's class suggests. It matters only where no other record can show whether the service works."""
-
-    CONNECTION = auto()
-    DATA = auto()
-    OTHER = auto()
 
 
 class Verdict(Enum):
@@ -53,21 +42,6 @@ class Verdict(Enum):
     # The call may have started during an outage that has ended since.
     REPEAT = auto()
     GIVE_UP = auto()
-
-
-def error_kind(error: BaseException) -> ErrorKind:
-    """HTTP clients and drivers wrap the OSError of their socket, and a timeout is an OSError too."""
-    related = [error]
-    for candidate in related:
-        if isinstance(candidate, OSError | DependencyUnavailable):
-            return ErrorKind.CONNECTION
-        cause = candidate.__cause__ or candidate.__context__
-        if cause is not None:
-            related.append(cause)
-        if isinstance(candidate, BaseExceptionGroup):
-            related.extend(candidate.exceptions)
-        del related[_RELATED_ERRORS_MAX:]
-    return ErrorKind.DATA if isinstance(error, _DATA_ERRORS) else ErrorKind.OTHER
 
 
 @final
@@ -107,6 +81,7 @@ class OutageDetector:
         self._is_finite = options.until_caught_up
         retries_forever = options.retry is not None and options.retry.attempts is None
         self._limit_s = math.inf if retries_forever or options.outage_limit_s is None else options.outage_limit_s
+        self.partial = PartialOutage(backlog, self._limit_s, rng, is_finite=self._is_finite)
         self._streak: _Streak | None = None
         # The highest number of a call that has succeeded.
         self.last_success = -1
@@ -117,6 +92,10 @@ class OutageDetector:
     @property
     def is_waiting(self) -> bool:
         """Whether any record waits for the service to recover."""
+        return self.awaits_any_success or bool(self.partial.parked)
+
+    @property
+    def awaits_any_success(self) -> bool:
         return self.is_paused or bool(self.parked)
 
     @property
@@ -138,8 +117,11 @@ class OutageDetector:
     @property
     def probe_s(self) -> float:
         """When the next probe is due."""
+        return min(self._own_probe_s(), self.partial.probe_s) if self.partial.parked else self._own_probe_s()
+
+    def _own_probe_s(self) -> float:
         streak = self._streak
-        if streak is None or not self.is_waiting:
+        if streak is None or not self.awaits_any_success:
             return math.inf
         if streak.last_attempts_left:
             return -math.inf
@@ -168,6 +150,9 @@ class OutageDetector:
         self, job: RecordJob, error: Exception, call_number: int, now_s: float, *, success_before_call: int, is_last_attempt: bool
     ) -> Verdict:
         """A record has failed alone, with an error that is not final. `success_before_call` is `last_success` at the call's start."""
+        self.partial.on_failure(job, error)
+        if job in self.partial.parked:
+            return Verdict.PARK if self.partial.try_park(job, error, now_s) else Verdict.GIVE_UP
         if call_number < self._first_call_after_pause:
             return Verdict.REPEAT
         kind = error_kind(error)
@@ -193,6 +178,8 @@ class OutageDetector:
         if self.is_paused or job in self.parked or (is_last_attempt and may_be_outage and streak.has_unexplained_failure):
             self._park(job, streak, now_s)
             return Verdict.PARK
+        if is_last_attempt and self.partial.try_park(job, error, now_s):
+            return Verdict.PARK
         streak.used_attempts[job] += 1
         return Verdict.COUNT
 
@@ -206,7 +193,7 @@ class OutageDetector:
 
     def _continue_streak(self, kind: ErrorKind, now_s: float) -> _Streak:
         streak = self._streak
-        if streak is None or (not self.is_waiting and now_s - streak.last_failure_s > self._limit_s):
+        if streak is None or (not self.awaits_any_success and now_s - streak.last_failure_s > self._limit_s):
             streak = self._streak = _Streak()
         streak.last_failure_s = now_s
         if kind is not ErrorKind.DATA and streak.has_only_data_errors:
@@ -233,12 +220,14 @@ class OutageDetector:
 
     def forget(self, job: RecordJob) -> None:
         """The record has failed for good, or its partition was released."""
+        self.partial.forget(job)
         self.parked.pop(job, None)
         if self._streak is not None:
             self._streak.used_attempts.pop(job, None)
             self._streak.last_attempts.discard(job)
 
     def forget_released(self) -> None:
+        self.partial.forget_released()
         if self._streak is not None:
             for job in [job for job in self._streak.used_attempts if job.partition.is_released]:
                 self.forget(job)
@@ -253,8 +242,11 @@ class OutageDetector:
 
     def start_probe(self, now_s: float) -> RecordJob | None:
         """Start a job in the scheduler, if a probe is due and a record is available."""
+        return self.partial.start_probe(now_s) or self._start_own_probe(now_s)
+
+    def _start_own_probe(self, now_s: float) -> RecordJob | None:
         streak = self._streak
-        if streak is None or now_s < self.probe_s:
+        if streak is None or now_s < self._own_probe_s():
             return None
         if now_s >= self.release_s:
             self._release(streak, now_s)
