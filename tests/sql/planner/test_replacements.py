@@ -2,6 +2,7 @@
 
 import pytest
 
+from odradek.sql.ddl.upgrades import added_column_notices
 from odradek.sql.errors import SqlError
 from odradek.sql.testing.engine import MemoryEngine
 from odradek.streams import StreamsError
@@ -91,3 +92,14 @@ def test_unchanged_file_can_be_applied_twice(create):
     assert set(engine.queries) == queries
     with pytest.raises(SqlError, match=r"already exists|not yet supported"):
         engine.run(script.replace("1 HOUR", "1 HOUR, GRACE PERIOD 1 SECOND"))
+
+
+def test_column_that_the_stored_rows_lack_is_reported():
+    engine, statement = engine_with(kind="TABLE"), "CREATE OR REPLACE TABLE t AS SELECT * FROM s;"
+    engine.run(statement)
+    (old,) = engine.catalog.writers("T")
+    engine.run(f"ALTER TABLE s ADD COLUMN note STRING; {statement}")
+    (new,) = engine.catalog.writers("T")
+    (notice,) = added_column_notices(old.plan, new.plan)
+    assert "have NULL in NOTE" in notice
+    assert list(added_column_notices(new.plan, new.plan)) == []

@@ -24,7 +24,7 @@ from odradek.sql.ddl.sinks import fitted_to, new_sink, persistent_plan
 from odradek.sql.ddl.table_inputs import check_table_swap
 from odradek.sql.ddl.table_types import with_stored_types
 from odradek.sql.ddl.topics import topic_to_create
-from odradek.sql.ddl.upgrades import check_plan_upgrade, check_source_upgrade
+from odradek.sql.ddl.upgrades import added_column_notices, check_plan_upgrade, check_source_upgrade
 from odradek.sql.ddl.view_commands import create_view, suggesting_view
 from odradek.sql.dialect import Dialect
 from odradek.sql.errors import SqlError
@@ -189,8 +189,10 @@ def _create_as(statement: CreateAsSelect, text: str, catalog: Catalog, facts: Fa
     parent = facts.existing_topic(first_source(result).topic)
     # The sink of a replaced query keeps its partitions, even if the source has gained some.
     topic = topic_to_create(sink, clause, facts, (name in catalog.sources and facts.topic(sink.topic)) or parent, retention_ms)
+    notices = _join_notices(plan)
     if replaced := _replaced_query(sink, plan, catalog, facts):
         old = catalog.queries[replaced].plan
+        notices += tuple(added_column_notices(old, plan))
         plan = replace(plan, is_revised=old.is_revised or (old.explain(), old.columns) != (plan.explain(), plan.columns))
     query_id = replaced or f"{'CTAS' if sink.kind == 'TABLE' else 'CSAS'}_{id_part(name)}_{number}"
     return Command(
@@ -201,7 +203,7 @@ def _create_as(statement: CreateAsSelect, text: str, catalog: Catalog, facts: Fa
         start=PersistentQuery(query_id, "CREATE_AS", text, plan.sources, name, plan),
         stop=(replaced,) if replaced else (),
         created=sink,
-        notices=_join_notices(plan),
+        notices=notices,
     )
 
 

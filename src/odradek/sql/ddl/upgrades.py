@@ -90,6 +90,18 @@ def check_plan_upgrade(old: QueryPlan, new: QueryPlan, functions: Functions) -> 
             check_source_upgrade(before.source, after.source)
 
 
+def added_column_notices(old: QueryPlan, new: QueryPlan) -> Iterator[str]:
+    """A query stores a table's rows with the columns that were declared when it read them."""
+    for before, after in zip(_fixed_steps(old.root), _fixed_steps(new.root), strict=False):
+        if not (isinstance(before, Read) and isinstance(after, Read) and before.shape.is_table):
+            continue
+        if added := after.source.schema.values[len(before.source.schema.values) :]:
+            yield (
+                f"The rows of {after.source.name} that this query has stored have NULL in {', '.join(column.name for column in added)}, "
+                "even if the topic has values. To read those values, drop the query's table and create it again."
+            )
+
+
 def _fixed_steps(root: Step) -> Iterator[Step]:
     return (step for step in root.walk() if not isinstance(step, Filter | Project | Write))
 
