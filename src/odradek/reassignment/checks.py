@@ -56,7 +56,7 @@ def check_enough_brokers(leaving: Sequence[int], replicas: ReplicaIds, brokers: 
     fewer = f"odradek topic alter {' '.join(topics)} --replication-factor {len(taking)}"
     named = ", ".join(f"broker {one}" for one in leaving)
     raise OperationFailed(
-        f"{named} cannot be drained: {topics[0]}{further} has up to {factor} replicas, and {left} left",
+        f"{named} cannot be drained: {topics[0]}{further} {'have' if further else 'has'} up to {factor} replicas, and {left} left",
         why=f"cordoned brokers take no new replicas: {cordoned}" if cordoned else None,
         help_line="start another node first (`odradek up --join HOST:PORT`)"
         + (", or use `odradek broker uncordon`" if cordoned else "")

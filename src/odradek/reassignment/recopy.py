@@ -11,6 +11,7 @@ from typing import Final, final
 
 from odradek.base.identifiers import TopicPartition
 from odradek.client.admin.admin_client import AdminClient
+from odradek.client.admin.replica_layout import cordoned_brokers
 from odradek.client.connection.core.cluster import PartitionDescription
 from odradek.client.errors import ClientError
 from odradek.reassignment.errors import OperationFailed
@@ -38,12 +39,14 @@ class Recopy:
         """
         if self._partition in await self._admin.reassignments():
             raise OperationFailed(f"{self._partition} is being reassigned", help_line="`odradek cluster moves list` shows the progress")
+        await self._check_cordons(broker_ids)
         original = (await self._describe()).replica_ids
         source_first = [self._source_id, *(broker for broker in original if broker != self._source_id)]
         await self._assign(source_first)
         await self._admin.elect_preferred_leaders([self._partition])
         for broker_id in broker_ids:
             await self._wait_until_in_sync(source_first, broker_id)
+            await self._check_cordons([broker_id])
             try:
                 await self._assign([broker for broker in source_first if broker != broker_id])
                 await self._wait_until_deleted(broker_id)
@@ -51,6 +54,15 @@ class Recopy:
                 await self._add_again(source_first, broker_id)
             await self._wait_until_in_sync(source_first, broker_id)
         await self._assign(original)
+
+    async def _check_cordons(self, broker_ids: Sequence[int]) -> None:
+        cordoned = await cordoned_brokers(self._admin, broker_ids)
+        if cordoned:
+            raise OperationFailed(
+                f"{self._partition} cannot be copied to broker {min(cordoned)}",
+                why="a cordoned broker takes no new replica",
+                help_line=f"run `odradek broker uncordon {min(cordoned)}` first",
+            )
 
     async def _add_again(self, replica_ids: Sequence[int], broker_id: int) -> None:
         try:

@@ -5,6 +5,7 @@ import asyncio
 import json
 
 from odradek.cli.topic import verify
+from odradek.reassignment.cordons import set_cordon
 from tests.broker.logs.compacted_cluster import (
     CONFIGS,
     abort_during_outage,
@@ -42,6 +43,11 @@ def test_returned_key_is_reported_and_only_the_chosen_replica_is_copied():
         assert await verified(machine, "--yes") == (1, "different", examples)
         assert await verified(machine, "--copy-from", "9", "--yes") == (1, "failed", examples)
         assert await verified(machine, "--copy-from", "1", "--dry-run") == (0, "would be copied to broker 3", examples)
+        async with machine.admin() as admin:
+            await set_cordon(admin, [2], is_cordoned=True)
+            assert await verified(machine, "--copy-from", "3", "--yes") == (1, "failed", examples)
+            assert cluster.registration().replicas == NODE_IDS
+            await set_cordon(admin, [2], is_cordoned=False)
         # The minority, and a follower.
         assert await verified(machine, "--copy-from", "3", "--yes") == (0, "copied to brokers 1, 2", examples)
 

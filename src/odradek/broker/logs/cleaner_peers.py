@@ -124,7 +124,7 @@ class CleanerPeers:
             yield Problem(
                 f"{broker} keeps {kept} until broker {replica} has compacted {_topics_text(counts, is_visible)}",
                 f"they take disk space, and deleted keys are not erased. Start broker {replica} and check its log cleaner, "
-                f"or move its replicas with `odradek broker drain {replica}`",
+                f"or move its replicas to a spare broker with `odradek broker drain {replica}`",
                 is_early_warning=True,
             )
         if self._is_denied:
