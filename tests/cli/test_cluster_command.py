@@ -273,4 +273,7 @@ def test_examples_in_the_help_run(
         assert example.startswith(f"odradek {name}")
         result = shell(*words[1:])
         assert result.code == (ExitCode.INTERRUPTED if "--watch" in words else ExitCode.DONE), example
-        assert result.err == "" or result.err.startswith("none: "), example
+        if name == "topic alter" and "--partitions" in words:
+            assert result.err.startswith("warning: new records of a key may go to a different partition"), example
+        else:
+            assert result.err == "" or result.err.startswith("none: "), example

@@ -34,6 +34,7 @@ BY_SAMPLES = {
     "FileDescriptorsExhausted": {disks.NO_DESCRIPTORS.name: (0, 1)},
     "LeaderUnreachable": {disks.UNREACHABLE.name: (0, 1)},
     "BrokerUnreachable": {disks.BLOCKED.name: (0, 1)},
+    "CompactionHeldBack": {'odradek_log_cleaner_withheld_records{topic="orders",replica="3"}': (0, 5)},
     "CorruptSegments": {"odradek_log_corrupt_segments": (0, 1)},
     "ServiceLostBrokers": {BROKERS.name: (1, 0), READY.name: (1, 0)},
     "ServiceStalled": {STALLED.name + '{part="task"}': ("_", 1), READY.name: (1, 0)},
@@ -189,8 +190,9 @@ def test_group_is_counted_once_while_two_coordinators_report_it(tmp_path):
 
 def test_each_service_condition_fires_exactly_its_alert(tmp_path):
     def case(name, samples):
-        series = [{"series": one, "values": f"{good} {good} {bad} {bad} {bad}"} for one, (good, bad) in samples.items()]
-        expected = {"1m": [], "3m": [{"labels": f'{{alertname="Odradek{name}"}}', "value": 1}]}
+        minutes = 62 if name == "CompactionHeldBack" else 3
+        series = [{"series": one, "values": f"{good} {good} {bad}+0x{minutes}"} for one, (good, bad) in samples.items()]
+        expected = {"1m": [], f"{minutes}m": [{"labels": f'{{alertname="Odradek{name}"}}', "value": 1}]}
         firing = 'sum by (alertname) (ALERTS{alertstate="firing"})'
         checks = [{"expr": firing, "eval_time": time, "exp_samples": found} for time, found in expected.items()]
         return {"interval": "1m", "input_series": series, "promql_expr_test": checks}

@@ -56,7 +56,7 @@ COMMAND: Final = Entry(
         "verify": Entry(
             "compare the replicas of topics, and copy differing ones again",
             "odradek.cli.topic.verify",
-            examples=("odradek topic verify", "odradek topic verify customers -p 0 --copy-from 1 --yes"),
+            examples=("odradek topic verify orders", "odradek topic verify orders -p 0 --copy-from 1 --yes"),
         ),
         "delete": Entry(
             "delete topics with all their records",
