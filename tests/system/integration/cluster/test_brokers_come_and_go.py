@@ -44,6 +44,9 @@ def test_brokers_come_get_their_share_and_go_without_a_record_lost(tmp_path: Pat
         wait_for_metadata(bootstrap)
         said("topic", "alter", "orders", "--replication-factor", "3", "--yes")
         produced(bootstrap, 0)
+        # A plan does not change the partitions that are still being reassigned.
+        assert wait_until(lambda: said("cluster", "moves", "list"), accept=lambda moves: not moves) == []
+        wait_for_metadata(bootstrap)
 
         said("cluster", "balance", "--yes")
         wait_for_metadata(bootstrap)
