@@ -122,8 +122,9 @@ def _topics(entity: Entity) -> _Table:
 
 def _views(entity: Entity) -> _Table:
     views = [*entity["views"], *({"name": name, "state": "NOT MATERIALIZED"} for name in entity.get("plainViews", ()))]
-    fields = ("name", "topic", "state", "lag", "backfillPercent", "stalenessSeconds", "delaySeconds", "cpuSeconds", "stateBytes")
-    names = "NAME TOPIC STATE LAG BACKFILL_PERCENT STALENESS_SECONDS DELAY_SECONDS CPU_SECONDS STATE_BYTES"
+    fields = ["name", "topic", "state", "lag", "backfillPercent"]
+    fields += ["stalenessSeconds", "delaySeconds", "cpuSeconds", "stateBytes", "consistency"]
+    names = "NAME TOPIC STATE LAG BACKFILL_PERCENT STALENESS_SECONDS DELAY_SECONDS CPU_SECONDS STATE_BYTES CONSISTENCY"
     return names, (list(map(one.get, fields)) for one in views)
 
 

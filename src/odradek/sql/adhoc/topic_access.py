@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
+from odradek.base.identifiers import TopicPartition
 from odradek.client.admin.admin_client import AdminClient
 from odradek.sql.adhoc.loop_bridge import LoopBridge
 from odradek.sql.adhoc.run import Run
@@ -27,12 +28,21 @@ class TopicGuard:
 
 
 def infer_stream(
-    name: str, admin: AdminClient, formats: Formats, loop: asyncio.AbstractEventLoop, guard: TopicGuard
+    name: str,
+    admin: AdminClient,
+    formats: Formats,
+    loop: asyncio.AbstractEventLoop,
+    guard: TopicGuard,
+    sampled: Mapping[TopicPartition, Sequence[int]] | None = None,
 ) -> model.Source | None:
-    """Return a stream with the columns of a topic's sample, or None if there is no such topic. Call this outside the loop's thread."""
+    """Return a stream with the columns of a topic's sample, or None if there is no such topic. Call this outside the loop's thread.
+
+    The sample also has the records at the `sampled` offsets.
+    """
     run = Run()
     bridge = LoopBridge(loop, run)
     topics = Topics(admin, bridge, run)
+    topics.sampled_offsets = sampled or {}
     if (topic := find_topic(name, list(filter(guard.offers_topic, topics.names())), None)) is None:
         return None
     bridge.call(guard.read(topic))

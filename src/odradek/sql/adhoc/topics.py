@@ -7,7 +7,7 @@ Only a table reads past them, with `appended`.
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import aclosing
 from typing import Final, TypeAlias, final
 
@@ -51,6 +51,8 @@ class Topics:
 
     def __init__(self, admin: AdminClient, bridge: LoopBridge, run: Run, cache: ColumnCache | None = None) -> None:
         self.cache = cache or ColumnCache(0)
+        # The offsets whose records a sample must have.
+        self.sampled_offsets: Mapping[TopicPartition, Sequence[int]] = {}
         self._admin = admin
         self._bridge = bridge
         self._run = run
@@ -120,8 +122,19 @@ class Topics:
         return (await self._admin.requester.ask(ListOffsets(timestamp_ms), partitions, Deadline.after(TIMEOUT_S))).all()
 
     def sample(self, topic: str) -> list[ConsumerRecord]:
-        ranges = list(self.ranges(topic, Bounds()).items())[:SAMPLE_PARTITIONS_MAX]
-        return self._bridge.call(self._sample(dict(ranges)))
+        ranges = self.ranges(topic, Bounds())
+        sample = self._bridge.call(self._sample(dict(list(ranges.items())[:SAMPLE_PARTITIONS_MAX])))
+        return sample + self._bridge.call(self._required_records(ranges)) if self.sampled_offsets else sample
+
+    async def _required_records(self, ranges: Ranges) -> list[ConsumerRecord]:
+        reader = PartitionReader(self._admin.requester, TIMEOUT_S, fetch_bytes_max=_SAMPLE_FETCH_BYTES)
+        records: list[ConsumerRecord] = []
+        for partition in [partition for partition in ranges if partition in self.sampled_offsets][:SAMPLE_PARTITIONS_MAX]:
+            whole = ranges[partition]
+            for offset in self.sampled_offsets[partition]:
+                if whole.first <= offset < whole.until:
+                    records += await _first_fetch(reader, partition, OffsetRange(offset, offset + 1))
+        return records
 
     async def _sample(self, ranges: Ranges) -> list[ConsumerRecord]:
         reader = PartitionReader(self._admin.requester, TIMEOUT_S, fetch_bytes_max=_SAMPLE_FETCH_BYTES)

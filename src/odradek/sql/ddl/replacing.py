@@ -9,6 +9,7 @@ from typing import Final
 from odradek.sql.catalog.catalog import Catalog, PersistentQuery
 from odradek.sql.catalog.model import Source
 from odradek.sql.ddl.command import Command
+from odradek.sql.ddl.view_inputs import read_steps
 from odradek.sql.ddl.view_query import ViewQueryPlan, view_plan_of
 from odradek.sql.dialect import Dialect
 from odradek.sql.errors import SqlError
@@ -17,33 +18,62 @@ from odradek.sql.planner.environment import Environment, TopicHistory
 from odradek.sql.planner.properties import WithClause
 from odradek.sql.syntax.statements import DropSource
 from odradek.sql.types.schema import Column
-from odradek.sql.types.sql_types import is_number, units_per_ms
-from odradek.sql.views.plan import ROW_ID, ReadStep
+from odradek.sql.types.sql_types import BIGINT, INTEGER, is_number, units_per_ms
+from odradek.sql.views.plan import ROW_ID
 
 DBT_BACKUP: Final = "__DBT_BACKUP"
 _NEW_VIEW_HINT: Final = "Create a view with another name, and swap the two with ALTER MATERIALIZED VIEW ... RENAME TO."
 
 
-def inherited_sink(old: Source, new: Source, clause: WithClause) -> Source:
-    """Give the new definition the topic and the formats of the old one. Raises SqlError if it does not fit them."""
+def inherited_sink(old: Source, new: Source, clause: WithClause, partitions: int, *, follows_input_types: bool) -> Source:
+    """Give the new definition the topic and the formats of the old one. Raises SqlError if it does not fit them.
+
+    A view whose input types have changed may change its own, because a cast to the old type could lose values.
+    """
     key_format, value_format = old.key_format.name, old.value_format.name
     fixed = [("KEY_FORMAT", key_format), ("VALUE_FORMAT", value_format), ("FORMAT", key_format), ("FORMAT", value_format)]
     changed = [(name, value) for name, value in fixed if (clause.text(name) or value).upper() != value]
     changed += [("KAFKA_TOPIC", old.topic)] * (clause.text("KAFKA_TOPIC") not in (None, old.topic))
     for name, value in changed:
         raise clause.error(name, f"A replacement cannot change {name}, which is '{value}'.", _NEW_VIEW_HINT)
-    if new.schema.keys != old.schema.keys:
+    if new.schema.keys != old.schema.keys and not (follows_input_types and _may_retype_key(old, new, partitions)):
         message = f"A replacement cannot change the key of {old.name} from {_key(old.schema.keys)} to {_key(new.schema.keys)}."
         raise SqlError(
             message, hint=f"The records in its topic have that key. {_NEW_VIEW_HINT} A renamed column can instead keep its name with AS."
         )
-    for before in old.visible_columns:
+    for before in () if follows_input_types else old.visible_columns:
         if (after := new.schema.column(before.name)) is not None and not _is_compatible(before, after, value_format):
             message = f"A replacement cannot change the type of {before.name} from {before.type} to {after.type}."
             raise SqlError(message, hint=f"Cast it to {before.type}, or give the column another name.")
     assert old.view is not None
     info = new.view and replace(new.view, is_renamed=old.view.is_renamed)
     return replace(new, topic=old.topic, key_format=old.key_format, value_format=old.value_format, view=info)
+
+
+def _may_retype_key(old: Source, new: Source, partitions: int) -> bool:
+    """A key with other bytes is deleted and then written again. Readers see that order only within one partition."""
+    if [column.name for column in old.schema.keys] != [column.name for column in new.schema.keys]:
+        return False
+    changes = {(before.type, after.type) for before, after in zip(old.schema.keys, new.schema.keys, strict=True) if before != after}
+    keeps_bytes = old.key_format.name == "JSON" and changes == {(INTEGER, BIGINT)}
+    return keeps_bytes or partitions == 1
+
+
+def retyping_notices(replacement: ViewQueryPlan, catalog: Catalog) -> Iterator[str]:
+    """Tell the user which columns follow the types of the view's inputs, and which views depend on them."""
+    if not replacement.follows_input_types:
+        return
+    new = replacement.sink
+    changes = []
+    for before in catalog.source(new.name).visible_columns:
+        after = new.schema.column(before.name)
+        if after is not None and after.type != before.type:
+            changes.append(f"{before.name} from {before.type} to {after.type}")
+    if not changes:
+        return
+    yield f"The view follows the new types of its inputs, and changes {', '.join(changes)}. The readers of its topic must accept that."
+    if catalog.readers(new.name):
+        yield f"After REFRESH MATERIALIZED VIEW {new.name}, run CREATE OR REPLACE for the materialized views that read those columns."
 
 
 def switched(catalog: Catalog, replacement: PersistentQuery) -> Catalog:
@@ -65,9 +95,13 @@ def _is_compatible(old: Column, new: Column, value_format: str) -> bool:
 
 def check_used_columns(catalog: Catalog) -> None:
     """Raises SqlError if a pending replacement lacks a column that is in use. A reader can also be newer than the replacement."""
-    for new in (view_plan_of(query).sink for query in catalog.queries.values() if query.kind == "REPLACEMENT"):
+    for plan in (view_plan_of(query) for query in catalog.queries.values() if query.kind == "REPLACEMENT"):
+        new = plan.sink
         for user, used in _used_columns(new, catalog):
             kept = new.schema.column(used.name)
+            if kept is not None and (plan.follows_input_types or kept == catalog.source(new.name).schema.column(used.name) != used):
+                # The readers follow the new type with their own replacements.
+                continue
             if kept is None or (kept.type, units_per_ms(kept.type)) != (used.type, units_per_ms(used.type)):
                 change = "removes it" if kept is None else f"changes it from {used.type} to {kept.type}"
                 message = f"The {user} uses the column {used.name} of {new.name}, but the replacement of {new.name} {change}."
@@ -81,7 +115,7 @@ def _used_columns(view: Source, catalog: Catalog) -> Iterator[tuple[str, Column]
     for name in catalog.plain_views.keys() & catalog.dependents(view.name):
         yield from ((f"view {name}", column) for column in columns.values())
     for query in catalog.readers(view.name):
-        for step in _reads(view_plan_of(query)):
+        for step in read_steps(view_plan_of(query).view):
             if step.source.topic == view.topic:
                 names = {one.name for one in step.columns}
                 if view.value_format.uses_registry:
@@ -94,7 +128,7 @@ def check_input(query: PersistentQuery, catalog: Catalog, current: Mapping[str, 
     """Raises SqlError if the view, or a view that feeds it, has read records that its replacement cannot read any more."""
     plan = view_plan_of(query)
     for earlier in () if plan.is_forced else _feeding_plans(plan.sink.name, catalog):
-        for step in _reads(earlier):
+        for step in read_steps(earlier.view):
             topic = step.source.topic
             if topic in current and (
                 loss := describe_loss(earlier.histories.get(topic), current[topic], is_table=step.source.key is not None)
@@ -115,7 +149,7 @@ def check_rebuildable(statement: DropSource, before: Catalog, command: Command, 
         if query.kind != "VIEW" or (query.sink == statement.name and not is_dbt_backup):
             continue
         plan = view_plan_of(query)
-        steps = [step for step in _reads(plan) if step.source.topic not in command.delete_topics]
+        steps = [step for step in read_steps(plan.view) if step.source.topic not in command.delete_topics]
         current = environment.topic_histories({step.source.topic for step in steps})
         for step in steps:
             topic = step.source.topic
@@ -148,7 +182,3 @@ def _feeding_plans(view: str, catalog: Catalog) -> Iterator[ViewQueryPlan]:
         if (query := catalog.materializing(name)) is not None and isinstance(query.plan, ViewQueryPlan):
             yield query.plan
             names += [one for one in query.sources if one not in names]
-
-
-def _reads(plan: ViewQueryPlan) -> list[ReadStep]:
-    return [step for step in plan.view.steps if isinstance(step, ReadStep)]

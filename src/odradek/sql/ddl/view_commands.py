@@ -14,16 +14,18 @@ from odradek.sql.catalog.plan import Shape, Step
 from odradek.sql.ddl.command import Command, NewTopic, command_id, id_part
 from odradek.sql.ddl.database_tables import outdated_columns
 from odradek.sql.ddl.declarations import check_column_names
-from odradek.sql.ddl.replacing import check_input, inherited_sink
+from odradek.sql.ddl.replacing import check_input, inherited_sink, retyping_notices, switched
 from odradek.sql.ddl.source_collations import superseded_collations
 from odradek.sql.ddl.topics import topic_to_create
+from odradek.sql.ddl.view_consistency import with_consistency
+from odradek.sql.ddl.view_inputs import has_other_input_types, has_wider_topic_column, read_steps, retyped_columns
 from odradek.sql.ddl.view_query import ViewQueryPlan, view_plan_of
 from odradek.sql.ddl.view_sources import ViewSources
 from odradek.sql.dialect import Dialect
 from odradek.sql.errors import SqlError
 from odradek.sql.formats.codecs import QUOTES_DOCUMENTS
 from odradek.sql.formats.spec import FormatSpec
-from odradek.sql.planner.environment import VIEW_PLAN, Facts, TopicInfo
+from odradek.sql.planner.environment import FOLLOWS_INPUT_TYPES, VIEW_PLAN, Facts, TopicInfo
 from odradek.sql.planner.properties import VIEW_PROPERTIES, WithClause, part_name
 from odradek.sql.planner.queries import plan_source_table
 from odradek.sql.syntax.formatting import format_query
@@ -32,10 +34,9 @@ from odradek.sql.syntax.statements import CreateView
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import backquoted, is_standard_only
 from odradek.sql.views.collations import require_collations
-from odradek.sql.views.plan import ReadStep, ViewPlan
+from odradek.sql.views.plan import ViewPlan
 from odradek.sql.views.planning import plan_view, released_plan_fault
 from odradek.sql.views.stored_plan import dump_plan, load_plan
-from odradek.sql.views.transactions.discovery import with_transaction_log
 
 # Marks the stored plans since release 0.5, whose binder knows the source types.
 _HAS_TYPED_BINDER: Final = "has_typed_binder"
@@ -95,18 +96,33 @@ def _replace_view(statement: CreateView, text: str, catalog: Catalog, facts: Fac
     omitted = [one for one in ("CONSISTENCY", "RETENTION") if one in previous and one not in statement.properties]
     omitted = [name for name in omitted if name != "CONSISTENCY" or not plan.view.transactions]
     notices = (*plan.view.notices, *(f"The view loses its {one}, because this statement does not set it." for one in omitted))
+    notices += tuple(retyping_notices(plan, catalog))
     return Command(catalog, identifier, message, start=start, stop=stop, created=plan.sink, notices=notices)
 
 
 def _is_current(statement: CreateView, query: PersistentQuery | None, catalog: Catalog, facts: Facts) -> bool:
-    return query is not None and view_plan_of(query).plan_warning is None and _is_same(statement, query, catalog, facts)
+    return query is not None and _is_same(statement, query, catalog, facts) and rebuild_reason(query, catalog, facts) is None
+
+
+def rebuild_reason(query: PersistentQuery, catalog: Catalog, facts: Facts) -> str | None:
+    """Name what CREATE OR REPLACE corrects in a view although its statement is unchanged. `apply` uses this too."""
+    plan = view_plan_of(query)
+    if _is_outdated(query, catalog) or any(retyped_columns(query, catalog)) or has_wider_topic_column(plan.view, facts):
+        return "input types"
+    if plan.plan_warning is not None or facts.view_health(query.id).is_wrong:
+        return "wrong result"
+    return None
+
+
+def _is_outdated(query: PersistentQuery, catalog: Catalog) -> bool:
+    return any(outdated_columns(query, catalog)) or bool(superseded_collations(query, catalog))
 
 
 def _is_same(statement: CreateView, query: PersistentQuery | None, catalog: Catalog, facts: Facts) -> bool:
     """Spacing and the case of keywords do not count, but the dialect, the time zone and what each name means do."""
     if query is None or Dialect.of(query.settings) != facts.dialect:
         return False
-    if any(outdated_columns(query, catalog)) or superseded_collations(query, catalog):
+    if _is_outdated(query, catalog):
         return False
     known = view_plan_of(query).statement
     return known.properties == statement.properties and known.query == ViewSources(catalog, facts).pin(statement.query)
@@ -114,6 +130,10 @@ def _is_same(statement: CreateView, query: PersistentQuery | None, catalog: Cata
 
 def _unchanged(name: str, catalog: Catalog) -> Command:
     message = f"Materialized view {backquoted(name)} is unchanged."
+    if (query := catalog.materializing(name)) is not None:
+        for pending in filter(None, map(catalog.replacement, query.sources)):
+            if any(retyped_columns(query, switched(catalog, pending))):
+                message += f" The replacement of {pending.sink} changes its input types: REFRESH that view, and repeat this statement."
     return Command(catalog, "", message, message)
 
 
@@ -130,7 +150,7 @@ def _view_query(statement: CreateView, text: str, catalog: Catalog, facts: Facts
     pinned = replace(statement, query=named.pin(statement.query), or_replace=False, if_not_exists=False)
     # An earlier release could drop a source that only an unused CTE names.
     parents = tuple(sorted(named.names & {*catalog.plain_views, *(one.name for one in sources)}))
-    sink = _placed(_sink(statement, view, clause, text, facts), view, clause, catalog, number)
+    sink = _placed(_sink(statement, view, clause, text, facts), view, clause, catalog, number, facts)
     layout = facts.topic(sink.topic) or TopicInfo(1, max((facts.existing_topic(one).replicas for one in view.topics), default=-1))
     topic = topic_to_create(sink, clause, facts, layout)
     if view.transactions and (topic or layout).partitions > 1:
@@ -148,6 +168,7 @@ def _view_query(statement: CreateView, text: str, catalog: Catalog, facts: Facts
         topic_ids=topic_ids,
         histories=facts.topic_histories(view.topics),
         is_forced=clause.choice("FORCE", ("TRUE", "FALSE")) == "TRUE",
+        follows_input_types=FOLLOWS_INPUT_TYPES in facts.recorded,
         plan_warning=_plan_warning(pinned, catalog, facts),
         statement=pinned,
         source_names=tuple(one.name for one in sources),
@@ -165,11 +186,13 @@ def _plan_warning(statement: CreateView, catalog: Catalog, facts: Facts) -> str 
     return None
 
 
-def _placed(sink: Source, view: ViewPlan, clause: WithClause, catalog: Catalog, number: int) -> Source:
+def _placed(sink: Source, view: ViewPlan, clause: WithClause, catalog: Catalog, number: int, facts: Facts) -> Source:
     """Decide the view's topic. A renamed view keeps its topic, so the next view with its former name needs another."""
     renamed_topics = {one.topic for one in catalog.sources.values() if one.view and one.view.is_renamed}
     if (old := catalog.sources.get(sink.name)) is not None:
-        sink = inherited_sink(old, sink, clause)
+        topic = facts.topic(old.topic)
+        partitions = 1 if topic is None else topic.partitions
+        sink = inherited_sink(old, sink, clause, partitions, follows_input_types=FOLLOWS_INPUT_TYPES in facts.recorded)
     elif "KAFKA_TOPIC" not in clause and sink.topic in renamed_topics:
         sink = replace(sink, topic=f"{sink.topic}_{number}")
     if old is not None and sink.topic in view.topics:
@@ -182,46 +205,24 @@ def _placed(sink: Source, view: ViewPlan, clause: WithClause, catalog: Catalog, 
 
 def _new_plan(statement: CreateView, clause: WithClause, catalog: Catalog, facts: Facts) -> dict[str, Any]:
     """Return the stored plan, with the names of the declared sources. A replay does not call this."""
-    sources = ViewSources(catalog, facts)
+    replaced = catalog.materializing(statement.name)
+    sources = ViewSources(catalog, facts, replaced)
     kept_key = [one.name for one in old.schema.keys] if (old := catalog.sources.get(statement.name)) else []
     query = sources.expand(statement.query)
     view = plan_view(query, sources.find, facts.functions, retention_ms=clause.duration_ms("RETENTION"), kept_key=kept_key)
     require_collations(view)
-    reads = [step for step in view.steps if isinstance(step, ReadStep)]
+    if replaced is not None and (has_other_input_types(view_plan_of(replaced).view, view) or any(retyped_columns(replaced, catalog))):
+        facts.recorded[FOLLOWS_INPUT_TYPES] = True
+    reads = read_steps(view)
     for step in reads:
         step.source.definition.check_captured([column.name for column in step.columns])
-    default = _default_consistency(reads, old, clause, facts)
-    view = _with_consistency(view, clause, facts, default)
+    view = with_consistency(view, old, clause, catalog, facts)
     labels = LabelCheck(query, [step.source.definition for step in reads], facts.functions)
     view = replace(view, notices=(*view.notices, *labels.warnings))
     stored = dump_plan(view) | {"sources": list(sources.declared), _HAS_TYPED_BINDER: True}
     if source_types := {column.name: column.source_type for column in view.columns if column.source_type}:
         stored["source_types"] = source_types
     return stored
-
-
-def _default_consistency(reads: Sequence[ReadStep], old: Source | None, clause: WithClause, facts: Facts) -> str:
-    """A view of one database source shows whole transactions, unless it has several partitions."""
-    databases = {step.source.definition.database for step in reads}
-    if len(databases) != 1 or None in databases:
-        return "EVENTUAL"
-    existing = None if old is None else facts.topic(old.topic)
-    partitions = existing.partitions if existing else clause.integer("PARTITIONS", 1) or 1
-    return "TRANSACTION" if partitions == 1 else "EVENTUAL"
-
-
-def _with_consistency(view: ViewPlan, clause: WithClause, facts: Facts, default: str) -> ViewPlan:
-    stated = clause.choice("CONSISTENCY", ("EVENTUAL", "TRANSACTION"))
-    if (stated or default) == "TRANSACTION":
-        try:
-            return with_transaction_log(view, clause.text("TRANSACTION_TOPIC"), facts)
-        except SqlError as error:
-            if stated is None:
-                error.hint = "A view of a source shows whole transactions, unless you add WITH (CONSISTENCY = 'EVENTUAL') before AS."
-            raise
-    if "TRANSACTION_TOPIC" in clause:
-        raise clause.error("TRANSACTION_TOPIC", "TRANSACTION_TOPIC applies only with CONSISTENCY = 'TRANSACTION'.")
-    return view
 
 
 def _sink(statement: CreateView, view: ViewPlan, clause: WithClause, text: str, facts: Facts) -> Source:

@@ -31,6 +31,8 @@ class ViewQueryPlan(QueryPlan):
     # Its topics at its creation, and whether it may replace a view although they have lost records.
     histories: Mapping[str, TopicHistory] = field(default_factory=dict, compare=False)
     is_forced: bool = False
+    # Whether it replaces a view whose input types have changed, and may therefore change its own.
+    follows_input_types: bool = False
     # Set if an earlier release has planned the view wrongly.
     plan_warning: str | None = field(default=None, compare=False)
 

@@ -6,10 +6,13 @@ from dataclasses import replace
 
 from odradek.sql.adhoc.sources import UnknownSource
 from odradek.sql.binder.names import matching
-from odradek.sql.catalog.catalog import Catalog
+from odradek.sql.catalog.catalog import Catalog, PersistentQuery
 from odradek.sql.catalog.model import PSEUDO_NAMES, Source
 from odradek.sql.catalog.references import expand_views, map_references, pinned, plain_view_name, star_columns
 from odradek.sql.ddl.declarations import check_column_names
+from odradek.sql.ddl.view_inputs import with_earlier_columns
+from odradek.sql.ddl.view_query import view_plan_of
+from odradek.sql.dialect import Dialect
 from odradek.sql.planner.environment import Facts
 from odradek.sql.rows.source_rows import query_columns
 from odradek.sql.syntax.queries import Query, SourceRef
@@ -19,11 +22,13 @@ from odradek.sql.views.sources import ViewSource, declared, with_wide_decimals
 class ViewSources:
     """`declared` collects the sources that `find` has returned. `names` and `topics` collect what `pin` has seen."""
 
-    def __init__(self, catalog: Catalog, facts: Facts) -> None:
+    def __init__(self, catalog: Catalog, facts: Facts, replaced: PersistentQuery | None = None) -> None:
+        """With `replaced`, an undeclared topic also fits the records that this view has read or skipped."""
         self.declared: dict[str, Source] = {}
         self.names: set[str] = set()
         self.topics: set[str] = set()
         self._catalog, self._facts = catalog, facts
+        self._replaced = replaced
 
     def expand(self, query: Query) -> Query:
         return expand_views(query, self._catalog, self._facts.dialect, self._is_topic)
@@ -35,12 +40,19 @@ class ViewSources:
     def find(self, reference: SourceRef) -> ViewSource:
         source, is_declared = self._resolve(reference)
         if not is_declared:
+            source = self._fitting_known_records(source)
             check_column_names(source.schema.columns, PSEUDO_NAMES)
             return replace(declared(source, hidden=PSEUDO_NAMES | {"ROWHEADERS"}), is_declared=False)
         self.declared[source.name] = source
         source = with_wide_decimals(source)
         row_id = [one for one in source.schema.keys if one not in source.visible_columns]
         return declared(source, (*query_columns(source), *row_id), PSEUDO_NAMES | {one.name for one in row_id})
+
+    def _fitting_known_records(self, stream: Source) -> Source:
+        if self._replaced is None or Dialect.of(self._replaced.settings) != self._facts.dialect:
+            return stream
+        skipped = self._facts.view_health(self._replaced.id).unreadable_offsets
+        return with_earlier_columns(self._facts.resampled(stream, skipped), view_plan_of(self._replaced).view)
 
     def _is_topic(self, name: str) -> bool:
         return self._facts.inferred_stream(name) is not None

@@ -353,6 +353,7 @@ class Descriptions:
             "delaySeconds": None if runner is None else progress.delay.seconds,
             "cpuSeconds": None if usage is None else round(usage.cpu_s, 2),
             "stateBytes": None if usage is None else usage.state_bytes,
+            "consistency": "TRANSACTION" if plan.view.transactions else "EVENTUAL",
         }
 
     async def _usage(self, query_id: str) -> ViewUsage | None:

@@ -13,6 +13,7 @@ import re
 from collections.abc import Mapping
 from contextlib import AsyncExitStack, suppress
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Final, Self, final
 
@@ -34,6 +35,7 @@ from odradek.sql.reads.tables import Tables
 from odradek.sql.running.peer_keys import PeerKeys
 from odradek.sql.running.peers import Peers
 from odradek.sql.running.persistent import PersistentQueries
+from odradek.sql.running.view_health import view_health
 from odradek.sql.server.cluster import as_sql_errors
 from odradek.sql.server.permissions import Permissions
 from odradek.sql.server.services import Services
@@ -77,6 +79,7 @@ class Engine:
         self._runs_all = runs_all or peers is not None
         self.catalogs = SourceCatalogs(services)
         self.queries: PersistentQueries = PersistentQueries(services, self.catalogs, peers, runs_all=self._runs_all)
+        services.view_health = partial(view_health, services, self.queries.runners)
         self.tables = Tables(services, self.queries, peers)
         self.client_queries = ClientQueries(services, self.queries, self.tables, self.catalogs)
         self.parts = Parts(services, Writer(services), self.queries, self.client_queries, peers, self.catalogs)

@@ -9,6 +9,7 @@ from typing import Final
 from odradek.sql.catalog.model import Source
 from odradek.sql.catalog.plan import Read
 from odradek.sql.ddl.commands import plan_command
+from odradek.sql.ddl.view_commands import rebuild_reason
 from odradek.sql.ddl.view_sources import ViewSources
 from odradek.sql.dialect import KSQLDB
 from odradek.sql.folders.definitions import Definition, without_spelling
@@ -48,8 +49,9 @@ def difference(wanted: Definition, existing: Definition, trial: Trial) -> str | 
     assert isinstance(old, s.CreateAsSelect | s.CreateView | s.InsertSelect)
     if not isinstance(old, s.InsertSelect):
         catalog.check_attached(existing.name)
+    facts = Facts(environment)
     if isinstance(new, s.CreateView):
-        queries = ViewSources(catalog, Facts(environment)).pin(new.query), old.query
+        queries = ViewSources(catalog, facts).pin(new.query), old.query
         columns = [[one.columns for one in nodes_of(query) if isinstance(one, SourceRef)] for query in queries]
         has_new_input = columns[0] != columns[1]
     else:
@@ -64,7 +66,10 @@ def difference(wanted: Definition, existing: Definition, trial: Trial) -> str | 
         "settings": _lasting(settings.planning | streams) != _lasting(existing.settings),
         "columns for *": has_new_input and any(isinstance(one, AllColumns) for one in nodes_of(new.query)),
     }
-    return next((part for part, is_different in differs.items() if is_different), None)
+    part = next((part for part, is_different in differs.items() if is_different), None)
+    if part is None and isinstance(new, s.CreateView) and (query := catalog.replacement(new.name) or catalog.materializing(new.name)):
+        return rebuild_reason(query, catalog, facts)
+    return part
 
 
 def unstated_properties(statement: s.CreateAsSelect | s.CreateView, sink: Source, settings: SqlSettings) -> dict[str, str]:

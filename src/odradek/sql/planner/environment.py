@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import asdict, dataclass, field, replace
-from typing import Any, Final, NamedTuple
+from functools import cache
+from types import MappingProxyType
+from typing import Any, Final, NamedTuple, TypeAlias
 
-from odradek.client import ConsumerRecord
+from odradek.client import ConsumerRecord, TopicPartition
 from odradek.client.history.source_groups.tables import SourceTable
 from odradek.sql.catalog.model import Source
 from odradek.sql.dialect import COLLATIONS_SETTING, Dialect
@@ -21,6 +23,10 @@ from odradek.sql.types.sql_types import ISO_DATE, Primitive
 
 EXACT_PLAN: Final = "plan/exact"
 VIEW_PLAN: Final = "plan/view"
+# Set for the replacement of a view whose input types have changed.
+FOLLOWS_INPUT_TYPES: Final = "plan/follows-input-types"
+
+Offsets: TypeAlias = Mapping[TopicPartition, Sequence[int]]
 
 
 class TopicInfo(NamedTuple):
@@ -35,6 +41,13 @@ class TopicHistory(NamedTuple):
     id: str | None
     deleted_offsets: int
     is_compacted: bool
+
+
+class ViewHealth(NamedTuple):
+    """`unreadable_offsets` has the first and the last record that a view has skipped in each partition."""
+
+    is_wrong: bool = False
+    unreadable_offsets: Offsets = MappingProxyType({})
 
 
 @dataclass(frozen=True)
@@ -56,6 +69,10 @@ class Environment:
     view_plan: Mapping[str, Any] | None = None
     # Returns how a CDC source describes the table of a topic, if it does.
     source_table: Callable[[str], SourceTable | None] = lambda name: None
+    # Takes the id of a view's query.
+    view_health: Callable[[str], ViewHealth] = lambda query_id: ViewHealth()
+    # Like `infer_stream`, with the records at these offsets in the sample.
+    infer_stream_with: Callable[[str, Offsets], Source | None] = lambda name, offsets: None
 
 
 def is_true(value: object) -> bool:
@@ -78,6 +95,7 @@ class Facts:
         self.dialect = Dialect.of(env.settings)
         # The records are not recorded, so only a plan that is stored may depend on them.
         self.newest_records = env.newest_records
+        self.view_health = cache(env.view_health)
         self.is_replay = recorded is not None
         # Set for the replacement of a running query, whose sources may have gained partitions since it was first planned.
         self.replaces_query = False
@@ -155,9 +173,19 @@ class Facts:
 
     def inferred_stream(self, name: str) -> Source | None:
         """Return an undeclared topic as a stream, with the columns that it had when the statement first ran."""
+        return self._stream(name, lambda: self._env.infer_stream(name))
 
+    def resampled(self, stream: Source, offsets: Offsets) -> Source:
+        """Infer an undeclared topic again, with the records at those offsets that belong to it."""
+        own = {partition: wanted for partition, wanted in offsets.items() if partition.topic == stream.topic and wanted}
+        if not own:
+            return stream
+        # No topic has this name.
+        return self._stream(f"resampled/{stream.topic}", lambda: self._env.infer_stream_with(stream.topic, own)) or stream
+
+    def _stream(self, name: str, infer: Callable[[], Source | None]) -> Source | None:
         def read() -> dict[str, Any] | None:
-            if (source := self._env.infer_stream(name)) is None:
+            if (source := infer()) is None:
                 return None
             columns = [[one.name, str(one.type), one.part] for one in source.schema.columns]
             return {

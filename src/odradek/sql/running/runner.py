@@ -20,6 +20,7 @@ from odradek.client import ClientError, NewTopic
 from odradek.client.consumer.newest_records import newest_records
 from odradek.client.history.table_watch import stored_warnings
 from odradek.security.sentences import who
+from odradek.sql.ddl.view_inputs import unreadable_view_columns
 from odradek.sql.ddl.view_query import ViewQueryPlan, view_plan_of
 from odradek.sql.errors import IncompleteChange, SqlError
 from odradek.sql.faults import INCOMPLETE, Finding
@@ -311,7 +312,7 @@ class QueryRunner:
     async def update_warnings(self) -> None:
         if self.view is not None:
             of_tasks = distinct_warnings(await self.call_unless_busy(Worker.status))
-            self.warnings = await self.view.warnings(is_paused=self._is_held()) + of_tasks
+            self.warnings = await self.view.warnings(is_paused=self._is_held()) + of_tasks + self._retyped_inputs()
         elif self.running is not None:
             workers = await self.running.instance.status()
             has_late = "late" in dropped_by_reason(task for worker in workers for task in worker.tasks)
@@ -333,9 +334,14 @@ class QueryRunner:
         if self.view is not None:
             of_workers = await self.call_unless_busy(Worker.offset_values)
             faults, counts = await self.view.faults({partition: values for local in of_workers for partition, values in local.items()})
-            found += faults
+            found += faults + [Finding(text, INCOMPLETE) for text in self._retyped_inputs()]
             missed = stored_warnings(self.deployment.query.plan.topics, counts)
         return found + [Finding(text, INCOMPLETE) for text in missed]
+
+    def _retyped_inputs(self) -> list[str]:
+        query = self.deployment.query
+        causes = unreadable_view_columns(query, self._services.state.catalog)
+        return [f"the view no longer follows its input: {cause}. Run CREATE OR REPLACE MATERIALIZED VIEW {query.sink}." for cause in causes]
 
     async def _read_missed_records(self, topics: list[str]) -> None:
         """The committed offsets also cover the tasks of other servers."""

@@ -53,7 +53,12 @@ class TopicDifference:
         return int(self._database.execute("SELECT COALESCE(MAX(rowid), 0) FROM rows").fetchone()[0])
 
     async def write(self, producer: Producer) -> None:
-        with closing(self._database.execute("SELECT key, new FROM rows WHERE old IS NOT new")) as cursor:
+        """Deletions come first: after a key's type has changed, a reader takes its old bytes and its new ones for the same row."""
+        await self._write(producer, "SELECT key, new FROM rows WHERE old IS NOT new AND new IS NULL")
+        await self._write(producer, "SELECT key, new FROM rows WHERE old IS NOT new AND new IS NOT NULL")
+
+    async def _write(self, producer: Producer, selection: str) -> None:
+        with closing(self._database.execute(selection)) as cursor:
             while records := cursor.fetchmany(_BATCH_RECORDS):
                 for key, value in records:
                     await producer.wait_for_buffer_space()

@@ -163,7 +163,7 @@ class ViewProgress:
         dropped = {reason: counts[name] for name, reason in _DROP_REASONS.items() if counts[name]}
         return {"dropped": dropped, "expressionErrors": max(counts[FAILED], 0)}
 
-    async def _replaced_topics(self) -> list[str]:
+    async def replaced_topics(self) -> list[str]:
         """Deleting a table's topic writes no tombstones, so its rows stay in the view."""
         known = self._plan.topic_ids
         current = await self._cluster.topic_ids(known) if known else {}
@@ -202,7 +202,7 @@ class ViewProgress:
                 await self._read_committed_values()
                 counts = self._counts({})
                 self.problems, self.has_failed_expressions = warnings_of(counts), counts[FAILED] > 0
-                self._replaced = await self._replaced_topics()
+                self._replaced = await self.replaced_topics()
                 if self.is_backfilling:
                     _, percent = await self.measure()
                     detail = f" ({min(percent, 99)}%)"

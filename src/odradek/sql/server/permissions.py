@@ -15,7 +15,7 @@ from odradek.sql.adhoc.topic_access import TopicGuard, infer_stream
 from odradek.sql.catalog.model import Source
 from odradek.sql.errors import SqlError
 from odradek.sql.formats.codecs import Formats
-from odradek.sql.planner.environment import Environment, TopicInfo
+from odradek.sql.planner.environment import Environment, Offsets, TopicInfo
 from odradek.sql.server.cluster import as_sql_errors
 from odradek.sql.server.errors import Forbidden, Unauthenticated, Unavailable
 from odradek.sql.server.services import Services
@@ -115,9 +115,9 @@ class Permissions(TopicGuard):
             found = whole.topic(name)
             return found if found is None or allows(self.caller, AclOperation.DESCRIBE_CONFIGS, name) else found._replace(retention_ms=None)
 
-        def inferred(name: str) -> Source | None:
+        def inferred(name: str, offsets: Offsets | None = None) -> Source | None:
             with as_sql_errors():
-                return infer_stream(name, self._services.cluster.admin, formats.with_dialect(settings.dialect), loop, self)
+                return infer_stream(name, self._services.cluster.admin, formats.with_dialect(settings.dialect), loop, self, offsets)
 
         async def read_newest(name: str) -> list[ConsumerRecord]:
             await self.read(name)
@@ -128,7 +128,7 @@ class Permissions(TopicGuard):
             with as_sql_errors():
                 return asyncio.run_coroutine_threadsafe(read_newest(name), loop).result()
 
-        return replace(whole, formats=formats, topic=topic, infer_stream=inferred, newest_records=newest)
+        return replace(whole, formats=formats, topic=topic, infer_stream=inferred, infer_stream_with=inferred, newest_records=newest)
 
     def note_hidden(self, statement: s.Statement, error: SqlError) -> None:
         """Audit a statement that failed on a name which the caller may not see. The hint does not depend on whether that exists."""

@@ -18,7 +18,7 @@ from odradek.sql.errors import SqlError
 from odradek.sql.formats.codecs import Formats
 from odradek.sql.formats.registry import HttpRegistry
 from odradek.sql.functions.registry import Functions
-from odradek.sql.planner.environment import VIEW_PLAN, Environment
+from odradek.sql.planner.environment import VIEW_PLAN, Environment, ViewHealth
 from odradek.sql.server.activity import Activity
 from odradek.sql.server.cluster import Cluster, as_sql_errors
 from odradek.sql.server.command_log import CommandLog
@@ -87,6 +87,8 @@ class Services:
             raise SettingError(f"the functions cannot be loaded: {error}") from error
         self.reset()
         self.on_written = on_written
+        # Takes a query id. The engine sets this once it has its queries.
+        self.view_health: Callable[[str], Coroutine[Any, Any, ViewHealth]]
         # Clients repeat the same properties with every request, and validating them costs more than a pull query.
         self.overridden = lru_cache(_OVERRIDES_CACHED)(lambda pairs: settings.with_overrides(dict(pairs)))
         self._on_change = on_change
@@ -127,6 +129,7 @@ class Services:
             topic_ids=lambda names: self.blocking(self.cluster.topic_ids([*names, self.commands.topic])),
             topic_histories=lambda names: self.blocking(self.cluster.topic_histories(names)),
             source_table=lambda name: self.blocking(self.cluster.source_table(name)),
+            view_health=lambda query_id: self.blocking(self.view_health(query_id)),
         )
 
     def blocking(self, lookup: Coroutine[Any, Any, T]) -> T:

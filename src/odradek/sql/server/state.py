@@ -44,7 +44,8 @@ STORED_PLAN_RECORD_VERSION: Final = 5
 TRANSFER_RECORD_VERSION: Final = 6
 # The version of a command for a database source.
 DATABASE_RECORD_VERSION: Final = 7
-# The version of PUBLISH COLUMNS, and of a command that names a source's schema. An older server could apply neither.
+# The version of PUBLISH COLUMNS, of a command that names a source's schema, and of a view's replacement that follows the new types
+# of its inputs. An older server could apply none of them.
 SOURCE_NAMES_RECORD_VERSION: Final = 8
 TERMINATE_CLUSTER: Final = "TERMINATE CLUSTER;"
 TERMINATE_CLUSTER_ID: Final = "cluster/TerminateCluster/terminate"

@@ -24,7 +24,7 @@ from odradek.sql.ddl.database_sources import is_database_statement, with_kept_ex
 from odradek.sql.ddl.schema_names import check_source_name
 from odradek.sql.ddl.view_query import view_plan_of
 from odradek.sql.errors import LimitExceeded, SqlError
-from odradek.sql.planner.environment import EXACT_PLAN, Environment
+from odradek.sql.planner.environment import EXACT_PLAN, FOLLOWS_INPUT_TYPES, Environment
 from odradek.sql.server.change_rules import audit_change, audit_transfer, authorized_outcome
 from odradek.sql.server.cluster import Cluster, as_sql_errors
 from odradek.sql.server.command_log import is_fenced
@@ -161,6 +161,8 @@ def plan_change(state: State, change: Change, number: int, environment: Environm
                     _check_view_settings(change)
             if isinstance(change.statement, VIEW_STATEMENTS) or getattr(change.statement, "cascade", False):
                 version = STORED_PLAN_RECORD_VERSION
+            if FOLLOWS_INPUT_TYPES in outcome.command.facts:
+                version = SOURCE_NAMES_RECORD_VERSION
             record = msgspec.structs.replace(record, odradek_version=max(version, record.odradek_version), facts=outcome.command.facts)
             if not readers.is_empty:
                 version = max(TRANSFER_RECORD_VERSION, record.odradek_version)

@@ -147,7 +147,7 @@ class MemoryEngine:
         self.queries.pop(previous.id).driver.close()
         self.catalog = switched(self.catalog.without_query(previous.id), query)
         old, new = ({record.key: record.value for record in one.records} for one in (topic, staged))
-        for key in old | new:
+        for key in sorted(old | new, key=lambda key: new.get(key) is not None):
             if old.get(key) != new.get(key):
                 self.produce(sink.topic, key, new.get(key), self.now_ms)
 

@@ -53,6 +53,9 @@ _FAILED_WITH: Final = "view:failed:"
 # Starts the name of the number of unreadable records with one key of a table. The metadata of an offset has space for only a few.
 _UNREADABLE_KEY: Final = "view:key:"
 _UNREADABLE_KEYS_MAX: Final = 20
+# The offsets of the first and the last unreadable record of a reader task, from which a replacement infers its columns.
+_FIRST_UNREADABLE: Final = "view:first-unreadable"
+_LAST_UNREADABLE: Final = "view:last-unreadable"
 # These leave the rows that the view has right, or are not known to have changed one.
 _RISKS: Final = (ZONES_CHANGED, _CLOCK_AHEAD, LATE)
 NO_COMMIT_YET: Final = "The view is empty until it reaches a commit of the database."
@@ -60,7 +63,7 @@ _RECOVERS: Final = "Correct or delete the rows that cause this, and the view rec
 _REMEDIES: Final = {
     FAILED: _RECOVERS,
     UNREADABLE: f"The view recovers when up to {_UNREADABLE_KEYS_MAX} keys of a table's partition are written again. "
-    "Otherwise correct the source or its declaration, and create the view again.",
+    "Otherwise correct the source or its declaration, and run CREATE OR REPLACE, which also infers an undeclared topic's types again.",
     OVERSIZED: f"{_RECOVERS} If you raise max.message.bytes instead, create the view again.",
     OVERSIZED_IN_WINDOW: _RECOVERS,
     OVER_LIMIT: _RECOVERS,
@@ -102,6 +105,12 @@ def warnings_of(counts: Counter[str]) -> list[str]:
 
 def faults_of(counts: Counter[str]) -> list[Finding]:
     """Return what is known to make a view wrong or incomplete, with the remedies."""
+    empty = [name.removeprefix(_WAITING) for name in counts if name.startswith(_WAITING + NO_COMMIT_YET)]
+    return errors_of(counts) + [Finding(text, INCOMPLETE) for text in empty]
+
+
+def errors_of(counts: Counter[str]) -> list[Finding]:
+    """Like `faults_of`, except that a view without a first result is not wrong."""
     found = []
     for name, (what, hint) in _TEXTS.items():
         if counts[name] > 0 and name not in _RISKS:
@@ -109,8 +118,12 @@ def faults_of(counts: Counter[str]) -> list[Finding]:
             causes = f" ({', '.join(CONDITION_NAMES[code] for code in codes)})" if codes else ""
             text = f"{what}: {counts[name]:,}{causes}. {hint} {_REMEDIES.get(name, '')}".rstrip()
             found.append(Finding(text, next(iter(codes), DATA_EXCEPTION if name == FAILED else INCOMPLETE)))
-    empty = [name.removeprefix(_WAITING) for name in counts if name.startswith(_WAITING + NO_COMMIT_YET)]
-    return found + [Finding(text, INCOMPLETE) for text in (*empty, *_differences(counts))]
+    return found + [Finding(text, INCOMPLETE) for text in _differences(counts)]
+
+
+def unreadable_offsets(metadata: str) -> list[int]:
+    values = decode_offset_metadata(metadata)[1]
+    return sorted({values[name] for name in (_FIRST_UNREADABLE, _LAST_UNREADABLE) if name in values})
 
 
 def _differences(counts: Counter[str]) -> list[str]:
@@ -191,6 +204,10 @@ class Problems:
 
     def count(self, name: str, amount: int) -> None:
         self._counts[name] = max(-_COUNT_MAX, min(self._counts.get(name, 0) + amount, _COUNT_MAX))
+
+    def note_unreadable_offset(self, offset: int) -> None:
+        self._counts.setdefault(_FIRST_UNREADABLE, offset)
+        self._counts[_LAST_UNREADABLE] = offset
 
     def note_unreadable_key(self, key: bytes) -> None:
         name = _key_name(self._step_id, key)

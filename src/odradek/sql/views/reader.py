@@ -78,6 +78,8 @@ class Reader:
 
     def _skip(self, record: RawRecord, error: FormatError) -> None:
         self._problems.count(UNREADABLE, 1)
+        if not self._step.source.is_declared:
+            self._problems.note_unreadable_offset(record.offset)
         if self._step.source.key is not None and record.key is not None:
             self._problems.note_unreadable_key(record.key)
         self._log_failure(record, error)

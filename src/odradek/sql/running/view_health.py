@@ -1,0 +1,27 @@
+"""Finds out whether a view is wrong, so that CREATE OR REPLACE rebuilds it. The committed offsets cover the tasks of all servers."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from odradek.client.history.table_watch import stored_warnings
+from odradek.sql.ddl.view_query import view_plan_of
+from odradek.sql.planner.environment import ViewHealth
+from odradek.sql.running.runner import QueryRunner
+from odradek.sql.running.view_progress import ViewProgress
+from odradek.sql.server.services import Services
+from odradek.sql.views.problems import errors_of, total_counts, unreadable_offsets
+
+
+async def view_health(services: Services, runners: Mapping[str, QueryRunner], query_id: str) -> ViewHealth:
+    """A view that has not started is not wrong. Raises ClientError."""
+    deployment = services.state.deployments.get(query_id)
+    if deployment is None:
+        return ViewHealth()
+    cluster, plan = services.cluster, view_plan_of(deployment.query)
+    offsets = (await cluster.admin.committed_offsets([deployment.application_id])).single()
+    counts = total_counts(offset.metadata or "" for offset in offsets.values())
+    replaced_topics = await ViewProgress(cluster, deployment.application_id, plan).replaced_topics()
+    has_failed = query_id in runners and runners[query_id].has_failed
+    is_wrong = bool(has_failed or errors_of(counts) or replaced_topics or stored_warnings(plan.topics, counts))
+    return ViewHealth(is_wrong, {partition: unreadable_offsets(offset.metadata or "") for partition, offset in offsets.items()})
