@@ -15,6 +15,7 @@ from odradek.testing import Kafka
 # For a busy machine.
 WAIT_S = 60.0
 Clusters = tuple[Kafka, Kafka]
+SMALL = {"transaction.state.log.num.partitions": 1, "offsets.topic.num.partitions": 1, "group.initial.rebalance.delay.ms": 0}
 
 
 def flow(clusters: Clusters) -> Flow:

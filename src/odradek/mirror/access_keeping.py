@@ -4,16 +4,18 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Set as AbstractSet
-from typing import final
+from typing import Final, final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.errors import Refused
 from odradek.mirror.core.access import OF_TOPICS, entries_for_copies, may_be_copied
 from odradek.mirror.core.flow import Flow
-from odradek.security.acl import Acl
+from odradek.security.acl import WILDCARD, Acl, AclFilter, PatternType, ResourceKind
 
 log = logging.getLogger("odradek.mirror")
+
+_ANY_PATTERN: Final = AclFilter(resource=ResourceKind.TOPIC)
 
 
 @final
@@ -25,6 +27,7 @@ class AccessKeeping:
         self._source = source
         self._target = target
         self._told = ""
+        self._patterns_reported: AbstractSet[Acl] = set()
         self._wanted: AbstractSet[Acl] | None = None
 
     async def step(self) -> None:
@@ -34,8 +37,10 @@ class AccessKeeping:
             ClientError: a request to one of the clusters failed.
         """
         try:
-            wanted = entries_for_copies(self._flow, await self._source.acls.list(OF_TOPICS))
-            present = set(await self._target.acls.list(OF_TOPICS))
+            in_source, in_target = await self._source.acls.list(_ANY_PATTERN), await self._target.acls.list(_ANY_PATTERN)
+            wanted = entries_for_copies(self._flow, filter(OF_TOPICS.matches, in_source))
+            present = set(filter(OF_TOPICS.matches, in_target))
+            self._report_patterns(set(in_source) - set(in_target))
             self._report_surplus(present - wanted)
             self._wanted = wanted
             if missing := wanted - present:
@@ -45,6 +50,14 @@ class AccessKeeping:
             if error.code != ErrorCode.SECURITY_DISABLED and self._told != str(error):
                 self._told = str(error)
                 log.warning("ACLs are not being replicated", extra={"flow": str(self._flow), "reason": str(error)})
+
+    def _report_patterns(self, missing: AbstractSet[Acl]) -> None:
+        """These ACLs also cover topics of the target that are not copies, so only its owner can decide on them."""
+        patterns = {entry for entry in missing if entry.pattern is PatternType.PREFIXED or entry.name == WILDCARD}
+        if new := patterns - self._patterns_reported:
+            details = {"flow": str(self._flow), "count": len(new), "acl": min(map(str, new))}
+            log.warning("prefixed and wildcard ACLs are not replicated", extra=details)
+        self._patterns_reported = patterns
 
     def _report_surplus(self, surplus: AbstractSet[Acl]) -> None:
         """The first step cannot distinguish an ACL that was deleted while the mirror was stopped from one that the target's owner added."""

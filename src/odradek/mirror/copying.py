@@ -5,7 +5,9 @@ committed record. A second mirror of the same flow takes over, and the first get
 
 Progress belongs to one history of the source: a recreated topic is copied from its start, and a rewound partition from the offset where it
 diverges. Offsets that the source deleted before they were copied are reported. A record that the target rejects, or that cannot be read, is
-never skipped; it blocks its own partition, which is retried, and no other.
+never skipped; it blocks its own partition, which is retried, and no other. So does a record that `screening` stops.
+
+Progress also belongs to one copy, which `copy_audit` checks.
 """
 
 from __future__ import annotations
@@ -14,6 +16,7 @@ import asyncio
 import logging
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
+from itertools import groupby
 from types import TracebackType
 from typing import Final, NamedTuple, Self, final
 
@@ -25,13 +28,22 @@ from odradek.client.consumer.core.fetched_part import ConsumerRecord
 from odradek.client.consumer.core.malformed_batch import MalformedBatch
 from odradek.client.errors import ClientError
 from odradek.client.history.core.divergence import LogDiverged
+from odradek.client.history.core.position import LogPosition
 from odradek.client.producer.producer import Producer
+from odradek.mirror.copy_audit import CopyAudit
+from odradek.mirror.copy_checks import copy_ends_of, copy_ids_of
 from odradek.mirror.core.copied_offsets import CopiedOffsets
+from odradek.mirror.core.copy_state import CopyState
 from odradek.mirror.core.flow import Flow
+from odradek.mirror.core.origin import Origin
 from odradek.mirror.core.progress import Progress
+from odradek.mirror.core.service_state import REPARTITION_SUFFIX
 from odradek.mirror.metrics import FlowMetrics
 from odradek.mirror.reading import topic_id_of
-from odradek.mirror.transactions import RecordRejected, Transactions
+from odradek.mirror.screening import Screening
+from odradek.mirror.service_guard import ServiceGuard
+from odradek.mirror.topic_keeping import SyncedTopics
+from odradek.mirror.transactions import CopyWentBack, RecordRejected, Transactions
 
 log = logging.getLogger("odradek.mirror")
 
@@ -39,6 +51,8 @@ RECORDS_MAX: Final = 10_000
 # A transaction costs as much as several hundred records and adds a run to the offset mapping, so small batches wait for more records.
 TRANSACTION_INTERVAL_MS: Final = 100
 _RECORD_BYTES_MAX: Final = str(20 << 20)
+# A producer has five batches in flight, so small ones would limit a distant target to less than a megabyte per second.
+_BATCH_BYTES: Final = str(512 << 10)
 _LOOKUP_S: Final = 5.0
 RETRIES_S: Final = Backoff(1.0, 60.0)
 
@@ -55,10 +69,13 @@ class _Block(NamedTuple):
 class Copying:
     """An async context manager. Each `step` copies the records that have arrived."""
 
-    def __init__(self, flow: Flow, source: AdminClient, metrics: FlowMetrics) -> None:
+    def __init__(self, flow: Flow, source: AdminClient, target: AdminClient, metrics: FlowMetrics) -> None:
         self._flow = flow
         self._source = source
+        self._target_admin = target
         self._metrics = metrics
+        self._copy_ids: Mapping[str, str | None] = {}
+        self._lags: Mapping[TopicPartition, int] = {}
         self._topic_ids: dict[str, str | None] = {}
         self._former_ids: set[str | None] = set()
         # No record before these offsets is missing. They can be ahead of the progress, past transaction markers and aborted records.
@@ -72,6 +89,15 @@ class Copying:
         """The mapping between source and target offsets."""
         return self._target.offsets
 
+    @property
+    def origins(self) -> Mapping[TopicPartition, Origin]:
+        """The source partitions that have records from the target."""
+        return self._screening.origins.by_partition
+
+    @property
+    def services(self) -> ServiceGuard:
+        return self._screening.services
+
     async def __aenter__(self) -> Self:
         """Take over the flow and load its progress.
 
@@ -81,10 +107,11 @@ class Copying:
         flow = self._flow
         writing = {
             "client.id": "odradek-mirror",
+            "batch.size": _BATCH_BYTES,
             "compression.type": "lz4",
             "linger.ms": "5",
             "max.request.size": _RECORD_BYTES_MAX,
-            "transactional.id": f"odradek-mirror-{flow}",
+            "transactional.id": flow.transactional_id,
         }
         reading = {"client.id": "odradek-mirror", "isolation.level": "read_committed", "allow.auto.create.topics": "false"}
         self._producer = Producer(settings=flow.target.producer(writing))
@@ -92,7 +119,10 @@ class Copying:
         self._history = self._consumer.track_history()
         await self._producer.start()
         try:
-            self._target = Transactions(flow, self._producer)
+            self._target = Transactions(flow, self._producer, self._target_admin)
+            self._audit = CopyAudit(flow, self._source, self._target_admin, self._target)
+            self._screening = Screening(flow, self._source, self._target_admin, self._target.progress, is_copying=True)
+            self._history.on_batches = self._screening.on_batches
             await self._target.load()
             await self._consumer.start()
         except BaseException as error:
@@ -106,10 +136,19 @@ class Copying:
         finally:
             await self._producer.__aexit__(kind, error, trace)
 
-    async def use(self, partitions: Collection[TopicPartition]) -> None:
+    async def use(self, topics: SyncedTopics) -> None:
         """Copy these partitions from now on, each from its stored progress."""
         positions = self._consumer.positions()
-        await self._assign(partitions, await self._current_ids({one.topic for one in partitions}))
+        ids = await self._current_ids({one.topic for one in topics.partitions})
+        await self._forget_recreated(ids)
+        ends = await copy_ends_of(self._flow, self._target_admin, topics.partitions)
+        if changed := await self._audit.reconcile(topics, ids, ends) & self._consumer.assignment:
+            raise _copy_changed(min(changed).topic)
+        self._copy_ids = topics.copy_ids
+        await self._screening.refresh(ids, topics.copy_ids)
+        await self._audit.report_other_writers(ends, self.origins)
+        self._metrics.shared = self._audit.shared(topics.partitions)
+        await self._assign(topics.partitions, ids)
         started = {one: positions.get(one) for one in self._read_to}
         starts = await self._log_starts(started)
         # A position is trustworthy only if the consumer was not reset to the log start.
@@ -118,8 +157,11 @@ class Copying:
                 self._read_to[one] = max(self._read_to[one], started[one] or 0)
         await self._report_gaps(starts)
         # Progress from MirrorMaker 2 or an earlier release gets a history even if its partition is idle.
-        bare = {one: old.offset for one, old in self._target.progress.items() if old.history is None and one in self._read_to}
+        progress, self._lags = self._target.progress, self.lag()
+        bare = {one: old.offset for one, old in progress.items() if old.history is None and one in self._read_to}
         await self._target.store({one: new for one, offset in bare.items() if (new := self._progress_at(one, offset)).history})
+        # `status` reads the lag from the target once the source is lost.
+        await self._target.store({one: progress[one]._replace(lag=lag) for one, lag in self._lags.items() if progress[one].lag != lag})
 
     def positions(self) -> dict[TopicPartition, int | None]:
         """The next source offset of each partition. Between steps, everything before it has been copied."""
@@ -146,11 +188,18 @@ class Copying:
         records = await self._poll(timeout_s)
         if not records:
             return
+        fetched_s, self._lags = now_s(), self.lag()
         await asyncio.sleep(max(self._next_s - now_s(), 0))
         by_partition: dict[TopicPartition, list[ConsumerRecord]] = {}
         for record in records:
             by_partition.setdefault(_partition_of(record), []).append(record)
-        await self._check_source(by_partition)
+        topics = {partition.topic for partition in by_partition}
+        ids, copy_ids = await asyncio.gather(self._current_ids(topics), copy_ids_of(self._flow, self._target_admin, topics))
+        for topic in topics:
+            if topic not in copy_ids or copy_ids[topic] != self._copy_ids[topic]:
+                raise _copy_changed(topic)
+        await self._check_source(by_partition, ids)
+        skipped_to = await self._screen(by_partition, fetched_s)
         # A rejected record is retried alone, so that it does not abort the records of other partitions again.
         for partition in by_partition.keys() & self._blocks.keys():
             if await self._copy(by_partition[partition][:1]):
@@ -158,6 +207,9 @@ class Copying:
             else:
                 del by_partition[partition]
         await self._copy([record for several in by_partition.values() for record in several])
+        skipped_to = {partition: offset for partition, offset in skipped_to.items() if partition not in self._blocks}
+        await self._target.store({partition: self._progress_at(partition, offset) for partition, offset in skipped_to.items()})
+        self._read_to |= skipped_to
         self._next_s = now_s() + TRANSACTION_INTERVAL_MS / 1_000
 
     def last_pairs(self) -> list[tuple[TopicPartition, int, int]]:
@@ -178,7 +230,32 @@ class Copying:
 
     def _progress_at(self, partition: TopicPartition, offset: int) -> Progress:
         position = self._history.position(partition, offset)
-        return Progress(offset, self._topic_ids[partition.topic], position.history if position.landmarks else None)
+        history = position.history if position.landmarks else None
+        copy = self._target.progress[partition].copy
+        return Progress(offset, self._topic_ids[partition.topic], history, copy, self._lags.get(partition))
+
+    async def _screen(self, fetched: dict[TopicPartition, list[ConsumerRecord]], fetched_s: float) -> dict[TopicPartition, int]:
+        """Remove the records that must not be written. Returns the next offset of each partition whose last records were skipped."""
+        await self._screening.catch_up(self._topic_ids, self._copy_ids)
+        skipped_to = {}
+        for partition, records in list(fetched.items()):
+            new = self._screening.without_returning(partition, records)
+            conflict = await self._screening.first_conflict(partition, new, fetched_s)
+            if conflict is None and (not new or new[-1] is not records[-1]):
+                skipped_to[partition] = records[-1].offset + 1
+            elif conflict is not None and conflict.position > 0:
+                # The record blocks its partition once it is the first of a fetch.
+                self._consumer.seek(partition, new[conflict.position].offset)
+                new = new[: conflict.position]
+            elif conflict is not None:
+                if self._block(partition, records[0].offset):
+                    details = {**self._where(partition, records[0].offset), "reason": conflict.reason}
+                    log.warning("a record would corrupt the target; its partition is blocked", extra=details)
+                new = []
+            fetched[partition] = new
+            if not new:
+                del fetched[partition]
+        return skipped_to
 
     def _where(self, partition: TopicPartition, offset: int) -> dict[str, object]:
         return {"flow": str(self._flow), "topic": partition.topic, "partition": partition.partition, "offset": offset}
@@ -200,7 +277,11 @@ class Copying:
         self._history.seek(partition, resume)
         self._read_to[partition] = resume.offset
         self._blocks.pop(partition, None)
-        await self._target.rewind(partition, self._progress_at(partition, resume.offset))
+        progress = self._progress_at(partition, resume.offset)
+        lost_from = self._target.offsets[partition].first_copy_from(resume.offset)
+        if progress.copy is not None and lost_from is not None:
+            progress = progress._replace(copy=progress.copy.disowned_from(lost_from))
+        await self._target.rewind(partition, progress)
 
     async def _current_ids(self, topics: Collection[str]) -> dict[str, str | None]:
         """The ids of those topics that exist."""
@@ -209,13 +290,18 @@ class Copying:
         # A broker with stale metadata may still report a deleted topic. Its id must not look like another recreation.
         return {name: self._topic_ids.get(name) if one in self._former_ids else one for name, one in ids.items()}
 
-    async def _assign(self, partitions: Collection[TopicPartition], ids: Mapping[str, str | None]) -> None:
+    async def _forget_recreated(self, ids: Mapping[str, str | None]) -> None:
         progress = self._target.progress
         stale = [one for one, stored in progress.items() if not stored.applies_to(ids.get(one.topic))]
         for topic in sorted({one.topic for one in stale}):
             log.warning("a source topic was recreated; copying it from its start", extra={"flow": str(self._flow), "topic": topic})
         self._former_ids.update(progress[one].topic_id for one in stale)
-        await self._target.forget(stale)
+        copies = {one: progress[one].copy or CopyState(None, self._target.offsets[one].copy_end) for one in stale}
+        await self._target.reset({one: Progress(0, ids[one.topic], copy=copy.disowned_from(0)) for one, copy in copies.items()})
+
+    async def _assign(self, partitions: Collection[TopicPartition], ids: Mapping[str, str | None]) -> None:
+        await self._forget_recreated(ids)
+        progress = self._target.progress
         wanted = {one for one in partitions if one.topic in ids}
         kept = {one for one in wanted & self._consumer.assignment if self._topic_ids[one.topic] == ids[one.topic]}
         self._topic_ids = dict(ids)
@@ -226,19 +312,22 @@ class Copying:
                 self._read_to.pop(one, None)
                 self._blocks.pop(one, None)
         await self._consumer.assign(wanted)
-        resumed = {one: progress[one] for one in wanted - kept if one in progress}
+        resumed = {one: progress[one] for one in wanted - kept if progress[one].offset}
         for one, stored in resumed.items():
             self._history.seek(one, stored.position)
             self._read_to[one] = stored.offset
+        for one in (wanted - kept - resumed.keys()) & self.origins.keys():
+            # A reverse flow starts where the forward flow ended.
+            if (start := self.origins[one].next_new(0)) > 0:
+                self._history.seek(one, LogPosition(start))
+                self._read_to[one] = start
         # Progress from MirrorMaker 2 or an earlier release has no topic id. It is taken to belong to the current topic.
         await self._target.store(
             {one: old._replace(topic_id=ids[one.topic]) for one, old in resumed.items() if old.topic_id is None and ids[one.topic]}
         )
 
-    async def _check_source(self, fetched: dict[TopicPartition, list[ConsumerRecord]]) -> None:
+    async def _check_source(self, fetched: dict[TopicPartition, list[ConsumerRecord]], ids: dict[str, str | None]) -> None:
         """Remove the records that may belong to a recreated topic, which are fetched again, and report gaps before the others."""
-        topics = {one.topic for one in fetched}
-        ids = await self._current_ids(topics)
         # The last records of a topic that is deleted and not recreated are still copied.
         if changed := {topic for topic, topic_id in ids.items() if topic_id != self._topic_ids[topic]}:
             partitions = self._consumer.assignment
@@ -263,11 +352,12 @@ class Copying:
         """Also moves the progress past each gap, so that the gap is reported once."""
         gaps = {one: start for one, start in starts.items() if start > self._read_to[one]}
         for one, start in gaps.items():
-            where = {"flow": str(self._flow), "topic": one.topic, "partition": one.partition}
-            log.warning(
-                "source offsets were deleted before they were copied", extra={**where, "first": self._read_to[one], "last": start - 1}
-            )
-            self._metrics.missed[one.topic] += start - self._read_to[one]
+            first = self.origins[one].next_new(self._read_to[one]) if one in self.origins else self._read_to[one]
+            # Streams deletes the records of a repartition topic as soon as it has processed them.
+            if first < start and not one.topic.endswith(REPARTITION_SUFFIX):
+                where = {"flow": str(self._flow), "topic": one.topic, "partition": one.partition}
+                log.warning("source offsets were deleted before they were copied", extra={**where, "first": first, "last": start - 1})
+                self._metrics.missed[one.topic] += start - first
             self._read_to[one] = start
             if self._blocks.pop(one, None) is not None:
                 self._consumer.resume([one])
@@ -278,21 +368,27 @@ class Copying:
     async def _copy(self, records: Sequence[ConsumerRecord]) -> bool:
         """Whether all records were copied. Each partition is copied up to its first rejected record.
 
-        A rejection fails every record of the transaction with the same error, so the rejected one is found by bisection.
+        A rejection fails every record of the transaction with the same error, so the rejected one is found by splitting them. Aborted
+        copies are visible without `read_committed`, so the splits avoid writing an accepted record more than once again.
         """
         if not records:
             return True
         try:
             await self._target.copy(records, self._progress_at)
+        except CopyWentBack as error:
+            await self._audit.truncate(error.partition, error.end, self._copy_ids)
+            raise
         except RecordRejected as rejection:
             if len(records) == 1:
                 if self._block(partition := _partition_of(records[0]), records[0].offset):
                     details = {**self._where(partition, records[0].offset), "reason": str(rejection)}
                     log.warning("the target rejects a record; its partition is blocked", extra=details)
                 return False
-            middle = len(records) // 2
-            is_first_copied = await self._copy(records[:middle])
-            return await self._copy([one for one in records[middle:] if _partition_of(one) not in self._blocks]) and is_first_copied
+            parts = [list(part) for _, part in groupby(records, _partition_of)]
+            if len(parts) == 1:
+                middle = rejection.accepted_count if 0 < rejection.accepted_count < len(records) else len(records) // 2
+                return await self._copy(records[:middle]) and await self._copy(records[middle:])
+            return all([await self._copy(part) for part in parts])
         for topic, count in Counter(record.topic for record in records).items():
             self._metrics.records[topic] += count
         for topic, index in {(record.topic, record.partition) for record in records}:
@@ -309,6 +405,11 @@ class Copying:
         self._consumer.seek(partition, offset)
         self._consumer.pause([partition])
         return before is None or before.offset != offset or delay_s == RETRIES_S.maximum
+
+
+def _copy_changed(topic: str) -> ClientError:
+    """A restart discards the fetched records, and whatever the producer knows of the former copy."""
+    return ClientError(f"the copy of {topic} was deleted, or has lost records")
 
 
 def _partition_of(record: ConsumerRecord) -> TopicPartition:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import Final, final
 
 from odradek.base.identifiers import TopicPartition
@@ -11,15 +11,18 @@ from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.core.group_description import CONSUMER_PROTOCOL_TYPE, DEAD, EMPTY
 from odradek.client.admin.core.group_lag import is_heartbeat_group
 from odradek.client.admin.core.group_listing import GroupListing
-from odradek.client.admin.core.offset_calls import CommittedByPartition
+from odradek.client.admin.core.offset_calls import Committed, CommittedByPartition
 from odradek.mirror.announcing import Announcing
 from odradek.mirror.core.copied_offsets import CopiedOffsets
 from odradek.mirror.core.flow import Flow
 from odradek.mirror.core.group_places import GroupPlace, ahead_of, places_in_copy
 from odradek.mirror.core.internal_records import checkpoint
+from odradek.mirror.core.origin import Origin
 
 log = logging.getLogger("odradek.mirror")
 
+# The metadata that marks the checkpoint of a share group.
+SHARE_GROUP: Final = "odradek:share-group"
 _WITH_COMMITTED_OFFSETS: Final = ("", "classic", "consumer", "streams")
 
 
@@ -37,18 +40,21 @@ class Groups:
         self._synced: dict[tuple[str, TopicPartition], int] = {}
         self._unreadable: dict[str, set[str]] = {}
 
-    async def step(self, offsets: Mapping[TopicPartition, CopiedOffsets]) -> None:
+    async def step(self, offsets: Mapping[TopicPartition, CopiedOffsets], origins: Mapping[TopicPartition, Origin]) -> None:
         """Write the offsets that have changed since the previous call.
 
         Raises:
             ClientError: a request to one of the clusters failed.
         """
-        listed = [group.group_id for group in await self._source.list_groups() if _commits(group)]
-        names = [name for name in listed if self._flow.groups.takes(name)]
+        listed = [group for group in await self._source.list_groups() if self._flow.groups.takes(group.group_id)]
+        names = [group.group_id for group in listed if commits_offsets(group)]
         committed = await self._committed(self._source, "source", names)
-        places = {name: found for name, one in committed.items() if (found := places_in_copy(self._flow, one, offsets))}
+        places = {name: found for name, one in committed.items() if (found := places_in_copy(self._flow, one, offsets, origins))}
         for name, found in places.items():
             self._write_checkpoints(name, found)
+        share_groups = [group.group_id for group in listed if is_share_group(group)]
+        for name, starts in (await share_starts(self._source, share_groups)).items():
+            self._write_checkpoints(name, places_in_copy(self._flow, starts, offsets, origins))
         if self._flow.commits_groups and places:
             await self._commit(places)
 
@@ -99,7 +105,17 @@ class Groups:
             self._synced[group, copy] = offset
 
 
-def _commits(group: GroupListing) -> bool:
+async def share_starts(admin: AdminClient, groups: Collection[str]) -> dict[str, CommittedByPartition]:
+    """The start offsets of those share groups that can be read, in the form of committed offsets. Raises ClientError."""
+    starts = (await admin.share_groups.starts(groups)).done if groups else {}
+    return {name: {each: Committed(start.offset, None, SHARE_GROUP) for each, start in found.items()} for name, found in starts.items()}
+
+
+def is_share_group(group: GroupListing) -> bool:
+    return group.type.lower() == "share"
+
+
+def commits_offsets(group: GroupListing) -> bool:
     if is_heartbeat_group(group.group_id):
         return False
     return group.type.lower() in _WITH_COMMITTED_OFFSETS and group.protocol_type in (CONSUMER_PROTOCOL_TYPE, "streams", "")

@@ -1,79 +1,211 @@
-"""Computes a flow's replication lag from data in the clusters, so the mirror need not be running."""
+"""Computes a flow's replication lag and problems from data in the clusters, so the mirror need not be running.
+
+Without the source, the progress in the target still has the lag that the mirror saw last.
+"""
 
 from __future__ import annotations
 
-from contextlib import aclosing
-from dataclasses import dataclass
+import asyncio
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
 from typing import Final, final
 
-from odradek.base.identifiers import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, TopicPartition
+from odradek.base.identifiers import EARLIEST_TIMESTAMP, TopicPartition
 from odradek.client.admin.admin import Admin
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.admin.core.offset_calls import ListOffsets
-from odradek.client.connection.requester import Deadline
-from odradek.client.consumer.core.reading_plan import OffsetRange, ReadingPlan
 from odradek.client.consumer.partition_reader import PartitionReader
+from odradek.client.errors import ClientError, ConnectionLost, NoBrokersAvailable
 from odradek.client.history.checking import check_positions
 from odradek.client.history.core.divergence import LogDiverged
+from odradek.mirror.copy_checks import Condition, CopyEnds, StoredCopies, first_foreign_offset
+from odradek.mirror.core.copy_state import CopyState
 from odradek.mirror.core.flow import Flow
-from odradek.mirror.reading import has_run, progress_of, topic_id_of
+from odradek.mirror.core.origin import Origin
+from odradek.mirror.reading import topic_id_of
+from odradek.mirror.screening import Screening
+from odradek.mirror.topic_keeping import REPLACES_TIMESTAMPS, TIMESTAMP_TYPE
+from odradek.mirror.topic_tail import TIMEOUT_S, first_record
 
-TIMEOUT_S: Final = 30.0
-_READ_COMMITTED: Final = 1
-# One batch is enough.
-_FETCH_BYTES: Final = 1 << 14
+# An unreachable source must not delay a command for long.
+SOURCE_TIMEOUT_MS: Final = "10000"
 
 
 @final
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class TopicLag:
     """A topic's replication lag. `lag_ms` is the age of the oldest record that is not copied yet, or None if there is none."""
 
     topic: str
     copy: str
     partition_count: int
-    lag: int
-    lag_ms: int | None
+    lag: int = 0
+    lag_ms: int | None = None
+    problems: list[str] = field(default_factory=list)
+    # Whether a service in the target uses the topic, so that it is not copied.
+    is_service_state: bool = False
+
+
+@final
+@dataclass(slots=True)
+class StoredLag:
+    """A topic's lag when the mirror last stored its progress. `lag` is None if MirrorMaker 2 or an earlier release stored it."""
+
+    topic: str
+    copy: str
+    partition_count: int = 0
+    lag: int | None = 0
+    stored_ms: int = 0
+    problems: list[str] = field(default_factory=list)
+
+
+def is_outage(error: ClientError) -> bool:
+    """Whether a cluster did not respond. One that denies a request is not lost."""
+    return isinstance(error, NoBrokersAvailable | ConnectionLost | TimeoutError)
+
+
+def impatient_source(flow: Flow) -> Admin:
+    return Admin(settings={"default.api.timeout.ms": SOURCE_TIMEOUT_MS} | flow.source.admin())
+
+
+async def source_outage(flow: Flow) -> str | None:
+    """Why the source is unreachable, or None. Raises ClientError if it rejects the request."""
+    try:
+        async with impatient_source(flow) as source:
+            await source.describe_topics([])
+    except ClientError as error:
+        if not is_outage(error):
+            raise
+        return str(error)
+    return None
 
 
 async def topic_lags(flow: Flow, now_ms: int) -> list[TopicLag]:
-    """Return the lag of every topic that the flow copies.
+    """Return the lag of every topic that the flow selects.
 
     Raises:
         ClientError: a request to one of the clusters failed.
     """
-    progress = await progress_of(flow) if await has_run(flow) else {}
-    async with Admin(settings=flow.source.admin()) as admin:
-        topics = {name: topic for name, topic in (await admin.describe_topics(None)).topics.items() if flow.copies(name)}
+    async with Admin(settings=flow.source.admin()) as source, Admin(settings=flow.target.admin()) as target:
+        topics = {name: topic for name, topic in (await source.describe_topics(None)).topics.items() if flow.copies(name)}
+        source_ids = {name: topic_id_of(topic) for name, topic in topics.items()}
         partitions = [TopicPartition(name, index) for name, topic in topics.items() for index in topic.partitions]
-        starts = (await admin.offsets_at(partitions, EARLIEST_TIMESTAMP, timeout_s=TIMEOUT_S)).all()
-        ends = await admin.log_end_offsets(partitions)
+        starts = (await source.offsets_at(partitions, EARLIEST_TIMESTAMP, timeout_s=TIMEOUT_S)).all()
         # The mirror copies only committed records, and a read past the last stable offset would wait for the open transaction.
-        stable = ListOffsets(LATEST_TIMESTAMP, isolation_level=_READ_COMMITTED)
-        ends = (await admin.requester.ask(stable, list(ends), Deadline.after(TIMEOUT_S))).all()
-        stored = {one: progress[one] for one in ends if one in progress and progress[one].applies_to(topic_id_of(topics[one.topic]))}
-        checked = await check_positions(admin.requester, {one: found.position for one, found in stored.items()}, TIMEOUT_S)
-        places = {one: (found.resume if isinstance(found, LogDiverged) else found).offset for one, found in checked.items()}
-        next_offsets = {one: max(places.get(one, 0), starts[one]) for one in partitions}
-        times: dict[TopicPartition, int] = {}
-        for one, offset in next_offsets.items():
-            time_ms = await _first_time_ms(admin, one, OffsetRange(offset, ends[one])) if offset < ends.get(one, 0) else None
-            if time_ms is not None:
-                times[one] = time_ms
-    lags = []
-    for name, topic in sorted(topics.items()):
-        late = [one for one in times if one.topic == name]
-        lag_ms = max((max(now_ms - times[one], 0) for one in late), default=None)
-        lag = sum(ends[one] - next_offsets[one] for one in late)
-        lags.append(TopicLag(name, flow.naming.in_target(name), len(topic.partitions), lag, lag_ms))
-    return lags
+        ends = await PartitionReader(source.requester, TIMEOUT_S).ends(list(await source.log_end_offsets(partitions)))
+        copies = await StoredCopies.read(flow, source, target, partitions)
+        screening = Screening(flow, source, target, copies.progress, is_copying=False)
+        await screening.refresh(source_ids, copies.ids)
+        origins = screening.origins.by_partition
+        lags = {name: TopicLag(name, flow.naming.in_target(name), len(topics[name].partitions)) for name in sorted(topics)}
+        held = await screening.services.obstacles_by_name(topics)
+        next_offsets = await _next_offsets(source, copies, source_ids, list(ends))
+        for partition, end in ends.items():
+            uncopied = range(max(next_offsets.get(partition, 0), starts[partition]), end)
+            await _add_lag(lags[partition.topic], source, screening, partition, uncopied, now_ms)
+        for name, problems in (await _copy_problems(flow, target, copies, origins)).items():
+            lags[name].problems += problems
+    for name, lag in lags.items():
+        if name in held:
+            lag.problems, lag.is_service_state = [held[name]], True
+        elif name not in copies.ids and not lag.problems and copies.progress:
+            lag.problems.append("it has no copy yet; if the target rejects the topic, the mirror logs the reason")
+    return list(lags.values())
 
 
-async def _first_time_ms(admin: AdminClient, partition: TopicPartition, wanted: OffsetRange) -> int | None:
-    """The timestamp of the first record to copy, or None if the range has only transaction markers and aborted records."""
-    reader = PartitionReader(admin.requester, TIMEOUT_S, fetch_bytes_max=_FETCH_BYTES)
-    async with aclosing(reader.read(ReadingPlan({partition: wanted}))) as parts:
-        async for read in parts:
-            if (first := next(read.records(), None)) is not None:
-                return first.timestamp
-    return None
+async def stored_lags(flow: Flow) -> list[StoredLag]:
+    """Return the last known lag of every topic that has a progress. Raises ClientError if a request to the target fails."""
+    async with Admin(settings=flow.target.admin()) as target:
+        copies = await StoredCopies.read(flow, None, target, None)
+        # Whether the source has the target's other records is known only to the source.
+        problems = await _copy_problems(flow, target, copies, None)
+    lags: dict[str, StoredLag] = {}
+    for partition in sorted(copies.conditions):
+        topic, progress = partition.topic, copies.progress[partition]
+        lag = lags.setdefault(topic, StoredLag(topic, flow.naming.in_target(topic), problems=problems.get(topic, [])))
+        lag.partition_count += 1
+        lag.stored_ms = max(lag.stored_ms, progress.stored_ms or 0)
+        is_known = copies.conditions[partition] is Condition.INTACT
+        lag.lag = lag.lag + progress.lag if is_known and lag.lag is not None and progress.lag is not None else None
+    return list(lags.values())
+
+
+async def _next_offsets(
+    source: AdminClient, copies: StoredCopies, source_ids: Mapping[str, str | None], partitions: Sequence[TopicPartition]
+) -> dict[TopicPartition, int]:
+    """Where a mirror would resume, for the partitions whose progress still applies."""
+    positions = {}
+    for partition in partitions:
+        progress, condition = copies.progress.get(partition), copies.conditions.get(partition)
+        if progress is None or condition is Condition.DELETED or not progress.applies_to(source_ids[partition.topic]):
+            continue
+        positions[partition] = progress.position
+        if condition is Condition.TRUNCATED:
+            kept_until = copies.offsets[partition].translated_back(copies.ends[partition].high_watermark)
+            positions[partition] = progress.position.at(kept_until or 0)
+    checked = await check_positions(source.requester, positions, TIMEOUT_S)
+    return {partition: (found.resume if isinstance(found, LogDiverged) else found).offset for partition, found in checked.items()}
+
+
+async def _add_lag(
+    lag: TopicLag, source: AdminClient, screening: Screening, partition: TopicPartition, uncopied: range, now_ms: int
+) -> None:
+    origin = screening.origins.by_partition.get(partition)
+    ranges = [uncopied] if origin is None else list(origin.new_ranges(uncopied))
+    # Ranges that have only transaction markers and aborted records are no lag.
+    first = await first_record(source, partition, ranges)
+    if first is None:
+        return
+    lag.lag += sum(len(offsets) for offsets in ranges if offsets.stop > first.offset)
+    lag.lag_ms = max(lag.lag_ms or 0, now_ms - first.timestamp)
+    if conflict := await screening.first_conflict(partition, [first], asyncio.get_running_loop().time()):
+        lag.problems.append(f"partition {partition.partition} is blocked at offset {first.offset}: {conflict.reason}")
+
+
+async def _copy_problems(
+    flow: Flow, target: AdminClient, copies: StoredCopies, origins: Mapping[TopicPartition, Origin] | None
+) -> dict[str, list[str]]:
+    problems: defaultdict[str, list[str]] = defaultdict(list)
+    for topic in sorted({partition.topic for partition, condition in copies.conditions.items() if condition is Condition.DELETED}):
+        problems[topic].append("its copy was deleted; a running mirror copies it again from the start")
+    for partition, ends in sorted(copies.ends.items()):
+        if copies.conditions.get(partition) is Condition.TRUNCATED:
+            problems[partition.topic].append(f"{flow.copy_of(partition)} has lost its last records; a running mirror copies them again")
+        elif problem := await _other_writer(flow, target, copies, partition, ends, origins):
+            problems[partition.topic].append(problem)
+    names = {flow.naming.in_target(topic): topic for topic in copies.ids}
+    settings = (await target.topic_settings(list(names), [TIMESTAMP_TYPE])).done if names else {}
+    for name, found in settings.items():
+        if TIMESTAMP_TYPE in found and found[TIMESTAMP_TYPE].value == "LogAppendTime":
+            problems[names[name]].append(REPLACES_TIMESTAMPS)
+    return problems
+
+
+async def _other_writer(
+    flow: Flow,
+    target: AdminClient,
+    copies: StoredCopies,
+    partition: TopicPartition,
+    ends: CopyEnds,
+    origins: Mapping[TopicPartition, Origin] | None,
+) -> str | None:
+    copy, progress = flow.copy_of(partition), copies.progress.get(partition)
+    origin = None if origins is None else origins.get(partition)
+    state = CopyState(None) if progress is None or copies.conditions[partition] is Condition.DELETED else progress.copy
+    if state is None:
+        return None
+    if origin is None:
+        offset = state.shared_from
+        if offset is None and origins is not None:
+            offset = await first_foreign_offset(target, copy, state, None, range(ends.stable))
+        return None if offset is None else f"{copy} has records of another writer, from offset {offset}"
+    offset = await first_foreign_offset(target, copy, state, origin, range(ends.stable))
+    if offset is None:
+        return None
+    ranges = [
+        other
+        for other in state.other_ranges(range(offset, ends.stable))
+        if other != range(state.end, state.end + 1) or other.start == offset
+    ]
+    offsets = ", ".join(f"{other.start} to {other.stop - 1}" for other in ranges)
+    return f"{copy} has records in {flow.target.alias} that never reached {flow.source.alias}, at offsets {offsets}"

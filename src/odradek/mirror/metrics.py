@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final, final
 
@@ -22,6 +22,9 @@ MISSED: Final = Metric(
 REWOUND: Final = Metric("odradek_mirror_rewound_offsets_total", _BY_TOPIC, "Copied offsets that the source has since lost.", COUNTER)
 LAG: Final = Metric("odradek_mirror_lag", _BY_PARTITION, "Source offsets that are not copied yet, as of the last fetch.")
 BLOCKED: Final = Metric("odradek_mirror_partition_blocked", _BY_PARTITION, "1 for a partition whose next record cannot be copied.")
+SHARED: Final = Metric("odradek_mirror_partition_shared", _BY_PARTITION, "1 for a partition whose copy has records of another writer.")
+LAG_SECONDS: Final = Metric("odradek_mirror_lag_seconds", ("flow",), "Time since the target last had everything that the source had.")
+FAILED_OVER: Final = Metric("odradek_mirror_flow_failed_over", ("flow",), "1 while a failover has stopped the flow.")
 ROUTE: Final = Metric(
     "odradek_mirror_topic_info", (*_BY_TOPIC, "target_topic", "source_cluster_id", "target_cluster_id"), "1 for each topic that is copied."
 )
@@ -41,6 +44,10 @@ class FlowMetrics:
     health: Sequence[ServiceHealth] = ()
     lag: Mapping[TopicPartition, int] = field(default_factory=dict)
     blocked: Collection[TopicPartition] = ()
+    shared: Collection[TopicPartition] = ()
+    is_failed_over: bool = False
+    # Returns the lag in seconds, which grows even if the flow is stalled.
+    lag_s: Callable[[], float] = float
     # The target topic of each source topic, and the IDs of the source and target clusters, which are empty if unknown.
     targets: Mapping[str, str] = field(default_factory=dict)
     cluster_ids: tuple[str, str] = ("", "")
@@ -57,6 +64,9 @@ def families(by_flow: Mapping[str, FlowMetrics]) -> Iterator[Family]:
     yield REWOUND, [((flow, topic), count) for flow, one in flows for topic, count in one.rewound.items()]
     yield LAG, [((flow, each.topic, str(each.partition)), lag) for flow, one in flows for each, lag in one.lag.items()]
     yield BLOCKED, [((flow, each.topic, str(each.partition)), 1) for flow, one in flows for each in one.blocked]
+    yield SHARED, [((flow, each.topic, str(each.partition)), 1) for flow, one in flows for each in one.shared]
+    yield LAG_SECONDS, [((flow,), one.lag_s()) for flow, one in flows if not one.is_failed_over]
+    yield FAILED_OVER, [((flow,), int(one.is_failed_over)) for flow, one in flows]
     yield from health_families([health for _, one in flows for health in one.health])
 
 

@@ -16,7 +16,7 @@ from odradek.client.consumer.core.fetched_part import ConsumerRecord
 from odradek.mirror.core.clusters import MirroredCluster
 from odradek.mirror.core.copied_offsets import CopiedOffsets, Run
 from odradek.mirror.core.flow import Flow
-from odradek.mirror.core.internal_records import read_origin, read_place, read_run, read_run_key
+from odradek.mirror.core.internal_records import read_progress, read_run, read_run_key
 from odradek.mirror.core.progress import Progress
 
 RECORDS_AT_ONCE: Final = 5_000
@@ -51,9 +51,9 @@ async def progress_of(flow: Flow) -> dict[TopicPartition, Progress]:
     async with aclosing(whole_topic(flow.target, flow.places_topic)) as blocks:
         async for records in blocks:
             for record in records:
-                found = read_place(record.key or b"", record.value, flow.source.alias)
+                found = read_progress(record.key or b"", record.value, flow.source.alias, record.timestamp_ms)
                 if found is not None and found[1] is not None:
-                    places[found[0]] = Progress(found[1] + 1, *read_origin(record.value or b""))
+                    places[found[0]] = found[1]
                 elif found is not None:
                     places.pop(found[0], None)
     return places

@@ -1,4 +1,7 @@
-"""Runs flows until they are cancelled. A failed flow restarts from the state stored in the clusters."""
+"""Runs flows until they are cancelled. A failed flow restarts from the state stored in the clusters.
+
+A flow that has failed over waits until it is resumed, so that the other flows of its process keep running.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +25,9 @@ from odradek.mirror.access_keeping import AccessKeeping
 from odradek.mirror.announcing import Announcing
 from odradek.mirror.copying import Copying
 from odradek.mirror.core.flow import Flow
+from odradek.mirror.core.lag_age import LagAge
 from odradek.mirror.core.properties import MirrorPlan
+from odradek.mirror.failover_log import FailoverLog
 from odradek.mirror.groups import Groups
 from odradek.mirror.metrics import FlowMetrics
 from odradek.mirror.target_history import CHECK_INTERVAL_MS, TargetHistory
@@ -31,6 +36,12 @@ from odradek.mirror.topic_keeping import TopicKeeping, ready_internal
 log = logging.getLogger("odradek.mirror")
 
 STEP_MS_MAX: Final = 1_000
+RESUME_CHECK_S: Final = 1.0
+
+
+@final
+class _FailedOver(ClientError):
+    """A failover has fenced the flow."""
 
 
 async def run_plan(plan: MirrorPlan, metrics: dict[str, FlowMetrics] | None = None) -> None:
@@ -63,6 +74,7 @@ class FlowRun:
         self._rng = rng or random.Random()
         self._positions: dict[TopicPartition, int | None] = {}
         self._stepped_ms = 0
+        self._lag_age = LagAge(0)
 
     @property
     def copied(self) -> int:
@@ -76,6 +88,8 @@ class FlowRun:
             Fenced: another mirror has taken over the flow.
         """
         flow, self._stepped_ms = self.flow, monotonic_ms()
+        self._lag_age = LagAge(monotonic_ms())
+        self.metrics.lag_s = lambda: (monotonic_ms() - self._lag_age.caught_up_ms) / 1_000
         async with (
             Admin(settings=flow.source.admin()) as source,
             Admin(settings=flow.target.admin()) as target,
@@ -98,6 +112,8 @@ class FlowRun:
             copied = self.copied
             try:
                 await self._run_once()
+            except _FailedOver:
+                self.metrics.is_up = False
             except Fenced:
                 raise
             except ClientError as error:
@@ -111,47 +127,76 @@ class FlowRun:
     async def _run_once(self) -> None:
         flow = self.flow
         async with Admin(settings=flow.source.admin()) as source, Admin(settings=flow.target.admin()) as target:
+            failovers = FailoverLog(flow, target)
+            await self._wait_until_resumed(failovers)
+            fence_count = failovers.fence_count
             await ready_internal(target, [flow.places_topic, flow.runs_topic])
             # Only the metrics use the IDs, so a cluster that cannot be described is still mirrored.
             with suppress(ClientError):
                 self.metrics.cluster_ids = (await source.describe_cluster()).cluster_id, (await target.describe_cluster()).cluster_id
             history = TargetHistory(target, flow.places_topic)
             await history.start()
-            async with Announcing(flow, source, target) as announcing, Copying(flow, source, self.metrics) as copying:
+            async with Announcing(flow, source, target) as announcing, Copying(flow, source, target, self.metrics) as copying:
                 try:
-                    await self._copy(source, target, announcing, copying, history)
+                    await self._copy(source, target, announcing, copying, history, failovers)
                 except Fenced as fenced:
+                    await failovers.catch_up()
+                    if failovers.fenced_ms is not None or failovers.fence_count != fence_count:
+                        raise _FailedOver from fenced
                     # A restored target rejects the producer too, although no other mirror has taken over.
                     await history.check(copying.written())
                     if await is_fenced_by_restore(target, fenced):
                         raise ClientError("the target cluster was restored") from fenced
                     raise
 
+    async def _wait_until_resumed(self, failovers: FailoverLog) -> None:
+        await failovers.catch_up()
+        while failovers.fenced_ms is not None:
+            if not self.metrics.is_failed_over:
+                log.warning("a flow has failed over; it copies nothing until it is resumed", extra={"flow": str(self.flow)})
+            self.metrics.is_failed_over, self.metrics.lag, self.metrics.blocked = True, {}, ()
+            self._positions, self._stepped_ms, self._lag_age = {}, monotonic_ms(), LagAge(monotonic_ms())
+            await asyncio.sleep(RESUME_CHECK_S)
+            await failovers.catch_up()
+        self.metrics.is_failed_over = False
+
     async def _copy(
-        self, source: AdminClient, target: AdminClient, announcing: Announcing, copying: Copying, history: TargetHistory
+        self,
+        source: AdminClient,
+        target: AdminClient,
+        announcing: Announcing,
+        copying: Copying,
+        history: TargetHistory,
+        failovers: FailoverLog,
     ) -> None:
         flow = self.flow
-        keeping, access = TopicKeeping(flow, source, target), AccessKeeping(flow, source, target)
+        keeping, access = TopicKeeping(flow, source, target, copying.services), AccessKeeping(flow, source, target)
         groups = Groups(flow, source, target, announcing)
         periods_ms = flow.refresh_interval_ms, flow.checkpoint_interval_ms, flow.heartbeat_interval_ms, flow.access_interval_ms
         intervals = [Interval(one, monotonic_ms()) for one in (*periods_ms, CHECK_INTERVAL_MS)]
         refreshing, checking, beating, allowing, verifying = intervals
         while True:
+            # Topic settings, group offsets and ACLs are not written in transactions, so fencing the producer does not stop them.
+            if any(timer.left_ms(monotonic_ms()) == 0 for timer in (verifying, refreshing, checking, allowing)):
+                await failovers.catch_up(retries_denial=False)
+                if failovers.fenced_ms is not None:
+                    raise _FailedOver
             if verifying.is_due(monotonic_ms()):
                 await history.check(copying.written())
             if refreshing.is_due(monotonic_ms()):
-                await copying.use(partitions := await keeping.refresh())
-                self.metrics.targets = {one.topic: flow.naming.in_target(one.topic) for one in partitions}
+                await copying.use(topics := await keeping.refresh())
+                self.metrics.targets = {one.topic: flow.naming.in_target(one.topic) for one in topics.partitions}
             if beating.is_due(monotonic_ms()):
                 announcing.heartbeat(wall_clock_ms())
             if checking.is_due(monotonic_ms()):
-                await groups.step(copying.offsets)
+                await groups.step(copying.offsets, copying.origins)
             if allowing.is_due(monotonic_ms()):
                 await access.step()
             wait_ms = min(one.left_ms(monotonic_ms()) for one in intervals)
             await copying.step(wait_ms / 1_000)
             self.metrics.is_up, self.metrics.lag = True, copying.lag()
             self._positions, self._stepped_ms = copying.positions(), monotonic_ms()
+            self._lag_age.note(self._positions, self.metrics.lag, self._stepped_ms)
             if pairs := copying.last_pairs():
                 announcing.offset_syncs(pairs)
 

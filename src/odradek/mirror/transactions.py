@@ -3,21 +3,26 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from itertools import pairwise
 from typing import Final, final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import Misuse
 from odradek.base.identifiers import TopicPartition
+from odradek.client.admin.admin_client import AdminClient
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
+from odradek.client.consumer.partition_reader import PartitionReader
 from odradek.client.errors import BrokerError, BufferFull, ClientError
 from odradek.client.producer.delivery import Delivery
 from odradek.client.producer.producer import Producer
 from odradek.mirror.core.copied_offsets import CopiedOffsets, Run, runs_of
+from odradek.mirror.core.copy_state import CopyState
 from odradek.mirror.core.flow import Flow
-from odradek.mirror.core.internal_records import place_key, place_value, run_key, run_value
+from odradek.mirror.core.internal_records import place_key, progress_value, run_key, run_value
 from odradek.mirror.core.progress import Progress
 from odradek.mirror.reading import copied_offsets_of, progress_of
+from odradek.mirror.topic_tail import TIMEOUT_S, first_record
 
 # Errors that concern one record or one topic, and not the whole target.
 _REJECTIONS: Final = frozenset(
@@ -36,18 +41,36 @@ _REJECTIONS: Final = frozenset(
 class RecordRejected(Exception):
     """The target rejected at least one record. The transaction was aborted, and the `Transactions` object is still usable."""
 
+    def __init__(self, reason: str, accepted_count: int) -> None:
+        super().__init__(reason)
+        # How many of the first records the target had accepted.
+        self.accepted_count = accepted_count
+
+
+@final
+class CopyWentBack(ClientError):
+    """A copy ends at `end`, before records that were committed to it. The transaction was aborted."""
+
+    def __init__(self, partition: TopicPartition, end: int) -> None:
+        super().__init__(f"the copy of {partition} was deleted, or has lost records")
+        self.partition = partition
+        self.end = end
+
 
 @final
 class Transactions:
     """After a `ClientError`, `progress` and `offsets` may be ahead of the target: continue with a new object."""
 
-    def __init__(self, flow: Flow, producer: Producer) -> None:
+    def __init__(self, flow: Flow, producer: Producer, target: AdminClient) -> None:
         self.progress: dict[TopicPartition, Progress] = {}
         self.offsets: defaultdict[TopicPartition, CopiedOffsets] = defaultdict(CopiedOffsets)
         # The source and target offsets of the last record copied in each partition.
         self.pairs: dict[TopicPartition, tuple[int, int]] = {}
         self._flow = flow
         self._producer = producer
+        self._target = target
+        # The partitions in which no copy was aborted after the last committed one.
+        self._settled: set[TopicPartition] = set()
         # The latest progress records. The last may be part of a transaction that has failed.
         self._acknowledged: Delivery | None = None
         self._latest: Delivery | None = None
@@ -66,23 +89,48 @@ class Transactions:
 
     async def load(self) -> None:
         """Read the stored state. The producer must have started, so that no earlier mirror has a transaction open."""
-        self.progress = await progress_of(self._flow)
+        self.progress.update(await progress_of(self._flow))
         self.offsets.update(await copied_offsets_of(self._flow))
 
     async def copy(self, records: Sequence[ConsumerRecord], progress_at: Callable[[TopicPartition, int], Progress]) -> None:
         """Copy all of the records or none. Raises RecordRejected or ClientError."""
+        partitions = {TopicPartition(record.topic, record.partition) for record in records}
+        settled = self._settled & partitions
+        self._settled -= partitions
         async with self._producer.transaction():
-            for partition, deliveries in (await self._delivered(records)).items():
-                runs = runs_of((source, delivery.result().offset or 0) for source, delivery in deliveries)
-                if partition not in self.progress and runs[0].source > 0:
+            delivered = await self._delivered(records)
+            mapped = {each: runs_of((source, sent.result().offset or 0) for source, sent in pairs) for each, pairs in delivered.items()}
+            states = {each: await self._state_after(each, runs, is_settled=each in settled) for each, runs in mapped.items()}
+            for partition, runs in mapped.items():
+                if self.progress[partition].offset == 0 and not self.offsets[partition].runs and runs[0].source > 0:
                     # A group whose offset precedes the first copied record resumes at that record.
                     runs.insert(0, Run(0, runs[0].copy, 0))
-                self.pairs[partition] = runs[-1].source + runs[-1].length - 1, runs[-1].copy + runs[-1].length - 1
-                await self._put(partition, progress_at(partition, deliveries[-1][0] + 1))
+                source_end = runs[-1].source + runs[-1].length
+                self.pairs[partition] = source_end - 1, states[partition].end - 1
+                await self._put(partition, progress_at(partition, source_end)._replace(copy=states[partition]))
                 for dropped in self.offsets[partition].add(runs):
                     await self._send(self._flow.runs_topic, run_key(partition, dropped), None)
                 for run in runs:
                     await self._send(self._flow.runs_topic, run_key(partition, run), run_value(run))
+        self._settled |= partitions
+
+    async def _state_after(self, partition: TopicPartition, runs: Sequence[Run], *, is_settled: bool) -> CopyState:
+        """Account for the offsets of the copy that precede and separate the new runs."""
+        state = self.progress[partition].copy
+        assert state is not None
+        if runs[0].copy < state.end:
+            raise CopyWentBack(partition, runs[0].copy)
+        others = [range(before.copy + before.length, after.copy) for before, after in pairwise(runs)]
+        gap = range(state.end, runs[0].copy)
+        marker_count = 1 if state.end else 0
+        if len(gap) > marker_count and (is_settled or await self._may_have_records(self._flow.copy_of(partition), gap)):
+            others.append(gap)
+        return state.with_others(others)._replace(end=runs[-1].copy + runs[-1].length)
+
+    async def _may_have_records(self, copy: TopicPartition, gap: range) -> bool:
+        """False if the gap has only aborted copies and markers."""
+        stable = (await PartitionReader(self._target.requester, TIMEOUT_S).ends([copy]))[copy]
+        return stable < gap.stop or await first_record(self._target, copy, [gap]) is not None
 
     async def store(self, progress: Mapping[TopicPartition, Progress]) -> None:
         """Store progress without copying anything."""
@@ -101,20 +149,20 @@ class Transactions:
             for run in self.offsets[partition].runs[-1:]:
                 await self._send(self._flow.runs_topic, run_key(partition, run), run_value(run))
 
-    async def forget(self, partitions: Collection[TopicPartition]) -> None:
-        """Delete the progress and the offset mapping of partitions. Their copies stay."""
-        if partitions:
+    async def reset(self, progress: Mapping[TopicPartition, Progress]) -> None:
+        """Replace the progress of partitions, and delete their offset mapping."""
+        if progress:
             async with self._producer.transaction():
-                for partition in partitions:
-                    del self.progress[partition]
+                for partition, new in progress.items():
+                    self._settled.discard(partition)
                     self.pairs.pop(partition, None)
-                    await self._send(self._flow.places_topic, place_key(self._flow.source.alias, partition), None)
+                    await self._put(partition, new)
                     for run in self.offsets.pop(partition, CopiedOffsets()).runs:
                         await self._send(self._flow.runs_topic, run_key(partition, run), None)
 
     async def _put(self, partition: TopicPartition, progress: Progress) -> None:
         self.progress[partition] = progress
-        value = place_value(progress.offset - 1, progress.topic_id, progress.history)
+        value = progress_value(progress)
         self._note_acknowledged()
         self._latest = await self._send(self._flow.places_topic, place_key(self._flow.source.alias, partition), value)
 
@@ -141,10 +189,15 @@ class Transactions:
             errors.insert(0, failure)
         for one in errors:
             if isinstance(one, BrokerError) and one.code in _REJECTIONS:
-                raise RecordRejected(str(one)) from one
+                advice = self._size_advice() if one.code == ErrorCode.MESSAGE_TOO_LARGE else ""
+                raise RecordRejected(f"{one}{advice}", _accepted_count(sent)) from one
         if errors:
             raise errors[0]
         return sent
+
+    def _size_advice(self) -> str:
+        """A record that fits in the source can be larger with the mirror's codec."""
+        return f"; raise the topic's max.message.bytes, or set {self._flow.target.alias}.producer.compression.type to the source's codec"
 
     def _buffered(self, record: ConsumerRecord) -> Delivery | None:
         """None if the producer's buffer is full."""
@@ -160,4 +213,9 @@ class Transactions:
         except BufferFull:
             return None
         except Misuse as error:  # the record is larger than max.request.size
-            raise RecordRejected(str(error)) from error
+            raise RecordRejected(str(error), 0) from error
+
+
+def _accepted_count(sent: Mapping[TopicPartition, Sequence[tuple[int, Delivery]]]) -> int:
+    deliveries = [delivery for pairs in sent.values() for _, delivery in pairs]
+    return next((index for index, delivery in enumerate(deliveries) if not delivery.is_done or delivery.error), len(deliveries))

@@ -18,12 +18,17 @@ COMMAND: Final = Entry(
             examples=("odradek mirror status mm2.properties", "odradek mirror status mm2.properties --clusters west -o json"),
         ),
         "failover": Entry(
-            "fail consumer groups over to the target cluster",
+            "fail consumer groups, or the whole flow, over to the target cluster",
             "odradek.cli.mirror.failover",
             examples=(
                 "odradek mirror failover billing --file mm2.properties --dry-run",
-                "odradek mirror failover billing search --file mm2.properties --yes",
+                "odradek mirror failover --all --file mm2.properties --yes",
             ),
+        ),
+        "resume": Entry(
+            "let a flow that has failed over copy again",
+            "odradek.cli.mirror.resume",
+            examples=("odradek mirror resume mm2.properties --dry-run", "odradek mirror resume mm2.properties --clusters west --yes"),
         ),
     },
 )

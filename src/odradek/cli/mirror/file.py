@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 from odradek.cli.problems import CommandFailed, ExitCode
 
 if TYPE_CHECKING:
+    from odradek.mirror.core.flow import Flow
     from odradek.mirror.core.properties import MirrorPlan
 
 
@@ -63,6 +64,18 @@ def chosen_plan(options: argparse.Namespace) -> MirrorPlan:
         properties |= {"groups": options.groups, "sync.group.offsets.enabled": "true"}
     properties |= dict(_pair("--set", one) for one in options.set)
     return read_plan(resolved_settings(properties), [alias.strip() for alias in (options.clusters or "").split(",") if alias.strip()])
+
+
+def chosen_flow(options: argparse.Namespace) -> Flow:
+    """`chosen_plan` for a command that acts on one flow."""
+    flows = chosen_plan(options).flows
+    if len(flows) != 1:
+        raise CommandFailed(
+            f"there are several flows: {', '.join(map(str, flows))}",
+            help_line="select the target cluster with --clusters",
+            code=ExitCode.WRONG_USAGE,
+        )
+    return flows[0]
 
 
 def _pair(option: str, text: str) -> tuple[str, str]:

@@ -1,4 +1,4 @@
-"""`odradek mirror status`: shows replication lag in records and seconds. The mirror does not have to be running."""
+"""`odradek mirror status`: shows replication lag in records and seconds. Neither the mirror nor the source has to be running."""
 
 from __future__ import annotations
 
@@ -7,11 +7,14 @@ import asyncio
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
+from odradek.cli.common.durations import local_text
 from odradek.cli.mirror.file import add_flow_arguments, chosen_plan
-from odradek.cli.output.report import add_output_argument, listing
+from odradek.cli.output.report import Report, add_output_argument, listing
+from odradek.cli.problems import CommandFailed
 
 if TYPE_CHECKING:
     from odradek.mirror.core.flow import Flow
+    from odradek.mirror.lag import StoredLag, TopicLag
 
 COLUMNS = ("flow", "topic", "copy", "partitions", "lag", "lag_s")
 
@@ -22,23 +25,77 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(options: argparse.Namespace) -> int:
-    rows = asyncio.run(_rows(chosen_plan(options).flows))
-    return listing(options.output, COLUMNS, rows, none="no topic is mirrored", dispensable=("partitions",)).show()
+    return asyncio.run(_status(chosen_plan(options).flows, options.output)).show()
 
 
-async def _rows(flows: Sequence[Flow]) -> list[dict[str, object]]:
+async def _status(flows: Sequence[Flow], output: str) -> Report:
+    from odradek.client.errors import ClientError
+    from odradek.mirror.lag import is_outage
+
+    rows: list[dict[str, object]] = []
+    notes: list[str] = []
+    failures = []
+    for flow in flows:
+        try:
+            rows += await _rows(flow, notes)
+        except ClientError as error:
+            # The lost source of one flow is the target of the opposite one.
+            if len(flows) == 1 or not is_outage(error):
+                raise
+            failures.append(CommandFailed(f"the flow {flow} has no status", why=str(error)))
+    has_outage = any("last_known_lag" in row for row in rows)
+    if has_outage:
+        rows = [{**row, "last_known_lag": row.get("last_known_lag")} for row in rows]
+    columns = (*COLUMNS, "last_known_lag") if has_outage else COLUMNS
+    report = listing(output, columns, rows, none="no topic is mirrored", dispensable=("partitions",))
+    report.notes += notes
+    report.failures, report.done_count = failures, len(flows) - len(failures)
+    return report
+
+
+async def _rows(flow: Flow, notes: list[str]) -> list[dict[str, object]]:
+    from odradek.client.admin.admin import Admin
     from odradek.client.admin.admin_client import wall_clock_ms
-    from odradek.mirror.lag import topic_lags
+    from odradek.mirror.failover_log import FailoverLog
+    from odradek.mirror.lag import source_outage, stored_lags, topic_lags
 
+    async with Admin(settings=flow.target.admin()) as target:
+        failovers = FailoverLog(flow, target)
+        await failovers.catch_up()
+    if failovers.fenced_ms is not None:
+        notes.append(f"note: {flow} failed over at {local_text(failovers.fenced_ms)}, and copies nothing until `odradek mirror resume`")
+    lags: list[TopicLag | StoredLag] = []
+    measured: list[dict[str, object]]
+    if outage := await source_outage(flow):
+        stored = await stored_lags(flow)
+        lags += stored
+        notes.append(f"warning: {flow.source.alias} is unreachable ({outage}): {last_contact(stored)}")
+        # A script that waits for a lag of 0 must not take the last known lag for the current one.
+        measured = [{"lag": None, "lag_s": None, "last_known_lag": one.lag, "last_known_ms": one.stored_ms} for one in stored]
+    else:
+        current = await topic_lags(flow, wall_clock_ms())
+        lags += current
+        measured = [{"lag": one.lag, "lag_s": None if one.lag_ms is None else round(one.lag_ms / 1_000, 1)} for one in current]
+    notes += problem_notes(lags)
     return [
         {
             "flow": str(flow),
             "topic": one.topic,
             "copy": one.copy,
             "partitions": one.partition_count,
-            "lag": one.lag,
-            "lag_s": None if one.lag_ms is None else round(one.lag_ms / 1_000, 1),
+            **values,
+            "problems": one.problems,
+            "failed_over": failovers.fenced_ms is not None,
         }
-        for flow in flows
-        for one in await topic_lags(flow, wall_clock_ms())
+        for one, values in zip(lags, measured, strict=True)
     ]
+
+
+def problem_notes(lags: Sequence[TopicLag | StoredLag]) -> list[str]:
+    return [f"warning: {one.topic}: {problem}" for one in lags for problem in one.problems]
+
+
+def last_contact(lags: Sequence[StoredLag]) -> str:
+    if not lags:
+        return "the mirror has stored no progress"
+    return f"the mirror last stored progress at {local_text(max(one.stored_ms for one in lags))}, and did not copy what was written later"

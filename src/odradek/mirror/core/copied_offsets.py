@@ -11,7 +11,7 @@ preceding run. A translation can then be too early but never too late, so a grou
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import Final, NamedTuple, final
 
 RUNS_MAX: Final = 20_000
@@ -47,6 +47,21 @@ class CopiedOffsets:
     @property
     def runs(self) -> Sequence[Run]:
         return self._runs
+
+    @property
+    def copy_end(self) -> int:
+        """The target offset after the last mapped record."""
+        return self._runs[-1].copy + self._runs[-1].length if self._runs else 0
+
+    @property
+    def source_end(self) -> int:
+        """The source offset after the last mapped record."""
+        return self._runs[-1].source + self._runs[-1].length if self._runs else 0
+
+    @property
+    def may_be_thinned(self) -> bool:
+        """Thinning leaves three quarters of the runs."""
+        return len(self._runs) >= self._runs_max * 3 // 4
 
     def add(self, runs: Sequence[Run]) -> list[Run]:
         """Append runs, and return those that were dropped as a result.
@@ -92,11 +107,38 @@ class CopiedOffsets:
         run = self._runs[index]
         return run.source + min(copy - run.copy, run.length)
 
+    def has_copy(self, copy: int) -> bool:
+        """Whether a mapped record has this target offset."""
+        index = bisect_right(self._runs, copy, key=lambda run: run.copy) - 1
+        return index >= 0 and copy < self._runs[index].copy + self._runs[index].length
+
+    def first_copy_from(self, source: int) -> int | None:
+        """The target offset of the first mapped record at or after a source offset. None if there is no such record."""
+        index = bisect_right(self._runs, source, key=lambda run: run.source + run.length)
+        return self._first_from(index, lambda run: run.copy + max(source - run.source, 0), lambda run: run.copy + run.length)
+
+    def first_original_from(self, copy: int) -> int | None:
+        """The source offset of the first mapped record at or after a target offset. None if there is no such record."""
+        index = bisect_right(self._runs, copy, key=lambda run: run.copy + run.length)
+        return self._first_from(index, lambda run: run.source + max(copy - run.copy, 0), lambda run: run.source + run.length)
+
+    def _first_from(self, index: int, offset_in: Callable[[Run], int], end_of: Callable[[Run], int]) -> int | None:
+        while index < len(self._runs) and not self._runs[index].length:
+            index += 1
+        if index == len(self._runs):
+            return None
+        if self._may_have_dropped_before(index):
+            return end_of(self._runs[index - 1])
+        return offset_in(self._runs[index])
+
+    def _may_have_dropped_before(self, index: int) -> bool:
+        """Thinning never touches the newest half of the limit."""
+        return self.may_be_thinned and 0 < index <= len(self._runs) - self._runs_max // 2
+
     def may_be_early(self, source: int, copy: int) -> bool:
         """Whether a translation, in either direction, is in a gap from which runs may have been dropped."""
         index = bisect_right(self._runs, source, key=lambda run: run.source)
-        # Thinning leaves three quarters of the runs, and never touches the newest half of the limit.
-        if len(self._runs) < self._runs_max * 3 // 4 or not 0 < index <= len(self._runs) - self._runs_max // 2:
+        if not self._may_have_dropped_before(index):
             return False
         run = self._runs[index - 1]
         return source - run.source != copy - run.copy

@@ -6,6 +6,7 @@ import re
 from dataclasses import dataclass, replace
 from typing import Final, final
 
+from odradek.base.identifiers import TopicPartition
 from odradek.base.java.regex import compile_pattern
 from odradek.mirror.core.clusters import MirroredCluster
 from odradek.mirror.core.topic_names import Choice, Naming, is_copied
@@ -33,6 +34,7 @@ SETTINGS_EXCLUDED: Final = (
     r"confluent\.schema\.validation\.context\.name"
 )
 GROUPS_EXCLUDED: Final = "console-consumer-.*,connect-.*,__.*"
+SCHEMAS_TOPIC: Final = "_schemas"
 GROUPS_DEFAULT: Final = Choice(EVERYTHING.included, expressions(GROUPS_EXCLUDED))
 TOPICS_DEFAULT: Final = Choice(EVERYTHING.included, expressions(TOPICS_EXCLUDED))
 SETTINGS_EXCLUDED_DEFAULT: Final = Choice(expressions(SETTINGS_EXCLUDED))
@@ -62,6 +64,9 @@ class Flow:
     heartbeat_interval_ms: int = 1_000
     emits_syncs: bool = True
     syncs_in_source: bool = True
+    checks_schemas: bool = True
+    source_schemas_topic: str = SCHEMAS_TOPIC
+    target_schemas_topic: str = SCHEMAS_TOPIC
 
     def __str__(self) -> str:
         return f"{self.source.alias}->{self.target.alias}"
@@ -75,10 +80,17 @@ class Flow:
         """Whether the flow copies a source topic."""
         return is_copied(topic, self.topics, self.naming, with_heartbeats=self.with_heartbeats) and not self.would_loop(topic)
 
+    def copy_of(self, partition: TopicPartition) -> TopicPartition:
+        return TopicPartition(self.naming.in_target(partition.topic), partition.partition)
+
     def would_loop(self, topic: str) -> bool:
         """Whether records would be copied in an endless cycle, because names are kept and both directions select the topic."""
         is_same_name = self.naming.keeps_names and not self.naming.is_heartbeats(topic)
         return is_same_name and self.back is not None and self.back.takes(topic) and self.topics.takes(topic)
+
+    @property
+    def transactional_id(self) -> str:
+        return f"odradek-mirror-{self}"
 
     # Internal topics
 
@@ -91,6 +103,11 @@ class Flow:
     def runs_topic(self) -> str:
         """The topic in the target that stores the offset mapping."""
         return f"mm2-copied-offsets.{self.source.alias}.internal"
+
+    @property
+    def failovers_topic(self) -> str:
+        """The topic in the target that records failovers."""
+        return f"mm2-failovers.{self.source.alias}.internal"
 
     @property
     def checkpoints_topic(self) -> str:

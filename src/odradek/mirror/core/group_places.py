@@ -14,6 +14,7 @@ from odradek.base.identifiers import TopicPartition
 from odradek.client.admin.core.offset_calls import Committed
 from odradek.mirror.core.copied_offsets import CopiedOffsets
 from odradek.mirror.core.flow import Flow
+from odradek.mirror.core.origin import Origin
 
 
 @final
@@ -26,20 +27,41 @@ class GroupPlace:
     copy_offset: int
     metadata: str
     may_be_early: bool = False
+    # Whether the target has records that the group has read after one that it has not.
+    is_reordered: bool = False
 
 
 def places_in_copy(
-    flow: Flow, committed: Mapping[TopicPartition, Committed], offsets: Mapping[TopicPartition, CopiedOffsets]
+    flow: Flow,
+    committed: Mapping[TopicPartition, Committed],
+    offsets: Mapping[TopicPartition, CopiedOffsets],
+    origins: Mapping[TopicPartition, Origin] | None = None,
 ) -> list[GroupPlace]:
     """Translate a group's committed source offsets. Partitions that are not copied are omitted."""
     places = []
     for partition, one in sorted(committed.items()):
+        if origins and partition in origins and origins[partition].offsets.runs:
+            if place := _place_in_both(partition, one, offsets.get(partition, CopiedOffsets()), origins[partition].offsets):
+                places.append(place)
+            continue
         known = offsets.get(partition)
         copy_offset = None if known is None or not flow.copies(partition.topic) else known.translated(one.offset)
         if known is not None and copy_offset is not None:
             copy = TopicPartition(flow.naming.in_target(partition.topic), partition.partition)
             places.append(GroupPlace(copy, one.offset, copy_offset, one.metadata, known.may_be_early(one.offset, copy_offset)))
     return places
+
+
+def _place_in_both(partition: TopicPartition, committed: Committed, own: CopiedOffsets, opposite: CopiedOffsets) -> GroupPlace | None:
+    """A topic that was mirrored in both directions has two mappings. The group continues at the first record that it has not read."""
+    offset = committed.offset
+    if opposite.runs[0].source > 0 and opposite.translated_back(offset) is None:
+        return None
+    unread = [found for found in (own.first_copy_from(offset), opposite.first_original_from(offset)) if found is not None]
+    copy_offset = min(unread, default=max(own.copy_end, opposite.source_end))
+    read_again = (own.first_original_from(copy_offset), opposite.first_copy_from(copy_offset))
+    is_reordered = any(found is not None and found < offset for found in read_again)
+    return GroupPlace(partition, offset, copy_offset, committed.metadata, is_reordered=is_reordered)
 
 
 def places_in_original(
@@ -61,6 +83,8 @@ def translation_warnings(flow: Flow, group: str, committed: Iterable[TopicPartit
     """A sentence for each way in which the group may not continue at its next record."""
     if early := [str(one.copy) for one in places if one.may_be_early]:
         yield f"the group {group} may read records of {', '.join(early)} again, because the mirror has thinned out its older offset ranges"
+    if reordered := [str(one.copy) for one in places if one.is_reordered]:
+        yield f"the group {group} may read records of {', '.join(reordered)} again, because the two clusters have them in different orders"
     copies = {TopicPartition(flow.naming.in_target(one.topic), one.partition) for one in committed if flow.copies(one.topic)}
     if places and (omitted := sorted(copies - {one.copy for one in places})):
         yield (

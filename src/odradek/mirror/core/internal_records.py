@@ -8,6 +8,7 @@ the version, target offset and length.
 from __future__ import annotations
 
 import json
+import re
 from struct import Struct
 from struct import error as StructError
 from typing import Final, final
@@ -15,6 +16,8 @@ from typing import Final, final
 from odradek.base.errors import CorruptRecords
 from odradek.base.identifiers import TopicPartition
 from odradek.mirror.core.copied_offsets import Run
+from odradek.mirror.core.copy_state import CopyState
+from odradek.mirror.core.progress import Progress
 
 # The connector name under which a dedicated MirrorMaker 2 cluster stores its offsets.
 SOURCE_CONNECTOR: Final = "MirrorSourceConnector"
@@ -25,6 +28,7 @@ _PAIR: Final = Struct(">qq")
 _TIME: Final = Struct(">hq")
 _RUN_KEY: Final = Struct(">iq")
 _RUN: Final = Struct(">hqi")
+_RANGE: Final = re.compile(r"(\d+)-(\d+)")
 
 
 def text(value: str) -> bytes:
@@ -67,16 +71,50 @@ def place_key(source: str, partition: TopicPartition) -> bytes:
     return json.dumps([SOURCE_CONNECTOR, where], separators=(",", ":"), ensure_ascii=False).encode()
 
 
-def place_value(last_copied: int, topic_id: str | None = None, history: str | None = None) -> bytes:
-    """MirrorMaker 2 reads `offset` and ignores the other fields."""
-    value = {name: one for name, one in (("offset", last_copied), ("topic_id", topic_id), ("history", history)) if one is not None}
+def place_value(last_copied: int, **fields: str | int | None) -> bytes:
+    """MirrorMaker 2 reads `offset` and ignores the other fields, but Connect requires that they are not nested."""
+    value = {name: field for name, field in {"offset": last_copied, **fields}.items() if field is not None}
     return json.dumps(value, separators=(",", ":")).encode()
 
 
-def read_origin(value: bytes) -> tuple[str | None, str | None]:
-    """The source topic's id and the log history in a value from which `read_place` has read an offset."""
-    topic_id, history = map(json.loads(value).get, ("topic_id", "history"))
-    return topic_id if isinstance(topic_id, str) else None, history if isinstance(history, str) else None
+def progress_value(progress: Progress) -> bytes:
+    fields: dict[str, str | int | None] = {"topic_id": progress.topic_id, "history": progress.history, "lag": progress.lag}
+    if (copy := progress.copy) is not None:
+        fields |= {
+            "copy_id": copy.topic_id,
+            "copy_end": copy.end,
+            "others": " ".join(f"{other.start}-{other.stop}" for other in copy.others) or None,
+            "mixed_until": copy.mixed_until or None,
+            "shared_from": copy.shared_from,
+            "adopted": copy.is_adopted or None,
+            "checked_to": copy.checked_to or None,
+        }
+    return place_value(progress.offset - 1, **fields)
+
+
+def read_progress(key: bytes, value: bytes | None, source: str, timestamp_ms: int) -> tuple[TopicPartition, Progress | None] | None:
+    """Return a partition and its progress, which is None if it was reset. Returns None for unrelated records."""
+    if (found := read_place(key, value, source)) is None:
+        return None
+    partition, last_copied = found
+    if last_copied is None:
+        return partition, None
+    fields = json.loads(value or b"")
+    texts = {name: field for name, field in fields.items() if isinstance(field, str)}
+    numbers = {name: field for name, field in fields.items() if isinstance(field, int)}
+    copy = None
+    if "copy_end" in numbers:
+        others = tuple(range(int(start), int(stop)) for start, stop in _RANGE.findall(texts.get("others", "")))
+        copy = CopyState(
+            topic_id=texts.get("copy_id"),
+            end=numbers["copy_end"],
+            others=others,
+            mixed_until=numbers.get("mixed_until", 0),
+            shared_from=numbers.get("shared_from"),
+            is_adopted="adopted" in numbers,
+            checked_to=numbers.get("checked_to", 0),
+        )
+    return partition, Progress(last_copied + 1, texts.get("topic_id"), texts.get("history"), copy, numbers.get("lag"), timestamp_ms)
 
 
 def read_place(key: bytes, value: bytes | None, source: str) -> tuple[TopicPartition, int | None] | None:

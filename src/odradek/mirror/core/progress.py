@@ -5,6 +5,8 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from odradek.client.history.core.position import LogPosition
+from odradek.mirror.core.copied_offsets import CopiedOffsets
+from odradek.mirror.core.copy_state import CopyState
 
 
 class Progress(NamedTuple):
@@ -13,6 +15,10 @@ class Progress(NamedTuple):
     offset: int
     topic_id: str | None = None
     history: str | None = None
+    copy: CopyState | None = None
+    # How many offsets of the source were not copied yet, and the timestamp of the stored record.
+    lag: int | None = None
+    stored_ms: int | None = None
 
     @property
     def position(self) -> LogPosition:
@@ -20,4 +26,17 @@ class Progress(NamedTuple):
 
     def applies_to(self, topic_id: str | None) -> bool:
         """False if the source topic was deleted and recreated since. A source before Kafka 2.8 has no topic ids."""
-        return self.topic_id is None or topic_id is None or self.topic_id == topic_id
+        return is_same_topic(self.topic_id, topic_id)
+
+    def applies_to_copy(self, topic_id: str | None) -> bool:
+        """False if the copy was deleted and recreated since."""
+        return self.copy is None or is_same_topic(self.copy.topic_id, topic_id)
+
+    def is_mapped_by(self, offsets: CopiedOffsets) -> bool:
+        """Whether the mapping reaches the last copy. It does not if MirrorMaker 2 has copied records since."""
+        return bool(offsets.runs) and (self.topic_id is not None or offsets.source_end == self.offset)
+
+
+def is_same_topic(first_id: str | None, second_id: str | None) -> bool:
+    """An unknown id matches every id."""
+    return first_id is None or second_id is None or first_id == second_id

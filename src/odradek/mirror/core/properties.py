@@ -13,7 +13,7 @@ from typing import Final, final
 
 from odradek.base.errors import SettingError
 from odradek.mirror.core.clusters import KINDS, MirroredCluster
-from odradek.mirror.core.flow import GROUPS_EXCLUDED, SETTINGS_EXCLUDED, TOPICS_EXCLUDED, Flow, expressions
+from odradek.mirror.core.flow import GROUPS_EXCLUDED, SCHEMAS_TOPIC, SETTINGS_EXCLUDED, TOPICS_EXCLUDED, Flow, expressions
 from odradek.mirror.core.topic_names import Choice, Naming
 
 CLUSTERS: Final = "clusters"
@@ -42,6 +42,9 @@ DEFAULTS: Final[Mapping[str, str]] = {
     "emit.heartbeats.interval.seconds": "1",
     "emit.offset-syncs.enabled": "true",
     "offset-syncs.topic.location": "source",
+    "schema.check.enabled": "true",
+    "schema.check.source.topic": SCHEMAS_TOPIC,
+    "schema.check.target.topic": SCHEMAS_TOPIC,
 }
 _POLICIES: Final = {"DefaultReplicationPolicy": False, "IdentityReplicationPolicy": True}
 
@@ -180,4 +183,7 @@ def _flow(settings: _Settings, source: MirroredCluster, target: MirroredCluster)
         heartbeat_interval_ms=settings.interval_ms("emit.heartbeats"),
         emits_syncs=settings.flag("emit.offset-syncs.enabled"),
         syncs_in_source=settings.one_of("offset-syncs.topic.location", ("source", "target")) == "source",
+        checks_schemas=settings.flag("schema.check.enabled"),
+        source_schemas_topic=settings.text("schema.check.source.topic"),
+        target_schemas_topic=settings.text("schema.check.target.topic"),
     )

@@ -1,0 +1,1 @@
+from tests.mirror.identical import clusters, link  # noqa: F401
