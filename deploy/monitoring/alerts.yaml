@@ -212,3 +212,10 @@ groups:
         annotations:
           summary: "The copy of {{ $labels.topic }} in {{ $labels.flow }} differs from its source."
           description: The source deleted records before they were copied, or lost records afterwards. The mirror's log has the offsets.
+      - alert: OdradekMirrorLagging
+        expr: odradek_mirror_lag_seconds > 300
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The target of {{ $labels.flow }} is {{ $value | humanizeDuration }} behind its source."
+          description: A failover now would lose the records written since. odradek mirror status names the topics, and why a partition is blocked.

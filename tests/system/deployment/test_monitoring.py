@@ -14,7 +14,7 @@ from confluent_kafka.admin import AdminClient, NewTopic
 from odradek.broker.metrics import disks
 from odradek.cli.main import main
 from odradek.client.services.health import BROKERS, READY, STALLED
-from odradek.mirror.metrics import REWOUND
+from odradek.mirror.metrics import LAG_SECONDS, REWOUND
 from odradek.sql.running.freshness import SOURCE_STALENESS, STALENESS_LIMIT, VIEW_STALENESS
 from odradek.worker.metrics import METRIC_BY_FIELD
 from tests.support.odradek_node import free_port
@@ -46,6 +46,7 @@ BY_SAMPLES = {
     "ViewStale": {SOURCE_STALENESS.name: (2, 2), VIEW_STALENESS.name + '{view="V"}': (5, 55), STALENESS_LIMIT.name: (30, 30)},
     "CertificateExpiring": {"odradek_certificate_expiry_timestamp_seconds": (22 * 86_400, 20 * 86_400)},
     "MirrorDiffers": {REWOUND.name: ("_", 5)},
+    "MirrorLagging": {LAG_SECONDS.name: (2, 400)},
 }
 
 pytestmark = pytest.mark.skipif(shutil.which("prometheus") is None, reason="prometheus is not installed")
