@@ -129,7 +129,7 @@ def report_of(rows: Sequence[Row], options: argparse.Namespace, compared: Compar
         machine=machine.description(),
         date=machine.today(),
         runs=options.runs,
-        versions=_versions(odradek, others),
+        versions=versions_of(odradek, others),
         rows=results,
     )
 
@@ -162,7 +162,7 @@ def _others(text: str, compared: Compared, processor: int | None) -> list[Candid
     return found
 
 
-def _versions(odradek: InstalledOdradek, others: Sequence[Candidate]) -> Mapping[str, str]:
+def versions_of(odradek: InstalledOdradek, others: Sequence[Candidate]) -> Mapping[str, str]:
     versions = {
         "Odradek": machine.first_line([str(odradek.command), "version"]).removeprefix("odradek ").split()[0].rstrip(","),
         "Python": machine.first_line([str(odradek.python), "-V"]).removeprefix("Python "),

@@ -103,7 +103,7 @@ class Cluster(Broker):
 class ClusterCandidate:
     """A product whose nodes are measured. `format_command` is run once for each node before its first start.
 
-    Topics are made with a copy on each of the first `copies` nodes.
+    Topics are made with a copy on each of the first `copies` nodes. Each node also gets the `extra_listeners`, which need `settings`.
     """
 
     name: str
@@ -113,6 +113,7 @@ class ClusterCandidate:
     node_ids: Sequence[int] = NODE_IDS
     copies: int = len(NODE_IDS)
     settings: Mapping[str, str] = field(default_factory=lambda: SETTINGS)
+    extra_listeners: Sequence[str] = ()
     is_startable: bool = True
 
     def prepare(self, directory: Path) -> None:
@@ -124,9 +125,10 @@ class ClusterCandidate:
         clients, controllers = ports[: len(self.node_ids)], ports[len(self.node_ids) :]
         voters = ",".join(f"{node_id}@127.0.0.1:{port}" for node_id, port in zip(self.node_ids, controllers, strict=True))
         for node_id, port, controller_port in zip(self.node_ids, clients, controllers, strict=True):
+            extra = "".join(f",{listener}://127.0.0.1:{free_port()}" for listener in self.extra_listeners)
             own = {
                 "node.id": str(node_id),
-                "listeners": f"PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller_port}",
+                "listeners": f"PLAINTEXT://127.0.0.1:{port}{extra},CONTROLLER://127.0.0.1:{controller_port}",
                 "controller.quorum.voters": voters,
                 "log.dirs": str(directory / f"data-{node_id}"),
             }
@@ -184,11 +186,11 @@ def cluster_of(candidate: Candidate) -> ClusterCandidate:
     return kafka_cluster(getattr(candidate, "pinned_to", None))
 
 
-def kafka_cluster(processor: int | None) -> ClusterCandidate:
-    """Three nodes of Apache Kafka, with the options of its start script."""
+def kafka_cluster(processor: int | None, java_options: Sequence[str] = KAFKA_JAVA_OPTIONS) -> ClusterCandidate:
+    """Three nodes of Apache Kafka, by default with the options of its start script."""
     return ClusterCandidate(
         name=KAFKA_NAME,
-        start_command=lambda file: pinned(java_command(KAFKA_JAVA_OPTIONS, "INFO", "kafka.Kafka", [str(file)]), processor),
+        start_command=lambda file: pinned(java_command(java_options, "INFO", "kafka.Kafka", [str(file)]), processor),
         format_command=lambda file: java_command(
             ["-Xmx256m"], "WARN", "kafka.tools.StorageTool", ["format", f"--cluster-id={CLUSTER_ID}", f"--config={file}"]
         ),

@@ -30,6 +30,8 @@ FOLLOW_HEADLINES: Final = (
     ("Follow a database: copy and query 200,000 rows, CPU s", "Snapshot and two reports"),
     ("Follow a database: 10,000 transactions, CPU s", "A backlog of 10,000 transactions"),
 )
+# The same for the summary of `benchmarks.secured_cluster`.
+SECURED_CLUSTER_HEADLINES: Final = (("Three secured nodes: CPU per operation relative to Kafka", "CPU per operation, all loads"),)
 
 
 def with_sections(page: str, sections: Mapping[str, str]) -> str:
@@ -85,6 +87,11 @@ def with_headlines(readme: str, page: str) -> str:
         # A row without a range has no comparison.
         if "(" in ratio:
             lines.append(_headline(title, ours, "Kafka", theirs, ratio, better_is))
+    for title, summary in SECURED_CLUSTER_HEADLINES:
+        if f"| {summary} |" in page:
+            loads, median, best, worst, better_is = _cells(page, f"{summary} |")
+            ours = f"median {median}, worst {worst}"
+            lines.append(_headline(f"{title}, {loads} loads", ours, "Kafka", "1", f"{median} ({best}–{worst})", better_is))
     for title, read in SQL_HEADLINES:
         _, ours, theirs, _, ratio = _cells(page, f"{read} | prepared ")
         lines.append(_headline(title, ours, "PostgreSQL", theirs, ratio, "lower"))

@@ -17,7 +17,7 @@ from benchmarks.brokers.candidates import KAFKA_NAME, Broker, pinned
 from benchmarks.brokers.odradek_install import NotMeasurable
 from benchmarks.brokers.serial_time import SerialTime
 from benchmarks.brokers.session import Session
-from benchmarks.load.generator import BUILD_DIRECTORY, SOURCES
+from benchmarks.load.go_programs import go_program
 from benchmarks.report.comparison import less, more
 from benchmarks.rows.row import Row
 from odradek.records.builder import encode_batch
@@ -34,15 +34,6 @@ SATURATING_BATCH_RECORDS: Final = 100
 CPU_PER_BATCH: Final = "CPU per batch"
 SERIAL: Final = "serial time per batch"
 PACED_METRICS: Final = (less("CPU", "% of a core"), less("end-to-end p99", "ms"), more("records", "k/s"))
-
-
-@cache
-def _program() -> Path:
-    program = BUILD_DIRECTORY / "load-application"
-    done = subprocess.run(["go", "build", "-o", program, "."], cwd=SOURCES / "application", capture_output=True, text=True, check=False)
-    if done.returncode != 0:
-        raise NotMeasurable(f"the load program does not compile: {done.stderr[-2000:]}")
-    return program
 
 
 @cache
@@ -77,7 +68,7 @@ def _run(session: Session, broker: Broker, partitions: int, load: Mapping[str, o
     topic = session.fresh_name("application")
     plan = {"address": broker.encrypted.address, "authority": str(broker.encrypted.authority), "topic": topic}
     plan |= {"partitions": partitions, "seconds": round(session.effort.seconds(MEASURED_S)), **load}
-    command = pinned([str(_program()), json.dumps(plan)], session.effort.load_processor)
+    command = pinned([str(go_program("application")), json.dumps(plan)], session.effort.load_processor)
     with topics.temporary_topic(broker, topic, partitions), subprocess.Popen(command, stdout=subprocess.PIPE) as program:
         assert program.stdout is not None
         timeout = threading.Timer(RUN_S_MAX, program.kill)

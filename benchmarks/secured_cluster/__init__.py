@@ -1,0 +1,1 @@
+"""Twelve ordinary loads on three nodes with authentication and ACLs, compared with Apache Kafka."""
