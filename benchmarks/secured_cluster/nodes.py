@@ -8,6 +8,7 @@ import time
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
+from functools import cache
 from pathlib import Path
 from typing import Final
 
@@ -88,6 +89,7 @@ class Nodes:
         return CpuTimes(clock_s=time.monotonic(), brokers_s=brokers_s, compiler_s=compiler_s, idle_s=_idle_s(), by_thread=by_thread)
 
 
+@cache
 def _is_compiler(process_id: int, thread_id: int) -> bool:
     with suppress(OSError):  # The thread has exited meanwhile.
         return COMPILER_THREAD.match(Path(f"/proc/{process_id}/task/{thread_id}/comm").read_text()) is not None

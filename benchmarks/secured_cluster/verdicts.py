@@ -15,6 +15,8 @@ from benchmarks.secured_cluster.results import Step
 GROWTH: Final = 4
 PRECISION: Final = 1.2
 SEARCH_STEPS_MAX: Final = 9
+# If even this share of the fixed rate fails, the rate is not the cause.
+LOWEST_RATE_RATIO: Final = 1 / 8
 # A short step can meet a long p99 limit while its backlog grows, so it must also complete this share of its rate.
 COMPLETED_RATIO_MIN: Final = 0.85
 SATURATED_THREAD_CORES: Final = 0.85
@@ -113,7 +115,7 @@ def next_rate(load: Load, cost_steps: Sequence[Step], search_steps: Sequence[Ste
     held, failed = _bounds(load, [*cost_steps, *search_steps])
     if held is None:
         assert failed is not None
-        return failed.rate / 2
+        return failed.rate / 2 if failed.rate > load.rate * LOWEST_RATE_RATIO else None
     if failed is None:
         return held.rate * GROWTH
     if failed.rate <= held.rate * PRECISION:

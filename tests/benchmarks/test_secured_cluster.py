@@ -85,7 +85,10 @@ def test_rate_is_a_lower_bound_when_the_time_ran_out_before_the_bisection():
 
 
 def test_search_finds_no_rate_when_every_step_fails():
-    assert capacity(searched(cluster_that_sustains(0))).step is None
+    measurement = searched(cluster_that_sustains(0))
+
+    assert capacity(measurement).step is None
+    assert measurement.search_steps[-1].rate == COMMITS.rate / 8
 
 
 def test_step_fails_within_the_p99_limit_when_its_backlog_grows():
