@@ -40,7 +40,7 @@ QUICK: Final = Effort(time_ratio=1 / 3, quiet_topics=10, wait_s=120)
 ODRADEK_WARM_UP_S: Final = 5
 # On two cores, Kafka takes about this long for a load with its search, and for a load's cost alone.
 LOAD_S: Final = 35
-COST_S: Final = 18
+COST_S: Final = 25
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
