@@ -209,16 +209,6 @@ def test_leader_that_is_removed_resigns_when_the_others_have_the_record() -> Non
     assert [effect.node_id for effect in effects if isinstance(effect, SendRequest) and isinstance(effect.request, EndQuorumEpochRequest)]
 
 
-def test_voter_that_listens_elsewhere_is_described_anew() -> None:
-    quorum = Quorum(FIRST, SECOND, THIRD)
-    moved = a_voter(2, port=9999)
-
-    effects = quorum.ask(UpdateVoterRequest(epoch=quorum.node.epoch, voter=moved))
-
-    assert outcome(effects) is ErrorCode.NONE
-    assert quorum.node.voters.by_node_id[2] == moved
-
-
 def test_static_quorum_refuses_changes_until_every_voter_has_described_itself() -> None:
     static = [replace(voter, key=VoterKey(voter.key.node_id)) for voter in (FIRST, SECOND, THIRD)]
     quorum = Quorum(*static, kraft_version=0)

@@ -13,6 +13,8 @@ from typing import Final
 from odradek.base.quick_dataclass import dataclass
 
 PROBLEMS_KEY: Final = "odradek.node.problems"
+# DescribeConfigs with only such keys makes the broker probe those voters. A value has the address and the error, or is empty.
+CONTROLLER_PROBE_PREFIX: Final = "odradek.node.controller.error."
 # The value has to fit in a protocol string of 32 KiB.
 PROBLEMS_MAX: Final = 12
 TEXT_CHARACTERS_MAX: Final = 400
@@ -32,6 +34,10 @@ SILENT_QUORUM: Final = Problem(
     "the controller quorum does not respond, so leaders and metadata cannot change",
     "start a majority of the controllers, or check their logs; if their disks are lost, see `odradek cluster rebuild`",
 )
+
+
+def controller_probe_key(voter_id: int) -> str:
+    return f"{CONTROLLER_PROBE_PREFIX}{voter_id}"
 
 
 def encode_problems(problems: Iterable[Problem]) -> str:

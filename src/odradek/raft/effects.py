@@ -54,11 +54,15 @@ class FlushLog:
 
 @dataclass(frozen=True, slots=True)
 class SendRequest:
-    """Send `request`, then report `ResponseReceived` or `RequestFailed` once. `node_id` is negative for an address without a known node."""
+    """Send `request`, then report `ResponseReceived` or `RequestFailed` once. `node_id` is negative for an address without a known node.
+
+    `alternatives` are addresses to which the node may have moved. Only a vote request has them, because it names its recipient.
+    """
 
     node_id: int
     endpoints: tuple[VoterEndpoint, ...]
     request: PeerRequest
+    alternatives: tuple[VoterEndpoint, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,6 +11,7 @@ from odradek.raft.effects import Respond, RespondWithRecords, RespondWithSnapsho
 from odradek.raft.messages import UNKNOWN_OFFSET, FetchRequest, FetchResponse, FetchSnapshotRequest, FetchSnapshotResponse
 from odradek.raft.replica import Replica
 from odradek.raft.roles.leader import Leader, ParkedFetch
+from odradek.raft.voters import VoterKey
 
 # Each replica has at most one live fetch; any others are from abandoned connections. The oldest is answered first at the limit.
 PARKED_MAX = 10_000
@@ -75,6 +76,14 @@ def end_waits(replica: Replica, leader: Leader, now_ms: int) -> None:
     """Complete every parked fetch whose maximum wait time has elapsed."""
     for ticket, parked in list(leader.parked.items()):
         if parked.deadline_ms <= now_ms:
+            del leader.parked[ticket]
+            replica.do(Respond(ticket, _response(replica, leader)))
+
+
+def end_waits_of(replica: Replica, leader: Leader, key: VoterKey) -> None:
+    """Complete the parked fetches of one replica now."""
+    for ticket, parked in list(leader.parked.items()):
+        if parked.request.replica == key:
             del leader.parked[ticket]
             replica.do(Respond(ticket, _response(replica, leader)))
 

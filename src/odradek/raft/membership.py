@@ -6,9 +6,9 @@ that an earlier leader left unfinished, two disjoint majorities could each elect
 A new voter must already be caught up; otherwise nothing could be committed until it was. A leader that removes itself keeps leading,
 without counting itself, until the change is committed, and then resigns.
 
-Requests are validated in the same order and with the same errors as in Apache Kafka (`AddVoterHandler`, `RemoveVoterHandler`,
-`UpdateVoterHandler`). Unlike Kafka, the leader writes a removal only after a majority of the remaining voters has fetched again. Without
-that majority the record could be neither committed nor withdrawn, and the quorum would stop.
+Requests are validated in the same order and with the same errors as in Apache Kafka (`AddVoterHandler`, `RemoveVoterHandler`). Unlike
+Kafka, the leader writes a removal only after a majority of the remaining voters has fetched again. Without that majority the record could
+be neither committed nor withdrawn, and the quorum would stop. `voter_updates` has the leader's side of a voter's update.
 """
 
 from __future__ import annotations
@@ -87,7 +87,7 @@ def on_versions(replica: Replica, leader: Leader, node_id: int, response: Versio
         _complete(replica, leader, ErrorCode.REQUEST_TIMED_OUT, message)
     else:
         voter = replace(change.added, kraft_version_minimum=response.minimum, kraft_version_maximum=response.maximum)
-        change.offset = _write(replica, leader, replica.voters.with_added(voter))
+        change.offset = write_voters(replica, leader, replica.voters.with_added(voter))
         if change.is_acknowledged_early:
             replica.do(Respond(change.take_ticket(), VoterChangeResponse(leader=leader.leader)))
 
@@ -115,24 +115,13 @@ def _continue_removal(replica: Replica, leader: Leader, now_ms: int) -> None:
         if node_id != leader.leader_id and leader.progress_of(voter.key).fetched_at_ms < change.requested_at_ms
     ]
     if len(remaining.by_node_id) - len(silent) >= remaining.majority:
-        change.offset = _write(replica, leader, remaining)
+        change.offset = write_voters(replica, leader, remaining)
     elif change.deadline_ms <= now_ms:
         message = (
             f"The quorum would lose its majority without voter {change.removed.node_id}. "
             f"First start or remove the voters that are not fetching: {', '.join(silent)}"
         )
         _complete(replica, leader, ErrorCode.INVALID_REQUEST, message)
-
-
-def on_update_requested(replica: Replica, ticket: int, request: UpdateVoterRequest, now_ms: int) -> None:
-    """Handle UpdateRaftVoter, which reports a voter's endpoints and versions. The response does not wait for the commit."""
-    leader = replica.role
-    error = log_serving.leader_error(replica, request.epoch)
-    if error is ErrorCode.NONE and isinstance(leader, Leader):
-        error = _update(replica, leader, request.voter)
-        if error is ErrorCode.NONE:
-            leader.on_contact(request.voter.key, now_ms)
-    replica.do(Respond(ticket, UpdateVoterResponse(leader=leader.leader, error=error)))
 
 
 def settle(replica: Replica, now_ms: int) -> None:
@@ -219,9 +208,9 @@ def _refusal_to_add(replica: Replica, request: AddVoterRequest) -> Refusal | Non
         return Refusal(ErrorCode.NOT_LEADER_OR_FOLLOWER, "This replica does not lead the quorum.")
     if key.node_id < 0 or key.directory_id == ZERO_UUID:
         return Refusal(ErrorCode.INVALID_REQUEST, "Add voter request didn't include a valid voter")
-    if not _has_default_listener(replica, request.voter):
+    if not has_default_listener(replica, request.voter):
         return Refusal(ErrorCode.INVALID_REQUEST, "Add voter request didn't include the endpoint for the default listener")
-    obstacle = _obstacle(replica, replica.role)
+    obstacle = obstacle_to_change(replica, replica.role)
     if obstacle is None and key.node_id in replica.voters.by_node_id:
         return Refusal(
             ErrorCode.DUPLICATE_VOTER, f"The voter id for {_name(key)} is already part of the set of voters {_names(replica.voters)}."
@@ -235,7 +224,7 @@ def _refusal_to_remove(replica: Replica, request: RemoveVoterRequest) -> Refusal
         return Refusal(ErrorCode.NOT_LEADER_OR_FOLLOWER, "This replica does not lead the quorum.")
     if key.node_id < 0 or key.directory_id == ZERO_UUID:
         return Refusal(ErrorCode.INVALID_REQUEST, "Remove voter request didn't include a valid voter")
-    obstacle = _obstacle(replica, replica.role)
+    obstacle = obstacle_to_change(replica, replica.role)
     if obstacle is not None:
         return obstacle
     voter = replica.voters.by_node_id.get(key.node_id)
@@ -246,7 +235,7 @@ def _refusal_to_remove(replica: Replica, request: RemoveVoterRequest) -> Refusal
     return None
 
 
-def _obstacle(replica: Replica, leader: Leader) -> Refusal | None:
+def obstacle_to_change(replica: Replica, leader: Leader) -> Refusal | None:
     """Return the reason why no voter can be added or removed now, or None."""
     if leader.change is not None:
         return Refusal(ErrorCode.REQUEST_TIMED_OUT, "Request timed out waiting for leader to handle previous voter change request")
@@ -262,27 +251,7 @@ def _obstacle(replica: Replica, leader: Leader) -> Refusal | None:
     return None
 
 
-def _update(replica: Replica, leader: Leader, voter: Voter) -> ErrorCode:
-    level = replica.history.kraft_version
-    if voter.key.directory_id == ZERO_UUID or not 0 <= voter.kraft_version_minimum <= level <= voter.kraft_version_maximum:
-        return ErrorCode.INVALID_REQUEST
-    if not _has_default_listener(replica, voter):
-        return ErrorCode.INVALID_REQUEST
-    if level < DYNAMIC_KRAFT_VERSION:
-        if not replica.voters.contains(voter.key):
-            return ErrorCode.VOTER_NOT_FOUND
-        leader.described[voter.key.node_id] = voter
-        return ErrorCode.NONE
-    obstacle = _obstacle(replica, leader)
-    if obstacle is not None:
-        return obstacle.error
-    if not replica.voters.contains(voter.key):
-        return ErrorCode.VOTER_NOT_FOUND
-    _write(replica, leader, replica.voters.with_updated(voter))
-    return ErrorCode.NONE
-
-
-def _write(replica: Replica, leader: Leader, voters: VoterSet) -> int:
+def write_voters(replica: Replica, leader: Leader, voters: VoterSet) -> int:
     """Append a new voter set, which takes effect immediately. Return the offset of its record."""
     offset = replica.log.end_offset
     replica.write_control(leader, [voters_record(voters)])
@@ -314,7 +283,7 @@ def _is_caught_up(leader: Leader, key: VoterKey, now_ms: int) -> bool:
     return progress.caught_up_at_ms != NEVER_MS and now_ms - progress.fetched_at_ms < CAUGHT_UP_MS_MAX
 
 
-def _has_default_listener(replica: Replica, voter: Voter) -> bool:
+def has_default_listener(replica: Replica, voter: Voter) -> bool:
     return any(end.name == replica.local.endpoints[0].name for end in voter.endpoints)
 
 

@@ -10,7 +10,7 @@ import random
 from collections.abc import Callable
 from typing import Final, assert_never
 
-from odradek.raft import elections, log_following, log_serving, membership
+from odradek.raft import elections, log_following, log_serving, membership, voter_updates
 from odradek.raft import outgoing_requests as asking
 from odradek.raft.control_records import QuorumHistory
 from odradek.raft.effects import Effect, ProposalRefused
@@ -63,7 +63,7 @@ from odradek.raft.roles.prospective import Prospective
 from odradek.raft.roles.resigned import Resigned
 from odradek.raft.roles.role import Role
 from odradek.raft.roles.unattached import Unattached
-from odradek.raft.voters import Voter, VoterEndpoint, VoterSet
+from odradek.raft.voters import Voter, VoterEndpoint, VoterKey, VoterSet
 
 # A timer that fires later than 1/LATE_PART of `controller.quorum.fetch.timeout.ms` means that the process was stalled by suspension or
 # overload. Messages from peers are then still unread, or the peers were stalled too. The node grants them a grace period; otherwise it
@@ -106,6 +106,10 @@ class RaftNode:
         """The node that this replica voted for in the current epoch, or -1."""
         voted = self._replica.voted
         return -1 if voted is None else voted.node_id
+
+    @property
+    def key(self) -> VoterKey:
+        return self._replica.key
 
     @property
     def role(self) -> Role:
@@ -230,6 +234,7 @@ class RaftNode:
             CorruptRecords: the leader's response contradicts this log. Nothing was changed.
         """
         self._take(event, now_ms)
+        voter_updates.settle(self._replica, now_ms)
         membership.settle(self._replica, now_ms)
         asking.send_due(self._replica, now_ms)
         return self._replica.take_effects()
@@ -248,8 +253,10 @@ class RaftNode:
             case RequestReceived(ticket, request):
                 self._on_request(ticket, request, now_ms)
             case ResponseReceived():
+                voter_updates.on_outcome(replica, event)
                 self._on_response(event, now_ms)
             case RequestFailed():
+                voter_updates.on_outcome(replica, event)
                 self._on_failure(event, now_ms)
             case SnapshotInstalled():
                 self._on_snapshot_installed(event)
@@ -300,6 +307,7 @@ class RaftNode:
             case EndQuorumEpochRequest():
                 elections.on_epoch_ended(replica, ticket, request, now_ms)
             case FetchRequest():
+                voter_updates.on_fetch(replica, request.replica)
                 log_serving.on_fetch(replica, ticket, request, now_ms)
             case FetchSnapshotRequest():
                 log_serving.on_snapshot_fetch(replica, ticket, request, now_ms)
@@ -308,7 +316,7 @@ class RaftNode:
             case RemoveVoterRequest():
                 membership.on_remove_requested(replica, ticket, request, now_ms)
             case UpdateVoterRequest():
-                membership.on_update_requested(replica, ticket, request, now_ms)
+                voter_updates.on_update_requested(replica, ticket, request, now_ms)
             case VersionsRequest():
                 raise AssertionError("the node handles this request without its replica")
             case _:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from odradek.base.identifiers import ZERO_UUID
 from odradek.base.quick_tuple import NamedTuple
 from odradek.raft import membership
 from odradek.raft.effects import SendRequest
@@ -43,7 +44,8 @@ def send_due(replica: Replica, now_ms: int) -> None:
             continue
         request = _request(replica, peer, now_ms)
         replica.peers.on_sent(peer.key.node_id, request)
-        replica.do(SendRequest(peer.key.node_id, peer.endpoints, request))
+        alternatives = _alternatives(replica, peer) if isinstance(request, VoteRequest) else ()
+        replica.do(SendRequest(peer.key.node_id, peer.endpoints, request, alternatives))
 
 
 def next_due_ms(replica: Replica) -> int | None:
@@ -86,6 +88,17 @@ def _voters(replica: Replica) -> list[Voter]:
         return []
     own_id = replica.local.key.node_id
     return [voter for node_id, voter in voters.by_node_id.items() if node_id != own_id]
+
+
+def _alternatives(replica: Replica, peer: Voter | Peer) -> tuple[VoterEndpoint, ...]:
+    """The bootstrap servers at which a voter may be now. Only a leader can store a new address, so moved voters must first elect one."""
+    if peer.key.directory_id == ZERO_UUID:
+        return ()
+    excluded = {*replica.local.endpoints, *peer.endpoints}
+    if not replica.voters.needs_update(replica.local):
+        # Voters can have exchanged their addresses only if this one has moved too.
+        excluded.update(endpoint for voter in _voters(replica) for endpoint in voter.endpoints)
+    return tuple(endpoint for endpoint in replica.bootstrap if endpoint not in excluded)
 
 
 def _request(replica: Replica, peer: Voter | Peer, now_ms: int) -> PeerRequest:

@@ -18,7 +18,7 @@ from odradek.raft.effects import AppendToLog, Effect, FlushLog, HighWatermarkAdv
 from odradek.raft.election_state import ElectionState
 from odradek.raft.events import ProposedBatch
 from odradek.raft.log_outline import LogOutline
-from odradek.raft.messages import NO_LEADER, FetchResponse, KnownLeader, VoterChangeResponse
+from odradek.raft.messages import NO_LEADER, FetchResponse, KnownLeader, UpdateVoterResponse, VoterChangeResponse
 from odradek.raft.peer_requests import PeerRequests
 from odradek.raft.restores import Restore, is_later_history
 from odradek.raft.roles.ballots import Ballots
@@ -289,6 +289,9 @@ class Replica:
                 self.do(Respond(ticket, FetchResponse(leader=role.leader, error=ErrorCode.NOT_LEADER_OR_FOLLOWER)))
             if before.change is not None and before.change.ticket is not None:
                 self.do(Respond(before.change.ticket, VoterChangeResponse(leader=role.leader, error=ErrorCode.NOT_LEADER_OR_FOLLOWER)))
+            if before.endpoint_check is not None:
+                response = UpdateVoterResponse(leader=role.leader, error=ErrorCode.NOT_LEADER_OR_FOLLOWER)
+                self.do(Respond(before.endpoint_check.ticket, response))
 
     # The log
 

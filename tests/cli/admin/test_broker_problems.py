@@ -19,6 +19,7 @@ from odradek.client.admin.broker_problems import broker_problems
 from odradek.client.admin.core.cluster_calls import QuorumDescription, QuorumReplica
 from odradek.client.connection.core.keyed_call import Outcomes
 from odradek.client.errors import BrokerError, OperationTimedOut
+from odradek.protocol.node_problems import PROBLEMS_KEY, controller_probe_key
 from tests.support.node_in_process import NodeInProcess
 from tests.support.polling import wait_until
 from tests.support.raw_produce import batch_of, produce
@@ -80,6 +81,34 @@ def test_problem_of_a_broker_that_cannot_report_is_inferred_from_the_quorum(sile
     found = asyncio.run(broker_problems(SimpleNamespace(each_prompt=each_prompt), listing, QuorumDescription(1, 1, 500, voters, {}, {})))
 
     assert [problem.what for problem in found] == expected
+
+
+@pytest.mark.parametrize(
+    ("errors", "silent_ms", "expected"),
+    [
+        (["new:9093: timed out"] * 2, 0, ["broker 1 cannot reach controller 2 at new:9093: timed out"]),
+        (["new:9093: timed out", ""], 0, []),
+        ([], 20_000, []),
+    ],
+    ids=["lasting", "once", "stopped"],
+)
+def test_running_voter_that_a_broker_cannot_reach_is_a_problem(errors, silent_ms, expected):
+    remaining = list(errors)
+
+    async def each_prompt(call, keys):
+        keys = list(keys)
+        asked = [key for ask in call.asks(keys) for resource in ask.request.resources for key in resource.configuration_keys]
+        values = {PROBLEMS_KEY: ""}
+        if controller_probe_key(2) in asked:
+            values = {controller_probe_key(2): remaining.pop(0)}
+        return Outcomes(done={key: {name: SimpleNamespace(value=value) for name, value in values.items()} for key in keys})
+
+    voters = {1: QuorumReplica(1, ZERO_UUID, 500, NOW_MS, NOW_MS), 2: QuorumReplica(2, ZERO_UUID, 500, NOW_MS - silent_ms, NOW_MS)}
+    listing = SimpleNamespace(brokers={1: SimpleNamespace(is_fenced=False)})
+
+    found = asyncio.run(broker_problems(SimpleNamespace(each_prompt=each_prompt), listing, QuorumDescription(1, 1, 500, voters, {}, {})))
+
+    assert ([problem.what for problem in found], remaining) == (expected, [])
 
 
 def test_scrape_without_a_free_descriptor_is_retried_once_and_logs_no_error(monkeypatch, caplog):

@@ -20,6 +20,7 @@ from odradek.base.steps import Steps, map_in_steps
 from odradek.broker.configs import description
 from odradek.broker.configs.log_levels import levels
 from odradek.broker.handlers.broker_probes import brokers_to_probe, probe_brokers
+from odradek.broker.handlers.controller_probes import probe_voters, voters_to_probe
 from odradek.broker.logs import cleaner_progress
 from odradek.broker.node import Node
 from odradek.broker.requests.context import RequestContext
@@ -56,6 +57,9 @@ def handle(
     probed_ids = brokers_to_probe(node, request)
     if probed_ids:
         return probe_brokers(node, probed_ids)
+    voters = voters_to_probe(node, request)
+    if voters:
+        return probe_voters(node, voters)
     return node.slices.run(_describe(node, request, context))
 
 

@@ -23,6 +23,7 @@ from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import CorruptRecords, RequestRefused, StartRefused, StorageFailure
 from odradek.broker.quorum.commit_waiters import CommitWaiters
 from odradek.broker.quorum.disk_work import DiskWork
+from odradek.broker.quorum.duplicate_voter import check_not_duplicate
 from odradek.broker.quorum.ended_voters import EndedVoters
 from odradek.broker.quorum.history_guard import HistoryGuard
 from odradek.broker.quorum.metadata_flush import MetadataFlush
@@ -279,6 +280,10 @@ class RaftDriver:
         self._take(RequestReceived(ticket, request))
         return await response
 
+    async def probe(self, voter: Voter) -> str | None:
+        """Return why this node cannot reach `voter`, or None if it can."""
+        return await self._peers.probe(voter, self._node.key, self._node.epoch)
+
     def resign(self) -> None:
         """Resign as leader or candidate, unless this node is the only voter."""
         if not self._node.is_whole_quorum:
@@ -347,6 +352,7 @@ class RaftDriver:
             self._restores.check(outcome)
             if isinstance(outcome, ResponseReceived) and not self._is_closed:
                 self._history.check_response(outcome)
+                check_not_duplicate(self._node, outcome)
         self._take(outcome)
         # A VersionsRequest probes the address that an operator gave for a new voter. A refusal there may only mean a typo.
         if isinstance(outcome, RequestFailed) and outcome.is_refused and not isinstance(outcome.request, VersionsRequest):

@@ -7,26 +7,31 @@ import logging
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from functools import partial
-from typing import Protocol, final
+from typing import Final, Protocol, final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import ProtocolViolation
 from odradek.broker.quorum.quorum_waits import QuorumWaits
 from odradek.broker.quorum.voters import controller_address
 from odradek.broker.quorum.wait_log import address_text, failure_reason
-from odradek.net.hedging import hedged
+from odradek.net.hedging import hedged, raced
 from odradek.net.peer_client import Address, PeerClient
 from odradek.protocol.message import Message
 from odradek.protocol.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
 from odradek.raft import messages
 from odradek.raft.effects import SendRequest
 from odradek.raft.events import RequestFailed, ResponseReceived
+from odradek.raft.log_outline import OffsetAndEpoch
 from odradek.raft.messages import PeerRequest, PeerResponse
+from odradek.raft.voters import Voter, VoterKey
 from odradek.raft.wire.common import Dialect
 
 log = logging.getLogger("odradek.broker.raft_peers")
 
 Outcome = ResponseReceived | RequestFailed
+
+# A command waits three seconds for the result of a probe.
+PROBE_TIMEOUT_S: Final = 2.0
 
 
 class Replica(Protocol):
@@ -96,6 +101,21 @@ class RaftPeers:
         self._tasks.add(task)
         task.add_done_callback(partial(self._on_done, on_outcome))
 
+    async def probe(self, voter: Voter, own_key: VoterKey, epoch: int) -> str | None:
+        """Return the address of `voter` and the reason why it cannot be reached there, or None if it can.
+
+        The probe is a pre-vote for an empty log. It changes nothing, and any other node rejects it.
+        """
+        address = controller_address(voter.key.node_id, voter.endpoints, (self.dialect.listener_name,), self._known_addresses)
+        request = messages.VoteRequest(candidate=own_key, voter=voter.key, epoch=epoch, log_end=OffsetAndEpoch(0, 0), is_pre_vote=True)
+        try:
+            response = await self._request(address, request, PROBE_TIMEOUT_S)
+        except (OSError, ProtocolViolation) as error:
+            return f"{address_text(address)}: {failure_reason(error)}"
+        if isinstance(response, messages.VoteResponse) and response.error is ErrorCode.INVALID_VOTER_KEY:
+            return f"{address_text(address)}: another node or disk has this address"
+        return None
+
     def close(self) -> None:
         """Cancel all requests."""
         for task in self._tasks:
@@ -120,6 +140,9 @@ class RaftPeers:
                 return ResponseReceived(effect.node_id, effect.request, voter_changes.decode_versions_response(versions))
             if isinstance(effect.request, messages.FetchRequest) and self.is_voter():
                 response = await self._fetch(address, effect.request, timeout_s)
+            elif effect.alternatives and effect.node_id not in self._known_addresses:
+                addresses = [address, *(Address(endpoint.host, endpoint.port) for endpoint in effect.alternatives)]
+                response = await raced([partial(self._request, tried, effect.request, timeout_s) for tried in addresses], _is_useful_vote)
             else:
                 response = await self._request(address, effect.request, timeout_s)
         except (OSError, ProtocolViolation) as error:
@@ -167,3 +190,8 @@ class RaftPeers:
     def _note(self, address: Address, error: str | None, *, is_from_leader: bool) -> None:
         has_leader = is_from_leader or self.is_leader()
         self._waits.note(address_text(address), error, asyncio.get_running_loop().time(), has_leader=has_leader)
+
+
+def _is_useful_vote(response: PeerResponse) -> bool:
+    """Only the voter that a request names responds without an error. Any node can report a newer epoch."""
+    return isinstance(response, messages.VoteResponse) and response.error in (ErrorCode.NONE, ErrorCode.FENCED_LEADER_EPOCH)

@@ -10,7 +10,7 @@ from odradek.client.admin.core.config_calls import DescribeSettings, Resource
 from odradek.client.admin.requesting import Asking
 from odradek.client.errors import BrokerError, UnsupportedByBroker
 from odradek.config.resource_type import ResourceType
-from odradek.protocol.node_problems import PROBLEMS_KEY, Problem, decode_problems
+from odradek.protocol.node_problems import PROBLEMS_KEY, Problem, controller_probe_key, decode_problems
 from odradek.protocol.tracing import CORRUPT_SEGMENTS_KEY
 
 # A node fetches the metadata log at least twice a second.
@@ -50,7 +50,40 @@ async def broker_problems(questions: Asking, listing: ClusterListing, quorum: Qu
         elif error is not None and not isinstance(error, BrokerError | UnsupportedByBroker):
             remedy = "check for a firewall that blocks its ports, and check its file descriptors and max.connections"
             problems.append(Problem(f"broker {node_id} is not fenced, but does not respond to a new connection", remedy))
+    if quorum is not None:
+        reporting = [resource for resource, settings in outcomes.done.items() if PROBLEMS_KEY in settings]
+        problems += await _unreachable_controllers(questions, reporting, listing, quorum)
     return problems
+
+
+async def _unreachable_controllers(
+    questions: Asking, brokers: Sequence[Resource], listing: ClusterListing, quorum: QuorumDescription
+) -> list[Problem]:
+    """Find the running voters that other nodes cannot connect to. They still fetch, so nothing else shows that before an election."""
+    fenced_ids = {node_id for node_id, broker in listing.brokers.items() if broker.is_fenced}
+    running_ids = [voter_id for voter_id in quorum.voters if voter_id not in fenced_ids and _is_fetching(quorum, voter_id)]
+    suspects = await _failed_probes(questions, brokers, running_ids)
+    # One timeout can come from a busy machine.
+    confirmed = await _failed_probes(questions, brokers, list(suspects))
+    remedy = "the quorum can stop at its next election: check the address of that controller listener, and any firewall in between"
+    problems = []
+    for voter_id, errors in confirmed.items():
+        names = ", ".join(f"broker {broker_id}" for broker_id in errors)
+        problems.append(Problem(f"{names} cannot reach controller {voter_id} at {next(iter(errors.values()))}", remedy))
+    return problems
+
+
+async def _failed_probes(questions: Asking, brokers: Sequence[Resource], voter_ids: Sequence[int]) -> dict[int, dict[int, str]]:
+    """For each voter that a broker cannot reach, the errors by broker id."""
+    probing = [broker for broker in brokers if any(_resource(voter_id) != broker for voter_id in voter_ids)]
+    outcomes = await questions.each_prompt(DescribeSettings([controller_probe_key(voter_id) for voter_id in voter_ids]), probing)
+    failures: dict[int, dict[int, str]] = {}
+    for voter_id in voter_ids:
+        for broker in probing:
+            error = outcomes.done.get(broker, {}).get(controller_probe_key(voter_id))
+            if error is not None and error.value:
+                failures.setdefault(voter_id, {})[int(broker.name)] = error.value
+    return failures
 
 
 async def _problems_of_older_brokers(questions: Asking, brokers: Sequence[Resource]) -> list[Problem]:

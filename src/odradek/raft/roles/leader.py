@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from odradek.base.quick_dataclass import dataclass
 from odradek.raft.election_state import ElectionState
+from odradek.raft.endpoint_check import EndpointCheck
 from odradek.raft.messages import FetchRequest, KnownLeader
 from odradek.raft.roles.role import Role
 from odradek.raft.voters import Voter, VoterEndpoint, VoterKey, VoterSet
@@ -73,6 +74,7 @@ class Leader(Role):
         "_started_at_ms",
         "change",
         "described",
+        "endpoint_check",
         "epoch_start_offset",
         "granted_by",
         "high_watermark",
@@ -101,6 +103,7 @@ class Leader(Role):
         self._announced_at_ms: dict[int, int] = {}
         # The voter change in progress.
         self.change: VoterChange | None = None
+        self.endpoint_check: EndpointCheck | None = None
         # The voters of a static quorum as reported by UpdateRaftVoter. They are not stored in the log.
         self.described: dict[int, Voter] = {}
 
@@ -188,6 +191,8 @@ class Leader(Role):
         deadlines = [parked.deadline_ms for parked in self.parked.values()]
         if self.change is not None:
             deadlines.append(self.change.deadline_ms)
+        if self.endpoint_check is not None:
+            deadlines.append(self.endpoint_check.deadline_ms())
         return min(deadlines, default=None)
 
     def _put_off(self, until_ms: int) -> None:
