@@ -25,6 +25,7 @@ LONG_FILES = (
     "tests/sql/subscriptions/test_histories.py",
     "tests/system/deployment/",
     "tests/system/hosts/test_sample.py",
+    "tests/system/integration/cluster/test_copied_folders.py",
     "tests/system/integration/test_churn.py",
     "tests/system/integration/test_pipeline_kills.py",
     "tests/system/interop/",

@@ -35,8 +35,8 @@ def verbs_of(name: str, entry: Entry) -> dict[str, Entry]:
 
 NOUNS = ("broker", "cluster", "group", "quorum", "topic", "transaction")
 VERBS = {name: entry for noun in NOUNS for name, entry in verbs_of(noun, COMMANDS[noun]).items()}
-# This command works on the files of a stopped node.
-del VERBS["cluster rebuild"]
+# These commands work on the files of a stopped node.
+del VERBS["cluster rebuild"], VERBS["cluster fork"]
 # These work on a security folder, in `test_secret_rotation`.
 VERBS = {name: entry for name, entry in VERBS.items() if not name.startswith("cluster secret")}
 

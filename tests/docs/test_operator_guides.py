@@ -1,5 +1,6 @@
 """Runs the opening examples of the operators' guides, with free ports and temporary folders."""
 
+import json
 import re
 import shlex
 import subprocess
@@ -83,6 +84,21 @@ def test_node_serves_metrics_compacts_and_is_restored():
 
     assert "kafka_controller_kafkacontroller_offlinepartitionscount" in metrics
     assert Path("data/odradek-restore").exists()
+
+
+@pytest.mark.timeout(300)
+def test_fork_runs_next_to_its_original_with_another_id():
+    copy, fork, up = opening_commands("moving")
+    with running("odradek up --data data") as address:
+        succeed(f"odradek topic create orders -b {address}")
+
+    subprocess.run(shlex.split(copy), check=True)
+    succeed(f"{fork} --yes")
+
+    with running("odradek up --data data") as address, running(up) as forked_address:
+        original, forked = (json.loads(succeed(f"odradek cluster status -o json -b {where}")) for where in (address, forked_address))
+        assert original["cluster_id"] != forked["cluster_id"]
+        assert "orders" in succeed(f"odradek topic list -b {forked_address}")
 
 
 @pytest.mark.timeout(300)

@@ -46,8 +46,8 @@ def rebuilt_image(image: MetadataImage, survivors: Collection[int], quorum_epoch
     epoch = max(generation, Restore(generation, quorum_epoch).initial_epoch)
     offset = image.offset + OFFSET_JUMP
     image = replace(image, offset=offset, epoch=epoch, last_append_time_ms=now_ms, cluster=_fenced(image.cluster, survivors, offset))
-    image = _with_records(image, _partition_records(image, survivors))
-    return _with_records(image, new_history_records(image, generation))
+    image = with_records(image, _partition_records(image, survivors))
+    return with_records(image, new_history_records(image, generation))
 
 
 def _fenced(cluster: ClusterImage, survivors: Collection[int], offset: int) -> ClusterImage:
@@ -85,7 +85,7 @@ def _awaiting_survivors(before: PartitionRegistration, survivors: Collection[int
     return replace(partition, isr=()) if has_elr else replace(partition, leader_recovery_state=RECOVERING)
 
 
-def _with_records(image: MetadataImage, records: Iterable[MetadataRecord]) -> MetadataImage:
+def with_records(image: MetadataImage, records: Iterable[MetadataRecord]) -> MetadataImage:
     delta = MetadataDelta(image)
     for record in records:
         delta.replay(record)

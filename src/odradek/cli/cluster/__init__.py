@@ -1,4 +1,4 @@
-"""`odradek cluster`: shows a cluster's health, and rebalances or rebuilds it."""
+"""`odradek cluster`: shows a cluster's health, and rebalances, rebuilds or forks it."""
 
 from typing import Final
 
@@ -21,6 +21,11 @@ COMMAND: Final = Entry(
             "rebuild a cluster from a stopped survivor, after most voters were lost",
             "odradek.cli.cluster.rebuild",
             examples=("odradek cluster rebuild --data data --dry-run", "odradek cluster rebuild -c server.properties --keep 4 5"),
+        ),
+        "fork": Entry(
+            "make a copied data directory a separate cluster, with a new id",
+            "odradek.cli.cluster.fork",
+            examples=("odradek cluster fork --data copy --dry-run", "odradek cluster fork --data copy --keep 2 3"),
         ),
         "secret": Entry(
             "rotate the CA and the passwords of `up --secure`",

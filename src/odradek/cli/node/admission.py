@@ -26,13 +26,14 @@ from odradek.cli.node.secured_node import check_folder_of_member, is_secured, se
 from odradek.cli.node.security_folder import import_secret, security_folder_of
 from odradek.cli.problems import CommandFailed
 from odradek.client.connection.core.address import Address
-from odradek.config.broker.listeners import broker_listeners, listeners
-from odradek.config.broker.node_settings import NODE_ID
+from odradek.config.broker.listeners import broker_listeners, controller_listeners, listeners
+from odradek.config.broker.node_settings import CONTROLLER_QUORUM_VOTERS, NODE_ID
 from odradek.config.broker.own_listener import own_listener
 from odradek.config.broker.settings_file import load_broker_settings
 from odradek.config.settings import Settings
 from odradek.storage.directories.meta_properties import read_meta_properties
 from odradek.storage.files.filesystem import RealFileSystem
+from odradek.supervisor.node_defaults import controller_port
 
 log = logging.getLogger("odradek.cli")
 
@@ -85,7 +86,19 @@ def admit(
             raise
         # After an outage of the whole cluster, no broker serves until a majority of the voters has started.
         log.warning("starting with the stored addresses of the cluster", extra={"reason": failure.what})
-        return stored
+        controllers = _listed_controllers(listed, settings)
+        return [replace(membership, listed_controllers=controllers) for membership in stored]
+
+
+def _listed_controllers(listed: Sequence[Address], settings: Sequence[Settings]) -> list[str]:
+    """The controller addresses of the listed machines, assuming that they have as many nodes as this one, and the default ports."""
+    first = settings[0]
+    client_ports = [endpoint.port for endpoint in broker_listeners(first)]
+    controller_ports = [endpoint.port for endpoint in controller_listeners(first)]
+    if first[CONTROLLER_QUORUM_VOTERS] or not any(controller_port(port) in controller_ports for port in client_ports):
+        return []
+    positions = range(len(settings))
+    return [str(Address(host, controller_port(port + position))) for host, port in listed for position in positions]
 
 
 def _empty_member(directory: Path, data: Path, cluster_id: str, failure: CommandFailed) -> CommandFailed:

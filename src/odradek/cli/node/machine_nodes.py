@@ -70,7 +70,10 @@ def join_machine(
     with ExitStack() as claims:
         for membership in memberships:
             claims.enter_context(membership.released_on_failure())
-        properties = [properties_of(position, membership.properties) for position, membership in enumerate(memberships)]
+        properties = [
+            membership.with_listed_controllers(properties_of(position, membership.properties))
+            for position, membership in enumerate(memberships)
+        ]
         settings_by_node, logins = checked({int(node[NODE_ID.name]): node for node in properties})
         write_description(folder, ClusterDescription(cluster_id, options.nodes, None, has_joined=True))
         for membership, (node_id, settings) in zip(memberships, settings_by_node.items(), strict=True):

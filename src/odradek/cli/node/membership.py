@@ -21,7 +21,7 @@ from odradek.cli.node.member_file import keep_member_file, read_member_file
 from odradek.cli.node.properties import read_properties_file, up_properties
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.config.broker.listeners import WILDCARD_HOSTS
-from odradek.config.broker.node_settings import NODE_ID
+from odradek.config.broker.node_settings import CONTROLLER_QUORUM_BOOTSTRAP_SERVERS, NODE_ID
 from odradek.config.settings import Settings
 from odradek.net.loopback import is_loopback
 from odradek.storage.directories.meta_properties import META_PROPERTIES
@@ -45,6 +45,16 @@ class Membership:
     release: Callable[[], None] | None = None
     # Prepares the cluster for a new node, given the node's settings.
     prepare: Callable[[Settings], None] | None = None
+    # The controller addresses that follow from `--join`, if the cluster is down. It may have moved there.
+    listed_controllers: Sequence[str] = ()
+
+    def with_listed_controllers(self, properties: Mapping[str, str]) -> dict[str, str]:
+        """`properties` with the listed controllers as further bootstrap servers, among which the voters then find each other."""
+        if not self.listed_controllers:
+            return dict(properties)
+        stored = [server.strip() for server in properties.get(CONTROLLER_QUORUM_BOOTSTRAP_SERVERS.name, "").split(",")]
+        servers = dict.fromkeys(filter(None, [*self.listed_controllers, *stored]))
+        return {**properties, CONTROLLER_QUORUM_BOOTSTRAP_SERVERS.name: ",".join(servers)}
 
     @contextmanager
     def released_on_failure(self) -> Iterator[None]:

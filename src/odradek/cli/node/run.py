@@ -20,6 +20,7 @@ from odradek.base.structured_log import LEVEL_BY_NAME, ROOT_LOGGER_NAME, LogForm
 from odradek.broker.loopback import hosts_to_bind
 from odradek.broker.metrics.address import MetricsAddress
 from odradek.broker.ready_report import ReadyReport
+from odradek.cli.node.location import recording_location
 from odradek.cli.node.properties import port_number
 from odradek.cli.output.recovery_line import RecoveryLine
 from odradek.cli.output.terminal import terminal_columns
@@ -144,7 +145,7 @@ def run_node(
     try:
         return serve(
             settings,
-            ready=ready or print_ready,
+            ready=recording_location(settings, ready or print_ready),
             on_recovery=None if line is None else line.show,
             on_interrupt=None if line is None else end_line,
             metrics=metrics,

@@ -12,6 +12,7 @@ from pathlib import Path
 from odradek.cli.common.assignments import parse_assignments
 from odradek.cli.node.example_properties import PrintExample
 from odradek.cli.node.exposure import make_new_files_private
+from odradek.cli.node.location import check_location
 from odradek.cli.node.properties import read_properties_file
 from odradek.cli.node.run import (
     METRICS_HOST_DEFAULT,
@@ -76,4 +77,5 @@ def run(options: argparse.Namespace) -> int:
     settings = load_broker_settings(properties, file)
     check_start(settings)
     make_new_files_private(settings)
+    check_location([settings])
     return run_node(settings, options.metrics_port or metrics, health=options.health_port)

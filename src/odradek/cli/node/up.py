@@ -11,6 +11,7 @@ import logging
 from collections.abc import Callable, Mapping
 from functools import partial
 from pathlib import Path
+from typing import Final
 
 from odradek.broker.formatting import format_if_empty
 from odradek.broker.ready_report import ReadyReport
@@ -19,6 +20,7 @@ from odradek.cli.node.cluster_folder import refuse_cluster
 from odradek.cli.node.companion_choice import add_companion_arguments, check_companions, chosen_ports
 from odradek.cli.node.exposure import exposure_notice, loopback_name_notice, make_new_files_private, new_cluster_notice
 from odradek.cli.node.local_cluster import NODES_MAX, automatic_replication
+from odradek.cli.node.location import check_location
 from odradek.cli.node.member_file import read_member_file
 from odradek.cli.node.membership import choose_host, cluster_addresses, directory_of, membership_of, start_member_tasks
 from odradek.cli.node.properties import port_number, read_properties_file, up_properties
@@ -34,7 +36,7 @@ from odradek.cli.node.run import (
 from odradek.cli.node.secured_node import how_clients_connect, is_secured, secured
 from odradek.cli.node.security_folder import SecurityFolder
 from odradek.cli.problems import CommandFailed, ExitCode
-from odradek.config.broker.node_settings import NODE_ID
+from odradek.config.broker.node_settings import CONTROLLER_QUORUM_BOOTSTRAP_SERVERS, CONTROLLER_QUORUM_VOTERS, NODE_ID
 from odradek.config.broker.precedence import log_directories
 from odradek.config.broker.settings_file import load_broker_settings
 from odradek.config.properties_file import PropertiesFile
@@ -44,6 +46,8 @@ from odradek.supervisor.orphans import wait_for_orphans
 from odradek.supervisor.ready_output import print_line
 
 log = logging.getLogger("odradek.cli")
+
+_CONTROLLER_SETTINGS: Final = frozenset({CONTROLLER_QUORUM_VOTERS.name, CONTROLLER_QUORUM_BOOTSTRAP_SERVERS.name})
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -91,6 +95,7 @@ def run(options: argparse.Namespace) -> int:
         properties = up_properties(
             host=options.host, port=options.port, data=options.data, file=given, assignments=assignments, is_alone=not membership.properties
         )
+        properties = membership.with_listed_controllers(properties)
         logins: SecurityFolder | None = None
         if is_secured(properties, membership.directory, is_asked=options.secure):
             properties, logins = secured(properties, membership.directory, options.host)
@@ -106,6 +111,8 @@ def run(options: argparse.Namespace) -> int:
         for path in log_directories(settings):
             refuse_cluster(Path(path))
         formatted_id = format_if_empty(settings, joined=membership.cluster_id)
+    has_own_controllers = bool(_CONTROLLER_SETTINGS & {*file.properties, *assignments})
+    check_location([settings], is_cluster_named=options.join is not None or has_own_controllers)
     if formatted_id is not None and membership.cluster_id is None and options.join is None:
         _warn(new_cluster_notice(options.host))
     if membership.cluster_id is not None:
@@ -118,7 +125,8 @@ def run(options: argparse.Namespace) -> int:
 
         check_peer_history(known, options.join or (), [settings])
     # The first node of a cluster has no stored settings, but it too must get its vote back when it returns with an earlier disk.
-    is_first_node = known is not None and NODE_ID.name not in {**file.properties, **assignments}
+    has_peers = known is not None or bool(membership.listed_controllers)
+    is_first_node = has_peers and NODE_ID.name not in {**file.properties, **assignments}
     member_tasks = partial(start_member_tasks, membership.directory, settings, seeks_vote=bool(membership.properties) or is_first_node)
     if chosen_ports(options) or options.apply:
         from odradek.cli.node.up_companions import run_with_companions

@@ -22,6 +22,7 @@ from odradek.cli.node.companion_plan import registry_properties
 from odradek.cli.node.exposure import exposure_notice, make_new_files_private, new_cluster_notice
 from odradek.cli.node.growth_marker import growth_marker
 from odradek.cli.node.local_cluster import cluster_properties
+from odradek.cli.node.location import check_location, recording_location
 from odradek.cli.node.log_lines import name_node_in_log
 from odradek.cli.node.member_file import keep_member_file, read_member_file
 from odradek.cli.node.properties import data_directory_default
@@ -73,14 +74,16 @@ def run_cluster(options: argparse.Namespace, file: PropertiesFile, assignments: 
     is_member = options.join is not None or (known is not None if found is None else found.has_joined)
     nodes = (_member_nodes if is_member else _local_nodes)(options, file, given, folder)
     settings_by_node = nodes.settings_by_node
+    # The settings of a local cluster have the addresses of all its nodes.
+    check_location(list(settings_by_node.values()), is_cluster_named=options.join is not None or not is_member)
     if known is not None:
         from odradek.cli.node.peer_history import check_peer_history
 
         check_peer_history(known, options.join or (), list(settings_by_node.values()))
-    plans = {
-        node_id: NodePlan(settings, _metrics_of(metrics, position), partial(nodes.prepare, node_id), nodes.on_ready)
-        for position, (node_id, settings) in enumerate(settings_by_node.items())
-    }
+    plans = {}
+    for position, (node_id, settings) in enumerate(settings_by_node.items()):
+        on_ready = recording_location(settings, nodes.on_ready)
+        plans[node_id] = NodePlan(settings, _metrics_of(metrics, position), partial(nodes.prepare, node_id), on_ready)
     first = next(iter(settings_by_node.values()))
     companions = companions_of(options, first, nodes.logins, folder)
 

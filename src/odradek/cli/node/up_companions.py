@@ -15,6 +15,7 @@ from odradek.broker.authentication.own_clients import own_client_settings
 from odradek.broker.metrics.address import MetricsAddress
 from odradek.broker.ready_report import ReadyReport
 from odradek.cli.node.companion_plan import plan_servers
+from odradek.cli.node.location import recording_location
 from odradek.cli.node.properties import read_properties_file
 from odradek.cli.node.run import log_options, ready_line, start_logging
 from odradek.cli.node.secured_node import how_clients_connect
@@ -79,5 +80,5 @@ def run_with_companions(
         announcement = Announcement((first, last), ", ".join(node.client_addresses), has_table=options.all)
         companions.start(bootstrap_of(settings, node.client_addresses), announcement)
 
-    plan = NodePlan(settings, metrics, partial(start_logging, log_options(options)), on_ready)
+    plan = NodePlan(settings, metrics, partial(start_logging, log_options(options)), recording_location(settings, on_ready))
     return ClusterRun({node_id: plan}, on_serving, companions).run()

@@ -15,6 +15,7 @@ from odradek.cli.common.assignments import parse_assignments
 from odradek.cli.node.container.environment import read_environment
 from odradek.cli.node.container.first_start import creates_cluster_alone, plan_format
 from odradek.cli.node.exposure import exposure_notice, make_new_files_private
+from odradek.cli.node.location import check_location
 from odradek.cli.node.run import check_start, run_node, start_logging, take_metrics_setting
 from odradek.config.broker.settings_file import load_broker_settings
 from odradek.storage.files.filesystem import RealFileSystem
@@ -58,6 +59,7 @@ def start_from_environment(options: argparse.Namespace) -> int:
                 "creating a new, empty cluster; if this node has run before, stop it and restore its volume",
                 extra={"cluster_id": request.cluster_id},
             )
+    check_location([settings])
     if (notice := exposure_notice(settings)) is not None:
         log.warning(notice)
     return run_node(settings, options.metrics_port or metrics, health=options.health_port)

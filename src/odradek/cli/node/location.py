@@ -1,0 +1,100 @@
+"""`odradek-location`, the file in which a node's metadata directory records where it runs: its addresses, its machine and its path.
+
+A directory that starts somewhere else was either moved or copied. `copy_check` finds out which, so only such a start pays for the check. A
+directory of an earlier release or of Apache Kafka has no record, and is checked too.
+"""
+
+from __future__ import annotations
+
+import logging
+import os
+import socket
+from collections.abc import Callable, Sequence
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+from odradek.broker.quorum.machine_name import registered_endpoints
+from odradek.broker.ready_report import ReadyReport
+from odradek.cli.node.machine_addresses import machine_addresses
+from odradek.config.broker.listeners import listeners
+from odradek.config.broker.precedence import metadata_log_directory
+from odradek.config.settings import Settings
+from odradek.net.loopback import is_loopback
+from odradek.storage.directories.metadata_location import METADATA_LOG
+from odradek.storage.files.filesystem import RealFileSystem
+
+log = logging.getLogger("odradek.cli")
+
+LOCATION_FILE: Final = "odradek-location"
+
+
+def check_location(nodes: Sequence[Settings], *, is_cluster_named: bool = True) -> None:
+    """Check that the nodes which this command is about to start are not copies of running ones.
+
+    `is_cluster_named` is false if only the directory, and not the user, leads to a cluster.
+
+    Raises:
+        CommandFailed: a directory is a copy.
+    """
+    if any(_has_run(settings) and _has_moved(settings) for settings in nodes):
+        # Loads a client and the metadata, which other starts do not need.
+        from odradek.cli.node.copy_check import reject_copy
+
+        reject_copy(nodes, is_cluster_named=is_cluster_named)
+
+
+def recording_location(settings: Settings, on_ready: Callable[[ReadyReport], None]) -> Callable[[ReadyReport], None]:
+    """Extend `on_ready` to record the location. Until a node has served somewhere, each of its starts there is checked."""
+    return partial(_record_and_call, settings, on_ready)
+
+
+def _record_and_call(settings: Settings, on_ready: Callable[[ReadyReport], None], report: ReadyReport) -> None:
+    if _has_moved(settings):
+        _record(settings)
+    on_ready(report)
+
+
+def has_last_run_here(directory: Path) -> bool:
+    """Whether the record in a metadata directory names this machine and this path, whatever the node's addresses were."""
+    recorded = _recorded(directory).partition("\n")[2]
+    return recorded in (_place_of(directory, is_local=True), _place_of(directory, is_local=False))
+
+
+def _has_moved(settings: Settings) -> bool:
+    return _recorded(Path(metadata_log_directory(settings))) != _location_of(settings)
+
+
+def _has_run(settings: Settings) -> bool:
+    try:
+        return any(name.endswith(".log") for name in os.listdir(Path(metadata_log_directory(settings), METADATA_LOG)))
+    except OSError:
+        return False
+
+
+def _location_of(settings: Settings) -> str:
+    endpoints = registered_endpoints(settings, listeners(settings), {})
+    is_local = all(is_loopback(endpoint.host) for endpoint in endpoints)
+    return f"listeners={','.join(map(str, endpoints))}\n{_place_of(Path(metadata_log_directory(settings)), is_local=is_local)}"
+
+
+def _place_of(directory: Path, *, is_local: bool) -> str:
+    """A clone of a machine differs only in its IP addresses. They are omitted for a node on loopback, because a laptop's change often."""
+    addresses = [] if is_local else machine_addresses()
+    return f"machine={','.join([socket.gethostname(), *addresses])}\ndirectory={os.path.realpath(directory)}\n"
+
+
+def _recorded(directory: Path) -> str:
+    try:
+        return os.fsdecode((directory / LOCATION_FILE).read_bytes())
+    except OSError:
+        return ""
+
+
+def _record(settings: Settings) -> None:
+    path = Path(metadata_log_directory(settings), LOCATION_FILE)
+    try:
+        RealFileSystem().replace(str(path), os.fsencode(_location_of(settings)), sync=False)
+    except OSError as error:
+        # A node must also start on a full disk. Without the record, each start is checked.
+        log.info("cannot record where this node runs", extra={"file": str(path), "reason": error.strerror})

@@ -1,0 +1,50 @@
+"""Derives the metadata of an independent cluster from a copy of some nodes of another one.
+
+A fork is a rebuild that keeps no address of the original, so that neither its nodes nor its clients ever connect there. The absent brokers
+lose their replicas, except those of partitions that would have none left.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator
+from dataclasses import replace
+from typing import Final
+
+from odradek.config.resource_type import ResourceType
+from odradek.controller.rebuild import rebuilt_image, with_records
+from odradek.metadata.cluster import ClusterImage
+from odradek.metadata.image import MetadataImage
+from odradek.metadata.record_codec import MetadataRecord
+from odradek.protocol.internal_records.metadata import ConfigRecord
+
+# Like the restore generation, the id is a config of a broker that cannot exist.
+_NO_BROKER: Final = -1
+_CLUSTER_ID: Final = "odradek.fork.cluster.id"
+
+
+def forked_image(image: MetadataImage, kept_ids: Collection[int], cluster_id: str, quorum_epoch: int, now_ms: int) -> MetadataImage:
+    """The first image of the cluster `cluster_id`, which consists of the nodes `kept_ids`."""
+    id_record = ConfigRecord(resource_type=ResourceType.BROKER, resource_name=str(_NO_BROKER), name=_CLUSTER_ID, value=cluster_id)
+    image = rebuilt_image(image, kept_ids, quorum_epoch, now_ms)
+    image = with_records(image, [*_without_absent_replicas(image, kept_ids), id_record])
+    partitions = (partition for topic in image.topics.by_id.values() for partition in topic.partitions.values())
+    needed_ids = {*kept_ids, *(node_id for partition in partitions for node_id in partition.replicas)}
+    brokers = {node_id: replace(broker, listeners={}) for node_id, broker in image.cluster.brokers.items() if node_id in needed_ids}
+    return replace(image, cluster=ClusterImage(brokers, {}))
+
+
+def forked_cluster_id(image: MetadataImage) -> str | None:
+    """The id that the latest fork has given this cluster, or None if it is no fork."""
+    return image.configs.of_broker(_NO_BROKER).get(_CLUSTER_ID)
+
+
+def _without_absent_replicas(image: MetadataImage, kept_ids: Collection[int]) -> Iterator[MetadataRecord]:
+    for topic in image.topics.by_id.values():
+        for index, partition in topic.partitions.items():
+            assignment = zip(partition.replicas, partition.directories, strict=True)
+            kept = {node_id: directory for node_id, directory in assignment if node_id in kept_ids}
+            if kept:
+                reduced = replace(
+                    partition, replicas=tuple(kept), directories=tuple(kept.values()), adding_replicas=(), removing_replicas=()
+                )
+                yield reduced.to_record(topic.id, index)
