@@ -18,6 +18,7 @@ from tests.system.integration.isolated_network import BRIDGE, cables, enter_isol
 
 DOCS = Path(__file__).resolve().parents[2] / "docs"
 PAGE = "".join((folder / "three-machines.md").read_text(encoding="utf-8") for folder in (DOCS, DOCS / "reference"))
+NAT_PAGE = (DOCS / "nat.md").read_text(encoding="utf-8")
 ODRADEK = [sys.executable, "-m", "odradek"]
 MACHINES = ("kafka-1", "kafka-2", "kafka-3")
 STATE = "/var/lib/odradek"
@@ -25,9 +26,13 @@ PASSWORD = b"a long secret\n"
 
 
 class Machines:
-    """With the form `dns`, the caller provides name resolution. With `keeps_logs`, each node logs to MACHINE.log."""
+    """With the form `dns`, the caller provides name resolution. With `keeps_logs`, each node logs to MACHINE.log.
 
-    def __init__(self, form, root, cables, *, keeps_logs=False):
+    With `is_behind_nat`, the page's names are the public ones, and the machines get the options of docs/nat.md.
+    """
+
+    def __init__(self, form, root, cables, *, keeps_logs=False, is_behind_nat=False):
+        self.is_behind_nat = is_behind_nat
         self.root = root
         self.keeps_logs = keeps_logs
         self.cables = dict(zip(MACHINES, cables, strict=True))
@@ -64,7 +69,10 @@ class Machines:
             self.nodes[machine] = subprocess.Popen(command, stdout=output, stderr=log if self.keeps_logs else None)
 
     def start_unit(self, machine):
-        command = re.search(r"ExecStart=\S+ (.*)", PAGE)[1].replace("$OPTIONS", self.options[machine])
+        options = self.options[machine]
+        if self.is_behind_nat:
+            options = re.search(r"^    OPTIONS=(.*)", NAT_PAGE, re.MULTILINE)[1].replace("kafka-1.example.com", machine)
+        command = re.search(r"ExecStart=\S+ (.*)", PAGE)[1].replace("$OPTIONS", options)
         self.start(machine, self.localized(machine, command).split())
 
     def ready_line(self, machine):

@@ -11,6 +11,8 @@ CONTROLLER_HOST: Final = "127.0.0.1"
 PORT_MAX: Final = 65_535
 # The controller port is derived from the client port, so a second node on a machine needs only another `--port`.
 CONTROLLER_PORT_DISTANCE: Final = 1000
+# So is the port for the other nodes and the services, which is separate with `up --advertise`.
+INTERNAL_PORT_DISTANCE: Final = 2000
 
 # A single node cannot have three replicas of the internal topics, and in development a group need not wait for more members.
 SINGLE_NODE_PROPERTIES: Final[Mapping[str, str]] = {
@@ -29,10 +31,19 @@ SINGLE_NODE_PROPERTIES: Final[Mapping[str, str]] = {
 
 def controller_port(client_port: int) -> int:
     """The controller port for `client_port`. It is 0 (any free port) for 0, and below `client_port` near the end of the range."""
+    return _derived_port(client_port, CONTROLLER_PORT_DISTANCE)
+
+
+def internal_port(client_port: int) -> int:
+    """Like `controller_port`, for the internal listener."""
+    return _derived_port(client_port, INTERNAL_PORT_DISTANCE)
+
+
+def _derived_port(client_port: int, distance: int) -> int:
     if client_port == 0:
         return 0
-    above = client_port + CONTROLLER_PORT_DISTANCE
-    return above if above <= PORT_MAX else client_port - CONTROLLER_PORT_DISTANCE
+    above = client_port + distance
+    return above if above <= PORT_MAX else client_port - distance
 
 
 def replication_properties(node_count: int) -> dict[str, str]:

@@ -25,6 +25,7 @@ def parse_arguments():
     parser.add_argument("--against", choices=["odradek", "kafka"], default="odradek")
     parser.add_argument("--set", action="append", default=[], metavar="NAME=VALUE", help="a setting of Apache Kafka's nodes")
     parser.add_argument("--without", action="append", default=[], choices=["librdkafka", "services"], help="omit this load")
+    parser.add_argument("--nat", action="store_true", help="put the nodes behind NAT, with only their client ports forwarded")
     parser.add_argument("--loaded", action="store_true", help="report long pauses and false alarms without failing")
     parser.add_argument("--keep", action="store_true", help="keep the logs of a clean run too")
     arguments = parser.parse_args()
@@ -35,6 +36,8 @@ def parse_arguments():
             parser.error(f"{name} would stop Apache Kafka's node, so it runs only against Odradek")
     if arguments.set and arguments.against != "kafka":
         parser.error("--set needs --against kafka")
+    if arguments.nat and arguments.against == "kafka":
+        parser.error("--nat runs only against Odradek")
     return arguments
 
 
@@ -50,7 +53,7 @@ def main():
     os.environ["PYTHONPATH"] = os.pathsep.join([str(Path.cwd() / "src"), str(Path.cwd())])
     os.chdir(directory)
 
-    network = Network(directory, cables(len(HOSTS)))
+    network = Network(directory, cables(len(HOSTS)), has_nat=arguments.nat)
     rng = random.Random(arguments.seed)
     faults = [FAULTS[name] for name in arguments.faults or rng.sample(list(FAULTS), len(FAULTS))]
     if arguments.against == "kafka":

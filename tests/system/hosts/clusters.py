@@ -7,9 +7,8 @@ from odradek.config.properties import parse_properties
 from tests.docs.three_machines import Machines, follow_page
 from tests.support import reference_kafka
 from tests.support.polling import wait_until
-from tests.system.hosts.network import NODES, name_of
+from tests.system.hosts.network import BROKER_PORT, NODES, name_of
 
-BROKER_PORT = 9092
 CONTROLLER_PORT = 10092
 BOOTSTRAP = ",".join(f"{name_of(node)}:{BROKER_PORT}" for node in NODES)
 START_S_MAX = 300
@@ -27,7 +26,9 @@ class OdradekCluster:
 
     def __init__(self, network, directory, *, has_disks=False):
         self._network = network
-        self._machines = Machines("dns", directory, [network.cables[node] for node in NODES], keeps_logs=True)
+        self._machines = Machines(
+            "dns", directory, [network.cables[node] for node in NODES], keeps_logs=True, is_behind_nat=network.has_nat
+        )
         self.disks = {node: directory / name_of(node) for node in NODES if has_disks}
         for path in self.disks.values():
             # The mounts exist only in this run's namespace.

@@ -11,10 +11,12 @@ from pathlib import Path
 
 from tests.system.hosts.delay_line import DelayLine
 from tests.system.hosts.name_server import NameServer
+from tests.system.hosts.nat import forward_ports, public_address
 from tests.system.integration import isolated_network
 from tests.system.integration.isolated_network import BRIDGE, SUBNET, Cable
 
 NODES = (1, 2, 3)
+BROKER_PORT = 9092
 CLIENTS = 4
 HOSTS = (*NODES, CLIENTS)
 OBSERVER_ADDRESS = f"{SUBNET}.100"
@@ -22,8 +24,8 @@ OBSERVER_ADDRESS = f"{SUBNET}.100"
 FIRST_SPARE_NUMBER = 11
 
 EMPTY_RULES = """
-flush ruleset
 add table inet faults
+flush table inet faults
 add chain inet faults input { type filter hook input priority 0; }
 add chain inet faults output { type filter hook output priority 0; }
 """
@@ -39,8 +41,15 @@ def name_of(host):
     return f"kafka-{host}"
 
 
+def private_name_of(host):
+    return f"internal-{host}"
+
+
 class Network:
-    def __init__(self, directory, cables):
+    """With `has_nat`, the nodes' names lead to forwarded addresses, which only the clients and the observer can use."""
+
+    def __init__(self, directory, cables, *, has_nat=False):
+        self.has_nat = has_nat
         # Only the first process of a new PID namespace has this id, so the mounts below cannot reach the machine's own files.
         assert os.getpid() == 1, "call enter_isolated_network first"
         self.cables = dict(zip(HOSTS, cables, strict=True))
@@ -106,6 +115,17 @@ class Network:
         subprocess.run(self.command(host, ["ip", "link", "set", "eth0", "gso_max_segs", 1]), check=True)
         self._filter(host, EMPTY_RULES)
         self.names.addresses[name_of(host)] = self.cables[host].address
+        if self.has_nat and host in NODES:
+            self.names.addresses[private_name_of(host)] = self.cables[host].address
+            self.names.addresses[name_of(host)] = public_address(self.cables[host])
+        if self.has_nat:
+            self.forward({BROKER_PORT: BROKER_PORT})
+
+    def forward(self, ports):
+        """Forward these public ports of every node to these of its own. The clients and the observer reach no other."""
+        nodes = [self.cables[node] for node in NODES]
+        forward_ports(nodes, ports, BRIDGE)
+        forward_ports(nodes, ports, "eth0", self.cables[CLIENTS].command)
 
     def _filter(self, host, rules):
         subprocess.run(self.command(host, ["nft", "--file", "-"]), input=f"{rules}\n", text=True, check=True)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, final
 
-from odradek.config.broker.listeners import WILDCARD_HOSTS, advertised_listeners, broker_listeners
+from odradek.config.broker.listeners import ADVERTISED_LISTENER, WILDCARD_HOSTS, advertised_listeners, broker_listeners
 from odradek.net.loopback import is_loopback
 
 if TYPE_CHECKING:
@@ -47,6 +47,9 @@ class ClientEndpoints:
     def of(self, broker: BrokerRegistration, context: RequestContext) -> tuple[str, int] | None:
         """Return the host and port of `broker` for this client, or None if the broker lacks the client's listener."""
         endpoint = broker.listeners.get(context.listener_name)
+        if endpoint is None and context.listener_name == ADVERTISED_LISTENER and len(broker.listeners) == 1:
+            # That broker runs without `--advertise`, so its only listener is the one for clients.
+            (endpoint,) = broker.listeners.values()
         if broker.node_id == self._node_id and self._is_alone():
             advertised = self._advertised.get(context.listener_name)
             if advertised is None:

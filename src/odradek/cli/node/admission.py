@@ -16,8 +16,9 @@ from pathlib import Path
 
 from odradek.broker.authentication.own_clients import own_client_settings
 from odradek.broker.quorum.machine_name import registered_endpoints
+from odradek.cli.node.advertise import has_advertised_listener, with_advertised
 from odradek.cli.node.cluster_search import ClusterUnreachable, FoundCluster, find_active_cluster, find_cluster
-from odradek.cli.node.founding import await_cluster, listening_nodes
+from odradek.cli.node.founding import await_cluster, internal_addresses, listening_nodes
 from odradek.cli.node.joining import abandon, check_no_sole_replicas, is_same_address, join, member_properties, prepare
 from odradek.cli.node.member_file import KnownCluster, member_file_of
 from odradek.cli.node.membership import Membership, check_reachable, directory_of, stored_membership
@@ -26,7 +27,7 @@ from odradek.cli.node.secured_node import check_folder_of_member, is_secured, se
 from odradek.cli.node.security_folder import import_secret, security_folder_of
 from odradek.cli.problems import CommandFailed
 from odradek.client.connection.core.address import Address
-from odradek.config.broker.listeners import broker_listeners, controller_listeners, listeners
+from odradek.config.broker.listeners import WILDCARD_HOSTS, Endpoint, broker_listeners, controller_listeners, listeners
 from odradek.config.broker.node_settings import CONTROLLER_QUORUM_VOTERS, NODE_ID
 from odradek.config.broker.own_listener import own_listener
 from odradek.config.broker.settings_file import load_broker_settings
@@ -61,11 +62,15 @@ def admit(
     peers = [] if known is None else known.addresses()
     if not listed:
         check_reachable(options.host, peers, has_own_listeners=False)
-    contacts = [address for address in dict.fromkeys([*listed, *peers]) if address != own]
+    others = [address for address in listed if address != own]
+    has_internal_ports = options.advertise is not None
+    if has_internal_ports:
+        others = asyncio.run(internal_addresses(others))
+    contacts = [address for address in dict.fromkeys([*others, *peers]) if address != own]
     try:
         if is_new and own is not None:
             refuse_ports_in_use(endpoint for node in settings for endpoint in listeners(node))
-            found = asyncio.run(await_cluster(listed, own, login))
+            found = asyncio.run(await_cluster(listed, own, login, bound=_bound_address(settings[0]), has_internal_ports=has_internal_ports))
             if found is None:
                 return stored
         elif is_member and None not in identities:
@@ -92,10 +97,7 @@ def admit(
 
 def _listed_controllers(listed: Sequence[Address], settings: Sequence[Settings]) -> list[str]:
     """The controller addresses of the listed machines, assuming that they have as many nodes as this one, and the default ports."""
-    first = settings[0]
-    client_ports = [endpoint.port for endpoint in broker_listeners(first)]
-    controller_ports = [endpoint.port for endpoint in controller_listeners(first)]
-    if first[CONTROLLER_QUORUM_VOTERS] or not any(controller_port(port) in controller_ports for port in client_ports):
+    if settings[0][CONTROLLER_QUORUM_VOTERS] or _client_listener(settings[0]) is None:
         return []
     positions = range(len(settings))
     return [str(Address(host, controller_port(port + position))) for host, port in listed for position in positions]
@@ -115,11 +117,15 @@ def _with_security(options: argparse.Namespace, data: Path, planned: Sequence[Ma
     creates_secret = is_new and options.secure and _may_create_secret(options, planned[0])
     if options.secret is not None and not creates_secret:
         import_secret(security_folder_of(data), options.secret)
-    if not is_secured(planned[0], data, is_asked=options.secure):
-        return [load_broker_settings(properties) for properties in planned]
-    if not creates_secret:
-        check_folder_of_member(data)
-    return [load_broker_settings(secured(properties, data, options.host)[0]) for properties in planned]
+    if is_secured(planned[0], data, is_asked=options.secure):
+        if not creates_secret:
+            check_folder_of_member(data)
+        planned = [secured(properties, data, options.host, options.advertise)[0] for properties in planned]
+    return [_load(options, properties, position) for position, properties in enumerate(planned)]
+
+
+def _load(options: argparse.Namespace, properties: Mapping[str, str], position: int = 0) -> Settings:
+    return load_broker_settings(with_advertised(properties, options.advertise, options.host, position))
 
 
 def _may_create_secret(options: argparse.Namespace, planned: Mapping[str, str]) -> bool:
@@ -127,24 +133,44 @@ def _may_create_secret(options: argparse.Namespace, planned: Mapping[str, str]) 
     if options.secret is not None and options.secret.exists():
         return False
     first, *others = options.join
-    return _own_entry(options.join, load_broker_settings(planned)) == first and not asyncio.run(listening_nodes(others))
+    return _own_entry(options.join, _load(options, planned)) == first and not asyncio.run(listening_nodes(others))
 
 
 def _own_entry(listed: Sequence[Address], settings: Settings) -> Address | None:
-    """This machine's entry in a list of several machines."""
-    own = _address_of(settings)
-    if own is None or len(listed) < 2:
+    """This machine's entry in a list of several machines. It can be an advertised address, or one at which the node listens."""
+    if len(listed) < 2:
         return None
-    return next((address for address in listed if is_same_address(address, own)), None)
+    endpoints = broker_listeners(settings)
+    own = [Address(endpoint.host, endpoint.port) for endpoint in (*registered_endpoints(settings, endpoints, {}), *endpoints)]
+    own = [address for address in own if address.host not in WILDCARD_HOSTS]
+    return next((entry for address in own for entry in listed if is_same_address(entry, address)), None)
 
 
-def _address_of(settings: Settings) -> Address | None:
-    """The address that the node registers for other brokers, or None if it is only a controller."""
+def _client_listener(settings: Settings) -> Endpoint | None:
+    """The listener from whose port the controller port is derived, or None if the user has chosen another controller port."""
+    controller_ports = [endpoint.port for endpoint in controller_listeners(settings)]
+    return next((endpoint for endpoint in broker_listeners(settings) if controller_port(endpoint.port) in controller_ports), None)
+
+
+def _bound_address(settings: Settings) -> Address | None:
+    """The address of the client listener, unless it is on all interfaces."""
+    listener = _client_listener(settings)
+    if listener is None or listener.host in WILDCARD_HOSTS:
+        return None
+    return Address(listener.host, listener.port)
+
+
+def _addresses_of(settings: Settings) -> list[Address]:
+    """The addresses that a predecessor of the node would have registered for other brokers. A mere controller has none."""
     endpoints = registered_endpoints(settings, broker_listeners(settings), {})
     if not endpoints:
-        return None
+        return []
     endpoint = own_listener(settings, endpoints)
-    return Address(endpoint.host, endpoint.port)
+    addresses = [Address(endpoint.host, endpoint.port)]
+    if has_advertised_listener(settings) and (client_address := _bound_address(settings)) is not None:
+        # The predecessor may have run without `--advertise`.
+        addresses.append(client_address)
+    return addresses
 
 
 def _join_all(
@@ -155,7 +181,7 @@ def _join_all(
     replaced_ids = []
     with ExitStack() as claims:
         for directory, settings in nodes.items():
-            invited = join(found.addresses, directory, login, needs_id=not chosen, own=_address_of(settings))
+            invited = join(found.addresses, directory, login, needs_id=not chosen, own=_addresses_of(settings))
             membership = Membership(directory, member_properties(invited) | chosen, invited.cluster_id)
             if invited.is_claimed:
                 release = partial(abandon, found.addresses, login, invited.node_id)

@@ -80,7 +80,7 @@ def plan_servers(options: argparse.Namespace, settings: Settings, logins: Securi
         if tls is not None:
             words += ["--tls-certificate", str(tls.node), "--tls-key", str(tls.node)]
             words += [] if kind is REST and REGISTRY not in ports else ["--tls-ca", str(tls.certificate)]
-        words += [word for name in options.allowed_host for word in ("--allowed-host", name)]
+        words += [word for name in _allowed_hosts(options) for word in ("--allowed-host", name)]
         words += [*([] if kind in (CONSOLE, REST) else access), *_audit_words(settings)]
         if kind in (SQL, REST) and options.allow_origin:
             words += ["--set", f"access.control.allow.origin={','.join(options.allow_origin)}"]
@@ -120,6 +120,13 @@ def registry_properties(options: argparse.Namespace, given: Mapping[str, str], l
         **_trust("confluent.", logins),
         **_registry_login("confluent.", options, logins),
     }
+
+
+def _allowed_hosts(options: argparse.Namespace) -> list[str]:
+    """Users reach the servers by the name that the node advertises."""
+    if options.advertise is None or is_loopback(options.advertise.host):
+        return list(options.allowed_host)
+    return [*options.allowed_host, options.advertise.host]
 
 
 def _postgres_words(options: argparse.Namespace, host: str, taken: set[int | None]) -> list[str]:

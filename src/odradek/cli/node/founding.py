@@ -19,7 +19,7 @@ from odradek.broker.loopback import hosts_to_bind
 from odradek.cli.node.cluster_search import ClusterUnreachable, FoundCluster, find_cluster
 from odradek.cli.problems import CommandFailed
 from odradek.client.connection.core.address import Address
-from odradek.supervisor.node_defaults import controller_port
+from odradek.supervisor.node_defaults import controller_port, internal_port
 
 log = logging.getLogger("odradek.cli")
 
@@ -29,8 +29,12 @@ LOG_INTERVAL_S: Final = 30.0
 _CONFIRMATION_START: Final = b"odradek: new machine of "
 
 
-async def await_cluster(listed: Sequence[Address], own: Address, login: Mapping[str, str]) -> FoundCluster | None:
+async def await_cluster(
+    listed: Sequence[Address], own: Address, login: Mapping[str, str], *, bound: Address | None = None, has_internal_ports: bool = False
+) -> FoundCluster | None:
     """Wait until the cluster of the `listed` machines responds, or return None when the new machine `own` is to create it.
+
+    `bound` is the address at which this machine listens, if `own` is forwarded to it.
 
     Raises:
         CommandFailed: the controller port is in use, or the machines belong to several clusters.
@@ -40,10 +44,10 @@ async def await_cluster(listed: Sequence[Address], own: Address, login: Mapping[
     is_first = own == listed[0]
     clock = asyncio.get_running_loop().time
     next_log_s = clock()
-    async with nullcontext() if is_first else _confirming(own, confirmation):
+    async with nullcontext() if is_first else _confirming(bound or own, confirmation):
         while True:
             try:
-                return await find_cluster(others, login)
+                return await find_cluster(await internal_addresses(others) if has_internal_ports else others, login)
             except ClusterUnreachable as failure:
                 reason = failure.what
             lines = await asyncio.gather(*(_line_from(Address(host, controller_port(port))) for host, port in others))
@@ -63,6 +67,13 @@ async def listening_nodes(addresses: Collection[Address]) -> list[Address]:
     return [
         address for address, line in zip(addresses, lines, strict=True) if line is not None and not line.startswith(_CONFIRMATION_START)
     ]
+
+
+async def internal_addresses(listed: Sequence[Address]) -> list[Address]:
+    """Where to query each machine: at the internal port of `--advertise` if it has one, because its client port leads elsewhere."""
+    internal = [Address(host, internal_port(port)) for host, port in listed]
+    listening = await listening_nodes(internal)
+    return [preferred if preferred in listening else address for address, preferred in zip(listed, internal, strict=True)]
 
 
 def _confirmation(listed: Sequence[Address]) -> bytes:

@@ -50,8 +50,8 @@ class Invitation:
     is_replacement: bool = False
 
 
-def ask_cluster(addresses: Sequence[Address], login: Mapping[str, str], own: Address | None = None) -> Invitation:
-    """Describe the cluster at `addresses` for the node at `own`. `login` has the client's security settings.
+def ask_cluster(addresses: Sequence[Address], login: Mapping[str, str], own: Collection[Address] = ()) -> Invitation:
+    """Describe the cluster at `addresses` for the node with the addresses `own`. `login` has the client's security settings.
 
     Raises:
         CommandFailed: the cluster is unreachable, or other machines cannot reach its controllers.
@@ -78,8 +78,8 @@ def ask_cluster(addresses: Sequence[Address], login: Mapping[str, str], own: Add
     return found
 
 
-def invitation(listing: ClusterListing, quorum: QuorumDescription, own: Address | None = None) -> Invitation:
-    """Derive the id of the node at `own` and the controllers' addresses from the cluster's description.
+def invitation(listing: ClusterListing, quorum: QuorumDescription, own: Collection[Address] = ()) -> Invitation:
+    """Derive the id of the node with the addresses `own` and the controllers' addresses from the cluster's description.
 
     Raises:
         CommandFailed: the cluster has a static quorum.
@@ -91,7 +91,9 @@ def invitation(listing: ClusterListing, quorum: QuorumDescription, own: Address 
             "with process.roles=broker and the same voters: docs/cluster.md",
         )
     controllers = tuple(quorum.endpoints.values())
-    predecessors = [node_id for node_id, broker in listing.brokers.items() if own is not None and is_same_address(broker.address, own)]
+    predecessors = [
+        node_id for node_id, broker in listing.brokers.items() if any(is_same_address(broker.address, address) for address in own)
+    ]
     if predecessors:
         # Earlier releases registered a new id for each disk, so the highest id is the latest.
         return Invitation(listing.cluster_id, max(predecessors), len(listing.brokers), controllers, is_replacement=True)
@@ -103,14 +105,14 @@ def is_same_address(first: Address, second: Address) -> bool:
 
 
 def join(
-    addresses: Sequence[Address], directory: Path, login: Mapping[str, str], *, needs_id: bool = True, own: Address | None = None
+    addresses: Sequence[Address], directory: Path, login: Mapping[str, str], *, needs_id: bool = True, own: Collection[Address] = ()
 ) -> Invitation:
     """Fetch what the node in `directory` needs. A returning member keeps its id; for a new one an id is reserved if it `needs_id`.
 
     Raises:
         CommandFailed: the cluster cannot be joined, or the directory belongs to another one.
     """
-    found = ask_cluster(addresses, login, own if needs_id else None)
+    found = ask_cluster(addresses, login, own if needs_id else ())
     meta = read_meta_properties(RealFileSystem(), str(directory))
     if meta is None and needs_id and not found.is_replacement:
         return replace(found, node_id=_on_cluster(addresses, login, lambda admin: claim_node_id(admin, found.node_id)), is_claimed=True)

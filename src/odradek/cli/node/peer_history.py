@@ -11,6 +11,7 @@ from contextlib import suppress
 from typing import Final
 
 from odradek.broker.authentication.own_clients import own_client_settings
+from odradek.cli.node.advertise import has_advertised_listener
 from odradek.cli.node.cluster_search import admin_of
 from odradek.cli.node.member_file import KnownCluster
 from odradek.client.connection.core.address import Address
@@ -20,6 +21,7 @@ from odradek.config.settings import Settings
 from odradek.raft import metadata_log
 from odradek.raft.restore_file import note_leader_epoch
 from odradek.storage.files.filesystem import RealFileSystem
+from odradek.supervisor.node_defaults import internal_port
 
 # The quorum may be waiting for this node, so the check must be short.
 CHECK_TIMEOUT_S: Final = 2.0
@@ -27,6 +29,8 @@ CHECK_TIMEOUT_S: Final = 2.0
 
 def check_peer_history(known: KnownCluster, listed: Sequence[Address], settings: Sequence[Settings]) -> None:
     """If a peer reports a later history, record that in the directories of this machine's nodes, which then refuse to start."""
+    if has_advertised_listener(settings[0]):
+        listed = [Address(host, internal_port(port)) for host, port in listed]
     addresses = {*listed, *known.addresses()}
     login = own_client_settings(settings[0])
 

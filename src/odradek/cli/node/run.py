@@ -168,7 +168,7 @@ def refuse_ports_in_use(endpoints: Iterable[Endpoint]) -> None:
         if _bind_error(hosts_to_bind(endpoint.host)[0], 0) == errno.EADDRNOTAVAIL:
             raise CommandFailed(
                 f"cannot listen on port {endpoint.port} for listener {endpoint.name}: {endpoint.host} is not an address of this machine",
-                help_line="correct `--host` of `odradek up`, or `listeners`; a forwarded address belongs in `advertised.listeners`",
+                help_line="correct `--host` or `listeners`; a forwarded address belongs in `--advertise` or `advertised.listeners`",
             )
         if not is_port_in_use(endpoint.host, endpoint.port):
             continue
@@ -188,15 +188,23 @@ def print_ready(report: ReadyReport) -> None:
     print_line("".join(ready_line(report.client_addresses, report.log_directories, report.metrics_address)))
 
 
-def ready_line(client_addresses: Iterable[str], log_directories: Iterable[str], metrics_address: str | None) -> tuple[str, str]:
+def ready_line(
+    client_addresses: Iterable[str], log_directories: Iterable[str], metrics_address: str | None, internal_addresses: Iterable[str] = ()
+) -> tuple[str, str]:
     """The two parts of the ready line: the node's addresses, and the remaining details."""
     addresses = ", ".join(client_addresses)
     metrics = "" if metrics_address is None else f"   metrics: {metrics_address}"
     # A dedicated controller has no client address.
     return (
         f"Odradek serves Kafka clients at {addresses}" if addresses else "Odradek runs a controller",
-        f"   data: {', '.join(log_directories)}{metrics}   stop: Ctrl-C",
+        f"   data: {', '.join(log_directories)}{internal_detail(internal_addresses)}{metrics}   stop: Ctrl-C",
     )
+
+
+def internal_detail(internal_addresses: Iterable[str]) -> str:
+    """The part of the ready line that only a node with `--advertise` has."""
+    addresses = ",".join(internal_addresses)
+    return f"   internal: {addresses}" if addresses else ""
 
 
 def is_port_in_use(host: str, port: int) -> bool:

@@ -17,6 +17,7 @@ from odradek.cli.node.machine_addresses import machine_addresses
 from odradek.cli.node.security_folder import USER, SecurityFolder, complete_folder, security_folder_of
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.config.broker.listeners import WILDCARD_HOSTS, listeners
+from odradek.config.broker.quorum_addresses import HostAndPort
 from odradek.config.broker.security_settings import AUTHORIZER_CLASS_NAME, STANDARD_AUTHORIZER
 from odradek.config.broker.table import BROKER_SETTINGS
 from odradek.config.settings import Settings
@@ -64,8 +65,12 @@ def _refuse_conflict(name: str, data: Path) -> NoReturn:
     )
 
 
-def secured(properties: Mapping[str, str], data: Path, host: str | None) -> tuple[dict[str, str], SecurityFolder]:
+def secured(
+    properties: Mapping[str, str], data: Path, host: str | None, advertised: HostAndPort | None = None
+) -> tuple[dict[str, str], SecurityFolder]:
     """Return `properties` with TLS, SASL and an authorizer added, and the security folder next to the `data` directory.
+
+    `host` and `advertised` are the options of `up`. The certificate is valid for both.
 
     Raises:
         CommandFailed: a setting conflicts with the generated ones, or the folder cannot be used.
@@ -76,7 +81,10 @@ def secured(properties: Mapping[str, str], data: Path, host: str | None) -> tupl
     if f"{PLAIN_LISTENER}://" not in properties["listeners"]:
         _refuse_conflict("listeners", data)
     folder = security_folder_of(data)
-    known = complete_folder(folder, reached_by(host, properties.get("advertised.listeners", "")))
+    names = reached_by(host, properties.get("advertised.listeners", ""))
+    if advertised is not None and advertised.host not in names:
+        names.append(advertised.host)
+    known = complete_folder(folder, names)
     login = (
         f'PlainLoginModule required username="{NODE_USER}" password="{known.node_password}" '
         f'user_{NODE_USER}="{known.node_password}" user_{USER}="{known.user_password}";'

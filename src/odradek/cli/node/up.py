@@ -16,6 +16,7 @@ from typing import Final
 from odradek.broker.formatting import format_if_empty
 from odradek.broker.ready_report import ReadyReport
 from odradek.cli.common.assignments import add_variable_arguments, parse_assignments
+from odradek.cli.node.advertise import advertise_notice, advertised_address, check_advertise, public_and_internal, with_advertised
 from odradek.cli.node.cluster_folder import refuse_cluster
 from odradek.cli.node.companion_choice import add_companion_arguments, check_companions, chosen_ports
 from odradek.cli.node.exposure import exposure_notice, loopback_name_notice, make_new_files_private, new_cluster_notice
@@ -28,7 +29,7 @@ from odradek.cli.node.run import (
     add_log_arguments,
     add_metrics_argument,
     check_start,
-    print_ready,
+    ready_line,
     run_node,
     start_logging,
     take_metrics_setting,
@@ -40,6 +41,7 @@ from odradek.config.broker.node_settings import CONTROLLER_QUORUM_BOOTSTRAP_SERV
 from odradek.config.broker.precedence import log_directories
 from odradek.config.broker.settings_file import load_broker_settings
 from odradek.config.properties_file import PropertiesFile
+from odradek.config.settings import Settings
 from odradek.supervisor.client_listener import HOST_DEFAULT, PORT_DEFAULT
 from odradek.supervisor.node_defaults import SINGLE_NODE_PROPERTIES
 from odradek.supervisor.orphans import wait_for_orphans
@@ -57,6 +59,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--data", type=Path, metavar="DIR", help="data directory; default: ~/.local/share/odradek")
     parser.add_argument("--host", help=f"address to listen on, or 0.0.0.0; default: {HOST_DEFAULT}")
     parser.add_argument("--port", type=port_number, help=f"default: {PORT_DEFAULT}; 0 picks a free port")
+    parser.add_argument(
+        "--advertise", type=advertised_address, metavar="HOST[:PORT]", help="the address for clients, behind NAT or a port mapping"
+    )
     parser.add_argument("--config", type=Path, metavar="FILE", help="a Kafka server.properties")
     parser.add_argument("--set", action="append", default=[], metavar="NAME=VALUE", help="a Kafka setting; can be repeated")
     parser.add_argument("--secure", action="store_true", help="require TLS and SASL; prints how clients connect")
@@ -76,7 +81,9 @@ def run(options: argparse.Namespace) -> int:
         raise CommandFailed("--secret applies only to --join", code=ExitCode.WRONG_USAGE)
     if options.join is not None:
         choose_host(options, has_own_listeners="listeners" in file.properties or "listeners" in assignments)
+    check_advertise(options, {**file.properties, **assignments})
     _warn(loopback_name_notice(options.host))
+    _warn(advertise_notice(options))
     if options.apply or options.var or options.var_file:
         from odradek.cli.node.up_folder import prepare_folder
 
@@ -98,7 +105,8 @@ def run(options: argparse.Namespace) -> int:
         properties = membership.with_listed_controllers(properties)
         logins: SecurityFolder | None = None
         if is_secured(properties, membership.directory, is_asked=options.secure):
-            properties, logins = secured(properties, membership.directory, options.host)
+            properties, logins = secured(properties, membership.directory, options.host, options.advertise)
+        properties = with_advertised(properties, options.advertise, options.host)
         if chosen_ports(options):
             from odradek.cli.node.companion_plan import registry_properties
 
@@ -133,7 +141,7 @@ def run(options: argparse.Namespace) -> int:
 
         _warn(notice)
         return run_with_companions(options, settings, options.metrics_port or metrics, logins, member_tasks)
-    return run_node(settings, options.metrics_port or metrics, ready=partial(_say_ready, logins, member_tasks, notice))
+    return run_node(settings, options.metrics_port or metrics, ready=partial(_say_ready, settings, logins, member_tasks, notice))
 
 
 def _data_directories(options: argparse.Namespace, file: PropertiesFile, assignments: Mapping[str, str]) -> list[Path]:
@@ -148,10 +156,13 @@ def _data_directories(options: argparse.Namespace, file: PropertiesFile, assignm
     return [directory_of(planned)]
 
 
-def _say_ready(logins: SecurityFolder | None, member_tasks: Callable[[ReadyReport], None], notice: str | None, report: ReadyReport) -> None:
-    print_ready(report)
+def _say_ready(
+    settings: Settings, logins: SecurityFolder | None, member_tasks: Callable[[ReadyReport], None], notice: str | None, report: ReadyReport
+) -> None:
+    public, internal = public_and_internal(settings, report.client_addresses)
+    print_line("".join(ready_line(public, report.log_directories, report.metrics_address, internal)))
     if logins is not None:
-        print_line(how_clients_connect(logins, report.client_addresses[0]))
+        print_line(how_clients_connect(logins, public[0]))
     member_tasks(report)
     _warn(notice)
 

@@ -17,6 +17,7 @@ from odradek.base.errors import StartRefused
 from odradek.base.structured_log import LogFormat
 from odradek.broker.metrics.address import MetricsAddress
 from odradek.broker.ready_report import ReadyReport
+from odradek.cli.node.advertise import public_and_internal, with_advertised
 from odradek.cli.node.cluster_folder import described_cluster, format_nodes, has_fixed_voters, refuse_other_data
 from odradek.cli.node.companion_plan import registry_properties
 from odradek.cli.node.exposure import exposure_notice, make_new_files_private, new_cluster_notice
@@ -26,7 +27,7 @@ from odradek.cli.node.location import check_location, recording_location
 from odradek.cli.node.log_lines import name_node_in_log
 from odradek.cli.node.member_file import keep_member_file, read_member_file
 from odradek.cli.node.properties import data_directory_default
-from odradek.cli.node.run import log_options, refuse_ports_in_use, start_logging, take_metrics_setting, warn_if_interpreted
+from odradek.cli.node.run import internal_detail, log_options, refuse_ports_in_use, start_logging, take_metrics_setting, warn_if_interpreted
 from odradek.cli.node.secured_node import how_clients_connect, is_secured, secured
 from odradek.cli.node.security_folder import SecurityFolder
 from odradek.cli.node.up_companions import bootstrap_of, companions_of
@@ -136,13 +137,15 @@ def _checked_settings(
     logins: SecurityFolder | None = None
     if is_secured(properties[first_id], folder, is_asked=options.secure):
         for node_id, own in properties.items():
-            properties[node_id], logins = secured(own, folder, options.host)
+            properties[node_id], logins = secured(own, folder, options.host, options.advertise)
+    for position, (node_id, own) in enumerate(properties.items()):
+        properties[node_id] = with_advertised(own, options.advertise, options.host, position)
     registry = registry_properties(options, given, logins)
     settings_by_node = {node_id: load_broker_settings(registry | own, file) for node_id, own in properties.items()}
     notice = start_notice(settings_by_node[first_id], SINGLE_NODE_PROPERTIES.keys() - given.keys())
     if notice is not None:
         log.warning(notice)
-    if options.host in WILDCARD_HOSTS:
+    if options.host in WILDCARD_HOSTS and options.advertise is None:
         log.warning("most nodes advertise localhost, which clients on other machines cannot reach: set --host NAME to this machine's name")
     refuse_other_data(folder, options.nodes)
     _refuse_ports_in_use(settings_by_node)
@@ -224,9 +227,11 @@ def _say_serving(
     *,
     has_table: bool,
 ) -> None:
-    addresses = ",".join(address for node in nodes.values() for address in node.client_addresses)
+    divided = [public_and_internal(settings_by_node[node_id], node.client_addresses) for node_id, node in nodes.items()]
+    addresses = ",".join(address for public, _ in divided for address in public)
     metrics = ", ".join(node.metrics_address for node in nodes.values() if node.metrics_address is not None)
-    shown = f"   metrics: {metrics}" if metrics else ""
+    shown = internal_detail(address for _, internal in divided for address in internal)
+    shown += f"   metrics: {metrics}" if metrics else ""
     connecting = "" if logins is None else f"\n{how_clients_connect(logins, addresses)}"
     line = (f"Odradek serves Kafka clients at {addresses}", f"   nodes: {len(nodes)}   data: {folder}{shown}   stop: Ctrl-C{connecting}")
     if companions is None:

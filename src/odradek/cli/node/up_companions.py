@@ -14,6 +14,7 @@ from pathlib import Path
 from odradek.broker.authentication.own_clients import own_client_settings
 from odradek.broker.metrics.address import MetricsAddress
 from odradek.broker.ready_report import ReadyReport
+from odradek.cli.node.advertise import has_advertised_listener, public_and_internal
 from odradek.cli.node.companion_plan import plan_servers
 from odradek.cli.node.location import recording_location
 from odradek.cli.node.properties import read_properties_file
@@ -51,7 +52,7 @@ def companions_of(options: argparse.Namespace, settings: Settings, logins: Secur
 
 def bootstrap_of(settings: Settings, client_addresses: Sequence[str]) -> str:
     """The bootstrap servers through which companions reach a node with these client addresses."""
-    if not own_client_settings(settings):
+    if not own_client_settings(settings) and not has_advertised_listener(settings):
         return ",".join(client_addresses)
     listeners = zip(broker_listeners(settings), client_addresses, strict=True)
     return own_address(settings, {endpoint.name: int(address.rpartition(":")[2]) for endpoint, address in listeners})
@@ -74,10 +75,11 @@ def run_with_companions(
 
     def on_serving(nodes: Mapping[int, ServingNode]) -> None:
         node = nodes[node_id]
-        first, last = ready_line(node.client_addresses, log_directories(settings), node.metrics_address)
+        public, internal = public_and_internal(settings, node.client_addresses)
+        first, last = ready_line(public, log_directories(settings), node.metrics_address, internal)
         if logins is not None:
-            last += f"\n{how_clients_connect(logins, node.client_addresses[0])}"
-        announcement = Announcement((first, last), ", ".join(node.client_addresses), has_table=options.all)
+            last += f"\n{how_clients_connect(logins, public[0])}"
+        announcement = Announcement((first, last), ", ".join(public), has_table=options.all)
         companions.start(bootstrap_of(settings, node.client_addresses), announcement)
 
     plan = NodePlan(settings, metrics, partial(start_logging, log_options(options)), recording_location(settings, on_ready))

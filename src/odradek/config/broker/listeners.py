@@ -32,6 +32,8 @@ PORT_MAX = 65_535
 # Hosts that mean all interfaces. A node can bind to them, but clients cannot connect to them.
 WILDCARD_HOSTS = frozenset({"", "0.0.0.0", "::"})
 LOCALHOST = "localhost"
+# The listener for the clients of `odradek up --advertise`.
+ADVERTISED_LISTENER = "ADVERTISED"
 
 
 class SecurityProtocol(IntEnum):
