@@ -127,7 +127,7 @@ def leader_without_a_quorum_stays(patch: pytest.MonkeyPatch) -> None:
 
 
 def two_voters_change_at_once(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(membership, "_obstacle", lambda replica, leader: None)
+    patch.setattr(membership, "obstacle_to_change", lambda replica, leader: None)
 
 
 def removed_voter_does_not_stand_any_more(patch: pytest.MonkeyPatch) -> None:
