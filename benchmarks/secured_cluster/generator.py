@@ -84,9 +84,9 @@ class Generator:
             idle_cores=max(0, cores - busy_s / elapsed_s),
         )
 
-    def check(self) -> None:
-        """Verify the work of all steps so far."""
-        self._request({"check": True})
+    def check(self) -> bool:
+        """Verify the work of all steps so far. Returns whether the cleaner is behind."""
+        return bool(self._request({"check": True})["is_cleaner_behind"])
 
     def close(self) -> None:
         """Let the program delete its topics and undo its settings."""

@@ -87,7 +87,7 @@ def measure(nodes: Nodes, load: Load, effort: Effort, search_end_s: float) -> Me
             generator.wait_until_ready()
             generator.run(load.rate, load.lead_in_s * effort.time_ratio, COST_BACKLOG_S)
             cost_steps = [generator.measure(load.rate, load.cost_step_s * effort.time_ratio, COST_BACKLOG_S) for _ in range(COST_STEPS)]
-            generator.check()
+            measurement.is_cleaner_behind = generator.check()
             measurement.cost_steps = cost_steps
             search_steps = _search(generator, load, cost_steps, load.step_s * effort.time_ratio, search_end_s)
             if search_steps:

@@ -34,10 +34,11 @@ class Step:
 
 @dataclass(slots=True, kw_only=True)
 class Measurement:
-    """One load on one product. Steps are stored only after the load has checked their work."""
+    """One load on one product. Steps are stored only after the load has checked their work. `is_cleaner_behind` is about the cost."""
 
     cost_steps: list[Step] = field(default_factory=list)
     search_steps: list[Step] = field(default_factory=list)
+    is_cleaner_behind: bool = False
     failure: str | None = None
 
 
@@ -67,6 +68,7 @@ def read_results(path: Path) -> Results:
             by_load[name] = Measurement(
                 cost_steps=[Step(**step) for step in stored["cost_steps"]],
                 search_steps=[Step(**step) for step in stored["search_steps"]],
+                is_cleaner_behind=stored["is_cleaner_behind"],
                 failure=stored["failure"],
             )
     return Results(**document)

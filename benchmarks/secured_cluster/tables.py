@@ -15,7 +15,7 @@ from benchmarks.secured_cluster.verdicts import Capacity, Cost, Doubt, capacity_
 
 ODRADEK_NAME: Final = "Odradek"
 PRODUCT_NAMES: Final = (ODRADEK_NAME, KAFKA_NAME)
-MARK_BY_DOUBT: Final = {Doubt.WARMING: "†", Doubt.BUSY: "‡", Doubt.MISSED_RATE: "§"}
+MARK_BY_DOUBT: Final = {Doubt.WARMING: "†", Doubt.BUSY: "‡", Doubt.MISSED_RATE: "§", Doubt.CLEANER_BEHIND: "¶"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -123,7 +123,7 @@ def _measurement(results: Results, product: str, load: Load) -> Measurement:
 
 
 def _cost(measurement: Measurement) -> Cost | None:
-    return cost_of(measurement.cost_steps) if measurement.cost_steps else None
+    return cost_of(measurement.cost_steps, is_cleaner_behind=measurement.is_cleaner_behind) if measurement.cost_steps else None
 
 
 def _capacity(load: Load, measurement: Measurement) -> Capacity | None:

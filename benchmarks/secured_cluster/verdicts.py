@@ -30,6 +30,7 @@ class Doubt(StrEnum):
     WARMING = "JVM still warming"
     BUSY = "busy machine"
     MISSED_RATE = "rate missed"
+    CLEANER_BEHIND = "cleaner behind, so the cost is too low"
 
 
 class Limit(StrEnum):
@@ -60,11 +61,13 @@ class Capacity:
         return self.limit in (Limit.GENERATOR, Limit.NOT_REACHED)
 
 
-def cost_of(steps: Sequence[Step]) -> Cost:
+def cost_of(steps: Sequence[Step], *, is_cleaner_behind: bool = False) -> Cost:
     """The cost per operation over consecutive steps at the same rate."""
     doubts = _disturbances(steps)
     if not all(map(has_kept_up, steps)):
         doubts.add(Doubt.MISSED_RATE)
+    if is_cleaner_behind:
+        doubts.add(Doubt.CLEANER_BEHIND)
     has_compiler = any(step.compiler_cores > 0 for step in steps)
     if has_compiler and _cpu_us(steps[-1:]) < FALLING_COST_RATIO * _cpu_us(steps[:1]):
         doubts.add(Doubt.WARMING)

@@ -178,6 +178,13 @@ def test_doubts_reach_the_readme_and_failures_the_page(results, checkout):
     assert line_with("relative to Kafka, 11 loads", readme)[0] == "median 0.500†, worst 0.500"
 
 
+def test_cost_is_marked_when_the_cleaner_was_behind(results, tmp_path):
+    results.measurements["Odradek"]["compaction"].is_cleaner_behind = True
+    results.save(tmp_path / "results.json")
+
+    assert line_with("(`compaction`)", tables.performance_section(read_results(tmp_path / "results.json")))[1] == "15.0¶ / 30.0"
+
+
 def test_rate_has_no_ratio_when_the_generator_was_the_limit(results):
     results.measurements["Odradek"]["commits"] = searched(cluster_that_sustains(2_500, generator_cores=1.4))
 

@@ -56,6 +56,8 @@ type run struct {
 	admin    *kadm.Client
 	useTLS   bool
 	isEnding atomic.Bool
+	// A check sets this. The work is correct, but some of its cost is still to come.
+	isCleanerBehind bool
 	// mutex guards what follows, because any goroutine can fail.
 	mutex   sync.Mutex
 	clients []*kgo.Client
@@ -101,7 +103,7 @@ func main() {
 		r.require(err)
 		if next.Check {
 			work.check()
-			r.require(replies.Encode(struct{}{}))
+			r.require(replies.Encode(map[string]bool{"is_cleaner_behind": r.isCleanerBehind}))
 		} else {
 			r.require(replies.Encode(r.runStep(work, next.step)))
 		}

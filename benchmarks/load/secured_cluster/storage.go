@@ -37,16 +37,17 @@ func (r *run) compaction() workload {
 			client.Produce(background, record, onAcknowledged)
 		}
 	}
-	// The first check follows the fixed rate, whose cost must include the cleaning. The rate search may outrun the cleaner.
-	isFirstCheck := true
 	check := func() {
-		remaining := r.readLatestValues(topic, latestSerialByKey)
-		if isFirstCheck && remaining > remainingMax {
-			r.fail("the cleaner did not keep up: %d of %d records remain for %d keys", remaining, from.created.Load(), compactedKeys)
-		}
-		isFirstCheck = false
+		remaining, _ := r.readLatestValues(topic, latestSerialByKey)
+		r.isCleanerBehind = remaining > remainingMax
 	}
-	return r.primed(workload{start: start, burst: burst, resultsPerOperation: 1, check: check}, 2*compactedKeys/burst)
+	work := r.primed(workload{start: start, burst: burst, resultsPerOperation: 1, check: check}, 3*compactedKeys/burst)
+	// Each node leads one partition, and its cleaner may still be in a backoff of the old length.
+	r.waitFor("the first cleaning", 500*time.Millisecond, func() bool {
+		_, cleanedPartitions := r.readLatestValues(topic, latestSerialByKey)
+		return cleanedPartitions == partitions
+	})
+	return work
 }
 
 // Only this load has a short backoff, because a cleaner scans all partitions after each one.
@@ -62,11 +63,12 @@ func (r *run) shortenCleanerBackoff() {
 	r.require(alter(background, "1000"))
 }
 
-// readLatestValues reads until it has seen the latest record of every key, and returns the number of records that it read.
-func (r *run) readLatestValues(topic string, latestSerialByKey map[int]int64) (count int) {
+// readLatestValues reads until it has seen the latest record of every key. It counts the records, and the partitions that have gaps.
+func (r *run) readLatestValues(topic string, latestSerialByKey map[int]int64) (count, cleanedPartitions int) {
 	reader := r.connect(kgo.ConsumeTopics(topic))
 	defer reader.Close()
 	found := 0
+	nextOffsets, hasGap := map[int32]int64{}, map[int32]bool{}
 	r.waitFor("the latest value of every key", 0, func() bool {
 		ctx, cancel := context.WithTimeout(background, time.Second)
 		defer cancel()
@@ -74,13 +76,17 @@ func (r *run) readLatestValues(topic string, latestSerialByKey map[int]int64) (c
 			key, err := strconv.Atoi(strings.TrimPrefix(string(record.Key), keyPrefix))
 			r.require(err)
 			count++
+			if record.Offset != nextOffsets[record.Partition] {
+				hasGap[record.Partition] = true
+			}
+			nextOffsets[record.Partition] = record.Offset + 1
 			if latestSerialByKey[key] == serialOf(record) {
 				found++
 			}
 		}
 		return found == len(latestSerialByKey)
 	})
-	return count
+	return count, len(hasGap)
 }
 
 // An operation is one replay of the whole topic by a new client, which includes its handshakes.
