@@ -88,13 +88,17 @@ def main() -> int:
     )
     results.save(run.file)
     has_failed = False
-    for product in products:
-        try:
-            _measure_product(run, product, options.warm_up if product.name == KAFKA_NAME else ODRADEK_WARM_UP_S)
-        except NotMeasurable as reason:
-            print(f"error: {product.name} could not be measured: {reason}", file=sys.stderr)
-            has_failed = True
-    print(f"\n{tables.performance_section(results)}")
+    # Deleting thousands of partitions can take minutes, so it happens after all results are saved.
+    with tempfile.TemporaryDirectory(prefix="odradek-benchmark-") as directory:
+        for index, product in enumerate(products):
+            warm_up_s = options.warm_up if product.name == KAFKA_NAME else ODRADEK_WARM_UP_S
+            try:
+                _measure_product(run, product, Path(directory, str(index)), warm_up_s)
+            except NotMeasurable as reason:
+                print(f"error: {product.name} could not be measured: {reason}", file=sys.stderr)
+                has_failed = True
+        print(f"\n{tables.performance_section(results)}\n")
+        run.report(f"the results are in {run.file}; deleting the nodes' data")
     has_failed |= any(measurement.failure for by_load in results.measurements.values() for measurement in by_load.values())
     return 1 if has_failed else 0
 
@@ -158,9 +162,9 @@ def _results(options: argparse.Namespace, odradek: InstalledOdradek, products: S
     return results
 
 
-def _measure_product(run: Run, product: ClusterCandidate, warm_up_s: float) -> None:
+def _measure_product(run: Run, product: ClusterCandidate, directory: Path, warm_up_s: float) -> None:
     run.report(f"{product.name}: starting three nodes")
-    with tempfile.TemporaryDirectory(prefix="odradek-benchmark-") as directory, running_nodes(product, Path(directory)) as nodes:
+    with running_nodes(product, directory) as nodes:
         measuring.create_user_and_acls(nodes)
         warm_up_s = max(0, min(warm_up_s, run.end_s - time.monotonic() - LOAD_S * len(run.loads)))
         run.report(f"{product.name}: warming up for {warm_up_s:.0f} s")
