@@ -6,6 +6,7 @@ reference. These are plain classes, because defining a dataclass would add half 
 
 from __future__ import annotations
 
+import re
 from typing import Protocol, final
 
 from odradek.config.value_text import invalid_value
@@ -139,6 +140,21 @@ class NonEmptyText:
 
     def __str__(self) -> str:
         return "non-empty string"
+
+
+@final
+class TableName:
+    """Empty, or a name that is safe in a URL and as a directory."""
+
+    __slots__ = ()
+
+    def complaint(self, name: str, value: object) -> str | None:
+        if isinstance(value, str) and re.fullmatch(r"([A-Za-z0-9_][A-Za-z0-9._-]{0,199})?", value):
+            return None
+        return invalid_value(name, value, f"String must have {self}")
+
+    def __str__(self) -> str:
+        return "at most 200 ASCII letters, digits, '_', '.' and '-', without a leading '.' or '-'"
 
 
 @final

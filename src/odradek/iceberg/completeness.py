@@ -14,6 +14,8 @@ from odradek.client.history.core.completeness import Cause, ReadProgress
 log = logging.getLogger("odradek.tables.keeping")
 
 WARNING_PROPERTY: Final = "odradek.warning."
+# The warnings of a table that has missed rows or deletes.
+MISSED_PROPERTIES: Final = (WARNING_PROPERTY + Cause.DELETED.value, WARNING_PROPERTY + Cause.TOMBSTONES.value)
 CAUGHT_UP_PROPERTY: Final = "odradek.caught-up-ms."
 
 

@@ -7,13 +7,14 @@ from __future__ import annotations
 
 from collections.abc import Collection
 from dataclasses import replace
+from datetime import UTC, datetime, timedelta
 from functools import lru_cache
 from typing import Any, Final
 
 import pyarrow as pa
 from pyiceberg.table import Table
 
-from odradek.changes.column_types import exact_decimal, logical_type
+from odradek.changes.column_types import connect_name, exact_decimal, logical_type
 from odradek.changes.envelopes import SCHEMAS_CACHED
 from odradek.changes.versions import Versions
 from odradek.tables.copy_audit import REPLACED_INFIX
@@ -27,12 +28,22 @@ from odradek.values.text import COLUMNS, renderer
 
 # A topic of several tables can switch between two types forever.
 REPLACEMENTS_MAX: Final = 8
+_ZONED_TIMESTAMP: Final = "io.debezium.time.ZonedTimestamp"
+_EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
+# No timestamp column holds this, so it is reported as a misfit.
+_OUT_OF_RANGE_US: Final = 2**63 - 1
 
 
 @lru_cache(SCHEMAS_CACHED)
-def stored_row(row: Type, is_typed: bool) -> tuple[Type, Convert]:
-    """Return the type with which an event's row is stored, and the conversion, which changes the row in place."""
+def stored_row(row: Type, is_typed: bool, text_columns: frozenset[str] = frozenset()) -> tuple[Type, Convert]:
+    """Return the type with which an event's row is stored, and the conversion, which changes the row in place.
+
+    A timestamp with a time zone stays text in `text_columns`, which is how releases up to 0.5 created its column.
+    """
     stored = {one.name: _stored(logical_type(one.type), is_typed) for one in row.fields}
+    for field in row.fields:
+        if is_typed and connect_name(field.type) == _ZONED_TIMESTAMP and field.name not in text_columns:
+            stored[field.name] = Type("timestamp", unit="us", is_nullable=field.type.is_nullable), _microseconds
     converts = [(name, convert) for name, (_, convert) in stored.items() if convert]
 
     def convert_row(values: dict[str, Any]) -> dict[str, Any]:
@@ -45,6 +56,19 @@ def stored_row(row: Type, is_typed: bool) -> tuple[Type, Convert]:
         return values
 
     return replace(row, fields=[one._replace(type=stored[one.name][0]) for one in row.fields]), convert_row
+
+
+def text_columns_of(value: pa.DataType) -> frozenset[str]:
+    fields = value if pa.types.is_struct(value) else ()
+    return frozenset(field.name for field in fields if pa.types.is_string(field.type))
+
+
+def _microseconds(text: str) -> int:
+    try:
+        return (datetime.fromisoformat(text) - _EPOCH) // timedelta(microseconds=1)
+    except (ValueError, TypeError):
+        # PostgreSQL also has `infinity`, and years outside 1 to 9999.
+        return _OUT_OF_RANGE_US
 
 
 def _stored(logical: Type, is_typed: bool) -> tuple[Type, Convert | None]:
@@ -70,7 +94,8 @@ def follow_types(table: Table | None, layout: Layout, row: Type, versions: Versi
     layout = _follow_case(table, layout, row, versions)
     is_typed, columns = "value" in layout.typed, {one.name: one.type for one in layout.value}
     field_ids = _field_ids(table)
-    for field in (one for one in stored_row(row, is_typed)[0].fields if len(versions.labels(one.name)) > 1):
+    stored, _ = stored_row(row, is_typed, text_columns_of(layout.value))
+    for field in (one for one in stored.fields if len(versions.labels(one.name)) > 1):
         name, wanted = field.name, column_type(field.type, has_nanos=False) if is_typed else arrow_type(field.type)
         is_exhausted = sum(one.startswith(name + REPLACED_INFIX) for one in columns) >= REPLACEMENTS_MAX
         if is_exhausted or (name in columns and _is_same_kind(columns[name], wanted)):
@@ -108,6 +133,8 @@ def _is_same_kind(column: pa.DataType, wanted: pa.DataType) -> bool:
         return _is_same_kind(column.value_type, wanted.value_type)
     if pa.types.is_decimal(column) and pa.types.is_decimal(wanted):
         return bool(column.scale == wanted.scale)
+    if pa.types.is_timestamp(column) and pa.types.is_timestamp(wanted):
+        return bool(column.tz) == bool(wanted.tz)
     return outline_of(column, is_typed=True).kind == outline_of(wanted, is_typed=True).kind
 
 

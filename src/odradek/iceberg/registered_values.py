@@ -21,7 +21,7 @@ import pyarrow.compute as pc
 
 from odradek.base.dependency_errors import DependencyUnavailable, dependency_failure
 from odradek.changes.envelopes import row_type
-from odradek.iceberg.event_columns import stored_row
+from odradek.iceberg.event_columns import stored_row, text_columns_of
 from odradek.iceberg.registered_keys import DecodedKey, key_decoder
 from odradek.records.record import Header
 from odradek.schema.parsed_schema import SchemaType
@@ -57,7 +57,7 @@ class RegisteredValues:
     """Its methods raise RegistryError if the registry is unreachable or denies access, and OdradekError if a library is missing."""
 
     def __init__(self, registry: RegistryClient, *, unwraps_events: bool = False, is_exact: bool = False) -> None:
-        """With `unwraps_events`, a Debezium change event is decoded as its `after` row. `is_exact` applies `stored_row` to that."""
+        """With `unwraps_events`, a Debezium change event is decoded as its `after` row. `is_exact` applies `stored_row` to its rows."""
         self._unwraps_events, self._is_exact = unwraps_events, is_exact
         self._written = RecordReader(registry, _written_decoder, is_key=False)
         # Whether JSON was rendered for a schema with decimals, times, UUIDs or bytes.
@@ -76,7 +76,7 @@ class RegisteredValues:
 
         def row_of(codec: Decoding) -> Type | None:
             with suppress(TypeTooLarge):
-                return row_type(codec.type) if self._unwraps_events and part == VALUE else None
+                return row_type(codec.type) if (self._unwraps_events or self._is_exact) and part == VALUE else None
             return None
 
         def resolve(codec: Codec) -> Decoding:
@@ -85,10 +85,14 @@ class RegisteredValues:
 
         def decoder_of(codec: Decoding) -> Convert:
             row = row_of(codec)
-            if may_grow and (paths := list(_new_defaults(codec, row, columns.outline, part))):
+            if may_grow and (paths := list(_new_defaults(codec, row if self._unwraps_events else None, columns.outline, part))):
                 log.warning("earlier rows have null instead of a new column's default", extra={"topic": topic, "columns": ", ".join(paths)})
+            if row is not None and not self._unwraps_events:
+                return _exact_event_decoder(codec, is_typed=is_typed)
+            if row is not None and self._is_exact:
+                return _exact_row_decoder(codec, row, text_columns_of(column), is_typed=is_typed)
             if row is not None:
-                return (_exact_row_decoder if self._is_exact else _row_decoder)(codec, row, is_typed=is_typed)
+                return _row_decoder(codec, row, is_typed=is_typed)
             return _typed_decoder(codec) if is_typed else self._json_decoder(codec)
 
         return RecordReader(self._registry, decoder_of, is_key=part == KEY, resolve=resolve)
@@ -215,8 +219,25 @@ def _written_decoder(codec: Decoding) -> Callable[[bytes], Typed]:
     return lambda payload: (written, payload if (value := decode(payload)) is None else value)
 
 
-def _exact_row_decoder(codec: Decoding, row: Type, *, is_typed: bool) -> Convert:
-    stored, convert = stored_row(row, is_typed)
+def _exact_event_decoder(codec: Decoding, *, is_typed: bool) -> Convert:
+    """Decode a whole event, with the `stored_row` of each row image."""
+    fields = codec.type.fields
+    images = {one.name: stored_row(one.type, is_typed) for one in fields if one.name in ("before", "after") and one.type.kind == "struct"}
+    stored = replace(codec.type, fields=[one._replace(type=images[one.name][0]) if one.name in images else one for one in fields])
+    decode, render, encode = codec.decoder(), renderer(stored, COLUMNS), json.JSONEncoder(default=str).encode
+
+    def decode_event(payload: bytes) -> Typed | bytes:
+        event = decode(payload)
+        for name, (_, convert) in images.items():
+            if event.get(name) is not None:
+                convert(event[name])
+        return (stored, event) if is_typed else encode(render(event)).encode()
+
+    return decode_event
+
+
+def _exact_row_decoder(codec: Decoding, row: Type, text_columns: frozenset[str], *, is_typed: bool) -> Convert:
+    stored, convert = stored_row(row, is_typed, text_columns)
     decode, render, encode = codec.decoder(), renderer(stored, COLUMNS), json.JSONEncoder(default=str).encode
 
     def decode_row(payload: bytes) -> Typed | bytes | None:

@@ -28,7 +28,7 @@ from odradek.client.admin.core.offset_plan import ToEarliest
 from odradek.client.consumer.arrow_batches import as_table
 from odradek.client.consumer.core.reading_plan import OffsetRange, ReadingPlan
 from odradek.client.consumer.partition_reader import PartitionReader
-from odradek.iceberg.completeness import TableCompleteness
+from odradek.iceberg.completeness import MISSED_PROPERTIES, TableCompleteness
 from odradek.iceberg.event_columns import drop_columns, follow_types
 from odradek.iceberg.keyed_records import KeyedRecords
 from odradek.iceberg.registered_values import RegisteredValues
@@ -104,11 +104,12 @@ class TopicKeeping:
         self._has_one_partition = False
         if table.is_keyed:
             table.defaults[DECODES_KEYS_PROPERTY] = str(values is not None).lower()
+        if table.is_keyed or values is not None:
             table.defaults[EXACT_PROPERTY] = "true"
 
     @property
     def may_differ(self) -> bool:
-        return bool(self._properties.get(WARNING_PROPERTY))
+        return any(self._properties.get(name) for name in (WARNING_PROPERTY, *MISSED_PROPERTIES))
 
     @property
     def _properties(self) -> Mapping[str, str]:

@@ -29,7 +29,7 @@ VERSIONS_PROPERTY: Final = "odradek.event-schemas"
 # The timestamp of the last TRUNCATE that was not applied.
 TRUNCATED_PROPERTY: Final = "odradek.truncated-ms"
 WARNING_PROPERTY: Final = "odradek.warning.copy"
-# Tables of release 0.2 lack it, and keep the converter's encoding of decimals and times.
+# Keyed tables of release 0.2, and other tables up to 0.5, lack it, and keep the converter's encoding of decimals and times.
 EXACT_PROPERTY: Final = "odradek.exact-values"
 REPLACED_INFIX: Final = "__before_"
 

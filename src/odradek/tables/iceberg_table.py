@@ -70,18 +70,18 @@ class OffsetsMoved(OdradekError):
 
 
 class AnotherTopic(OdradekError):
-    """The table belongs to a topic of the same name that was deleted."""
+    """The table belongs to another topic, which may be a deleted one of the same name."""
 
 
 @final
 class IcebergTable:
-    """The table `namespace`.`topic`. Its methods block, and propagate pyiceberg's catalog and storage errors."""
+    """The table `namespace`.`name`. Its methods block, and propagate pyiceberg's catalog and storage errors."""
 
     def __init__(
         self,
         properties: Mapping[str, str],
         namespace: str,
-        topic: str,
+        name: str,
         topic_id: str,
         *,
         is_keyed: bool = False,
@@ -93,7 +93,7 @@ class IcebergTable:
         self.defaults = dict(defaults or {})
         self._first_properties: Mapping[str, str] = {}
         self._topic_id = topic_id
-        self._identifier = (namespace, topic)
+        self._identifier = (namespace, name)
         self._catalog = _opened(properties, namespace)
         self.table: Table | None = None
 
@@ -191,7 +191,10 @@ class IcebergTable:
     def _checked_positions(self, table: Table) -> dict[int, LogPosition]:
         properties = table.properties
         if self._topic_id not in (properties.get(TOPIC_ID_PROPERTY), properties.get(KEYED_TOPIC_ID_PROPERTY)):
-            raise AnotherTopic(f"the table {self._name} belongs to an earlier topic with the same name: rename or drop the table")
+            raise AnotherTopic(
+                f"the table {self._name} belongs to an earlier topic with the same name, to another topic or to another application: "
+                "set odradek.iceberg.table to an unused name, or rename or drop the table"
+            )
         if self._id_property not in properties:
             raise OdradekError(f"the table {self._name} has another odradek.iceberg.mode: restore the setting, or rename or drop the table")
         if not any(follow_rollback(table) for _ in range(ATTEMPTS_MAX)):

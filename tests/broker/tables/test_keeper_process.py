@@ -7,6 +7,7 @@ import logging
 
 import pytest
 
+from odradek.base.errors import SettingError
 from odradek.base.identifiers import Uuid
 from odradek.broker.background import Background
 from odradek.broker.tables import keeper_process
@@ -14,6 +15,7 @@ from odradek.broker.tables.assignment import tables_to_keep
 from odradek.broker.tables.keeper_process import KeeperProcess
 from odradek.config.broker.settings_file import load_broker_settings
 from odradek.config.resource_type import ResourceType
+from odradek.config.topic.settings import ODRADEK_ICEBERG_TABLE
 from odradek.metadata.delta import MetadataDelta
 from odradek.metadata.image import EMPTY_IMAGE, MetadataImage
 from odradek.protocol.internal_records.metadata import ConfigRecord, PartitionRecord, TopicRecord
@@ -35,7 +37,7 @@ def image_of(enabled_by_topic: dict[str, str], *, leaders: tuple[int, ...]) -> M
 def test_node_keeps_the_partitions_that_it_leads_of_enabled_topics() -> None:
     image = image_of({"orders": "true", "users": "false"}, leaders=(1, 2, 1))
 
-    assert tables_to_keep(image, 1, image.topics.by_name) == {"orders": ([0, 2], False, "__debezium_unavailable_value")}
+    assert tables_to_keep(image, 1, image.topics.by_name) == {"orders": ([0, 2], False, "__debezium_unavailable_value", "orders")}
     assert tables_to_keep(image, 3, image.topics.by_name) == {}
 
 
@@ -81,3 +83,16 @@ def test_passwords_in_urls_are_not_arguments_of_the_writer(monkeypatch):
     monkeypatch.setattr("subprocess.Popen", record_and_stop)
     asyncio.run(run())
     assert ["marker" in repr(one) for one in commands] == [False]
+
+
+def test_topic_can_name_its_table():
+    delta = MetadataDelta(image_of({"shop.public.orders": "true"}, leaders=(1,)))
+    name = ODRADEK_ICEBERG_TABLE.name
+    delta.replay(ConfigRecord(resource_type=ResourceType.TOPIC, resource_name="shop.public.orders", name=name, value="orders"))
+    assert tables_to_keep(delta.apply(1, 0), 1, ["shop.public.orders"])["shop.public.orders"].name == "orders"
+
+
+@pytest.mark.parametrize("name", ["..", "a/b", "a b", "x" * 201])
+def test_table_name_that_is_not_a_plain_directory_is_rejected(name):
+    with pytest.raises(SettingError, match="ASCII letters"):
+        ODRADEK_ICEBERG_TABLE.parse(name)

@@ -52,3 +52,37 @@ def test_node_reports_its_writer(monkeypatch, caplog, ending):
             process.close()
 
     asyncio.run(run())
+
+
+def test_waiting_round_stalls_only_its_table():
+    watch = TableProgress()
+    watch.on_assignment(TOPICS, 0)
+    watch.on_report({"waits_s": {"orders": 50, "users": 10}}, 50)
+    assert (list(watch.stalled(TOPICS, 50)), watch.longest_wait_s(50)) == (["orders"], 50)
+    watch.on_report({"topic": "orders", "error": "timed out"}, 60)
+    assert watch.stalled(TOPICS, 60) == {"orders": "timed out"}
+    watch.on_start(1_000)
+    assert watch.longest_wait_s(1_001) == 1
+
+
+@pytest.mark.parametrize("report", ["", '{"waits_s": {"orders": 600}}'], ids=["process", "round"])
+def test_hung_writer_is_restarted_with_a_longer_limit(monkeypatch, caplog, report):
+    program = f"import time; print({report!r}, flush=True); time.sleep(600)"
+    monkeypatch.setattr(keeper_process, "own_program", lambda *_: [sys.executable, "-c", program])
+    monkeypatch.setattr(keeper_process, "LOOK_INTERVAL_S", 0.02)
+    monkeypatch.setattr(keeper_process, "HUNG_S", limit_s := 300 if report else 0.1)
+    settings = load_broker_settings({**SETTINGS, "odradek.iceberg.warehouse": "unused"})
+    image = image_of({"orders": "true"}, leaders=(1,))
+
+    def reasons():
+        return [record.reason for record in caplog.records if record.message == "Iceberg tables are not being updated"]
+
+    async def run():
+        async with asyncio.TaskGroup() as group:
+            process = keeper_process.KeeperProcess(settings, 1, "unused", Background(group))
+            process.on_metadata_update(MetadataDelta.of_everything(image), image)
+            await until(lambda: len(reasons()) >= 2)
+            process.close()
+
+    asyncio.run(run())
+    assert [float(reason.split()[-2]) for reason in reasons()[:2]] == [limit_s, 2 * limit_s]

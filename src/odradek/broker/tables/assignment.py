@@ -3,13 +3,23 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
+from typing import NamedTuple
 
-from odradek.config.topic.settings import ODRADEK_ICEBERG_ENABLE, ODRADEK_ICEBERG_MODE, ODRADEK_ICEBERG_PLACEHOLDER
+from odradek.config.topic.settings import ODRADEK_ICEBERG_ENABLE, ODRADEK_ICEBERG_MODE, ODRADEK_ICEBERG_PLACEHOLDER, ODRADEK_ICEBERG_TABLE
 from odradek.metadata.delta import MetadataDelta
 from odradek.metadata.image import MetadataImage
 
-# The partitions of each topic, whether its table is keyed, and its placeholder for unchanged columns.
-TablesByTopic = Mapping[str, tuple[list[int], bool, str]]
+
+class AssignedTable(NamedTuple):
+    """A node's partitions of one topic, and the settings of the topic's table. `placeholder` marks unchanged columns."""
+
+    partitions: list[int]
+    is_keyed: bool
+    placeholder: str
+    name: str
+
+
+TablesByTopic = Mapping[str, AssignedTable]
 
 
 def tables_after(before: TablesByTopic, delta: MetadataDelta, image: MetadataImage, node_id: int) -> TablesByTopic:
@@ -32,5 +42,7 @@ def tables_to_keep(image: MetadataImage, node_id: int, names: Iterable[str]) -> 
         if led:
             mode = image.configs.of_topic(name).get(ODRADEK_ICEBERG_MODE.name)
             placeholder = image.configs.of_topic(name).get(ODRADEK_ICEBERG_PLACEHOLDER.name, ODRADEK_ICEBERG_PLACEHOLDER.default)
-            found[name] = (led, mode is not None and ODRADEK_ICEBERG_MODE.parse(mode) == "keyed", placeholder)
+            is_keyed = mode is not None and ODRADEK_ICEBERG_MODE.parse(mode) == "keyed"
+            table_name = image.configs.of_topic(name).get(ODRADEK_ICEBERG_TABLE.name, "").strip()
+            found[name] = AssignedTable(led, is_keyed, placeholder, table_name or name)
     return found

@@ -51,7 +51,13 @@ PROGRAM: Final = "odradek.iceberg"
 LOOK_INTERVAL_S: Final = 1.0
 RESTART_DELAYS_S: Final = Backoff(1.0, 60.0)
 STABLE_RUN_S: Final = 300.0
+# A process is restarted if a step takes this long. Each such restart doubles the limit, so that a slow step eventually completes.
+HUNG_S: Final = 300.0
 REPORT_BYTES_MAX: Final = 1 << 16
+
+
+class _WriterHung(Exception):
+    """The process, or one of its rounds, makes no progress."""
 
 
 @final
@@ -70,6 +76,7 @@ class KeeperProcess:
         self._progress = TableProgress()
         self._stalled: set[str] = set()
         self._disabled_reason: str | None = None
+        self._hung_s = HUNG_S
         self._tasks = tasks
         self._task: asyncio.Task[None] | None = None
 
@@ -121,6 +128,9 @@ class KeeperProcess:
             try:
                 exit_code = await self._supervise(self._start(), login)
                 reason = f"the writer process {describe_exit(exit_code)}"
+            except _WriterHung:
+                reason = f"the writer process was killed, because a step did not complete in {self._hung_s:g} seconds"
+                self._hung_s *= 2
             except OSError as error:
                 reason = f"the writer process cannot start: {error}"
             delay_s = delays.after_run(time.monotonic() - started_s)
@@ -151,11 +161,12 @@ class KeeperProcess:
         return process
 
     async def _supervise(self, process: ChildProcess, login: dict[str, str]) -> int:
-        """Exchange lines with the process until it exits. The pipes never block, because the process may hang."""
+        """Exchange lines with the process until it exits. The pipes never block, because the process may hang. Raises _WriterHung."""
         assert process.stdin is not None
         assert process.stdout is not None
         assigned: TablesByTopic = {}
         unsent, received = f"{json.dumps(self._options())}\n{json.dumps(login)}\n".encode(), b""
+        self._progress.on_start(time.monotonic())
         try:
             for pipe in (process.stdin, process.stdout):
                 os.set_blocking(pipe.fileno(), False)
@@ -169,6 +180,8 @@ class KeeperProcess:
                     received += os.read(process.stdout.fileno(), REPORT_BYTES_MAX)
                 *lines, received = received.split(b"\n")
                 self._observe(lines)
+                if self._progress.longest_wait_s(time.monotonic()) >= self._hung_s:
+                    raise _WriterHung
                 await asyncio.sleep(LOOK_INTERVAL_S)
             return exit_code
         finally:

@@ -7,11 +7,12 @@ from collections.abc import Collection, Mapping
 from typing import Any, Final, final
 
 STALL_S: Final = 45.0
+_WAITING: Final = "the writer process is waiting for the catalog, the warehouse or a broker"
 
 
 @final
 class TableProgress:
-    """A table is stalled if its rounds have failed, or the process has been silent, for `STALL_S`."""
+    """A table is stalled if its rounds have failed or made no progress, or the process has been silent, for `STALL_S`."""
 
     def __init__(self) -> None:
         self.misfits: Counter[str] = Counter()
@@ -19,17 +20,30 @@ class TableProgress:
         self.may_differ: dict[str, bool] = {}
         self._reported_s: float | None = None
         self._failures: dict[str, tuple[float, str]] = {}
+        self._started_s = 0.0
+        # For how long each round had made no progress at the last heartbeat.
+        self._waits_s: dict[str, float] = {}
+
+    def on_start(self, now_s: float) -> None:
+        """A new process has started."""
+        self._started_s, self._waits_s = now_s, {}
+
+    def longest_wait_s(self, now_s: float) -> float:
+        """For how long the current process, or one of its rounds, has made no progress."""
+        silence_s = now_s - max(self._started_s, self._reported_s or 0.0)
+        return max([silence_s, *self._waits_s.values()])
 
     def on_report(self, report: Mapping[str, Any], now_s: float) -> None:
         """A report without a topic is a heartbeat. Any other follows a commit or a round, and has its error or its counts."""
-        previous_s, self._reported_s = self._reported_s, now_s
+        self._reported_s = now_s
+        self._waits_s = report.get("waits_s", self._waits_s)
         if (topic := report.get("topic")) is None:
             return
         if "error" in report:
-            # The time that the failed step took counts too.
-            self.on_failure([topic], report["error"], now_s if previous_s is None else previous_s)
+            self.on_failure([topic], report["error"], now_s)
         else:
             self._failures.pop(topic, None)
+            self._waits_s.pop(topic, None)
             self.misfits[topic] += report.get("misfits", 0)
             self.unapplied[topic] += report.get("unapplied", 0)
             if "may_differ" in report:
@@ -37,7 +51,9 @@ class TableProgress:
 
     def on_failure(self, topics: Collection[str], reason: str, now_s: float) -> None:
         for topic in topics:
-            self._failures[topic] = (self._failures[topic][0] if topic in self._failures else now_s, reason)
+            # The time that the failed step took counts too.
+            since_s = now_s - self._waits_s.pop(topic, 0)
+            self._failures[topic] = (self._failures[topic][0] if topic in self._failures else since_s, reason)
 
     def on_assignment(self, topics: Collection[str], now_s: float) -> None:
         if self._reported_s is None:
@@ -50,6 +66,6 @@ class TableProgress:
     def stalled(self, topics: Collection[str], now_s: float) -> dict[str, str]:
         """The reason for each of `topics` that is stalled."""
         is_silent = self._reported_s is not None and now_s - self._reported_s >= STALL_S
-        found = dict.fromkeys(topics if is_silent else (), "the writer process is waiting for the catalog, the warehouse or a broker")
+        found = {topic: _WAITING for topic in topics if is_silent or self._waits_s.get(topic, 0) >= STALL_S}
         failures = {topic: failure for topic, failure in self._failures.items() if topic in topics}
         return found | {topic: reason for topic, (since_s, reason) in failures.items() if is_silent or now_s - since_s >= STALL_S}

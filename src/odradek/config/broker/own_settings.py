@@ -167,7 +167,9 @@ ICEBERG_CATALOG = string(
     "The Iceberg catalog: a REST catalog URL or a SQLAlchemy database URL; defaults to a file in the warehouse.",
 )
 
-ICEBERG_NAMESPACE = string("odradek.iceberg.namespace", "kafka", "The namespace of the Iceberg tables, which are named after their topics.")
+ICEBERG_NAMESPACE = string(
+    "odradek.iceberg.namespace", "kafka", "The namespace of the Iceberg tables, which are named after their topics by default."
+)
 
 ICEBERG_COMMIT_INTERVAL_MS = integer(
     "odradek.iceberg.commit.interval.ms",

@@ -6,7 +6,7 @@ from odradek.config.broker import log_settings as log
 from odradek.config.broker.node_settings import UNCLEAN_LEADER_ELECTION_ENABLE as BROKER_UNCLEAN_LEADER_ELECTION_ENABLE
 from odradek.config.declaration import boolean, inherited, listing, optional_integer, string
 from odradek.config.topic.throttled_replicas import ThrottledReplicas
-from odradek.config.validators import OneOf
+from odradek.config.validators import OneOf, TableName
 
 CLEANUP_POLICY = inherited(
     "cleanup.policy",
@@ -149,6 +149,14 @@ ODRADEK_ICEBERG_PLACEHOLDER = string(
     "odradek.iceberg.unavailable.value.placeholder",
     "__debezium_unavailable_value",
     "The value that marks an unchanged column in a keyed Iceberg table. It must equal unavailable.value.placeholder of the CDC source.",
+    internal=True,
+)
+
+ODRADEK_ICEBERG_TABLE = string(
+    "odradek.iceberg.table",
+    "",
+    "The name of the Iceberg table in odradek.iceberg.namespace. Empty: the topic's name. A change starts a new table.",
+    validator=TableName(),
     internal=True,
 )
 
