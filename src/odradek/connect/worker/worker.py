@@ -1,6 +1,7 @@
 """Runs this worker's assignment: starts and stops tasks as the configurations and the group change, and restarts failed tasks.
 
 Every event sets `_changed`. The loop then reconciles the desired state with the running tasks (`core.reconciling`).
+Tasks stop in the background, so one that waits for its target delays only the next tasks of its own connector.
 """
 
 from __future__ import annotations
@@ -8,12 +9,12 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from collections.abc import Awaitable, Callable, Collection
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import Final, final
 
 from odradek.base.errors import SettingError
-from odradek.connect.access.rights import Rights
+from odradek.connect.access.rights import Denial, Rights
 from odradek.connect.access.task_rights import TaskRights
 from odradek.connect.config_providers import ConfigProviders
 from odradek.connect.core.configs import CONNECTOR, Config, LevelRequest, Request, RestartRequest, TargetState, TaskId
@@ -75,6 +76,8 @@ class Worker:
         self._fence = fence
         self._changed = asyncio.Event()
         self._tasks: dict[TaskId, TaskThread] = {}
+        # A task stays in `_tasks` until it has stopped, so the group does not reassign it earlier.
+        self._stops: dict[TaskId, asyncio.Task[None]] = {}
         self._connectors = ConnectorRuns(catalog, store.state.configs, statuses, publish, rights)
         self._rights = rights
         # The failed tasks that restart when their owners have the permissions again.
@@ -99,7 +102,9 @@ class Worker:
             await asyncio.wait([running[2]])
             try:
                 self._connectors.end_all()
-                await self._stop(list(self._tasks))
+                for task in self._tasks:
+                    self._stop(task)
+                await asyncio.gather(*self._stops.values())
                 await self._statuses.end()
             finally:
                 for one in running[:2]:
@@ -140,30 +145,30 @@ class Worker:
                 if task in self._store.state.configs.tasks_of(task.connector):
                     self._failed.pop(task, None)
             if self._rights.access.has_acls:
-                await self._apply_rights()
+                self._apply_rights()
             self._connectors.update(self.membership.place.work)
             due = self._due()
-            if due.stop or self._to_restart:
-                await self._stop(due.stop | self._to_restart)
-                # The desired state may have changed while the tasks were stopping.
-                due = self._due()
+            for one in due.stop | (self._to_restart & self._tasks.keys()):
+                self._stop(one)
+            self._to_restart.clear()
+            stopping_connectors = {one.connector for one in self._stops}
             for one in sorted(due.start):
-                self._start(one)
-            for one in due.pause | due.resume:
+                if one.connector not in stopping_connectors:
+                    self._start(one)
+            for one in (due.pause | due.resume) - self._stops.keys():
                 self._pause(one, is_paused=one in due.pause)
             self.membership.on_given_back()
             await self._something_new()
 
-    async def _apply_rights(self) -> None:
+    def _apply_rights(self) -> None:
         """A revoked task stops gracefully, so that it later resumes after exactly the records that it has delivered."""
         for task, rights in list(self._denied.items()):
             if task not in self._failed or rights.denial() is None:
                 self._failed.pop(task, None)
                 del self._denied[task]
-        revoked = {thread: denial for thread in self._tasks.values() if (denial := thread.rights.denial())}
-        await self._stop([thread.id for thread in revoked])
-        for thread, denial in revoked.items():
-            self._fail(thread.id, thread.plan.config, thread.rights.error(denial), thread.rights)
+        for thread in self._tasks.values():
+            if denial := thread.rights.denial():
+                self._stop(thread.id, denial)
 
     def _due(self) -> Changes:
         tasks = [one for one in self.membership.place.work if one.task != CONNECTOR]
@@ -224,14 +229,21 @@ class Worker:
         is_paused = configs.target(task.connector) is TargetState.PAUSED
         self._tasks[task] = TaskThread(plan, self, rights, is_paused=is_paused)
 
-    async def _stop(self, tasks: Collection[TaskId]) -> None:
-        """Stop the tasks concurrently, so that each gets the full shutdown timeout."""
-        grace_s = self._settings.task_shutdown_graceful_timeout_ms / 1_000
-        await asyncio.gather(*(self._tasks[one].stop(grace_s) for one in tasks if one in self._tasks))
-        for one in tasks:
-            self._to_restart.discard(one)
-            if self._tasks.pop(one, None) is not None:
-                self._statuses.say(one, State.UNASSIGNED)
+    def _stop(self, task: TaskId, denial: Denial | None = None) -> None:
+        """Start to stop a running task, which gets the full shutdown timeout. With a `denial`, it then fails."""
+        if task not in self._stops:
+            thread = self._tasks[task]
+            thread.is_stopping = True
+            self._stops[task] = asyncio.create_task(self._await_stop(thread, denial), name=f"stop of {task}")
+
+    async def _await_stop(self, thread: TaskThread, denial: Denial | None) -> None:
+        await thread.stop(self._settings.task_shutdown_graceful_timeout_ms / 1_000)
+        del self._stops[thread.id], self._tasks[thread.id]
+        self._to_restart.discard(thread.id)
+        self._statuses.say(thread.id, State.UNASSIGNED)
+        if denial is not None:
+            self._fail(thread.id, thread.plan.config, thread.rights.error(denial), thread.rights)
+        self._changed.set()
 
     def _pause(self, task: TaskId, *, is_paused: bool) -> None:
         thread = self._tasks[task]

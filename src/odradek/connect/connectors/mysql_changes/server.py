@@ -35,6 +35,7 @@ from odradek.connect.connectors.mysql_changes.secret_moves import expression_nam
 from odradek.connect.connectors.mysql_changes.settings import MySqlSettings
 from odradek.connect.connectors.mysql_changes.yielding import yielding
 from odradek.connect.plugin.errors import ConnectError, RetriableError
+from odradek.net.keepalive import enable_keepalive
 
 try:
     import pymysql as pymysql  # type: ignore[import-untyped]
@@ -122,11 +123,21 @@ class Server:
         self._value = _strict_value if settings.table_catalog else _snapshot_value
 
     def connect(self, **options: Any) -> Any:
-        """A new connection in UTC."""
+        """A new connection in UTC. The option `read_timeout` replaces `database.query.timeout.ms`."""
+        read_timeout_s = options.pop("read_timeout", self._settings.database_query_timeout_ms / 1_000 or None)
+        connection = self._authenticated(options)
+        # The driver has no public way to change this timeout.
+        connection._read_timeout = read_timeout_s
+        enable_keepalive(connection._sock, idle_s=30, interval_s=10, probes_count=3)
+        return connection
+
+    def _authenticated(self, options: Mapping[str, Any]) -> Any:
         settings = self._settings
+        # The driver's `connect_timeout` covers neither the server's greeting nor the TLS handshake.
+        timeouts = dict.fromkeys(("connect_timeout", "read_timeout", "write_timeout"), settings.connect_timeout_ms / 1_000)
         arguments = {
             "host": settings.database_hostname, "port": settings.database_port, "user": settings.database_user,
-            "password": (settings.database_password or "").encode(), "connect_timeout": settings.connect_timeout_ms / 1_000,
+            "password": (settings.database_password or "").encode(), **timeouts,
             "charset": "utf8mb4", "autocommit": True, "sql_mode": "",
             "init_command": _SESSION, **options,
         }  # fmt: skip
@@ -310,6 +321,9 @@ class Server:
         self, table: Table, keys: KeyRange, *, is_chunk: bool, checks_locks: bool, **options: Any
     ) -> Generator[tuple[Definition, Sequence[Any]], None, None]:
         """Batches of the driver's rows, which end with the text of the key. `options` are those of the connection."""
+        if not is_chunk:
+            # The server may sort or filter a large table for hours before it sends a row.
+            options["read_timeout"] = None
         with closing(self.connect(**options)) as connection, ExitStack() as stack:
             name = f"{quoted(table.schema)}.{quoted(table.name)}"
             # The server's default level could return uncommitted rows, or lock every row.
@@ -358,7 +372,7 @@ class Server:
         """The definition with the binlog position at which the rows are valid, and then batches of rows. Raises UnreadableTable."""
         name = f"{quoted(table.schema)}.{quoted(table.name)}"
         try:
-            with closing(self.connect()) as connection, self._yielding(connection, name):
+            with closing(self.connect(read_timeout=None)) as connection, self._yielding(connection, name):
                 position = self._start_exact_snapshot(connection, name)
                 _query(connection, f"SELECT 1 FROM {name} LIMIT 1", ())
                 definition = _definition(connection, table)

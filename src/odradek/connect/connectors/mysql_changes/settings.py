@@ -37,6 +37,11 @@ class MySqlSettings(CdcSettings):
     database_whitelist: tuple[str, ...] = setting("Debezium 1's name for database.include.list.", default=())
     database_blacklist: tuple[str, ...] = setting("Debezium 1's name for database.exclude.list.", default=())
     connect_timeout_ms: int = setting("How long to wait for a connection or a binlog heartbeat.", default=30_000, minimum=2_000)
+    database_query_timeout_ms: int = setting(
+        "How long to wait for the response to a query before reconnecting; 0 is unlimited. Reading a whole table has no limit.",
+        default=600_000,
+        minimum=0,
+    )
     snapshot_mode: str = setting(
         "When to read the existing rows: at the first start, at every start, also after a gap (when_needed), or not at all. "
         "initial_only does not stream afterwards. Without a snapshot, streaming starts at the end of the binlog; with never, at its start.",
@@ -94,7 +99,7 @@ IGNORED: Final[Mapping[str, str]] = {
     ),
     **each(
         "connect.keep.alive connect.keep.alive.interval.ms retriable.restart.connector.wait.ms errors.max.retries "
-        "use.nongraceful.disconnect database.query.timeout.ms binlog.net.read.timeout binlog.net.write.timeout",
+        "use.nongraceful.disconnect binlog.net.read.timeout binlog.net.write.timeout",
         "the task reconnects until the server responds",
     ),
     **each(
