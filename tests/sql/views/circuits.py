@@ -12,6 +12,7 @@ from odradek.sql.functions.registry import Functions
 from odradek.sql.planner.environment import Environment
 from odradek.sql.syntax.parser import parse_statement, parse_type
 from odradek.sql.types.schema import Column, Schema
+from odradek.sql.views.doubts import DOUBT
 from odradek.sql.views.planning import plan_view
 from odradek.sql.views.problems import total_counts, warnings_of
 from odradek.sql.views.sources import declared
@@ -83,8 +84,8 @@ class RunningView:
             data = value if value is None or isinstance(value, bytes) else json.dumps(value).encode()
             self._append(topic, key % 2 if partition is None else partition, b"%d" % key, data, time)
 
-    def _append(self, topic, partition, key, value, time):
-        self.logs[topic].append(record := TopicRecord(topic, partition, len(self.logs[topic]), time, key, value, ()))
+    def _append(self, topic, partition, key, value, time, headers=()):
+        self.logs[topic].append(record := TopicRecord(topic, partition, len(self.logs[topic]), time, key, value, headers))
         if topic in (REPARTITION, *self.plan.topics):
             self.waiting[topic, partition].append(record)
 
@@ -93,7 +94,8 @@ class RunningView:
         task.flush()
         self.largest_commit = max(self.largest_commit, len(task.context.output))
         for record in task.take_output():
-            self._append(*record[:5])
+            # The recorded formats lack the state that other headers cause.
+            self._append(*record[:5], [header for header in record[5] if header == DOUBT])
 
     def at(self, now_ms):
         self.now_ms = now_ms

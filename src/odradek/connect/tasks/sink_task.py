@@ -39,6 +39,7 @@ from odradek.connect.plugin.errors import ConnectError, DependencyFailed, Retria
 from odradek.connect.tasks.host import Host, Signals, TaskPlan
 from odradek.connect.tasks.record_errors import RecordErrors
 from odradek.connect.tasks.sink_completeness import SinkCompleteness, watching, without_findings
+from odradek.connect.tasks.sink_inputs import SinkInputs
 from odradek.connect.tasks.sink_substitutes import SinkSubstitutes
 from odradek.connect.tasks.stall import Stall
 from odradek.security.acl import AclOperation
@@ -117,6 +118,7 @@ class SinkTask:
         self._report_due_s = 0.0
         self._notice: str | None = None
         self._substitutes = SinkSubstitutes()
+        self._inputs = SinkInputs()
         self._completeness: SinkCompleteness | None = None
         self._has_owner = OWNER in plan.config
         self._matched: set[str] = set()
@@ -152,6 +154,8 @@ class SinkTask:
                 elif not self._has_owner:
                     await self._subscribe(compile_subscription(self._settings.topics_regex))
                 self._host.on_running()
+                inputs = self._inputs.watching(self._plan.client.admin_of_consumer(), lambda: consumer.assignment, self._report_notice)
+                await resources.enter_async_context(inputs)
                 await self._move()
             finally:
                 await consumer.close(is_for_good=True)
@@ -211,7 +215,7 @@ class SinkTask:
 
     def _report_notice(self) -> None:
         notices = (self._sink.notice, self._completeness.notice if self._completeness else None, self._substitutes.notice)
-        notice = "\n".join(filter(None, notices)) or None
+        notice = "\n".join(dict.fromkeys(line for text in (*notices, *self._inputs.warnings) if text for line in text.split("\n"))) or None
         if notice != self._notice:
             self._notice = notice
             self._host.on_notice(notice)

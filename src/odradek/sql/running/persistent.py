@@ -13,15 +13,18 @@ from typing import Any, Final, TypeVar, final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import OdradekError
+from odradek.changes.view_status import ViewCondition, reason_of
 from odradek.sql.errors import SqlError
 from odradek.sql.planner.preloading import awaited_tables
 from odradek.sql.running.freshness import Freshness
 from odradek.sql.running.garbage_collection import collect_garbage
 from odradek.sql.running.index_builder import build_indexes
 from odradek.sql.running.lag_log import LagLog
+from odradek.sql.running.output_guard import OutputGuard
 from odradek.sql.running.peers import Peers
 from odradek.sql.running.replacement import Replacement
 from odradek.sql.running.runner import QueryRunner
+from odradek.sql.running.view_reports import ViewReports
 from odradek.sql.running.view_usage import ViewUsage, total_usage
 from odradek.sql.running.visible_commits import await_visible_commits
 from odradek.sql.server.cluster import ignoring
@@ -29,6 +32,7 @@ from odradek.sql.server.permissions import Permissions
 from odradek.sql.server.services import Services
 from odradek.sql.server.state import Deployment
 from odradek.sql.sources.source_catalogs import SourceCatalogs
+from odradek.sql.sources.source_health import SourceHealth
 from odradek.streams.assignment.task_id import HostInfo
 from odradek.streams.query.model import StoreUnavailable
 from odradek.streams.runtime.state_directory import application_directory
@@ -65,6 +69,7 @@ class PersistentQueries:
         self.freshness = Freshness(services, catalogs, self.runners)
         self._services = services
         self.catalogs = catalogs
+        self.source_health = SourceHealth(services.cluster, catalogs)
         self._peers = peers
         self._endpoint = None if peers is None else peers.endpoint
         self._runs_all = runs_all
@@ -127,6 +132,7 @@ class PersistentQueries:
                 self.runners[name] = runner
                 if runner.view is not None:
                     runner.view.inputs_complete_ms = partial(self.freshness.of_inputs, runner)
+                    runner.output = OutputGuard(self._services, self, deployment, runner.view)
                 if runner.view is not None and deployment.phase == "LIVE" and name in starts_s:
                     runner.view.note_complete(starts_s[name])
                 self._spawn(deployment.application_id, self._run(runner))
@@ -147,13 +153,18 @@ class PersistentQueries:
         query_id = replacement.query.id
         if (runner := self.runners.get(query_id)) is not None and not runner.is_active:
             return str(runner.errors[-1]["errorMessage"]) if runner.status == "ERROR" else "it is paused."
+        obstacle = runner.output.obstacle if runner and runner.output and runner.output.holds_output else None
+        if obstacle not in (None, ViewCondition.REPAIRING):
+            return f"its result is wrong, because it {reason_of(obstacle)}. It switches when the result is right."
         return (self._replacements[query_id][0].failure if query_id in self._replacements else None) or replacement.switch_failure
 
     async def _await_replacements(self, view: str, permissions: Permissions) -> None:
         """Wait for the replacements of a view and of those that feed it. Only a failure of its own is an error."""
         while True:
             pending = self._services.state.replacements
-            if (own := pending.get(view)) is not None and (problem := self.replacement_problem(own)):
+            if (own := pending.get(view)) is not None:
+                await self._examine_again(own)
+            if own is not None and (problem := self.replacement_problem(own)):
                 if not await permissions.may_read(own.query.plan.topics):
                     problem = "its owner sees the reason in SHOW VIEWS."
                 hint = f"The view keeps its previous query. TERMINATE {own.query.id} cancels the replacement."
@@ -163,6 +174,13 @@ class PersistentQueries:
                 return
             self.demand([view])
             await asyncio.sleep(_POLL_S)
+
+    async def _examine_again(self, replacement: Deployment) -> None:
+        """The user may have just corrected the rows that made its result wrong."""
+        runner = self.runners.get(replacement.query.id)
+        if runner is not None and runner.is_active and runner.output is not None and runner.output.obstacle is not None:
+            await self._catch_up(runner)
+            await self.unless_retired(replacement, runner.output.examine(is_thorough=True))
 
     async def other_servers(self) -> set[HostInfo]:
         """The servers that are in the group of a persistent query."""
@@ -201,12 +219,18 @@ class PersistentQueries:
     async def _run(self, runner: QueryRunner) -> None:
         watching = asyncio.create_task(self._watch_view(runner), name=f"sql progress of {runner.deployment.query.id}")
         indexing = asyncio.create_task(self._watch_indexes(runner), name=f"sql indexes of {runner.deployment.query.id}")
+        background = [watching, indexing]
+        reports = None if runner.output is None else ViewReports(self._services, self, runner, runner.output)
+        if reports is not None:
+            background.append(asyncio.create_task(reports.run(), name=f"sql status of {runner.deployment.query.id}"))
         try:
             await runner.run(partial(self._await_preloaded, runner))
         finally:
-            watching.cancel()
-            indexing.cancel()
-            await asyncio.wait([watching, indexing])
+            for task in background:
+                task.cancel()
+            await asyncio.wait(background)
+        if reports is not None:
+            await reports.remove_if_dropped()
 
     async def _watch_indexes(self, runner: QueryRunner) -> None:
         """A task can arrive without its indexes at any time."""
@@ -361,6 +385,8 @@ class PersistentQueries:
             await asyncio.sleep(_POLL_S)
         if runner.view is not None:
             if await self.unless_retired(deployment, runner.view.catch_up(pause)):
+                if runner.output is not None and runner.view.is_output_held:
+                    await self.unless_retired(deployment, runner.output.settle(pause))
                 await await_visible_commits(runner, self._peers)
             return
         sources = set(deployment.query.plan.topics)

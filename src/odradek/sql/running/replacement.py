@@ -40,6 +40,7 @@ log = logging.getLogger("odradek.sql")
 _POLL_S: Final = 0.05
 _COMMIT_WAIT_S: Final = 1.0
 _IDLE_POLL_S: Final = 0.25
+_WRONG_POLL_S: Final = 1.0
 _RETRIES_S: Final = Backoff(5.0, 300.0)
 # After another writer of commands has fenced this one.
 _FENCED_S: Final = Backoff(1.0, 30.0)
@@ -153,7 +154,18 @@ class Replacement:
     async def _catch_up(self) -> bool:
         if (runner := self._queries.runners.get(self._id)) is None or runner.view is None:
             return False
-        return await runner.view.catch_up(lambda: asyncio.sleep(_POLL_S, runner.is_active)) and runner.is_active
+
+        async def pause() -> bool:
+            await asyncio.sleep(_POLL_S)
+            return runner.is_active
+
+        if not await runner.view.catch_up(pause):
+            return False
+        # While a wrong result is held, the staging topic lacks rows, which the switch would delete from the view's topic.
+        if runner.output is not None and not await runner.output.settle(pause):
+            await asyncio.sleep(_WRONG_POLL_S)
+            return False
+        return runner.is_active
 
     async def _pass_old_query(self) -> bool:
         """Other servers pause the old query a little later, so this repeats until its offsets stay the same."""

@@ -27,6 +27,7 @@ from odradek.sql.faults import INCOMPLETE, Finding
 from odradek.sql.planner.processing_log import ProcessingFailure
 from odradek.sql.planner.realignment import Realignment
 from odradek.sql.planner.topology import RunnableQuery, build
+from odradek.sql.running.output_guard import OutputGuard
 from odradek.sql.running.repartitioning import carry_over_progress, find_realignments
 from odradek.sql.running.view_limits import look_up_limits
 from odradek.sql.running.view_placement import view_placement
@@ -165,6 +166,8 @@ class QueryRunner:
         self.is_warm = False
         plan = deployment.query.plan
         self.view = ViewProgress(services.cluster, deployment.application_id, plan) if isinstance(plan, ViewQueryPlan) else None
+        # Set for a view.
+        self.output: OutputGuard | None = None
         self.time_account = None if self.view is None else TimeAccount(services.view_time)
         self._state_path: Path | None = None
         self._services = services
@@ -407,6 +410,9 @@ class QueryRunner:
             environment = replace(environment, start_offsets=query.view.start.offsets)
             if has_local_tasks:
                 query.view.decoding.records, query.view.decoding.owner = services.decoded_records, deployment.record.owner
+            # The guard cannot reach the tasks of another process.
+            if has_local_tasks and self.output is not None and not await self._unless_stopped(self.output.attach(query.view.output)):
+                return
         instance = Instance(topology, StreamsSettings(deployment.application_id, settings), environment)
         codec = None if query.table is None else StoreCodec(topology, query.table.store)
         if isinstance(query, RunnableView) and isinstance(plan := deployment.query.plan, ViewQueryPlan):
@@ -420,7 +426,7 @@ class QueryRunner:
         self._state_path = instance.state_path
         self.running = Running(query, instance, Router(instance), codec)
         waits = [asyncio.ensure_future(one) for one in (instance.wait(), self._stopping.wait(), self._watch(instance))]
-        waits += [asyncio.ensure_future(service.run()) for service in (fences, starts) if service is not None]
+        waits += [asyncio.ensure_future(service.run()) for service in (fences, starts, self.output) if service is not None]
         try:
             await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)
         finally:

@@ -4,13 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from odradek.client.history.table_watch import stored_warnings
 from odradek.sql.ddl.view_query import view_plan_of
 from odradek.sql.planner.environment import ViewHealth
 from odradek.sql.running.runner import QueryRunner
 from odradek.sql.running.view_progress import ViewProgress
 from odradek.sql.server.services import Services
-from odradek.sql.views.problems import errors_of, total_counts, unreadable_offsets
+from odradek.sql.views.problems import unreadable_offsets
 
 
 async def view_health(services: Services, runners: Mapping[str, QueryRunner], query_id: str) -> ViewHealth:
@@ -20,8 +19,6 @@ async def view_health(services: Services, runners: Mapping[str, QueryRunner], qu
         return ViewHealth()
     cluster, plan = services.cluster, view_plan_of(deployment.query)
     offsets = (await cluster.admin.committed_offsets([deployment.application_id])).single()
-    counts = total_counts(offset.metadata or "" for offset in offsets.values())
-    replaced_topics = await ViewProgress(cluster, deployment.application_id, plan).replaced_topics()
     has_failed = query_id in runners and runners[query_id].has_failed
-    is_wrong = bool(has_failed or errors_of(counts) or replaced_topics or stored_warnings(plan.topics, counts))
+    is_wrong = has_failed or await ViewProgress(cluster, deployment.application_id, plan).has_errors()
     return ViewHealth(is_wrong, {partition: unreadable_offsets(offset.metadata or "") for partition, offset in offsets.items()})

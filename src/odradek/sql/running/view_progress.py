@@ -18,6 +18,7 @@ from odradek.sql.server.cluster import Cluster
 from odradek.sql.views.exchange import TOPIC
 from odradek.sql.views.problems import (
     FAILED,
+    HELD,
     LATE,
     ROWS_LOADED,
     ROWS_TO_LOAD,
@@ -27,6 +28,7 @@ from odradek.sql.views.problems import (
     UNWRITABLE,
     arrivals_end,
     committed_clock_ms,
+    error_counts,
     faults_of,
     has_stored_work,
     total_counts,
@@ -58,6 +60,8 @@ class ViewProgress:
         self.inputs_complete_ms: Callable[[], dict[str, int]] = dict
         self.problems: list[str] = []
         self.has_failed_expressions = False
+        # Whether the view's topic lacked changes of its result, as of the last `catch_up` or `has_errors`.
+        self.is_output_held = False
         self._replaced: list[str] = []
         self._committed_values: dict[TopicPartition, dict[str, int]] | None = None
 
@@ -65,6 +69,10 @@ class ViewProgress:
     def is_backfilling(self) -> bool:
         """Whether the view has yet to catch up for the first time since it started on this server."""
         return self._complete_s is None
+
+    @property
+    def is_behind(self) -> bool:
+        return self._complete_s is not None and self._now_s() - self._complete_s > BEHIND_S
 
     async def catch_up(self, pause: Callable[[], Awaitable[bool]]) -> bool:
         """Wait for the records that exist now. `pause` runs between two polls. If it returns False, so does this method."""
@@ -129,6 +137,8 @@ class ViewProgress:
                     del waiting[partition]
             # The first commit of this partition has the rows that need no input, such as a count of 0.
             if not waiting and TopicPartition(self._changes, 0) in committed:
+                of_compute_tasks = (offset.metadata or "" for partition, offset in committed.items() if partition.topic == self._changes)
+                self.is_output_held = total_counts(of_compute_tasks)[HELD] > 0
                 return True
             if not await pause():
                 break
@@ -163,7 +173,13 @@ class ViewProgress:
         dropped = {reason: counts[name] for name, reason in _DROP_REASONS.items() if counts[name]}
         return {"dropped": dropped, "expressionErrors": max(counts[FAILED], 0)}
 
-    async def replaced_topics(self) -> list[str]:
+    async def has_errors(self) -> bool:
+        """Whether the committed counts or a recreated topic make the result wrong."""
+        counts = total_counts(await self._offset_metadata())
+        self.is_output_held = counts[HELD] > 0
+        return any(count > 0 for count in error_counts(counts, self._plan.topics).values()) or bool(await self._replaced_topics())
+
+    async def _replaced_topics(self) -> list[str]:
         """Deleting a table's topic writes no tombstones, so its rows stay in the view."""
         known = self._plan.topic_ids
         current = await self._cluster.topic_ids(known) if known else {}
@@ -202,7 +218,7 @@ class ViewProgress:
                 await self._read_committed_values()
                 counts = self._counts({})
                 self.problems, self.has_failed_expressions = warnings_of(counts), counts[FAILED] > 0
-                self._replaced = await self.replaced_topics()
+                self._replaced = await self._replaced_topics()
                 if self.is_backfilling:
                     _, percent = await self.measure()
                     detail = f" ({min(percent, 99)}%)"
@@ -213,5 +229,4 @@ class ViewProgress:
         if self._complete_s is None:
             effect = "it may not show the latest commit" if self._plan.view.transactions else "its rows are incomplete"
             return [f"the view is still backfilling{detail}, so {effect}. {advice}", *problems]
-        is_behind = self._now_s() - self._complete_s > BEHIND_S
-        return [f"the view has not caught up for more than {BEHIND_S:g} s. {advice}"] * is_behind + problems
+        return [f"the view has not caught up for more than {BEHIND_S:g} s. {advice}"] * self.is_behind + problems

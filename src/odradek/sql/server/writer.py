@@ -331,6 +331,8 @@ async def perform(services: Services, before: State, outcome: Outcome, change: C
             for name, value in (("state.backend", "sqlite"), ("num.stream.threads", "1"))
             if str(settings.given.get(name, value)) != value
         ]
+    elif is_view and str(settings.given.get("num.stream.threads", 1)) != "1":
+        warnings.append("With num.stream.threads above 1, a view does not keep a wrong result out of its topic.")
     if is_view:
         asks_for_latest = settings.starts_at_latest and "auto.offset.reset" in settings.given
         return warnings + ["A view reads its sources from the beginning, although auto.offset.reset is latest."] * asks_for_latest

@@ -48,13 +48,13 @@ class SourceHealth:
 
     async def refresh(self, origins: Collection[Origin], *, force: bool = False) -> None:
         """Call this before `findings`. A fault is always read again, so that a recovery shows immediately."""
-        faulty = {origin.upstream.database for origin in origins if origin.upstream is not None and self._verdicts(origin)}
+        faulty = {origin.upstream.database for origin in origins if origin.upstream is not None and self.verdicts(origin)}
         for catalog in filter(None, map(self._catalogs.named, faulty)):
             await catalog.refresh_report()
         for origin in origins:
             if origin.upstream is not None:
                 continue
-            age_s_max = 0.0 if force or action_of(self._verdicts(origin)) > Action.WARN else _AGE_S_MAX
+            age_s_max = 0.0 if force or action_of(self.verdicts(origin)) > Action.WARN else _AGE_S_MAX
             await self._by_topic.refresh(origin.topic, age_s_max, is_table=origin.is_table)
 
     def has_source(self, origin: Origin) -> bool:
@@ -62,14 +62,14 @@ class SourceHealth:
         return self._by_topic.source(origin.topic) is not None
 
     def findings(self, origin: Origin) -> list[Finding]:
-        return list(map(finding_of, self._verdicts(origin)))
+        return list(map(finding_of, self.verdicts(origin)))
 
     def view_verdicts(self, origin: Origin, name: str, complete_ms: int) -> list[Verdict]:
         """What a view that has the commits up to this time adds to the findings of its table."""
         reader = Reader(origin.staleness_limit_ms, name=name, complete_ms=complete_ms)
         return [verdict for verdict in decide(*self._reports(origin), reader, wall_clock_ms()) if verdict.subject is Subject.READER]
 
-    def _verdicts(self, origin: Origin) -> list[Verdict]:
+    def verdicts(self, origin: Origin) -> list[Verdict]:
         verdicts = decide(*self._reports(origin), Reader(origin.staleness_limit_ms), wall_clock_ms())
         if origin.upstream is None:
             return verdicts

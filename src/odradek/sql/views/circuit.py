@@ -12,6 +12,7 @@ from typing import Final, final
 from odradek.sql.rows.change_rows import declared_copy
 from odradek.sql.views.bulk_start import SKIPPED_INPUT, Skipped
 from odradek.sql.views.collations import check_collation_keys
+from odradek.sql.views.doubts import DOUBT
 from odradek.sql.views.encoding import unpack
 from odradek.sql.views.exchange import Exchange, View, assembled
 from odradek.sql.views.loader import Loader
@@ -39,6 +40,7 @@ from odradek.sql.views.plan import (
     WindowStep,
 )
 from odradek.sql.views.problems import PENDING, Problems, note_backlog, note_clocks, waiting_rows
+from odradek.sql.views.publisher import Publisher
 from odradek.sql.views.scheduling import Scheduler
 from odradek.sql.views.source_starts import note_starts
 from odradek.sql.views.state import TaskSection, ViewState
@@ -66,9 +68,11 @@ _NEWER_STATE: Final = " of release 0.5"
 
 @final
 class Circuit:
-    def __init__(self, view: View, node: NodeContext, state: ViewState, publish: Publish) -> None:
+    def __init__(self, view: View, node: NodeContext, state: ViewState, publisher: Publisher) -> None:
         self._view, self._node, self._context = view, node, node.context
         self._exchange = Exchange(view, node, is_reader=False)
+        self._held = publisher.held
+        self._exchange.on_doubt = self._held.doubt
         self._items = self._size_bytes = self._runs = 0
         header, expected = state.section(0, TaskSection.FORMAT), f"{view.plan.fingerprint}/{view.partitions}"
         if (stored := header.synced().get(header.prefix)) is not None:
@@ -86,8 +90,8 @@ class Circuit:
         self._starts, self._pieces = state.section(0, TaskSection.SOURCE_STARTS), state.section(0, TaskSection.PIECES)
         check_collation_keys(view.plan, node.context.offset_metadata)
         check_zone_rules(view.plan, view.env.functions, node.context.offset_metadata)
-        self._gate = Gate(view, view.plan.transactions, node, state, publish) if view.plan.transactions else None
-        publish = self._gate.hold if self._gate else publish
+        self._gate = Gate(view, view.plan.transactions, node, state, publisher.publish) if view.plan.transactions else None
+        publish: Publish = self._gate.hold if self._gate else publisher.publish
         self._schedulers: dict[Step, Scheduler] = {}
         pacer = node.environment.pacer
         for step in view.plan.steps:
@@ -164,6 +168,8 @@ class Circuit:
             elif items := self._schedulers[plan.steps[number - 1]].operator.decoders[side](data):
                 self._exchange.inboxes[number][side] += items
                 self._items += len(items)
+            elif any(header.key == DOUBT.key for header in record.headers):
+                self._held.doubt()
             else:
                 note_starts(record.headers, self._starts, self._context.offset_metadata)
                 # Stored work is waiting, and should not wait for the commit interval too.
@@ -199,6 +205,8 @@ class Circuit:
             self._context.offset_metadata[PENDING] = int(has_work or is_held or self._loader.is_pending)
             if has_work:
                 self._exchange.send(self._context.partition, self._view.plan.steps[-1], 0, [])
+            self._exchange.announce_errors()
+        self._held.flush(is_complete=self._is_idle() and (gate is None or gate.is_published))
 
     def _note_backlog(self) -> None:
         for scheduler in self._schedulers.values():
@@ -228,6 +236,9 @@ class Circuit:
         for step, scheduler in self._schedulers.items():
             if step.uses_clock and may_tick and scheduler.is_idle:
                 scheduler.operator.advance_clock(self._context.timestamp)
+            if isinstance(step, ResultStep):
+                self._exchange.announce_errors()
+                self._held.check()
             scheduler.run(self._exchange.inboxes.pop(step.number, {}))
             if changes := scheduler.operator.output:
                 scheduler.operator.output = []

@@ -16,12 +16,13 @@ from odradek.records.record import Header
 from odradek.sql.planner.environment import Environment
 from odradek.sql.planner.processing_log import ProcessingFailure
 from odradek.sql.views.bulk_start import BulkStart
+from odradek.sql.views.doubts import DOUBT, OutputControl
 from odradek.sql.views.encoding import Change, consolidator, key_getter, pack
 from odradek.sql.views.large_entries import pieces_of
 from odradek.sql.views.operators.accumulators import Accumulators
 from odradek.sql.views.operators.base import chunks
 from odradek.sql.views.plan import AggregateStep, Flow, Step, ViewPlan
-from odradek.sql.views.problems import Problems
+from odradek.sql.views.problems import Problems, error_counts
 from odradek.sql.views.record_limits import RecordLimits
 from odradek.sql.views.shared_decoding import Decoding
 from odradek.sql.views.stages import compile_flow
@@ -45,6 +46,7 @@ class View:
     counts: Counter[str] = field(default_factory=Counter)
     limits: RecordLimits = field(default_factory=RecordLimits)
     fences: FenceService = field(default_factory=FenceService)
+    output: OutputControl = field(default_factory=OutputControl)
     start: BulkStart = field(default_factory=BulkStart)
     decoding: Decoding = field(default_factory=Decoding)
     # By topic, a time at which its table had the declared key. Earlier changes of the key were reverted.
@@ -81,6 +83,27 @@ class Exchange:
         self._topic = node.topic_name(TOPIC)
         self._own_partition = None if is_reader else node.context.partition
         self._routes: dict[Step, list[Callable[[list[Change]], None]]] = {}
+        self._source_topics = view.plan.topics
+        # The task's error counts when it last sent doubts or changes. A restarted task announces its errors again.
+        self._errors: dict[str, int] = {}
+        # Set by a compute task, which sends no doubt to itself.
+        self.on_doubt: Callable[[], None] = lambda: None
+
+    def doubt(self) -> None:
+        """Warn all compute tasks of the changes that follow."""
+        if self._view.output.is_strict():
+            self.on_doubt()
+            for partition in range(self._view.partitions):
+                if partition != self._own_partition:
+                    self._send(partition, self._view.plan.steps[-1], 0, [], (DOUBT,))
+
+    def announce_errors(self) -> None:
+        """Send doubts if the task has counted an error since the last call, unless it is the only one that has to know."""
+        if (self._own_partition is not None and self._view.partitions == 1) or not self._view.output.is_strict():
+            return
+        earlier, self._errors = self._errors, error_counts(self._context.offset_metadata, self._source_topics)
+        if any(count > earlier.get(name, 0) for name, count in self._errors.items()):
+            self.doubt()
 
     def emit(self, producer: Step, changes: list[Change]) -> None:
         if producer not in self._routes:
@@ -132,6 +155,10 @@ class Exchange:
             self.send(partition, step, side, items)
 
     def send(self, partition: int, step: Step, side: int, items: list[Any], headers: Sequence[Header] = ()) -> None:
+        self.announce_errors()
+        self._send(partition, step, side, items, headers)
+
+    def _send(self, partition: int, step: Step, side: int, items: list[Any], headers: Sequence[Header]) -> None:
         context, address = self._context, (self._view.plan.fingerprint, step.number, side)
         key, now_ms = pack(address), context.now_ms()
         for data in packed_batches(items):

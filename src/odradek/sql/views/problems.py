@@ -4,10 +4,13 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import lru_cache
 from hashlib import blake2b
 from typing import Final, final
 
 from odradek.changes.differences import Cause, Difference, most_serious
+from odradek.client.history.core import completeness
+from odradek.client.history.core.offset_values import value_name
 from odradek.sql.expressions.text_order import NumericTextWarning
 from odradek.sql.faults import INCOMPLETE, Finding
 from odradek.sql.planner.processing_log import ProcessingFailure, row_error_handler
@@ -32,6 +35,8 @@ _CLOCK_AHEAD: Final = "view:clock-ahead"
 _CLOCK_AHEAD_MS_MAX: Final = 30_000
 # 1 if a compute task has stored work, and otherwise 0.
 PENDING: Final = "view:pending"
+# 1 while a compute task keeps changes of its result out of the view's topic.
+HELD: Final = "view:held"
 # While a compute task has stored work, the rows that wait for its steps, and their highest number since it last had none.
 ROWS_WAITING: Final = "view:backlog"
 ROWS_WAITING_MAX: Final = "view:backlog-max"
@@ -88,6 +93,18 @@ _TEXTS: Final = {
 }
 
 
+def error_counts(values: Mapping[str, int], topics: Iterable[str]) -> dict[str, int]:
+    """Select the counts that make the result of a view over these topics wrong."""
+    names = _error_names(tuple(topics))
+    return {name: count for name, count in values.items() if name in names or name.startswith(_DIFFERENCE)}
+
+
+@lru_cache(maxsize=1_024)
+def _error_names(topics: tuple[str, ...]) -> frozenset[str]:
+    missed = {value_name(cause.value, topic) for topic in topics for cause in completeness.Cause}
+    return frozenset(missed | (_TEXTS.keys() - _RISKS))
+
+
 def total_counts(metadata: Iterable[str]) -> Counter[str]:
     """Add up the counts in the metadata of a view's committed offsets."""
     counts: Counter[str] = Counter()
@@ -105,12 +122,6 @@ def warnings_of(counts: Counter[str]) -> list[str]:
 
 def faults_of(counts: Counter[str]) -> list[Finding]:
     """Return what is known to make a view wrong or incomplete, with the remedies."""
-    empty = [name.removeprefix(_WAITING) for name in counts if name.startswith(_WAITING + NO_COMMIT_YET)]
-    return errors_of(counts) + [Finding(text, INCOMPLETE) for text in empty]
-
-
-def errors_of(counts: Counter[str]) -> list[Finding]:
-    """Like `faults_of`, except that a view without a first result is not wrong."""
     found = []
     for name, (what, hint) in _TEXTS.items():
         if counts[name] > 0 and name not in _RISKS:
@@ -118,7 +129,8 @@ def errors_of(counts: Counter[str]) -> list[Finding]:
             causes = f" ({', '.join(CONDITION_NAMES[code] for code in codes)})" if codes else ""
             text = f"{what}: {counts[name]:,}{causes}. {hint} {_REMEDIES.get(name, '')}".rstrip()
             found.append(Finding(text, next(iter(codes), DATA_EXCEPTION if name == FAILED else INCOMPLETE)))
-    return found + [Finding(text, INCOMPLETE) for text in _differences(counts)]
+    empty = [name.removeprefix(_WAITING) for name in counts if name.startswith(_WAITING + NO_COMMIT_YET)]
+    return found + [Finding(text, INCOMPLETE) for text in (*empty, *_differences(counts))]
 
 
 def unreadable_offsets(metadata: str) -> list[int]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import Final, final
 
 from odradek.sql.adhoc.run import picker
@@ -11,6 +12,7 @@ from odradek.sql.planner.processing_log import ProcessingFailure, causes_of
 from odradek.sql.types.sql_types import Row
 from odradek.sql.views.encoding import pack
 from odradek.sql.views.exchange import View
+from odradek.sql.views.held_output import HeldOutput
 from odradek.sql.views.problems import UNWRITABLE, Problems
 from odradek.sql.views.record_limits import OmittedRows, OversizedRows
 from odradek.sql.views.state import TaskSection, ViewState
@@ -33,6 +35,7 @@ class Publisher:
         # The value repeats the key columns, so that a consumer needs the key only to identify the row.
         self._write_value = formats.writer(sink.value_format, plan.columns, sink.topic, False)
         self._selected = picker([(*plan.schema.keys, *plan.schema.values).index(column) for column in plan.columns])
+        self.held = HeldOutput(view, node, state, topic, self._store.get, self._write_stored)
 
     def publish(self, key: Row, values: Row | None) -> None:
         """A row that cannot be written becomes a deletion, so that no outdated row remains."""
@@ -52,13 +55,31 @@ class Publisher:
         # The topic and the store's changelog have different formats.
         key_size = max(len(key_bytes or b""), len(pack(key)))
         row_size = 0 if values is None else key_size + max(len(value_bytes or b""), len(pack(values)))
-        if self._oversized.omits(key, row_size):
+        is_oversized = self._oversized.omits(key, row_size)
+        if is_oversized:
             values = value_bytes = None
-        if key_size <= self._view.limits.result:
-            self._write(key, values, key_bytes, value_bytes)
+        if is_oversized or is_unwritable:
+            self.held.on_omitted_row()
+        if key_size > self._view.limits.result:
+            return
+        is_held = self.held.holds(key)
+        self._store.write(key, values, self._context.timestamp)
+        if key_bytes is not None and not is_held:
+            self._append(key_bytes, value_bytes)
 
-    def _write(self, key: Row, values: Row | None, key_bytes: bytes | None, value_bytes: bytes | None) -> None:
-        context = self._context
-        self._store.write(key, values, context.timestamp)
-        if key_bytes is not None:
-            context.output.append((self._topic, None, key_bytes, value_bytes, context.timestamp, (), None))
+    def _write_stored(self, key: Row) -> int:
+        """Write the row that the store has for a key to the topic, and return the record's size."""
+        if self._pacer.is_due:
+            self._pacer.pause()
+        values, key_bytes, value_bytes = self._store.get(key), None, None
+        # `publish` has already counted and logged such a row.
+        with suppress(FormatError):
+            key_bytes = self._write_key(key)
+            value_bytes = None if values is None else self._write_value(self._selected(key + values))
+        if key_bytes is None:
+            return 0
+        self._append(key_bytes, value_bytes)
+        return len(key_bytes) + len(value_bytes or b"")
+
+    def _append(self, key_bytes: bytes, value_bytes: bytes | None) -> None:
+        self._context.output.append((self._topic, None, key_bytes, value_bytes, self._context.timestamp, (), None))

@@ -16,6 +16,7 @@ from odradek.sql.planner.processing_log import ProcessingFailure, causes_of
 from odradek.sql.rows.change_rows import ChangeRows
 from odradek.sql.rows.source_rows import source_columns
 from odradek.sql.types.sql_types import Row
+from odradek.sql.views.doubts import EventDoubts
 from odradek.sql.views.encoding import Change, key_getter, pack
 from odradek.sql.views.exchange import Exchange, View
 from odradek.sql.views.key_change import KeyChanged
@@ -59,6 +60,8 @@ class Reader:
         if self._row_count:
             self._row_count = self._size_bytes = 0
             self._send()
+            # A skipped record has no change that would carry the doubt.
+            self._exchange.announce_errors()
 
     def close(self) -> None:
         """Release what the reader shares with other views."""
@@ -137,6 +140,8 @@ class ChangeTableReader(Reader):
         self._versions: dict[bytes, tuple[int, int, bytes, int, str]] = {}
         formats = source.key_format.name, source.value_format.name
         self._decoder = view.decoding.open(source.topic, node.context.partition, formats, self._rows.decode)
+        self._doubts = EventDoubts(source, names, node.context.offset_metadata, doubts_repairs=view.plan.transactions is None)
+        self._has_doubt = False
 
     def close(self) -> None:
         self._decoder.close()
@@ -151,9 +156,20 @@ class ChangeTableReader(Reader):
                 continue
             if row is None:
                 self._check_key(record, key)
+            self._check_event(record, tag)
             self._problems.on_readable_key(record.key or b"")
             data = b"" if row is None else pack(pick(row))
             versions[pack(key if isinstance(key, bytes) else key_of(key))] = timestamp_ms, partition, data, position, tag
+
+    def _check_event(self, record: RawRecord, tag: str) -> None:
+        """One doubt precedes the whole batch."""
+        if self._doubts.is_doubtful(record, tag, self._rows.events.versions) and not self._has_doubt:
+            self._has_doubt = True
+            self._exchange.doubt()
+
+    def flush(self) -> None:
+        super().flush()
+        self._has_doubt = False
 
     def _check_key(self, delete: RawRecord, key: Row | bytes) -> None:
         """A key in bytes is not the declared one, so its delete removes no row."""

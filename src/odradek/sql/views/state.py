@@ -35,6 +35,7 @@ class TaskSection(IntEnum):
     HELD_ROWS = 17
     LOADS = 18
     UNWRITABLE_ROWS = 19
+    UNPUBLISHED_KEYS = 20
 
 
 @final

@@ -164,6 +164,6 @@ def _report_skipped_records(view: View, steps: Sequence[ReadStep], node: NodeCon
 
 def _computing(view: View, sink: Source, topic: str, node: NodeContext) -> Process:
     state = node.store(_STATE)
-    circuit = Circuit(view, node, state, Publisher(view, sink, topic, node, state).publish)
+    circuit = Circuit(view, node, state, Publisher(view, sink, topic, node, state))
     node.on_flush = circuit.flush
     return circuit.process

@@ -1,4 +1,7 @@
-"""Runs views on the production tasks without a broker. Partitions deliver in a random order, and tasks restart from their changelogs."""
+"""Runs views on the production tasks without a broker. Partitions deliver in a random order, and tasks restart from their changelogs.
+
+Each commit is also checked against `published`, which adds faults that end.
+"""
 
 import random
 from collections import Counter, defaultdict
@@ -6,6 +9,7 @@ from contextlib import ExitStack
 from unittest.mock import patch
 
 from odradek.client import partition_of_key
+from odradek.sql.views.problems import HELD
 from odradek.streams.assignment.partitions import lay_out_tasks
 from odradek.streams.processors.node import TaskEnvironment
 from odradek.streams.processors.pacer import Pacer
@@ -15,7 +19,7 @@ from odradek.streams.runtime.topology_topics import subtopology_topics
 from odradek.streams.settings import StreamsSettings
 from odradek.streams.testing.driver import TopicRecord
 from tests.sql.views.circuits import SlowPacer
-from tests.sql.views.comparison import clocks
+from tests.sql.views.comparison import clocks, published
 from tests.sql.views.comparison.planning import Planned
 
 NOW_MS = 1_800_000_000_000
@@ -34,16 +38,15 @@ def run(case, counts):
 
 def _results(case, counts):
     planned, logs = Planned(case), defaultdict(list)
-    for one in case.changes:
-        _append(logs, one.source, one.partition, one.time_ms, *case.sources[one.source].encode(one), ())
+    for record in published.records_with_faults(case):
+        _append(logs, *record, ())
     results = dict(planned.rejected)
     pacer = SlowPacer() if case.seed % 4 == 2 and len(case.changes) < 1_000 else Pacer()
     for name, plan in planned.plans.items():
         try:
             rng = random.Random(f"{case.seed} {name}")
-            tasks = _Tasks(
-                planned.application(name), planned.topics, logs, rng, clocks.readings(rng) if plan.view.uses_clock else [NOW_MS], pacer
-            )
+            built, times_ms = planned.build(name), clocks.readings(rng) if plan.view.uses_clock else [NOW_MS]
+            tasks = _Tasks(built.app, planned.topics, logs, rng, times_ms, pacer, published.Guard(built.view, plan.sink.topic, counts))
             tasks.run(counts)
             records = [one for index in range(plan.partitions) for one in logs[plan.sink.topic, index]]
             results[name] = planned.rows(name, records, tasks.offset_metadata())
@@ -57,7 +60,8 @@ def _append(logs, topic, partition, *rest):
 
 
 class _Tasks:
-    def __init__(self, app, topics, logs, rng, times_ms=(NOW_MS,), pacer=None):
+    def __init__(self, app, topics, logs, rng, times_ms=(NOW_MS,), pacer=None, guard=None):
+        self._guard = guard
         self._pacer = pacer or Pacer()
         self._times_ms = list(times_ms)
         self._topology, self._logs, self._rng = app.topology(), logs, rng
@@ -84,16 +88,23 @@ class _Tasks:
         rng, positions, uncommitted = self._rng, dict.fromkeys(self._owners, 0), dict.fromkeys(self._tasks)
         speeds = {one: rng.choice((1, 1, 8)) * (4 if one.topic.endswith("-repartition") else 1) for one in positions}
         batch_max = rng.choice((2, 5, 12)) + sum(len(self._logs[one]) for one in positions) // 50
+        # For a clearance, the sources wait until all changes have had their effect.
+        is_clearing = False
         for _ in range(TURNS_MAX):
+            is_clearing = is_clearing or (self._guard is not None and bool(self._guard.requests) and rng.random() < 0.1)
             if len(self._times_ms) > 1 and rng.random() < 0.04:
                 del self._times_ms[0]
-            if waiting := [one for one, offset in positions.items() if offset < len(self._logs[one])]:
+            waiting = [one for one, offset in positions.items() if offset < len(self._logs[one])]
+            if waiting := [one for one in waiting if not is_clearing or one.topic.endswith("-repartition")]:
                 (partition,) = rng.choices(waiting, [speeds[one] for one in waiting])
                 task_id, start = self._owners[partition], positions[partition]
                 batch, task = self._logs[partition][start : start + rng.randint(1, batch_max)], self._tasks[task_id]
                 task.context.is_interrupted, uncommitted[task_id] = False, None
                 task.process(partition.topic, remaining := iter(batch))
                 positions[partition] += len(batch) - len(list(remaining))
+            elif not uncommitted and (is_clearing or self._holding_tasks()):
+                assert self._guard.clear(self.offset_metadata()) or is_clearing, "the view holds its output for good"
+                is_clearing, uncommitted = False, dict.fromkeys(self._tasks)
             elif not uncommitted and not (uncommitted := self._pass_time()):
                 return
             if not waiting or rng.random() < 0.7:
@@ -103,6 +114,9 @@ class _Tasks:
                     self._tasks[task_id] = self._started(task_id, task.context.offset_metadata)
                     counts["restarts"] += 1
         raise AssertionError("the view has not caught up")
+
+    def _holding_tasks(self):
+        return [task for task in self._tasks.values() if HELD in task.context.offset_metadata]
 
     def _pass_time(self):
         """Advance the clock of idle tasks, and return those that have to follow it. The last time has no tick unless they restart."""
@@ -116,7 +130,10 @@ class _Tasks:
     def _commit(self, task):
         task.punctuate_wall_clock()
         task.flush()
-        for topic, index, key, value, time_ms, headers, _ in task.take_output():
+        output = task.take_output()
+        if self._guard is not None:
+            self._guard.check_commit(task, output)
+        for topic, index, key, value, time_ms, headers, _ in output:
             _append(self._logs, topic, partition_of_key(key, self._counts[topic]) if index is None else index, time_ms, key, value, headers)
 
     def offset_metadata(self):

@@ -4,6 +4,7 @@ from collections import Counter
 
 import pytest
 
+from odradek.sql.views.exchange import Exchange
 from odradek.sql.views.operators.aggregate import Aggregate
 from odradek.sql.views.state import ViewState
 from tests.sql.views.comparison import shared, shuffled, simulated
@@ -67,6 +68,12 @@ def test_a_forgotten_second_extreme_is_found_and_shrunk(monkeypatch):
     assert difference.symptom == "wrong rows"
     assert len(str(small.views)) < len(str(original.views))
     assert len(small.changes) < len(original.changes)
+
+
+def test_a_wrong_result_in_the_topic_is_found(monkeypatch):
+    monkeypatch.setattr(Exchange, "doubt", lambda *_: None)
+    found = (one for seed in range(30) for one in compare(generate(seed)[0], shuffled))
+    assert any("a wrong result was published" in one.symptom for one in found)
 
 
 def test_state_that_is_not_restored_after_a_kill_is_found(monkeypatch):

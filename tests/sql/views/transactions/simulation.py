@@ -78,6 +78,7 @@ class Simulation:
         built = replace(plan, view=replace(plan.view, transactions=log)).build("v", {}, engine.environment, log=print)
         built.view.fences.request = self._request
         built.view.start.request = self._open_copy
+        self.output = built.view.output
         self._bulk_start, self.decoding = built.view.start, built.view.decoding
         self._topology, self._sources, self._rng = built.app.topology(), built.view.plan.topics, rng
         self.logs, self._ends, self._positions = defaultdict(list), Counter(), Counter()

@@ -17,6 +17,7 @@ from odradek.client.admin.core.offset_calls import Committed
 _NAMED_MAX: Final = 5
 
 HEARTBEAT_GROUP_SUFFIX: Final = ".source-heartbeat"
+VIEW_HEARTBEAT_GROUP_SUFFIX: Final = ".view-heartbeat"
 
 
 @final
@@ -40,8 +41,8 @@ class PartitionLag:
 
 
 def is_heartbeat_group(group_id: str) -> bool:
-    """Such a group consumes nothing. Its offsets are the times of a source connector's heartbeats."""
-    return group_id.endswith(HEARTBEAT_GROUP_SUFFIX)
+    """Such a group consumes nothing. Its offsets are the times of the heartbeats of a source connector or a view."""
+    return group_id.endswith((HEARTBEAT_GROUP_SUFFIX, VIEW_HEARTBEAT_GROUP_SUFFIX))
 
 
 def partitions_of(group: GroupDescription | None, committed: Iterable[TopicPartition]) -> set[TopicPartition]:

@@ -60,6 +60,11 @@ class Gate:
         self._poll: Schedule | None = None
         self.is_due = True
 
+    @property
+    def is_published(self) -> bool:
+        """Whether the published result has all that idle steps have computed, once this commit's flush has ended."""
+        return self._is_at_point and not (self._held or self._has_stored) and self._node.long_flush is None
+
     def receive(self, offset: int, step: int, data: bytes) -> int:
         """Queue the value of a repartition record, and return the number of its items."""
         self.is_due = True

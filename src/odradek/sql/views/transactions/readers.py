@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final, final
 
-from odradek.changes.channels import FILL_MARK, REPAIR_HEADER, UNSETTLED_HEADER
+from odradek.changes.channels import REPAIR_HEADER, UNSETTLED_HEADER
 from odradek.changes.transactions import collection_of, is_unsettled, transaction_id
 from odradek.sql.catalog.model import Source
 from odradek.sql.errors import FormatError
+from odradek.sql.views.doubts import FILL_VALUES
 from odradek.sql.views.encoding import pack
 from odradek.sql.views.exchange import Exchange, View
 from odradek.sql.views.operators.base import chunks
@@ -25,8 +26,6 @@ from odradek.streams.runtime.offset_metadata import GIVEN_START
 _EVENTS_PER_ITEM: Final = 512
 # The database's time up to which the view has not seen the ids of transactions, and so cannot recognize a repeated one.
 _SKIPPED_UNTIL: Final = "view:skipped-until"
-# A header converter may write JSON.
-_FILL_VALUES: Final = (FILL_MARK.encode(), f'"{FILL_MARK}"'.encode())
 # A row that is marked as the first can also be the last of its table.
 _SNAPSHOT_PHASES: Final = {"true": items.SNAPSHOT, "last_in_data_collection": items.LAST_OF_TABLE, "last": items.LAST_OF_SNAPSHOT}
 
@@ -53,6 +52,7 @@ class EventReader(ChangeTableReader):
                 continue
             if row is None:
                 self._check_key(record, key)
+            self._check_event(record, tag)
             version = timestamp_ms, partition, b"" if row is None else pack(self._pick(row)), position, tag
             self._events.append(Event(offset, timestamp_ms, *origin, pack(key if isinstance(key, bytes) else self._key_of(key)), version))
 
@@ -86,7 +86,7 @@ class EventReader(ChangeTableReader):
 def _kind_outside_transaction(record: RawRecord, operation: str, source: Mapping[str, Any]) -> int:
     if operation != "r":
         return items.COPIED if any(header.key == REPAIR_HEADER for header in record.headers) else items.CHANGE
-    if any(header.key == REPAIR_HEADER and header.value in _FILL_VALUES for header in record.headers):
+    if any(header.key == REPAIR_HEADER and header.value in FILL_VALUES for header in record.headers):
         return items.FILLED
     # The legacy record format has no sequence, and does not mark the last rows. Its source reports the end in its status.
     return _SNAPSHOT_PHASES.get(str(source.get("snapshot")), items.COPIED) if "sequence" in source else items.COPIED

@@ -1,0 +1,96 @@
+"""Reports the condition of a materialized view to the readers of its topic, such as sinks. Every server that runs the view does this."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final, final
+
+from odradek.base.errors import OdradekError
+from odradek.changes.readability import Subject
+from odradek.changes.view_status import ViewCondition, ViewStatus
+from odradek.client import ClientError
+from odradek.client.admin.admin_client import wall_clock_ms
+from odradek.client.history.view_heartbeats import ViewHeartbeat, view_heartbeat_group, write_view_heartbeat
+from odradek.sql.ddl.view_query import view_plan_of
+from odradek.sql.running.output_guard import OutputGuard
+from odradek.sql.running.runner import QueryRunner
+from odradek.sql.server.services import Services
+from odradek.sql.sources.source_catalogs import DENIED_RETRY_S, LOOKUP_S_MAX
+from odradek.sql.sources.source_health import Origin
+
+if TYPE_CHECKING:
+    from odradek.sql.running.persistent import PersistentQueries
+
+log = logging.getLogger("odradek.sql")
+
+CHECK_S: Final = 5.0
+# An unchanged status is repeated after this time, which is well below that after which readers take the view for stopped.
+_REPEAT_MS: Final = 9_000
+
+
+@final
+class ViewReports:
+    def __init__(self, services: Services, queries: PersistentQueries, runner: QueryRunner, guard: OutputGuard) -> None:
+        self._services, self._queries, self._runner, self._guard = services, queries, runner, guard
+        self._topic = view_plan_of(runner.deployment.query).sink.topic
+        self._written: ViewHeartbeat | None = None
+        self._denied_until_s = 0.0
+
+    async def run(self) -> None:
+        """A replacement has no readers yet, but its guard needs the same news."""
+        while True:
+            await asyncio.sleep(CHECK_S)
+            # During an outage, the last heartbeat ages.
+            with suppress(OdradekError, TimeoutError):
+                obstacle = await self._guard.examine(is_thorough=False)
+                if self._runner.deployment.phase == "LIVE" and not self._runner.runs_elsewhere:
+                    await self._report(obstacle)
+
+    async def _report(self, obstacle: ViewCondition | None) -> None:
+        condition = obstacle or _staleness(self._runner) or self._input_staleness() or ViewCondition.CURRENT
+        is_published = obstacle is not None and not self._guard.holds_output
+        heartbeat = ViewHeartbeat(ViewStatus(str(self._runner.deployment.query.sink), condition, is_published), wall_clock_ms())
+        written, now_s = self._written, self._services.loop.time()
+        is_repeated = written is not None and written.status == heartbeat.status and 0 <= heartbeat.time_ms - written.time_ms < _REPEAT_MS
+        if is_repeated or now_s < self._denied_until_s:
+            return
+        try:
+            await write_view_heartbeat(self._services.cluster.admin, self._topic, heartbeat)
+        except ClientError as error:
+            if not error.retriable:
+                self._denied_until_s = now_s + DENIED_RETRY_S
+                extra = {"group": view_heartbeat_group(self._topic), "reason": str(error)}
+                log.warning("the status of a view cannot be reported to its sinks", extra=extra)
+            raise
+        self._written = heartbeat
+
+    def _input_staleness(self) -> ViewCondition | None:
+        queries = self._queries
+        feeders = [queries.runners.get(deployment.query.id) for deployment in queries.upstream(self._runner.deployment.query.sources)]
+        runners = [self._runner, *filter(None, feeders)]
+        inputs = [source for runner in runners if runner.output is not None for source in runner.output.inputs]
+        origins = [Origin.of(source) for source in inputs if not (source.is_derived or source.view)]
+        verdicts = [verdict for origin in origins for verdict in queries.source_health.verdicts(origin)]
+        if any(map(_staleness, runners)) or any(verdict.subject is Subject.SOURCE for verdict in verdicts):
+            return ViewCondition.STALE_INPUT
+        return None
+
+    async def remove_if_dropped(self) -> None:
+        """An empty group also expires, so a failure does no harm."""
+        sources = self._services.state.catalog.sources.values()
+        if not any(source.view and source.topic == self._topic for source in sources):
+            with suppress(ClientError, TimeoutError):
+                async with asyncio.timeout(LOOKUP_S_MAX):
+                    await self._services.cluster.admin.delete_groups([view_heartbeat_group(self._topic)])
+
+
+def _staleness(runner: QueryRunner) -> ViewCondition | None:
+    if runner.status == "ERROR":
+        return ViewCondition.FAILED
+    if runner.status == "PAUSED":
+        return ViewCondition.PAUSED
+    if runner.view is not None and (runner.view.is_backfilling or runner.view.is_behind):
+        return ViewCondition.BEHIND
+    return None
