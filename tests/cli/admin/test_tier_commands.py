@@ -158,3 +158,21 @@ def test_check_keeps_objects_whose_metadata_was_lost(shell: Shell, node: NodeInP
     assert all(path.exists() for path in history)
     assert checked.code == ExitCode.REFUSED
     assert "10 objects may be the only copy" in checked.err
+
+
+def test_status_fails_until_segments_that_the_store_has_deleted_are_truncated(shell, node, archive):
+    """This is what a restored cluster finds if retention has advanced since its backup."""
+    with closing(node.client()) as client:
+        create_topic(client, "restored", {"remote.storage.enable": "true", "internal.segment.bytes": "300", "local.retention.bytes": "1"})
+        for _ in range(SEGMENTS + 1):
+            produce(client, "restored", 0, batch_of([bytes(150)], timestamp_ms=now_ms()))
+
+    # The first segment must be gone before any read, which would cache it.
+    wait_until(lambda: len(list(archive.rglob("restored*/*/*.log"))) == SEGMENTS)
+    for path in archive.rglob(f"restored*/*/{0:020}*"):
+        path.unlink()
+    failed = wait_until(lambda: shell("tier", "status", "restored"), accept=lambda ran: ran.code == ExitCode.REFUSED)
+    assert "the first records of restored-0 at offset 0 cannot be read" in failed.err
+
+    assert shell("topic", "truncate", "restored:0", "--before", "1", "--yes").code == ExitCode.DONE
+    assert shell("tier", "status", "restored").code == ExitCode.DONE
