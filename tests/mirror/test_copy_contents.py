@@ -7,6 +7,9 @@ import pytest
 
 from odradek.client import Producer
 from odradek.client.consumer.consumer import Consumer
+from odradek.mirror.core.copied_offsets import Run
+from odradek.mirror.core.internal_records import place_key, progress_value, run_key, run_value
+from odradek.mirror.reading import progress_of
 from tests.mirror.identical import Link, call, logged, values, write
 from tests.mirror.mirrored import mirroring
 from tests.support.backups import back_up, copy_back
@@ -47,6 +50,23 @@ def test_running_mirror_notices_a_deleted_copy_before_its_next_refresh(link):
             return await asyncio.to_thread(values, link.target, link.topic, 3)
 
     assert asyncio.run(run()) == ["a", "b", "c"]
+
+
+def test_copy_that_has_lost_its_last_record_gets_it_again(link, caplog):
+    write(link.source, link.topic, "a", "b")
+    link.copy(2)
+    write(link.source, link.topic, "c")
+    # An unclean election in the target has removed the copy of c, but not its progress.
+    flow = link.flow()
+    stored = asyncio.run(progress_of(flow))[link.partition]
+    lost = Run(2, stored.copy.end + 1, 1)
+    progress = stored._replace(offset=3, copy=stored.copy._replace(end=lost.copy + 1))
+    link.target.topic(flow.places_topic).send(progress_value(progress), key=place_key(link.aliases[0], link.partition))
+    link.target.topic(flow.runs_topic).send(run_value(lost), key=run_key(link.partition, lost))
+
+    assert link.status()[link.topic]["lag"] == 1
+    assert link.copy(3) == ["a", "b", "c"]
+    assert [record.offset for record in logged(caplog, "has lost its last records")] == [2]
 
 
 def test_released_progress_continues_without_a_warning(link, caplog):

@@ -8,6 +8,7 @@ import pytest
 from odradek.client import OffsetAndMetadata
 from odradek.client.consumer.consumer import Consumer
 from odradek.mirror import running
+from odradek.mirror.core import internal_records
 from odradek.security.acl import Acl, AclOperation, PatternType, Permission, ResourceKind
 from tests.mirror.identical import call, logged, values, write
 from tests.mirror.mirrored import mirroring
@@ -96,6 +97,16 @@ def test_failover_from_a_lost_source_fences_the_flow_and_names_split_transaction
     link.mirror(lambda metrics: metrics.is_failed_over)
     assert values(link.target, link.topic) == ["a", "b", "c"]
     assert len(logged(caplog, "a flow has failed over")) == 1
+
+
+def test_lost_source_fails_over_from_checkpoints_of_mirror_maker_or_from_none(link):
+    write(link.target, link.topic, "a", "b")
+    assert link.command("failover --all --dry-run", is_source_lost=True).code == 0
+    key, value = internal_records.checkpoint(link.topic, link.partition, 7, 1, "")
+    link.target.topic(link.flow().checkpoints_topic).send(value, key=key)
+
+    assert link.command(f"failover {link.topic} --yes", is_source_lost=True).code == 0
+    assert committed(link.target, link.topic) == [1]
 
 
 def test_status_without_the_source_shows_the_last_known_lag(link):

@@ -18,7 +18,7 @@ from odradek.mirror.core.copy_state import CopyState
 from odradek.mirror.core.flow import Flow
 from odradek.mirror.core.origin import Origin
 from odradek.mirror.core.progress import Progress
-from odradek.mirror.reading import copied_offsets_of, has_run, progress_of, topic_id_of
+from odradek.mirror.reading import ProgressTail, copied_offsets_of, has_run, topic_id_of
 from odradek.mirror.topic_tail import TIMEOUT_S, first_record
 
 
@@ -130,18 +130,19 @@ class StoredCopies:
         flow: Flow, source: AdminClient | None, target: AdminClient, partitions: Collection[TopicPartition] | None
     ) -> StoredCopies:
         """Without `partitions`, check all that have a progress. Raises ClientError."""
-        is_started = await has_run(flow)
+        stored = ProgressTail(target, flow.source.alias)
         # The progress is read before the ends, so that a running mirror cannot make a copy look truncated.
-        progress = await progress_of(flow) if is_started else {}
-        offsets = defaultdict(CopiedOffsets, await copied_offsets_of(flow) if is_started else {})
+        await stored.tail.catch_up()
+        progress = dict(stored.progress)
+        offsets = defaultdict(CopiedOffsets, await copied_offsets_of(flow) if await has_run(flow) else {})
         if partitions is None:
             partitions = [partition for partition in progress if flow.copies(partition.topic)]
         ids = await copy_ids_of(flow, target, {partition.topic for partition in partitions})
         ends = await copy_ends_of(flow, target, partitions)
         # What it has copied in between must not look like the records of another writer.
-        latest = await progress_of(flow) if is_started else {}
+        await stored.tail.catch_up()
         for each, end in ends.items():
-            if (known := latest.get(each, Progress(0)).copy) is not None and known != progress.get(each, Progress(0)).copy:
+            if (known := stored.progress.get(each, Progress(0)).copy) is not None and known != progress.get(each, Progress(0)).copy:
                 checked = progress.get(each, Progress(0)).copy or CopyState(None)
                 ends[each] = end._replace(stable=min(end.stable, checked.end))
         conditions = {

@@ -11,6 +11,7 @@ from contextlib import aclosing
 from dataclasses import dataclass, field, replace
 from typing import final
 
+from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import TopicPartition
 from odradek.client.admin.admin import Admin
 from odradek.client.admin.admin_client import AdminClient
@@ -183,10 +184,9 @@ async def _topic_ids(admin: AdminClient) -> dict[str, str | None]:
 
 
 async def _translation_by_checkpoints(flow: Flow) -> _Translation:
-    is_started = await has_run(flow)
-    offsets = await copied_offsets_of(flow) if is_started else {}
+    offsets = await copied_offsets_of(flow) if await has_run(flow) else {}
     by_copy = {flow.copy_of(partition): known for partition, known in offsets.items()}
-    checkpoints = await _places_by_checkpoints(flow) if is_started else {}
+    checkpoints = await _places_by_checkpoints(flow)
     places = {name: [_checked(place, by_copy.get(place.copy)) for place in several] for name, several in checkpoints.items()}
     return _Translation(places, warnings={name: list(checkpoint_warnings(flow, name, found, offsets)) for name, found in places.items()})
 
@@ -198,6 +198,10 @@ def _checked(checkpoint: GroupPlace, offsets: CopiedOffsets | None) -> GroupPlac
 
 
 async def _places_by_checkpoints(flow: Flow) -> dict[str, list[GroupPlace]]:
+    async with Admin(settings=flow.target.admin()) as target:
+        described = (await target.describe_topics([flow.checkpoints_topic])).topics[flow.checkpoints_topic]
+    if described.error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
+        return {}
     found: dict[tuple[str, TopicPartition], GroupPlace] = {}
     async with aclosing(whole_topic(flow.target, flow.checkpoints_topic)) as blocks:
         async for records in blocks:

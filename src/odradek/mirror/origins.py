@@ -21,9 +21,10 @@ from odradek.mirror.copy_checks import has_last_copy
 from odradek.mirror.core.copied_offsets import CopiedOffsets, Run
 from odradek.mirror.core.copy_state import CopyState
 from odradek.mirror.core.flow import Flow
-from odradek.mirror.core.internal_records import read_progress, read_run, read_run_key
+from odradek.mirror.core.internal_records import read_run, read_run_key
 from odradek.mirror.core.origin import Origin
 from odradek.mirror.core.progress import Progress
+from odradek.mirror.reading import ProgressTail
 from odradek.mirror.topic_tail import TIMEOUT_S, TopicTail
 from odradek.records.record import Record
 
@@ -135,23 +136,16 @@ class _Inflow:
 
     def __init__(self, source: AdminClient, alias: str) -> None:
         self.alias = alias
-        self.progress: dict[TopicPartition, Progress] = {}
+        stored = ProgressTail(source, alias)
+        self.progress, self.progress_tail = stored.progress, stored.tail
         self._runs: defaultdict[TopicPartition, dict[int, Run]] = defaultdict(dict)
         self._offsets: dict[TopicPartition, CopiedOffsets] = {}
-        self.progress_tail = TopicTail(source, f"mm2-offsets.{alias}.internal", self._replay_progress, self.progress.clear)
         self.mapping_tail = TopicTail(source, f"mm2-copied-offsets.{alias}.internal", self._replay_run, self._clear_runs)
 
     def offsets(self, partition: TopicPartition) -> CopiedOffsets:
         if partition not in self._offsets:
             self._offsets[partition] = CopiedOffsets(self._runs[partition].values())
         return self._offsets[partition]
-
-    def _replay_progress(self, record: Record) -> None:
-        match read_progress(record.key or b"", record.value, self.alias, record.timestamp):
-            case partition, Progress() as progress:
-                self.progress[partition] = progress
-            case partition, None:
-                self.progress.pop(partition, None)
 
     def _replay_run(self, record: Record) -> None:
         partition, source = read_run_key(record.key or b"")

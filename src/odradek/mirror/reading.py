@@ -5,11 +5,12 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import AsyncGenerator, Sequence
 from contextlib import aclosing
-from typing import Final
+from typing import Final, final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import LATEST_TIMESTAMP, ZERO_UUID, TopicPartition, uuid_to_text
 from odradek.client.admin.admin import Admin
+from odradek.client.admin.admin_client import AdminClient
 from odradek.client.connection.core.cluster import TopicDescription
 from odradek.client.consumer.consumer import Consumer
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
@@ -18,6 +19,8 @@ from odradek.mirror.core.copied_offsets import CopiedOffsets, Run
 from odradek.mirror.core.flow import Flow
 from odradek.mirror.core.internal_records import read_progress, read_run, read_run_key
 from odradek.mirror.core.progress import Progress
+from odradek.mirror.topic_tail import TopicTail
+from odradek.records.record import Record
 
 RECORDS_AT_ONCE: Final = 5_000
 # The poll timeout. It is short because the log may end with transaction markers or compaction gaps, which yield no records.
@@ -51,12 +54,29 @@ async def progress_of(flow: Flow) -> dict[TopicPartition, Progress]:
     async with aclosing(whole_topic(flow.target, flow.places_topic)) as blocks:
         async for records in blocks:
             for record in records:
-                found = read_progress(record.key or b"", record.value, flow.source.alias, record.timestamp_ms)
-                if found is not None and found[1] is not None:
-                    places[found[0]] = found[1]
-                elif found is not None:
-                    places.pop(found[0], None)
+                _replay_progress(places, read_progress(record.key or b"", record.value, flow.source.alias, record.timestamp_ms))
     return places
+
+
+def _replay_progress(stored: dict[TopicPartition, Progress], found: tuple[TopicPartition, Progress | None] | None) -> None:
+    match found:
+        case partition, Progress() as progress:
+            stored[partition] = progress
+        case partition, None:
+            stored.pop(partition, None)
+
+
+@final
+class ProgressTail:
+    """Follows the progress of the flows from the cluster `alias` into the cluster of `admin`. Call `tail.catch_up` to update it."""
+
+    def __init__(self, admin: AdminClient, alias: str) -> None:
+        self.progress: dict[TopicPartition, Progress] = {}
+        self.tail = TopicTail(admin, f"mm2-offsets.{alias}.internal", self._replay, self.progress.clear)
+        self._alias = alias
+
+    def _replay(self, record: Record) -> None:
+        _replay_progress(self.progress, read_progress(record.key or b"", record.value, self._alias, record.timestamp))
 
 
 async def copied_offsets_of(flow: Flow) -> dict[TopicPartition, CopiedOffsets]:
