@@ -10,6 +10,7 @@ from odradek.client.consumer.consumer import Consumer
 from odradek.mirror.core.copied_offsets import Run
 from odradek.mirror.core.internal_records import place_key, progress_value, run_key, run_value
 from odradek.mirror.reading import progress_of
+from odradek.mirror.screening import Screening
 from tests.mirror.identical import Link, call, logged, values, write
 from tests.mirror.mirrored import mirroring
 from tests.support.backups import back_up, copy_back
@@ -52,6 +53,29 @@ def test_running_mirror_notices_a_deleted_copy_before_its_next_refresh(link):
     assert asyncio.run(run()) == ["a", "b", "c"]
 
 
+@pytest.mark.parametrize("index", [0, 1], ids=["recreated-partition", "missing-partition"])
+def test_copy_that_is_deleted_just_before_a_write_gets_each_record_once(link, monkeypatch, index):
+    """The write recreates the topic with one partition."""
+    link.source.create_topic(link.topic, partitions=2).send("a", partition=index)
+    catch_up, deletions = Screening.catch_up, []
+
+    async def delete_once(*arguments):
+        if not deletions:
+            deletions.append(await asyncio.to_thread(delete, link.target, link.topic))
+        await catch_up(*arguments)
+
+    async def run():
+        async with mirroring(link.flow()):
+            await until(lambda: deletions)
+            await asyncio.to_thread(values, link.target, link.topic, 1)
+
+    monkeypatch.setattr(Screening, "catch_up", delete_once)
+    asyncio.run(run())
+    link.source.topic(link.topic).send("b", partition=index)
+    link.mirror(lambda _: "b" in values(link.target, link.topic))
+    assert values(link.target, link.topic) == ["a", "b"]
+
+
 def test_copy_that_has_lost_its_last_record_gets_it_again(link, caplog):
     write(link.source, link.topic, "a", "b")
     link.copy(2)
@@ -67,6 +91,18 @@ def test_copy_that_has_lost_its_last_record_gets_it_again(link, caplog):
     assert link.status()[link.topic]["lag"] == 1
     assert link.copy(3) == ["a", "b", "c"]
     assert [record.offset for record in logged(caplog, "has lost its last records")] == [2]
+
+
+def test_records_of_a_recreated_source_are_named_and_return_with_a_reverse_flow(link, caplog):
+    write(link.source, link.topic, "old")
+    link.copy(1)
+    delete(link.source, link.topic)
+    write(link.source, link.topic, "new")
+    link.copy(2)
+
+    assert link.status()[link.topic]["problems"] == [f"{link.partition} has records that its source has lost, from offset 0"]
+    assert logged(caplog, "another writer") == []
+    assert link.reversed().copy(2) == ["new", "old"]
 
 
 def test_released_progress_continues_without_a_warning(link, caplog):

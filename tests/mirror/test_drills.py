@@ -161,10 +161,15 @@ class Drill:
 
         await until(has_everything)
         flow = self.flow(self.primary, self.standby)
-        (lag,) = await until(lambda: topic_lags(flow, 0), accept=lambda lags: lags[0].lag == 0)
-        has_own_records = bool(self.standby.all_values() - self.primary.all_values())
-        is_named = any("another writer" in problem or "never reached" in problem for problem in lag.problems)
-        assert is_named == has_own_records, lag.problems
+
+        async def status_and_model():
+            # The opposite mirror may be running too, and return the standby's own records.
+            await self.observe(self.primary)
+            (lag,) = await topic_lags(flow, 0)
+            is_named = any(" has records " in problem for problem in lag.problems)
+            return (lag.lag, is_named), (0, bool(self.standby.all_values() - self.primary.all_values()))
+
+        await until(status_and_model, accept=lambda found: found[0] == found[1])
 
     async def consume(self):
         records = await self.observe(self.primary)

@@ -31,7 +31,7 @@ from odradek.client.history.core.divergence import LogDiverged
 from odradek.client.history.core.position import LogPosition
 from odradek.client.producer.producer import Producer
 from odradek.mirror.copy_audit import CopyAudit
-from odradek.mirror.copy_checks import copy_ends_of, copy_ids_of
+from odradek.mirror.copy_checks import copy_ends_of
 from odradek.mirror.core.copied_offsets import CopiedOffsets
 from odradek.mirror.core.copy_state import CopyState
 from odradek.mirror.core.flow import Flow
@@ -143,7 +143,8 @@ class Copying:
         await self._forget_recreated(ids)
         ends = await copy_ends_of(self._flow, self._target_admin, topics.partitions)
         if changed := await self._audit.reconcile(topics, ids, ends) & self._consumer.assignment:
-            raise _copy_changed(min(changed).topic)
+            # A restart discards the fetched records, and whatever the producer knows of the former copy.
+            raise ClientError(f"the copy of {min(changed).topic} was deleted, or has lost records")
         self._copy_ids = topics.copy_ids
         await self._screening.refresh(ids, topics.copy_ids)
         await self._audit.report_other_writers(ends, self.origins)
@@ -194,10 +195,7 @@ class Copying:
         for record in records:
             by_partition.setdefault(_partition_of(record), []).append(record)
         topics = {partition.topic for partition in by_partition}
-        ids, copy_ids = await asyncio.gather(self._current_ids(topics), copy_ids_of(self._flow, self._target_admin, topics))
-        for topic in topics:
-            if topic not in copy_ids or copy_ids[topic] != self._copy_ids[topic]:
-                raise _copy_changed(topic)
+        ids, _ = await asyncio.gather(self._current_ids(topics), self._target.require_same_copies(by_partition))
         await self._check_source(by_partition, ids)
         skipped_to = await self._screen(by_partition, fetched_s)
         # A rejected record is retried alone, so that it does not abort the records of other partitions again.
@@ -405,11 +403,6 @@ class Copying:
         self._consumer.seek(partition, offset)
         self._consumer.pause([partition])
         return before is None or before.offset != offset or delay_s == RETRIES_S.maximum
-
-
-def _copy_changed(topic: str) -> ClientError:
-    """A restart discards the fetched records, and whatever the producer knows of the former copy."""
-    return ClientError(f"the copy of {topic} was deleted, or has lost records")
 
 
 def _partition_of(record: ConsumerRecord) -> TopicPartition:

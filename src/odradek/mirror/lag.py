@@ -198,7 +198,10 @@ async def _other_writer(
         offset = state.shared_from
         if offset is None and origins is not None:
             offset = await first_foreign_offset(target, copy, state, None, range(ends.stable))
-        return None if offset is None else f"{copy} has records of another writer, from offset {offset}"
+        if offset is not None:
+            return f"{copy} has records of another writer, from offset {offset}"
+        lost = await first_record(target, copy, state.other_ranges(range(min(state.checked_to, ends.stable))))
+        return None if lost is None else f"{copy} has records that its source has lost, from offset {lost.offset}"
     offset = await first_foreign_offset(target, copy, state, origin, range(ends.stable))
     if offset is None:
         return None

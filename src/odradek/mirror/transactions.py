@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections import defaultdict
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from itertools import pairwise
 from typing import Final, final
 
@@ -16,6 +17,7 @@ from odradek.client.consumer.partition_reader import PartitionReader
 from odradek.client.errors import BrokerError, BufferFull, ClientError
 from odradek.client.producer.delivery import Delivery
 from odradek.client.producer.producer import Producer
+from odradek.mirror.copy_checks import copy_ids_of
 from odradek.mirror.core.copied_offsets import CopiedOffsets, Run, runs_of
 from odradek.mirror.core.copy_state import CopyState
 from odradek.mirror.core.flow import Flow
@@ -24,6 +26,8 @@ from odradek.mirror.core.progress import Progress
 from odradek.mirror.reading import copied_offsets_of, progress_of
 from odradek.mirror.topic_tail import TIMEOUT_S, first_record
 
+# A producer would wait for its whole delivery timeout for a partition that was deleted.
+_DELETION_CHECK_S: Final = 1.0
 # Errors that concern one record or one topic, and not the whole target.
 _REJECTIONS: Final = frozenset(
     {
@@ -98,7 +102,7 @@ class Transactions:
         settled = self._settled & partitions
         self._settled -= partitions
         async with self._producer.transaction():
-            delivered = await self._delivered(records)
+            delivered = await self._delivered_unless_deleted(records, partitions)
             mapped = {each: runs_of((source, sent.result().offset or 0) for source, sent in pairs) for each, pairs in delivered.items()}
             states = {each: await self._state_after(each, runs, is_settled=each in settled) for each, runs in mapped.items()}
             for partition, runs in mapped.items():
@@ -112,7 +116,28 @@ class Transactions:
                     await self._send(self._flow.runs_topic, run_key(partition, dropped), None)
                 for run in runs:
                     await self._send(self._flow.runs_topic, run_key(partition, run), run_value(run))
+            # This request overlaps with those of the records above.
+            await self.require_same_copies(partitions)
         self._settled |= partitions
+
+    async def require_same_copies(self, partitions: Collection[TopicPartition]) -> None:
+        """Raise ClientError if a copy is not the topic that its progress describes. A write can recreate a deleted topic."""
+        ids = await copy_ids_of(self._flow, self._target, {partition.topic for partition in partitions})
+        for partition in partitions:
+            if partition.topic not in ids or not self.progress[partition].applies_to_copy(ids[partition.topic]):
+                raise ClientError(f"the copy of {partition.topic} was deleted")
+
+    async def _delivered_unless_deleted(
+        self, records: Sequence[ConsumerRecord], partitions: Collection[TopicPartition]
+    ) -> Mapping[TopicPartition, Sequence[tuple[int, Delivery]]]:
+        delivering = asyncio.create_task(self._delivered(records))
+        try:
+            while not (await asyncio.wait([delivering], timeout=_DELETION_CHECK_S))[0]:
+                await self.require_same_copies(partitions)
+            return delivering.result()
+        finally:
+            delivering.cancel()
+            await asyncio.gather(delivering, return_exceptions=True)
 
     async def _state_after(self, partition: TopicPartition, runs: Sequence[Run], *, is_settled: bool) -> CopyState:
         """Account for the offsets of the copy that precede and separate the new runs."""
