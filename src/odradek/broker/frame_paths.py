@@ -51,17 +51,16 @@ def frame_paths(node: Node, parts: CoordinatorParts, conversions: Conversions, p
     produce, fetch = _produce_path(node, parts, conversions, produce_clock), _fetch_path(node, parts, cold_reads, remote)
     node.produce_path = produce
     share = LazyPath(lambda: _share_path(node, parts, cold_reads, remote))
-    common: dict[int, FramePath] = {api_keys.FETCH: fetch, api_keys.SHARE_FETCH: share, api_keys.SHARE_ACKNOWLEDGE: share}
-    if node.access is not None:
-        # The other fast paths do not check ACLs, so their requests go to the guarded handlers.
-        return {api_keys.PRODUCE: GuardedProducePath(produce, node.access), **common}
+    access = node.access
     return {
-        api_keys.PRODUCE: produce,
-        **common,
-        api_keys.LIST_OFFSETS: ListOffsetsPath(parts.partitions),
-        api_keys.OFFSET_COMMIT: CommitPath(node.groups, parts.metadata),
-        api_keys.ADD_PARTITIONS_TO_TXN: AddPartitionsToTxnPath(node.transactions, parts.metadata),
-        api_keys.END_TXN: EndTxnPath(node.transactions),
+        api_keys.PRODUCE: produce if access is None else GuardedProducePath(produce, access),
+        api_keys.FETCH: fetch,
+        api_keys.SHARE_FETCH: share,
+        api_keys.SHARE_ACKNOWLEDGE: share,
+        api_keys.LIST_OFFSETS: ListOffsetsPath(parts.partitions, access),
+        api_keys.OFFSET_COMMIT: CommitPath(node.groups, parts.metadata, access),
+        api_keys.ADD_PARTITIONS_TO_TXN: AddPartitionsToTxnPath(node.transactions, parts.metadata, access),
+        api_keys.END_TXN: EndTxnPath(node.transactions, access),
     }
 
 

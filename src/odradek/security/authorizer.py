@@ -57,7 +57,7 @@ class Verdict:
     entry: Acl | None = None
 
 
-_SUPER_USER: Final = Verdict(True, Reason.SUPER_USER)
+SUPER_USER: Final = Verdict(True, Reason.SUPER_USER)
 _NONE_ALLOWS: Final = Verdict(False, Reason.NONE_ALLOWS)
 
 
@@ -97,7 +97,7 @@ class Authorizer:
     def verdict(self, principal: str, host: str, operation: AclOperation, resource: ResourceKind, name: str) -> Verdict:
         """Decide whether a principal may perform an operation on a resource."""
         if principal in self._super_users:
-            return _SUPER_USER
+            return SUPER_USER
         entries = self._by_resource.get(resource)
         if entries is None:
             return self._without_entries

@@ -10,9 +10,11 @@ from odradek.base.identifiers import (
     LATEST_TIMESTAMP,
     MAX_TIMESTAMP,
 )
+from odradek.broker.access.frame_checks import FrameChecks
 from odradek.broker.fetch.offsets_path import ListOffsetsPath
 from odradek.broker.handlers import list_offsets
 from odradek.broker.requests.response_frame import encode_response
+from odradek.net.frame_connection import FrameConnection
 from odradek.protocol.api_keys import LIST_OFFSETS
 from odradek.protocol.messages.list_offsets import ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopic
 from odradek.records.builder import encode_batch
@@ -59,7 +61,11 @@ def frame_of(request: ListOffsetsRequest, version: int) -> bytes:
 
 
 def by_path(node: SmallNode, frame: bytes) -> bytes | None:
-    return ListOffsetsPath(node.partitions).response_to(BEFORE + frame + BEHIND, len(BEFORE), len(BEFORE) + len(frame))
+    connection = FrameConnection(
+        print, connection_id=1, listener_name="PLAINTEXT", client=("::1", 1), dialled=("::1", 2), frame_size_max=100, on_output=print
+    )
+    path = ListOffsetsPath(node.partitions, None)
+    return path.response_to(BEFORE + frame + BEHIND, len(BEFORE), len(BEFORE) + len(frame), FrameChecks(None, connection))
 
 
 @pytest.mark.parametrize("version", VERSIONS)

@@ -4,6 +4,8 @@ A node without an authorizer has no `Access`. Only permissions for existing topi
 invented names, and every denial reaches the audit log. The cache is cleared when an ACL changes, when it is full, and regularly while the
 audit log is on. Until the metadata log has been read, only super users are authorized.
 
+All other decisions are audited each time. They share a second cache, which only saves evaluating the ACLs again.
+
 mypyc compiles this module; it also runs interpreted.
 """
 
@@ -15,7 +17,7 @@ from typing import TYPE_CHECKING, Final, final
 from odradek.base.identifiers import Uuid
 from odradek.protocol.apis import API_BY_KEY
 from odradek.security.acl import CLUSTER_NAME, Acl, AclOperation, ResourceKind
-from odradek.security.authorizer import Authorizer, Reason, Verdict
+from odradek.security.authorizer import SUPER_USER, Authorizer, Reason, Verdict
 from odradek.security.client_identity import ClientIdentity
 from odradek.wire.frame_cursor import text_of
 
@@ -26,6 +28,9 @@ if TYPE_CHECKING:
 
 # The most clients and permissions that are cached, all together.
 CACHED_MAX: Final = 100_000
+# The most verdicts that are cached, and the longest resource name among them.
+VERDICTS_MAX: Final = 20_000
+VERDICT_NAME_LENGTH_MAX: Final = 255
 
 _NOT_READY: Final = Verdict(False, Reason.NO_ENTRY)
 _READ: Final = AclOperation.READ
@@ -99,7 +104,17 @@ class TopicRights:
 class Access:
     """The access control of one node."""
 
-    __slots__ = ("_acl_by_id", "_authorizer", "_cached_count", "_image", "_is_ready", "_rights_by_client", "_super_users", "on_event")
+    __slots__ = (
+        "_acl_by_id",
+        "_authorizer",
+        "_cached_count",
+        "_image",
+        "_is_ready",
+        "_rights_by_client",
+        "_super_users",
+        "_verdicts",
+        "on_event",
+    )
 
     def __init__(self, super_users: frozenset[str], is_open_without_entries: bool) -> None:
         """`is_open_without_entries` is the setting `allow.everyone.if.no.acl.found`."""
@@ -110,7 +125,9 @@ class Access:
         self._is_ready = False
         self._rights_by_client: dict[tuple[str, str], TopicRights] = {}
         self._cached_count = 0
-        # Called for each decision that did not come from the cache.
+        # By principal, host, operation, resource type and name. All of them allow.
+        self._verdicts: dict[tuple[str, str, AclOperation, ResourceKind, str], Verdict] = {}
+        # Called for each decision that did not come from `TopicRights`.
         self.on_event: Callable[[AccessEvent], None] | None = None
 
     def on_metadata_update(self, delta: MetadataDelta, image: MetadataImage) -> None:
@@ -120,6 +137,7 @@ class Access:
         self._is_ready = True
         if before is not None and before.acls is image.acls:
             return
+        self._verdicts.clear()
         entries = image.acls.entries
         for gone in self._acl_by_id.keys() - entries.keys():
             self._authorizer.remove(self._acl_by_id.pop(gone))
@@ -158,6 +176,8 @@ class Access:
 
     def may(self, context: RequestContext, operation: AclOperation, resource: ResourceKind, name: str = CLUSTER_NAME) -> bool:
         """Authorize an operation for the request's sender, and audit the decision."""
+        if self.on_event is None:
+            return self.can(context, operation, resource, name)
         return self.decide(context.identity, context.client_id, _api_name(context.api_key), operation, resource, name)
 
     def may_on_any(self, context: RequestContext, operation: AclOperation, resource: ResourceKind) -> bool:
@@ -173,13 +193,13 @@ class Access:
 
     def audit_cluster_permission(self, context: RequestContext, operation: AclOperation, resource: ResourceKind, names: list[str]) -> None:
         """Record the resources that a request names when a permission on the cluster covers all of them."""
-        verdict = self._verdict(context.identity, operation, ResourceKind.CLUSTER, CLUSTER_NAME)
+        verdict = self.verdict(context.identity, operation, ResourceKind.CLUSTER, CLUSTER_NAME)
         for name in names:
             self._tell(context.identity, context.client_id, _api_name(context.api_key), operation, resource, name, verdict)
 
     def can(self, context: RequestContext, operation: AclOperation, resource: ResourceKind, name: str = CLUSTER_NAME) -> bool:
         """Like `may`, but never audited. Used to filter responses and to report authorized operations."""
-        return self._verdict(context.identity, operation, resource, name).is_allowed
+        return self.verdict(context.identity, operation, resource, name).is_allowed
 
     def decide(
         self,
@@ -191,7 +211,7 @@ class Access:
         name: str,
     ) -> bool:
         """Authorize an operation for the request type `api`, and audit the decision."""
-        verdict = self._verdict(identity, operation, resource, name)
+        verdict = self.verdict(identity, operation, resource, name)
         self._tell(identity, client_id, api, operation, resource, name, verdict)
         return verdict.is_allowed
 
@@ -200,10 +220,27 @@ class Access:
         topic = None if self._image is None else self._image.topics.by_id.get(Uuid(topic_id))
         return None if topic is None else topic.name
 
-    def _verdict(self, identity: ClientIdentity, operation: AclOperation, resource: ResourceKind, name: str) -> Verdict:
-        if not self._is_ready and identity.principal not in self._super_users:
+    def verdict(self, identity: ClientIdentity, operation: AclOperation, resource: ResourceKind, name: str) -> Verdict:
+        """Decide without auditing."""
+        if identity.principal in self._super_users:
+            return SUPER_USER
+        if not self._is_ready:
             return _NOT_READY
-        return self._authorizer.verdict(identity.principal, identity.host, operation, resource, name)
+        key = (identity.principal, identity.host, operation, resource, name)
+        verdict = self._verdicts.get(key)
+        if verdict is not None:
+            return verdict
+        verdict = self._authorizer.verdict(identity.principal, identity.host, operation, resource, name)
+        if verdict.is_allowed and self._is_worth_caching(resource, name):
+            if len(self._verdicts) >= VERDICTS_MAX:
+                self._verdicts.clear()
+            self._verdicts[key] = verdict
+        return verdict
+
+    def _is_worth_caching(self, resource: ResourceKind, name: str) -> bool:
+        if resource is _TOPIC:
+            return self._image is not None and name in self._image.topics.by_name
+        return len(name) <= VERDICT_NAME_LENGTH_MAX
 
     def _tell(
         self,

@@ -1,7 +1,7 @@
 """Fast path for OffsetCommit: parses the frame in place, calls the coordinator, and encodes the response without message objects.
 
-`handlers.offset_commit` serves the remaining cases with the same coordinator: unknown topics or partitions, and a coordinator that is not
-on this node.
+`handlers.offset_commit` serves the remaining cases with the same coordinator: a denied group or topic, unknown topics or partitions, and a
+coordinator that is not on this node.
 
 mypyc compiles this module.
 """
@@ -12,6 +12,8 @@ from typing import final
 
 from mypy_extensions import i64
 
+from odradek.broker.access.frame_checks import FrameChecks
+from odradek.broker.access.permissions import Access
 from odradek.broker.groups.commit_response import encode_commit_response
 from odradek.broker.groups.coordinator import GroupCoordinator
 from odradek.broker.quorum.metadata_publisher import MetadataPublisher
@@ -23,15 +25,17 @@ from odradek.metadata.topics import TopicsImage
 from odradek.net.frame_connection import FrameConnection
 from odradek.protocol import api_keys
 from odradek.protocol.field_versions import OFFSET_COMMIT_TOPIC_ID_SINCE
+from odradek.security.acl import AclOperation, ResourceKind
 
 
 @final
 class CommitPath(FramePath):
     """Serves the simple OffsetCommit requests of one node."""
 
-    __slots__ = ("_groups", "_metadata")
+    __slots__ = ("_access", "_groups", "_metadata")
 
-    def __init__(self, groups: GroupCoordinator, metadata: MetadataPublisher) -> None:
+    def __init__(self, groups: GroupCoordinator, metadata: MetadataPublisher, access: Access | None) -> None:
+        self._access = access
         self._groups = groups
         self._metadata = metadata
 
@@ -44,14 +48,19 @@ class CommitPath(FramePath):
         request = read_commit_request(data, start, end)
         if request is None or not complete_topics(request, self._metadata.image.topics):
             return False
+        checks = FrameChecks(self._access, connection)
+        if not checks.allows(AclOperation.READ, ResourceKind.GROUP, request.group_id):
+            return False
+        for topic in request.topics:
+            if not checks.allows(AclOperation.READ, ResourceKind.TOPIC, topic.name):
+                return False
         response = DeferredResponse(connection, api_keys.OFFSET_COMMIT, lambda response: _encode(connection, request, response))
-        return response.wait_for(
-            self._groups.decide(
-                request.group_id,
-                lambda shard, ticket, now: shard.commit_offsets(ticket, request, request.version, now),
-                response.give,
-            )
+        is_taken = self._groups.decide(
+            request.group_id, lambda shard, ticket, now: shard.commit_offsets(ticket, request, request.version, now), response.give
         )
+        if is_taken:
+            checks.audit(data, start, end)
+        return response.wait_for(is_taken)
 
 
 def complete_topics(request: CommitRequest, topics: TopicsImage) -> bool:

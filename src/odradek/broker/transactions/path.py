@@ -1,7 +1,7 @@
 """Fast paths for EndTxn and AddPartitionsToTxn: parse the frame in place, call the coordinator, and encode the response directly.
 
-`handlers.end_txn` and `handlers.add_partitions_to_txn` serve the remaining cases with the same coordinator: a transactional id that cannot
-be stored, an unknown partition or internal topic, a new producer id, and a coordinator that is not on this node.
+`handlers.end_txn` and `handlers.add_partitions_to_txn` serve the remaining cases with the same coordinator: a denied request, a
+transactional id that cannot be stored, an unknown partition or internal topic, a new producer id, and a coordinator on another node.
 
 mypyc compiles this module.
 """
@@ -14,6 +14,8 @@ from librt.strings import read_i16_be
 from mypy_extensions import i64
 
 from odradek.base.identifiers import NO_PRODUCER_ID
+from odradek.broker.access.frame_checks import FrameChecks
+from odradek.broker.access.permissions import Access
 from odradek.broker.quorum.metadata_publisher import MetadataPublisher
 from odradek.broker.requests.frame_path import FramePath
 from odradek.broker.requests.held_response import DeferredResponse
@@ -25,6 +27,7 @@ from odradek.coordinator.transaction.transaction import EPOCH_BUMP_VERSION
 from odradek.net.frame_connection import FrameConnection
 from odradek.protocol import api_keys
 from odradek.protocol.field_versions import ADD_PARTITIONS_TO_TXN_TRANSACTIONS_SINCE, END_TXN_RESPONSE_PRODUCER_ID_SINCE
+from odradek.security.acl import AclOperation, ResourceKind
 
 # The transaction version of producers that send AddPartitionsToTxn and keep their epoch across transactions.
 OLD_CLIENT_VERSION: Final = 0
@@ -34,9 +37,10 @@ OLD_CLIENT_VERSION: Final = 0
 class EndTxnPath(FramePath):
     """Serves the simple EndTxn requests of one node."""
 
-    __slots__ = ("_transactions",)
+    __slots__ = ("_access", "_transactions")
 
-    def __init__(self, transactions: TransactionCoordinator) -> None:
+    def __init__(self, transactions: TransactionCoordinator, access: Access | None) -> None:
+        self._access = access
         self._transactions = transactions
 
     def handle(self, connection: FrameConnection, data: bytes, start: i64, end: i64) -> bool:
@@ -50,35 +54,40 @@ class EndTxnPath(FramePath):
             return False
         asked = request.producer
         name = asked.transactional_id
+        checks = FrameChecks(self._access, connection)
+        if not checks.allows(AclOperation.WRITE, ResourceKind.TRANSACTIONAL_ID, name):
+            return False
         client_version = EPOCH_BUMP_VERSION if asked.version >= END_TXN_RESPONSE_PRODUCER_ID_SINCE else OLD_CLIENT_VERSION
         if client_version >= EPOCH_BUMP_VERSION and self._transactions.ends_with_other_producer_id(name):
             return False
         producer = (int(asked.producer_id), int(asked.producer_epoch))
         response = DeferredResponse(connection, api_keys.END_TXN, lambda response: encode_end_response(request, response))
-        return response.wait_for(
-            self._transactions.decide(
+        is_taken = self._transactions.decide(
+            name,
+            lambda shard, ticket, now: shard.end(
+                ticket,
                 name,
-                lambda shard, ticket, now: shard.end(
-                    ticket,
-                    name,
-                    producer,
-                    is_commit=request.is_commit,
-                    client_version=client_version,
-                    fresh_producer_id=NO_PRODUCER_ID,
-                    now=now,
-                ),
-                response.give,
-            )
+                producer,
+                is_commit=request.is_commit,
+                client_version=client_version,
+                fresh_producer_id=NO_PRODUCER_ID,
+                now=now,
+            ),
+            response.give,
         )
+        if is_taken:
+            checks.audit(data, start, end)
+        return response.wait_for(is_taken)
 
 
 @final
 class AddPartitionsToTxnPath(FramePath):
-    """Serves the simple AddPartitionsToTxn requests that clients send to one node."""
+    """Serves the simple AddPartitionsToTxn requests of one node."""
 
-    __slots__ = ("_metadata", "_transactions")
+    __slots__ = ("_access", "_metadata", "_transactions")
 
-    def __init__(self, transactions: TransactionCoordinator, metadata: MetadataPublisher) -> None:
+    def __init__(self, transactions: TransactionCoordinator, metadata: MetadataPublisher, access: Access | None) -> None:
+        self._access = access
         self._transactions = transactions
         self._metadata = metadata
 
@@ -88,31 +97,32 @@ class AddPartitionsToTxnPath(FramePath):
         Raises:
             ProtocolViolation: the frame is malformed.
         """
-        # The batched form, which only brokers send.
         if i64(read_i16_be(data, start + 2)) >= ADD_PARTITIONS_TO_TXN_TRANSACTIONS_SINCE:
             return False
         request = read_join_request(data, start, end)
         if request is None:
             return False
+        asked = request.producer
+        checks = FrameChecks(self._access, connection)
+        if not checks.allows(AclOperation.WRITE, ResourceKind.TRANSACTIONAL_ID, asked.transactional_id):
+            return False
         topics = self._metadata.image.topics
         for topic in request.topics:
             found = topics.by_name.get(topic.name)
-            if found is None or is_internal_topic(topic.name):
+            if found is None or is_internal_topic(topic.name) or not checks.allows(AclOperation.WRITE, ResourceKind.TOPIC, topic.name):
                 return False
             for index in topic.indexes:
                 if index not in found.partitions:
                     return False
-        asked = request.producer
         producer = (int(asked.producer_id), int(asked.producer_epoch))
         partitions = request.partitions()
         self._transactions.expect_next_step()
         response = DeferredResponse(connection, api_keys.ADD_PARTITIONS_TO_TXN, lambda response: encode_join_response(request, response))
-        return response.wait_for(
-            self._transactions.decide(
-                asked.transactional_id,
-                lambda shard, ticket, now: shard.add_partitions(
-                    ticket, asked.transactional_id, producer, partitions, OLD_CLIENT_VERSION, now
-                ),
-                response.give,
-            )
+        is_taken = self._transactions.decide(
+            asked.transactional_id,
+            lambda shard, ticket, now: shard.add_partitions(ticket, asked.transactional_id, producer, partitions, OLD_CLIENT_VERSION, now),
+            response.give,
         )
+        if is_taken:
+            checks.audit(data, start, end)
+        return response.wait_for(is_taken)
