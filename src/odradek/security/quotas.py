@@ -3,15 +3,16 @@
 `ClientRate` measures usage in windows, as Kafka's `Rate` does. An idle client may send a burst of ten seconds' quota, and is then throttled
 until its average is within the quota. `MutationBucket` is a token bucket for metadata changes, which can be rejected instead. `LimitTable`
 finds a client's quota and the clients that share it. The caller always passes the time.
+
+mypyc compiles this module.
 """
 
 from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterable, Mapping
-from typing import Final, final
+from typing import Final, NamedTuple, final
 
-from odradek.base.quick_tuple import NamedTuple
 from odradek.security.quota_keys import CLIENT_ID, CONNECTION_CREATION_RATE, IP, USER
 
 # A quota entity as pairs of type and name. None is the default entity.
@@ -20,6 +21,9 @@ MS_PER_S: Final = 1_000
 # The default of Kafka's `quota.window.num`, and the most addresses that are tracked.
 CONNECTION_WINDOWS: Final = 11
 ADDRESSES_MAX: Final = 10_000
+# The most clients whose quota a table remembers, and the longest user and client id among them together.
+RESOLVED_MAX: Final = 10_000
+RESOLVED_LENGTH_MAX: Final = 500
 
 
 class Limit(NamedTuple):
@@ -114,16 +118,30 @@ class MutationBucket:
 class LimitTable:
     """The quotas of one type, such as `producer_byte_rate`, for all users and client ids."""
 
-    __slots__ = ("_limits",)
+    __slots__ = ("_limits", "_resolved")
 
     def __init__(self, quotas: Iterable[tuple[Entity, Mapping[str, float]]], key: str) -> None:
         self._limits: dict[Entity, float] = {entity: values[key] for entity, values in quotas if key in values}
+        self._resolved: dict[tuple[str, str], Limit | None] = {}
 
     def __bool__(self) -> bool:
         return bool(self._limits)
 
     def of(self, user: str, client_id: str) -> Limit | None:
         """Return the most specific quota that applies to a client, or None."""
+        if not self._limits:
+            return None
+        client = (user, client_id)
+        if client in self._resolved:
+            return self._resolved[client]
+        limit = self._resolve(user, client_id)
+        if len(self._resolved) >= RESOLVED_MAX:
+            self._resolved.clear()
+        if len(user) + len(client_id) <= RESOLVED_LENGTH_MAX:
+            self._resolved[client] = limit
+        return limit
+
+    def _resolve(self, user: str, client_id: str) -> Limit | None:
         for named_user, named_client, shared_by in (
             (user, client_id, (user, client_id)),
             (user, None, (user, client_id)),

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final, final
 
-from librt.strings import read_i16_be, read_i32_be
+from librt.strings import read_i16_be, read_i32_be, read_i64_be
 from mypy_extensions import i64, mypyc_attr
 
 from odradek.base.errors import ProtocolViolation
@@ -16,6 +16,7 @@ ELEMENT_SIZE_MIN: Final[i64] = 2
 NAME_SIZE_MAX: Final[i64] = 0x7FFF
 # After the API key, API version and correlation id.
 CLIENT_ID_POSITION: Final[i64] = 8
+UUID_SIZE: Final[i64] = 16
 
 
 @final
@@ -38,11 +39,31 @@ class FrameCursor:
         self.position = position + size
         return position
 
+    def i8(self) -> i64:
+        byte: i64 = self.data[self.take(1)]
+        return byte - 0x100 if byte >= 0x80 else byte
+
     def i16(self) -> i64:
         return i64(read_i16_be(self.data, self.take(2)))
 
     def i32(self) -> i64:
         return i64(read_i32_be(self.data, self.take(4)))
+
+    def int64(self) -> i64:
+        return read_i64_be(self.data, self.take(8))
+
+    def uuid(self) -> bytes:
+        position = self.take(UUID_SIZE)
+        return self.data[position : position + UUID_SIZE]
+
+    def flexible_header(self) -> tuple[i64, i64]:
+        """Read the header of a request in a flexible version, and return its version and correlation id."""
+        self.take(2)
+        version = self.i16()
+        correlation_id = self.i32()
+        self.skip_client_id()
+        self.skip_tagged_fields()
+        return version, correlation_id
 
     def unsigned_varint(self) -> i64:
         value: i64 = 0

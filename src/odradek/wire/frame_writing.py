@@ -33,6 +33,25 @@ def write_string_size(out: BytesWriter, size: i64, is_flexible: bool) -> None:
         write_i16_be(out, i16(size))
 
 
+def write_compact_string(out: BytesWriter, text: str | None) -> None:
+    """Append a nullable string of a flexible version."""
+    if text is None:
+        out.append(0)
+        return
+    encoded = text.encode()
+    write_unsigned_varint(out, len(encoded) + 1)
+    out.write(encoded)
+
+
+def flexible_response(correlation_id: i64) -> BytesWriter:
+    """Start a response of a flexible version: a placeholder for the size, and the header."""
+    out = BytesWriter()
+    write_i32_be(out, 0)
+    write_i32_be(out, i32(correlation_id))
+    out.append(0)
+    return out
+
+
 def finished_frame(out: BytesWriter) -> bytes:
     """Fill in the frame's size in its first four bytes, and return the frame."""
     size = len(out) - 4

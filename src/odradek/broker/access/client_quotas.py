@@ -1,6 +1,8 @@
 """Client quotas on this node: the limits from the metadata log, and each client's recent usage (KIP-546).
 
 Most nodes have no quotas, and then nothing is measured. `on_change` is called when measuring starts or stops.
+
+mypyc compiles this module.
 """
 
 from __future__ import annotations

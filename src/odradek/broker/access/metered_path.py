@@ -18,13 +18,14 @@ from mypy_extensions import i64
 
 from odradek.base.errors import Misuse
 from odradek.broker.access.client_quotas import ClientQuotas
+from odradek.broker.access.fetch_fields import fetch_replica_id, fetch_session_epoch
 from odradek.broker.requests.frame_path import FramePath
 from odradek.net.frame_connection import FrameConnection
 from odradek.net.output import FileRange, HeldResponse
 from odradek.protocol import api_keys, apis
 from odradek.protocol.field_versions import FETCH_FLEXIBLE_SINCE, FETCH_REPLICA_STATE_SINCE, FETCH_SESSION_ID_SINCE
 from odradek.protocol.headers import decode_request_header, decode_response_header, encode_response_header
-from odradek.protocol.messages.fetch import FetchRequest, FetchResponse
+from odradek.protocol.messages.fetch import FetchResponse
 from odradek.security.quota_keys import CONSUMER_BYTE_RATE, REQUEST_PERCENTAGE
 from odradek.wire.frame_cursor import FrameCursor
 
@@ -186,13 +187,11 @@ def _response_in(frame: bytes, header: RequestHeader) -> Message:
 
 
 def _is_follower(frame: bytes, position: int, header: RequestHeader) -> bool:
-    request, _ = FetchRequest.decode(frame, position, header.api_version)
-    return request.replica_id >= 0 or request.replica_state.replica_id >= 0
+    return fetch_replica_id(FrameCursor(frame, position, len(frame)), header.api_version) >= 0
 
 
 def _begins_session(frame: bytes, position: int, header: RequestHeader) -> bool:
-    request, _ = FetchRequest.decode(frame, position, header.api_version)
-    return request.session_epoch == 0
+    return fetch_session_epoch(FrameCursor(frame, position, len(frame)), header.api_version) == 0
 
 
 def _limited(frame: bytes, position: int, header: RequestHeader, bytes_max: int) -> bytes:
