@@ -24,6 +24,7 @@ from odradek.broker.background import Background
 from odradek.broker.configs.dynamic import DynamicConfiguration, SettingsChange
 from odradek.broker.control_tasks import ControlTasks
 from odradek.broker.coordinators.parts import CoordinatorParts
+from odradek.broker.coordinators.peer_channel import PeerChannels
 from odradek.broker.dispatch import Dispatcher
 from odradek.broker.foundation import Foundation, lay_foundation
 from odradek.broker.frame_paths import frame_paths, metered_paths
@@ -179,6 +180,7 @@ class NodeRun:
         self._peers = PeerClient(to_controllers, name)
         self._brokers = BrokerPeers(PeerClient(to_brokers, name), self._publisher, inter_broker_listener_name(settings))
         self._dialler = Dialler(to_brokers, self._readiness, self._turn, self._pools.replication)
+        self._channels: PeerChannels | None = None
         tls_of = None if entrance is None else entrance.tls_of
         self._server = Server(
             settings,
@@ -243,6 +245,8 @@ class NodeRun:
                 logs.release()
         finally:
             self._server.close()
+            if self._channels is not None:
+                self._channels.abort()
             self._workers.close()
             self._metrics.close()
             self._probes.close()
@@ -451,6 +455,8 @@ class NodeRun:
     def _serve(self, node: Node, tasks: Background, upkeep: Upkeep) -> None:
         appends = AppendTurn(self._turn, self._purgatory, self._clock, upkeep.group_commit, self._large_writes)
         node.logs.on_shortage = appends.refuse_until_end
+        channels = self._channels = PeerChannels(self._brokers, self._dialler, self._turn, self._loop, tasks, f"node-{node.node_id}")
+        self._publisher.add(channels, reads_delta=False)
         parts = CoordinatorParts(
             clock=self._clock,
             rng=self._rng,
@@ -463,7 +469,7 @@ class NodeRun:
             appends=appends,
             tasks=tasks,
             loop=self._loop,
-            brokers=self._brokers,
+            channels=channels,
         )
         node.moves = ReplicaMoves(
             node.logs,
@@ -579,6 +585,8 @@ class NodeRun:
         node.groups.close()
         node.transactions.close()
         node.share_coordinator.close()
+        if self._channels is not None:
+            self._channels.close()
         await self._server.drain()
 
     async def _leave_quorum(self, foundation: Foundation) -> None:

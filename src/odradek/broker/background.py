@@ -81,6 +81,7 @@ TASKS: Final[Mapping[str, Failure]] = {
     "credentials": Failure(AGAIN, "an expiring certificate or a rotated cluster secret is noticed a second later"),
     "audit": Failure(AGAIN, "pending lines are lost, and the next line does not report the gap"),
     "re-authentication": Failure(GIVEN_UP, "one request to another node times out, and the connection is reopened"),
+    "connection to a broker": Failure(GIVEN_UP, "the calls that wait for the connection time out, and are retried"),
     "schema lookup": Failure(GIVEN_UP, "one Produce request fails, and its client retries"),
     "response": Failure(GIVEN_UP, "one request has no response"),
     "transaction": Failure(GIVEN_UP, "one step of a transaction, which the client or the timeout retries"),
@@ -122,6 +123,8 @@ CALLBACKS: Final[Mapping[str, Failure]] = {
     "net.address_race._race": Failure(RAISED, "one connection to another node, which is opened again"),
     "broker.authentication.node_network._secured": Failure(GIVEN_UP, "one connection to another node, which is reopened"),
     "broker.coordinators.driver._arm_for": Failure(AGAIN, "overdue work is done at the next deadline"),
+    "broker.coordinators.peer_channel._arm": Failure(AGAIN, "calls to one broker time out after its next call"),
+    "broker.coordinators.peer_channel.fail": Failure(AGAIN, "nothing: each call's callback handles its own failure"),
     "broker.coordinators.driver._reload": Failure(
         GIVEN_UP, "one partition's groups or transactions, until this node is elected its leader again"
     ),

@@ -27,8 +27,9 @@ from odradek.broker.produce.metered_path import MeteredProducePath
 from odradek.broker.produce.path import ProducePath
 from odradek.broker.produce.slow_path import ProduceSlowPath
 from odradek.broker.replicas.replication_throttle import ReplicationThrottle
-from odradek.broker.requests.frame_path import FramePath, LazyPath, Serve
+from odradek.broker.requests.frame_path import FramePath, LazyPath
 from odradek.broker.transactions.path import AddPartitionsToTxnPath, EndTxnPath
+from odradek.broker.transactions.peer_paths import MarkersPath
 from odradek.broker.transactions.transactional_produce import TransactionalProduce
 from odradek.config.broker import table as setting
 from odradek.net.frame_connection import FrameConnection
@@ -57,10 +58,12 @@ def frame_paths(node: Node, parts: CoordinatorParts, conversions: Conversions, p
         api_keys.FETCH: fetch,
         api_keys.SHARE_FETCH: share,
         api_keys.SHARE_ACKNOWLEDGE: share,
+        api_keys.WRITE_SHARE_GROUP_STATE: LazyPath(lambda: _state_write_path(node)),
         api_keys.LIST_OFFSETS: ListOffsetsPath(parts.partitions, access),
         api_keys.OFFSET_COMMIT: CommitPath(node.groups, parts.metadata, access),
         api_keys.ADD_PARTITIONS_TO_TXN: AddPartitionsToTxnPath(node.transactions, parts.metadata, access),
         api_keys.END_TXN: EndTxnPath(node.transactions, access),
+        api_keys.WRITE_TXN_MARKERS: MarkersPath(node.transactions, parts.partitions, access),
     }
 
 
@@ -119,7 +122,7 @@ def _fetch_path(node: Node, parts: CoordinatorParts, cold_reads: ColdReads, remo
     )
 
 
-def _share_path(node: Node, parts: CoordinatorParts, cold_reads: ColdReads, remote: RemoteAccess | None) -> Serve:
+def _share_path(node: Node, parts: CoordinatorParts, cold_reads: ColdReads, remote: RemoteAccess | None) -> FramePath:
     # A node without share consumers does not need these modules.
     from odradek.broker.share.leaders import SharePartitionLeaders
     from odradek.broker.share.parts import ShareParts
@@ -138,7 +141,14 @@ def _share_path(node: Node, parts: CoordinatorParts, cold_reads: ColdReads, remo
         )
     )
     parts.metadata.add(leaders, reads_delta=False)
-    return SharePath(leaders).serve
+    return SharePath(leaders)
+
+
+def _state_write_path(node: Node) -> FramePath:
+    # A node without share groups does not need this module.
+    from odradek.broker.share_state.write_path import StateWritePath
+
+    return StateWritePath(node.share_coordinator, node.access)
 
 
 def _remote_access(node: Node, tiered: TieredStorage, parts: CoordinatorParts) -> RemoteAccess:

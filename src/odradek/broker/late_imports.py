@@ -38,6 +38,7 @@ OTHERS: Final = (
     "odradek.broker.quorum.log_end_queries",
     "odradek.broker.share.path",
     "odradek.broker.share_state.persister",
+    "odradek.broker.share_state.write_path",
     "odradek.broker.transactions.effects",
     "odradek.broker.transactions.markers",
     "odradek.config.client_metrics.table",

@@ -48,6 +48,13 @@ class Dialler:
             ConnectionRefusedError: nothing is listening at the address.
             OSError: the host is unreachable or cannot be resolved.
         """
+        transport, _ = await self.dial_with_session(host, port, handler, on_closed)
+        return transport
+
+    async def dial_with_session(
+        self, host: str, port: int, handler: FrameHandler, on_closed: Callable[[], None]
+    ) -> tuple[SocketTransport, SaslSession | None]:
+        """Like `dial`, for callers whose connection may be idle until its SASL session expires."""
         connected, session = await connect_with_session(self._network, host, port)
         if session is not None:
             handler = _Reauthentication(session, handler).on_frame
@@ -65,7 +72,7 @@ class Dialler:
             on_output=transport.touch,
         )
         transport.start(connection)
-        return transport
+        return transport, session
 
 
 @final

@@ -25,12 +25,13 @@ from odradek.protocol.messages.api_versions import ApiVersionsRequest, ApiVersio
 
 ResponseType = TypeVar("ResponseType", bound=Message)
 
-# The idle connections per address. Each concurrent transaction can need one, and a new one costs a TLS handshake and an authentication.
+# The idle connections per address. A new one costs a TLS handshake and an authentication.
 IDLE_MAX: Final = 256
 # Those beyond this number are closed when they have not been needed for a while.
 IDLE_KEPT: Final = 4
 SURPLUS_IDLE_S_MAX: Final = 60.0
 CORRELATION_IDS: Final = 1 << 31
+SOFTWARE_NAME: Final = "odradek-node"
 
 
 class Address(NamedTuple):
@@ -191,7 +192,7 @@ class PeerClient:
         connected, session = await connect_with_session(self._network, address.host, address.port)
         connection = _Connection(FrameExchange(connected), session)
         try:
-            request = ApiVersionsRequest(client_software_name="odradek-node", client_software_version="1")
+            request = ApiVersionsRequest(client_software_name=SOFTWARE_NAME, client_software_version="1")
             response = await self._exchange(connection, request, API_VERSIONS_VERSION, ApiVersionsResponse)
             if response.error_code != ErrorCode.NONE:
                 raise ProtocolViolation(

@@ -9,6 +9,7 @@ from typing import Any
 
 from odradek.broker.configs.dynamic import DynamicConfiguration
 from odradek.broker.coordinators.parts import CoordinatorParts
+from odradek.broker.coordinators.peer_channel import PeerChannels
 from odradek.broker.coordinators.shard_runner import RunnerParts, ShardRunner
 from odradek.broker.logs.group_commit import GroupCommit
 from odradek.broker.produce.append_turn import AppendTurn
@@ -17,7 +18,6 @@ from odradek.broker.quorum.producer_ids import ProducerIdSource
 from odradek.broker.transactions.coordinator import TransactionCoordinator
 from odradek.broker.transactions.effects import TransactionEffects
 from odradek.broker.transactions.markers import TransactionMarkers
-from odradek.broker.transactions.remote_markers import RemoteMarkers
 from odradek.controller.topic_names import GROUP_METADATA_TOPIC, TRANSACTION_STATE_TOPIC
 from odradek.coordinator.group import records as group_records
 from odradek.coordinator.group.settings import GroupSettings
@@ -26,6 +26,7 @@ from odradek.coordinator.record import RecordTypes
 from odradek.coordinator.transaction import records as transaction_records
 from odradek.coordinator.transaction.settings import TransactionSettings
 from odradek.coordinator.transaction.shard import TransactionShard
+from odradek.net.dialler import Dialler
 from odradek.net.network import SystemNetwork
 from odradek.net.peer_client import PeerClient
 from odradek.net.turn import Turn
@@ -40,6 +41,9 @@ Entry = tuple[bytes | None, bytes | None]
 
 def coordinator_parts(node: SmallNode, appends: AppendTurn) -> CoordinatorParts:
     """What the coordinators of `node` would get. Made within a running loop."""
+    loop = asyncio.get_running_loop()
+    turn = Turn(loop.call_soon)
+    brokers = BrokerPeers(PeerClient(SystemNetwork(), "test"), node.metadata, "PLAINTEXT")
     return CoordinatorParts(
         clock=node.clock,
         rng=node.rng,
@@ -51,8 +55,8 @@ def coordinator_parts(node: SmallNode, appends: AppendTurn) -> CoordinatorParts:
         pool=node.pool,
         appends=appends,
         tasks=asyncio.TaskGroup(),
-        loop=asyncio.get_running_loop(),
-        brokers=BrokerPeers(PeerClient(SystemNetwork(), "test"), node.metadata, "PLAINTEXT"),
+        loop=loop,
+        channels=PeerChannels(brokers, Dialler(SystemNetwork(), loop, turn), turn, loop, asyncio.TaskGroup(), "test"),
     )
 
 
@@ -70,8 +74,7 @@ class Bench:
         self.appends = AppendTurn(Turn(loop.call_soon), self.node.purgatory, self.node.clock, GroupCommit(loop, self.node.pool))
         self.retries: list[Callable[[], None]] = []
         self.parts = coordinator_parts(self.node, self.appends)
-        self.remote = RemoteMarkers(self.parts.brokers, lambda work: work.close())
-        self.markers = TransactionMarkers(self.parts, lambda index: None, lambda delay_s, retry: self.retries.append(retry), self.remote)
+        self.markers = TransactionMarkers(self.parts, lambda index: None, lambda delay_s, retry: self.retries.append(retry))
 
     def write(self, topic: str, entries: Sequence[Entry]) -> None:
         """Put plain records into the log, in a batch each."""

@@ -102,11 +102,11 @@ def test_delayed_write_of_an_old_session_does_not_reach_the_recreated_group(make
     old.poll((0, 1, ACCEPT), wait_ms=0)
     call, is_moving, delayed = StatePersister._call, True, []
 
-    async def delay_writes(self, rpc, calls):
+    async def delay_writes(self, rpc, calls, *rest):
         while is_moving and rpc is rpcs.WRITE:
             delayed.append(calls)
             await asyncio.sleep(0.01)
-        return await call(self, rpc, calls)
+        return await call(self, rpc, calls, *rest)
 
     monkeypatch.setattr(StatePersister, "write", StatePersister._queue_write)
     monkeypatch.setattr(StatePersister, "_call", delay_writes)

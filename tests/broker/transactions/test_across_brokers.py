@@ -8,7 +8,12 @@ from typing import TypeVar
 import pytest
 
 from odradek.base.error_codes import ErrorCode
-from odradek.broker.transactions.remote_coordinators import RemoteCoordinators
+from odradek.broker import assembly
+from odradek.broker.requests.context import context_of
+from odradek.broker.requests.frame_path import CallbackPath
+from odradek.broker.requests.response_frame import encode_response
+from odradek.protocol.api_keys import ADD_PARTITIONS_TO_TXN
+from odradek.protocol.headers import decode_request_header
 from odradek.protocol.message import Message
 from odradek.protocol.messages.add_partitions_to_txn import AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, AddPartitionsToTxnTopic
 from odradek.protocol.messages.end_txn import EndTxnRequest, EndTxnResponse
@@ -208,10 +213,21 @@ def test_partition_that_was_never_announced_is_refused_by_every_broker() -> None
 def test_write_waits_briefly_for_a_moving_coordinator(versions, failures, expected, monkeypatch) -> None:
     world = World(seed=3)
     cluster = Cluster(world)
-    request, errors = RemoteCoordinators._request, [ErrorCode.COORDINATOR_LOAD_IN_PROGRESS, ErrorCode.NOT_COORDINATOR] * failures
+    frame_paths, errors = assembly.frame_paths, [ErrorCode.COORDINATOR_LOAD_IN_PROGRESS, ErrorCode.NOT_COORDINATOR] * failures
 
-    async def moving(self, *arguments, **options):
-        return dict.fromkeys(arguments[-1], errors.pop()) if errors else await request(self, *arguments, **options)
+    def with_moving_coordinator(*arguments):
+        paths = frame_paths(*arguments)
+        path = paths[ADD_PARTITIONS_TO_TXN]
+
+        def handle(connection, data, start, end):
+            header, _ = decode_request_header(data, start)
+            if header.api_version < 4 or not errors:
+                return path.handle(connection, data, start, end)
+            context = context_of(connection, header.api_key, header.api_version, header.correlation_id, None)
+            connection.send(encode_response(context, AddPartitionsToTxnResponse(error_code=errors.pop())))
+            return True
+
+        return paths | {ADD_PARTITIONS_TO_TXN: CallbackPath(handle)}
 
     async def scenario() -> None:
         await cluster.start()
@@ -227,5 +243,5 @@ def test_write_waits_briefly_for_a_moving_coordinator(versions, failures, expect
         response = await client.request(producer.produce_request("orders", 0), ProduceResponse, producer.produce_version)
         assert response.responses[0].partition_responses[0].error_code == expected
 
-    monkeypatch.setattr(RemoteCoordinators, "_request", moving)
+    monkeypatch.setattr(assembly, "frame_paths", with_moving_coordinator)
     world.run(scenario())

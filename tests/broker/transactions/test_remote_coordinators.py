@@ -2,21 +2,12 @@
 
 from __future__ import annotations
 
-import asyncio
-from types import SimpleNamespace
-from typing import Any
-
 import pytest
 
 from odradek.base.error_codes import ErrorCode
-from odradek.broker.transactions.remote_coordinators import RemoteCoordinators
-from odradek.protocol.messages.add_partitions_to_txn import (
-    AddPartitionsToTxnPartitionResult,
-    AddPartitionsToTxnResponse,
-    AddPartitionsToTxnResult,
-    AddPartitionsToTxnTopicResult,
-)
+from odradek.broker.transactions.remote_coordinators import TransactionCheck
 from odradek.storage.producers.entry import ProducerEntry
+from tests.broker.small_node import SmallNode
 
 PRODUCER_ID, EPOCH = 7, 3
 
@@ -26,25 +17,14 @@ PRODUCER_ID, EPOCH = 7, 3
 )
 def test_marker_during_verification_is_fatal_only_if_it_has_a_higher_epoch(marker_epoch: int, expected: ErrorCode) -> None:
     """In transaction version 2, the marker of the previous transaction has the producer's current epoch."""
-    entries: dict[int, ProducerEntry] = {}
-    guards: dict[int, object] = {}
-    partition: Any = SimpleNamespace(
-        topic="orders",
-        index=0,
-        guard_transaction=guards.__setitem__,
-        take_guard=lambda producer_id: guards.pop(producer_id, None),
-        log=SimpleNamespace(producers=SimpleNamespace(entries=entries)),
-    )
+    node = SmallNode()
+    node.create_topic("orders")
+    partition = node.partition("orders")
+    check = TransactionCheck("copier", (PRODUCER_ID, EPOCH), [partition], True, lambda _: None)
 
-    async def request(*_: object) -> AddPartitionsToTxnResponse:
-        # As `TransactionMarkers` does it.
-        entries[PRODUCER_ID] = ProducerEntry(PRODUCER_ID, marker_epoch)
-        partition.take_guard(PRODUCER_ID)
-        topic = AddPartitionsToTxnTopicResult("orders", [AddPartitionsToTxnPartitionResult(0, ErrorCode.NONE)])
-        return AddPartitionsToTxnResponse(results_by_transaction=[AddPartitionsToTxnResult("copier", [topic])])
+    # As `TransactionMarkers` does it.
+    partition.log.producers.entries[PRODUCER_ID] = ProducerEntry(PRODUCER_ID, marker_epoch)
+    partition.take_guard(PRODUCER_ID)
+    check.codes["orders", 0] = ErrorCode.NONE
 
-    peers: Any = SimpleNamespace(request=request)
-    metadata: Any = None
-    asking = RemoteCoordinators(peers, metadata, 1).ask(2, "copier", (PRODUCER_ID, EPOCH), [partition], is_to_add=True)
-
-    assert asyncio.run(asking) == {("orders", 0): expected}
+    assert check.take_result() == {("orders", 0): expected}

@@ -29,7 +29,7 @@ def test_marker_waits_for_the_coordinator_that_loads_its_partition() -> None:
         node = bench.node
         node.create_topic(GROUP_METADATA_TOPIC, 1)
         # It follows no metadata, so that it is as one that cannot be asked yet.
-        markers = TransactionMarkers(bench.parts, GroupCoordinator(bench.parts).runner_at, lambda delay_s, retry: None, bench.remote)
+        markers = TransactionMarkers(bench.parts, GroupCoordinator(bench.parts).runner_at, lambda delay_s, retry: None)
 
         code = await markers.write((GROUP_METADATA_TOPIC, 0), 7, 1, 0, is_commit=True, transaction_version=2)
 

@@ -57,6 +57,10 @@ class LazyCoordinator(ABC, Generic[AnyShard]):
         """
         return self._driver is not None and self._driver.decide(key, question, then)
 
+    def peek_or_none(self, key: str) -> AnyShard | None:
+        """Return the shard that owns `key`, for reading, or None if it is not active on this node."""
+        return None if self._driver is None else self._driver.peek_or_none(key)
+
     def shards(self) -> Iterator[AnyShard]:
         """Return every shard of this node, for reading.
 

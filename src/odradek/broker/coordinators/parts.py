@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING, final
 
 from odradek.base.clock import Clock
 from odradek.broker.configs.dynamic import DynamicConfiguration
+from odradek.broker.coordinators.peer_channel import PeerChannels
 from odradek.broker.produce.append_turn import AppendTurn
-from odradek.broker.quorum.broker_peers import BrokerPeers
 from odradek.broker.quorum.metadata_publisher import MetadataPublisher
 from odradek.broker.replicas.registry import PartitionRegistry
 from odradek.broker.requests.purgatory import Purgatory
@@ -27,12 +27,12 @@ if TYPE_CHECKING:
 class CoordinatorParts:
     """`settings` are the static settings, and `configuration` includes the dynamic ones.
 
-    `tasks` owns the background tasks, and `brokers` sends requests to other brokers.
+    `tasks` owns the background tasks, and `channels` carries calls to other brokers.
     """
 
     __slots__ = (
         "appends",
-        "brokers",
+        "channels",
         "clock",
         "configuration",
         "loop",
@@ -59,7 +59,7 @@ class CoordinatorParts:
         appends: AppendTurn,
         tasks: Tasks,
         loop: asyncio.AbstractEventLoop,
-        brokers: BrokerPeers,
+        channels: PeerChannels,
     ) -> None:
         self.clock = clock
         self.rng = rng
@@ -72,4 +72,4 @@ class CoordinatorParts:
         self.appends = appends
         self.tasks = tasks
         self.loop = loop
-        self.brokers = brokers
+        self.channels = channels

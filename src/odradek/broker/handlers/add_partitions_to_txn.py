@@ -3,7 +3,7 @@
 Version 2: a fenced producer gets PRODUCER_FENCED instead of INVALID_PRODUCER_EPOCH.
 Version 4: sent by brokers, with several transactions per request, some of them verify-only. Clients stay at version 3.
 
-`broker.transactions.path` serves nearly all client requests. Those with an unknown partition or an internal topic come here.
+`broker.transactions.path` serves nearly all requests. Those that are denied, or name an unknown partition or an internal topic, come here.
 """
 
 from __future__ import annotations

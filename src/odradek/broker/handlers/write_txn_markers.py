@@ -1,4 +1,7 @@
-"""WriteTxnMarkers (key 27): writes transaction markers for a coordinator, or for an operator who aborts a hanging transaction."""
+"""WriteTxnMarkers (key 27): writes transaction markers for a coordinator, or for an operator who aborts a hanging transaction.
+
+`broker.transactions.peer_paths` serves nearly all requests.
+"""
 
 from __future__ import annotations
 

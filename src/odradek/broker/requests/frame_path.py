@@ -28,25 +28,21 @@ class FramePath(ABC):
         """
 
 
-Serve = Callable[[FrameConnection, bytes], None]
-
-
 @final
 class LazyPath(FramePath):
-    """Passes every frame to a function that `load` returns for the first one. A node that never gets the API does not import its code."""
+    """Passes every frame to the path that `load` returns for the first one. A node that never gets the API does not import its code."""
 
-    __slots__ = ("_load", "_serve")
+    __slots__ = ("_load", "_path")
 
-    def __init__(self, load: Callable[[], Serve]) -> None:
+    def __init__(self, load: Callable[[], FramePath]) -> None:
         self._load = load
-        self._serve: Serve | None = None
+        self._path: FramePath | None = None
 
     def handle(self, connection: FrameConnection, data: bytes, start: i64, end: i64) -> bool:
-        serve = self._serve
-        if serve is None:
-            serve = self._serve = self._load()
-        serve(connection, data[start:end])
-        return True
+        path = self._path
+        if path is None:
+            path = self._path = self._load()
+        return path.handle(connection, data, start, end)
 
 
 @final

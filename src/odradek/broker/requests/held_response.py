@@ -39,14 +39,47 @@ class DeferredResponse:
         on_error = self._connection.on_error
         if on_error is not None and code_of(response) != 0:
             on_error(self._api_key, int(code_of(response)), None)
-        pieces = []
-        try:
-            pieces.append(self._encode(response))
-        except Exception:
-            log.exception("response could not be encoded")
-            self._connection.close("a response could not be encoded")
-        if self._held is None:
-            self._connection.send_pieces(pieces)
-        else:
-            self._connection.is_blocked = False
-            self._held.fulfil(pieces)
+        _respond(self._connection, self._held, lambda: self._encode(response))
+
+
+@final
+class GatheredResponse:
+    """The response to a request whose parts finish separately. It blocks the connection's next request until all of them have."""
+
+    __slots__ = ("_connection", "_encode", "_held", "_pending_count")
+
+    def __init__(self, connection: FrameConnection, encode: Callable[[], bytes]) -> None:
+        self._connection = connection
+        self._encode = encode
+        self._held: HeldResponse | None = None
+        # The unfinished parts, plus one until `finish`.
+        self._pending_count = 1
+
+    def expect_part(self) -> None:
+        self._pending_count += 1
+
+    def finish(self) -> None:
+        """Call once, after every part has been started."""
+        if self._pending_count > 1:
+            self._held = self._connection.hold()
+            self._connection.is_blocked = True
+        self.finish_part()
+
+    def finish_part(self) -> None:
+        self._pending_count -= 1
+        if self._pending_count == 0:
+            _respond(self._connection, self._held, self._encode)
+
+
+def _respond(connection: FrameConnection, held: HeldResponse | None, encode: Callable[[], bytes]) -> None:
+    pieces = []
+    try:
+        pieces.append(encode())
+    except Exception:
+        log.exception("response could not be encoded")
+        connection.close("a response could not be encoded")
+    if held is None:
+        connection.send_pieces(pieces)
+    else:
+        connection.is_blocked = False
+        held.fulfil(pieces)

@@ -1,4 +1,7 @@
-"""The acknowledgement batches of ShareFetch and ShareAcknowledge, and the checks that need no partition state."""
+"""The acknowledgement batches of ShareFetch and ShareAcknowledge, and the checks that need no partition state.
+
+mypyc compiles this module.
+"""
 
 from __future__ import annotations
 

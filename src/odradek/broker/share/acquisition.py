@@ -5,6 +5,8 @@ producer batch or an in-flight batch. In record-limit mode (KIP-1206) it is exac
 
 Records that have used half of their delivery attempts are redelivered in smaller and smaller groups, and alone on the last attempt. One
 record that crashes its consumer therefore does not exhaust the attempts of its neighbours.
+
+mypyc compiles this module.
 """
 
 from __future__ import annotations

@@ -210,7 +210,7 @@ class DeadLetterQueue:
         data = TopicProduceData(topic.name, topic.id, [PartitionProduceData(index, batch)])
         request = ProduceRequest(None, ALL_IN_SYNC, TIMEOUT_MS, [data])
         try:
-            response = await self._parts.node.brokers.request(
+            response = await self._parts.node.channels.brokers.request(
                 leader, ProduceRequest, lambda _: request, ProduceResponse, TIMEOUT_MS / 1_000 + 1
             )
         except (OSError, ProtocolViolation) as error:

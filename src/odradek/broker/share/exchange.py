@@ -2,11 +2,13 @@
 
 The acknowledgements are applied first. Their state writes and the fetch then run concurrently, and the response waits for all of them.
 The request blocks only its own connection.
+
+mypyc compiles this module.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from functools import partial
 from typing import Final, final
 
@@ -20,6 +22,7 @@ from odradek.broker.share.acquisition import Demand
 from odradek.broker.share.fetch import WaitingFetch
 from odradek.broker.share.leader import SharePartitionLeader
 from odradek.broker.share.leaders import SharePartitionLeaders
+from odradek.broker.share.request import ShareRequest
 from odradek.broker.share.response import PartitionOutcome, share_acknowledge_response, share_fetch_pieces
 from odradek.broker.share.sessions import CLOSE_EPOCH, OPEN_EPOCH, ShareSession, TopicIdPartition
 from odradek.config.broker.table import FETCH_MAX_BYTES
@@ -27,7 +30,6 @@ from odradek.coordinator.shard import Refusal
 from odradek.net.frame_connection import FrameConnection
 from odradek.net.output import FileRange, HeldResponse
 from odradek.protocol import api_keys
-from odradek.protocol.messages.share_fetch import ShareFetchRequest
 from odradek.security.acl import AclOperation, ResourceKind
 
 RECORD_LIMIT_MODE: Final = 1
@@ -38,7 +40,7 @@ SHUTDOWN_WAIT_MS_MAX: Final = 20
 
 _MOVED: Final = (ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.FENCED_LEADER_EPOCH)
 
-Acknowledgements = Iterable[tuple[TopicIdPartition, Sequence[AcknowledgementBatch]]]
+Acknowledgements = dict[TopicIdPartition, list[AcknowledgementBatch]]
 
 
 @final
@@ -101,7 +103,7 @@ class Exchange:
         rules = self._parts.rules_of(session.group_id)
         without_batches = []
         has_valid = False
-        for name, batches in acknowledgements:
+        for name, batches in acknowledgements.items():
             error, _ = self._look_up(name)
             if error != ErrorCode.UNKNOWN_TOPIC_ID and not are_well_formed(batches, may_renew=may_renew):
                 error = ErrorCode.INVALID_REQUEST
@@ -132,7 +134,7 @@ class Exchange:
 
     # Fetching
 
-    def fetch(self, request: ShareFetchRequest) -> None:
+    def fetch(self, request: ShareRequest) -> None:
         """Start fetching from the partitions of the session."""
         session = self._session
         bytes_max = min(request.max_bytes, self._parts.node.settings[FETCH_MAX_BYTES])

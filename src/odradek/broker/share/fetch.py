@@ -3,6 +3,8 @@
 The request waits under two keys for each partition: the topic partition, which signals appends and leader changes, and the share partition,
 which signals records that became available and free in-flight capacity. The byte limit is divided evenly among the partitions that can
 deliver. An offset beyond the log end, which an offset reset can leave, waits until the log reaches it.
+
+mypyc compiles this module.
 """
 
 from __future__ import annotations

@@ -5,6 +5,8 @@ number of its ranges and not on the number of its records.
 
 Invariants: the runs cover the offsets from `start_offset` up to `end_offset` without gaps or overlaps, and the first run is not complete.
 A run with a state write in progress is never split or changed until that write finishes.
+
+mypyc compiles this module.
 """
 
 from __future__ import annotations

@@ -5,6 +5,8 @@ replaced or fenced, or when the group has no session here and no work is left. T
 
 Unlike Kafka, a new share partition stores its start offset before it delivers anything. Otherwise a group that starts at `latest` would
 skip the records that arrive between its first fetch and a leader change.
+
+mypyc compiles this module.
 """
 
 from __future__ import annotations

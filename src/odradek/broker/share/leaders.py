@@ -2,6 +2,8 @@
 
 A share partition is in memory only while its group has a session here or a write is in progress. Memory is therefore bounded by the
 sessions, the partitions that this broker leads, and each group's in-flight limit.
+
+mypyc compiles this module.
 """
 
 from __future__ import annotations

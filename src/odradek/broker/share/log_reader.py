@@ -5,6 +5,8 @@ waits for a disk or for remote storage: if the data is not in memory, `open` or 
 is called later. One load runs at a time, whatever the number of waiting members.
 
 Memory: a share partition that reads from remote storage holds one read of `LOAD_BYTES`, or one batch if that is larger.
+
+mypyc compiles this module.
 """
 
 from __future__ import annotations

@@ -1,10 +1,12 @@
-"""The node components that share partition leaders use, and the rules of each share group."""
+"""The node components that share partition leaders use, and the rules of each share group.
+
+mypyc compiles this module.
+"""
 
 from __future__ import annotations
 
 from collections import Counter
-from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, final
 
 from odradek.broker.share.rules import DeliveryRules
 from odradek.config.group import table as group_setting
@@ -25,15 +27,16 @@ RULES_CACHED_MAX: Final = 1_000
 COUNTED_GROUPS_MAX: Final = 1_000
 
 
-@dataclass(slots=True)
+@final
 class ShareCounts:
     """Counters for the metrics. `acknowledged` counts records by acknowledgement type. The DLQ's counters are by group id."""
 
-    acknowledged: Counter[int] = field(default_factory=Counter)
-    expired_locks: int = 0
-    dead_letters: Counter[str] = field(default_factory=Counter)
-    dead_letter_writes: Counter[str] = field(default_factory=Counter)
-    failed_dead_letter_writes: Counter[str] = field(default_factory=Counter)
+    def __init__(self) -> None:
+        self.acknowledged: Counter[int] = Counter()
+        self.expired_locks = 0
+        self.dead_letters: Counter[str] = Counter()
+        self.dead_letter_writes: Counter[str] = Counter()
+        self.failed_dead_letter_writes: Counter[str] = Counter()
 
     def label_of(self, group_id: str) -> str:
         """Return the group id under which to count. Beyond `COUNTED_GROUPS_MAX`, further groups share the empty one."""
@@ -41,21 +44,33 @@ class ShareCounts:
         return group_id if is_counted else ""
 
 
-@dataclass(slots=True, kw_only=True, eq=False)
+@final
 class ShareParts:
     """`access` is None without an authorizer. The two remote readers are None without tiered storage."""
 
-    node: CoordinatorParts
-    persister: StatePersister
-    controller: ControllerDoor
-    endpoints: ClientEndpoints
-    access: Access | None
-    cold_reads: ColdReads
-    remote_fetches: RemoteFetches | None
-    remote_times: RemoteTimes | None
-    counts: ShareCounts = field(default_factory=ShareCounts)
-    _rules_by_group: dict[str, DeliveryRules] = field(default_factory=dict)
-    _cached_for: tuple[object, object] = (None, None)
+    def __init__(
+        self,
+        *,
+        node: CoordinatorParts,
+        persister: StatePersister,
+        controller: ControllerDoor,
+        endpoints: ClientEndpoints,
+        access: Access | None,
+        cold_reads: ColdReads,
+        remote_fetches: RemoteFetches | None,
+        remote_times: RemoteTimes | None,
+    ) -> None:
+        self.node = node
+        self.persister = persister
+        self.controller = controller
+        self.endpoints = endpoints
+        self.access = access
+        self.cold_reads = cold_reads
+        self.remote_fetches = remote_fetches
+        self.remote_times = remote_times
+        self.counts = ShareCounts()
+        self._rules_by_group: dict[str, DeliveryRules] = {}
+        self._cached_for: tuple[object, object] = (None, None)
 
     def rules_of(self, group_id: str) -> DeliveryRules:
         """Return the group's current rules."""

@@ -3,6 +3,8 @@
 Both need READ on the group and on each topic. The checks run in Kafka's order (`KafkaApis.handleShareFetchRequest`).
 
 Version 2: record-limit mode (KIP-1206) and renewal of acquisition locks (KIP-1222).
+
+mypyc compiles this module.
 """
 
 from __future__ import annotations
@@ -10,20 +12,24 @@ from __future__ import annotations
 from collections.abc import Hashable
 from typing import Final, final
 
+from mypy_extensions import i64
+
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused
 from odradek.broker.requests.context import RequestContext, context_of
+from odradek.broker.requests.frame_path import FramePath
 from odradek.broker.requests.purgatory import Parking
 from odradek.broker.requests.response_frame import encode_response
 from odradek.broker.share.exchange import RECORD_LIMIT_MODE, Exchange
 from odradek.broker.share.leaders import SharePartitionLeaders
+from odradek.broker.share.request import ShareRequest, read_share_acknowledge, read_share_fetch
 from odradek.broker.share.sessions import CLOSE_EPOCH, OPEN_EPOCH
 from odradek.net.frame_connection import FrameConnection
 from odradek.protocol import api_keys
-from odradek.protocol.headers import decode_request_header
-from odradek.protocol.messages.share_acknowledge import ShareAcknowledgeRequest, ShareAcknowledgeResponse
-from odradek.protocol.messages.share_fetch import ShareFetchRequest, ShareFetchResponse
+from odradek.protocol.messages.share_acknowledge import ShareAcknowledgeResponse
+from odradek.protocol.messages.share_fetch import ShareFetchResponse
 from odradek.security.acl import AclOperation, ResourceKind
+from odradek.wire.frame_cursor import FrameCursor
 
 MEMBER_ID_LENGTH_MAX: Final = 36
 
@@ -60,7 +66,7 @@ class _DelayedRefusal:
 
 
 @final
-class SharePath:
+class SharePath(FramePath):
     """Serves the ShareFetch and ShareAcknowledge requests of one node."""
 
     __slots__ = ("_leaders",)
@@ -68,23 +74,25 @@ class SharePath:
     def __init__(self, leaders: SharePartitionLeaders) -> None:
         self._leaders = leaders
 
-    def serve(self, connection: FrameConnection, frame: bytes) -> None:
-        """Serve one request.
+    def handle(self, connection: FrameConnection, data: bytes, start: i64, end: i64) -> bool:
+        """Serve the frame `data[start:end]`.
 
         Raises:
             ProtocolViolation: the frame is malformed.
         """
-        header, position = decode_request_header(frame, 0)
-        context = context_of(connection, header.api_key, header.api_version, header.correlation_id, header.client_id)
+        cursor = FrameCursor(data, start, end)
+        context = context_of(connection, cursor.i16(), cursor.i16(), cursor.i32(), cursor.client_id())
+        cursor.skip_tagged_fields()
         try:
-            if header.api_key == api_keys.SHARE_FETCH:
-                self._fetch(connection, context, ShareFetchRequest.decode(frame, position, header.api_version)[0])
+            if context.api_key == api_keys.SHARE_FETCH:
+                self._fetch(connection, context, read_share_fetch(cursor, context.api_version))
             else:
-                self._acknowledge(connection, context, ShareAcknowledgeRequest.decode(frame, position, header.api_version)[0])
+                self._acknowledge(connection, context, read_share_acknowledge(cursor, context.api_version))
         except RequestRefused as refused:
             connection.send(_refusal(context, refused.code))
+        return True
 
-    def _member_of(self, request: ShareFetchRequest | ShareAcknowledgeRequest, context: RequestContext) -> tuple[str, str]:
+    def _member_of(self, request: ShareRequest, context: RequestContext) -> tuple[str, str]:
         """Return the group id and the member id, or raise the error for the whole request."""
         group_id, member_id, access = request.group_id, request.member_id, self._leaders.parts.access
         if not self._leaders.is_enabled:
@@ -97,18 +105,18 @@ class SharePath:
             raise RequestRefused(ErrorCode.INVALID_REQUEST)
         return group_id, member_id
 
-    def _fetch(self, connection: FrameConnection, context: RequestContext, request: ShareFetchRequest) -> None:
+    def _fetch(self, connection: FrameConnection, context: RequestContext, request: ShareRequest) -> None:
         leaders, epoch = self._leaders, request.share_session_epoch
         group_id, member_id = self._member_of(request, context)
         if request.is_renew_ack and (request.max_bytes or request.min_bytes or request.max_records or request.max_wait_ms):
             raise RequestRefused(ErrorCode.INVALID_REQUEST)
         if not 0 <= request.share_acquire_mode <= RECORD_LIMIT_MODE:
             raise RequestRefused(ErrorCode.INVALID_REQUEST)
-        listed = {(topic.topic_id, it.partition_index): it.acknowledgement_batches for topic in request.topics for it in topic.partitions}
+        listed = request.listed
         has_acknowledgements = any(listed.values())
         if epoch != OPEN_EPOCH:
             session = leaders.sessions.resume(group_id, member_id, epoch)
-            session.update(listed, [(topic.topic_id, index) for topic in request.forgotten_topics_data for index in topic.partitions])
+            session.update(listed, request.forgotten)
         elif has_acknowledgements:
             raise RequestRefused(ErrorCode.INVALID_REQUEST)
         elif (opened := leaders.sessions.open(group_id, member_id, connection.connection_id, listed)) is not None:
@@ -121,19 +129,18 @@ class SharePath:
             return
         exchange = Exchange(leaders, connection, context, session, epoch)
         if has_acknowledgements:
-            exchange.acknowledge(listed.items(), may_renew=request.is_renew_ack)
+            exchange.acknowledge(listed, may_renew=request.is_renew_ack)
         if epoch != CLOSE_EPOCH:
             exchange.fetch(request)
         exchange.finish()
 
-    def _acknowledge(self, connection: FrameConnection, context: RequestContext, request: ShareAcknowledgeRequest) -> None:
+    def _acknowledge(self, connection: FrameConnection, context: RequestContext, request: ShareRequest) -> None:
         group_id, member_id = self._member_of(request, context)
         epoch = request.share_session_epoch
         if epoch == OPEN_EPOCH:
             raise RequestRefused(ErrorCode.INVALID_SHARE_SESSION_EPOCH)
         exchange = Exchange(self._leaders, connection, context, self._leaders.sessions.resume(group_id, member_id, epoch), epoch)
-        listed = {(topic.topic_id, it.partition_index): it.acknowledgement_batches for topic in request.topics for it in topic.partitions}
-        exchange.acknowledge(listed.items(), may_renew=request.is_renew_ack)
+        exchange.acknowledge(request.listed, may_renew=request.is_renew_ack)
         exchange.finish()
 
 

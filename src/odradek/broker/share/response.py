@@ -2,13 +2,17 @@
 
 The ShareFetch encoder is hand-written because the generated one needs the records as bytes, while these are sent from the segment files. A
 test compares the two encoders.
+
+mypyc compiles this module.
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from struct import Struct
 from typing import Final, final
+
+from librt.strings import BytesWriter, write_i16_be, write_i32_be, write_i64_be
+from mypy_extensions import i16, i32
 
 from odradek.base.identifiers import Uuid
 from odradek.broker.cluster_view.leader_hints import LeaderEndpoint
@@ -16,15 +20,9 @@ from odradek.broker.share.acquisition import AcquiredRange
 from odradek.broker.share.sessions import TopicIdPartition
 from odradek.net.output import FileRange
 from odradek.protocol.messages import share_acknowledge, share_fetch
-from odradek.wire.varint import write_unsigned_varint
-from odradek.wire.writing import write_compact_nullable_string
+from odradek.wire.frame_writing import flexible_response, write_compact_string, write_length
 
-# The size, the correlation id, no tagged fields, the throttle time, the error code, no error message, and the lock duration.
-_HEAD: Final = Struct(">iixihxi")
-# The partition index, the error code, no error message, and the error code of the acknowledgements.
-_ERRORS: Final = Struct(">ihxh")
-_LEADER: Final = Struct(">iix")
-_ACQUIRED: Final = Struct(">qqhx")
+SIZE_BYTES: Final = 4
 
 
 @final
@@ -43,44 +41,70 @@ class PartitionOutcome:
         self.acquired: Sequence[AcquiredRange] = ()
 
 
-Outcomes = Mapping[TopicIdPartition, PartitionOutcome]
+Outcomes = dict[TopicIdPartition, PartitionOutcome]
 
 
 def share_fetch_pieces(
     correlation_id: int, error: int, lock_duration_ms: int, outcomes: Outcomes, endpoints: Mapping[int, LeaderEndpoint]
 ) -> list[bytes | FileRange]:
     """Return the whole response, including the size prefix. It is the same in all versions."""
-    head = out = bytearray(_HEAD.pack(0, correlation_id, 0, error, lock_duration_ms))
-    pieces: list[bytearray | FileRange] = [out]
-    size = -4
+    out = flexible_response(correlation_id)
+    # The throttle time.
+    write_i32_be(out, 0)
+    write_i16_be(out, i16(error))
+    write_compact_string(out, None)
+    write_i32_be(out, i32(lock_duration_ms))
+    pieces: list[bytes | FileRange] = []
+    size = 0
     topics = _by_topic(outcomes)
-    write_unsigned_varint(out, len(topics) + 1)
+    write_length(out, len(topics), True)
     for topic_id, partitions in topics.items():
-        out += topic_id
-        write_unsigned_varint(out, len(partitions) + 1)
+        out.write(topic_id)
+        write_length(out, len(partitions), True)
         for index, outcome in partitions:
-            out += _ERRORS.pack(index, outcome.error, outcome.acknowledge_error)
-            write_compact_nullable_string(out, outcome.acknowledge_message)
-            out += _LEADER.pack(outcome.leader_id, outcome.leader_epoch)
+            _write_errors(out, index, outcome)
             records = outcome.records
-            if records is None:
-                out.append(1)
-            else:
-                write_unsigned_varint(out, records.size + 1)
+            write_length(out, 0 if records is None else records.size, True)
+            if records is not None:
                 size += len(out) + records.size
-                out = bytearray()
-                pieces += (records, out)
-            write_unsigned_varint(out, len(outcome.acquired) + 1)
-            for acquired in outcome.acquired:
-                out += _ACQUIRED.pack(*acquired)
+                pieces.append(out.getvalue())
+                pieces.append(records)
+                out = BytesWriter()
+            _write_acquired(out, outcome.acquired)
             out.append(0)
         out.append(0)
-    write_unsigned_varint(out, len(endpoints) + 1)
+    write_length(out, len(endpoints), True)
     for node_id, endpoint in endpoints.items():
-        share_fetch.NodeEndpoint(node_id, *endpoint).encode(out, 1)
+        encoded = bytearray()
+        share_fetch.NodeEndpoint(node_id, *endpoint).encode(encoded, 1)
+        out.write(bytes(encoded))
     out.append(0)
-    head[:4] = (size + len(out)).to_bytes(4, "big")
-    return [bytes(piece) if isinstance(piece, bytearray) else piece for piece in pieces]
+    size += len(out)
+    pieces.append(out.getvalue())
+    first = pieces[0]
+    assert isinstance(first, bytes)
+    pieces[0] = (size - SIZE_BYTES).to_bytes(SIZE_BYTES, "big") + first[SIZE_BYTES:]
+    return pieces
+
+
+def _write_errors(out: BytesWriter, index: int, outcome: PartitionOutcome) -> None:
+    write_i32_be(out, i32(index))
+    write_i16_be(out, i16(outcome.error))
+    write_compact_string(out, None)
+    write_i16_be(out, i16(outcome.acknowledge_error))
+    write_compact_string(out, outcome.acknowledge_message)
+    write_i32_be(out, i32(outcome.leader_id))
+    write_i32_be(out, i32(outcome.leader_epoch))
+    out.append(0)
+
+
+def _write_acquired(out: BytesWriter, acquired: Sequence[AcquiredRange]) -> None:
+    write_length(out, len(acquired), True)
+    for first_offset, last_offset, delivery_count in acquired:
+        write_i64_be(out, first_offset)
+        write_i64_be(out, last_offset)
+        write_i16_be(out, i16(delivery_count))
+        out.append(0)
 
 
 def share_acknowledge_response(

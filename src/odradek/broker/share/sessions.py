@@ -2,6 +2,8 @@
 
 A session belongs to the connection that opened it and ends with that connection. Unlike fetch sessions, share sessions are never evicted:
 a member that finds all `group.share.max.share.sessions` in use gets SHARE_SESSION_LIMIT_REACHED.
+
+mypyc compiles this module.
 """
 
 from __future__ import annotations

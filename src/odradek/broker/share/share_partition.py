@@ -8,6 +8,8 @@ It is pure: the time and the group's rules are arguments. An acquisition is not 
 `Transition`, which the caller stores with the share coordinator and then passes to `commit` or `roll_back`. Until then its records can be
 neither acquired nor acknowledged, and the start offset does not pass them. A record is therefore redelivered only after its previous
 delivery has been counted durably, and an acknowledgement below the start offset can be confirmed without a write.
+
+mypyc compiles this module.
 """
 
 from __future__ import annotations

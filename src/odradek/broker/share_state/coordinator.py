@@ -1,4 +1,7 @@
-"""The share coordinator of this node. The logic is in `coordinator.share`, which is imported only once `__share_group_state` exists."""
+"""The share coordinator of this node. The logic is in `coordinator.share`, which is imported only once `__share_group_state` exists.
+
+mypyc compiles this module.
+"""
 
 from __future__ import annotations
 

@@ -2,7 +2,7 @@
 
 The coordinator is looked up in the metadata. Calls are retried while it moves, loads or cannot be reached; all five RPCs are idempotent.
 A write to a local coordinator needs no task and completes in the same turn. Other writes wait in a queue per share partition, where
-consecutive updates are merged into one.
+consecutive updates are merged into one. They need a task only to retry.
 """
 
 from __future__ import annotations
@@ -20,20 +20,19 @@ from odradek.base.errors import RequestRefused
 from odradek.broker.coordinators.parts import CoordinatorParts
 from odradek.broker.requests.later import Later
 from odradek.broker.share_state import rpcs
-from odradek.broker.share_state.remote_calls import RemoteCalls
+from odradek.broker.share_state.remote_calls import StateCall, StateWrite
 from odradek.broker.share_state.rpcs import Decide, PartitionData, PartitionResult, StateRpc
 from odradek.config.broker.node_settings import NODE_ID
 from odradek.controller.topic_names import SHARE_GROUP_STATE_TOPIC
 from odradek.coordinator.placement import partition_of
-from odradek.coordinator.shard import Refusal, Response
-from odradek.coordinator.share.state import UNSET, ShareKey, SharePartitionState, StateUpdate, coordinator_key
+from odradek.coordinator.shard import ACCEPTED, Refusal, Response
+from odradek.coordinator.share.state import UNSET, ShareKey, SharePartitionState, StateBatch, StateUpdate, coordinator_key
 from odradek.metadata.partition_registration import NO_LEADER
 from odradek.protocol.messages import (
     delete_share_group_state,
     initialize_share_group_state,
     read_share_group_state,
     read_share_group_state_summary,
-    write_share_group_state,
 )
 
 log = logging.getLogger("odradek.broker.share_coordinator")
@@ -52,6 +51,7 @@ RETRIED: Final = frozenset(
 )
 
 Written = Callable[[Refusal | None], None]
+_Queue = deque[tuple[StateUpdate, Written]]
 
 
 @final
@@ -62,8 +62,7 @@ class StatePersister:
         self._parts = parts
         self._decide = decide
         self._node_id = parts.settings[NODE_ID]
-        self._remote = RemoteCalls(parts.brokers, self.spawn)
-        self._queued_writes: dict[ShareKey, deque[tuple[StateUpdate, Written]]] = {}
+        self._queued_writes: dict[ShareKey, _Queue] = {}
         self._tasks: set[asyncio.Task[None]] = set()
         self._is_closed = False
 
@@ -107,21 +106,50 @@ class StatePersister:
         if self._is_closed:
             then(Refusal(ErrorCode.COORDINATOR_NOT_AVAILABLE))
             return
-        if key not in self._queued_writes:
-            self._queued_writes[key] = deque()
-            self.spawn(self._write_queued(key))
-        self._queued_writes[key].append((update, then))
+        queue = self._queued_writes.setdefault(key, deque())
+        queue.append((update, then))
+        if len(queue) == 1:
+            self._write_next(key, queue)
 
-    async def _write_queued(self, key: ShareKey) -> None:
-        queue = self._queued_writes[key]
+    def _write_next(self, key: ShareKey, queue: _Queue) -> None:
+        """Send the leading updates of the queue, where they stay until they have their result."""
+        update, count = _merged(queue)
+        started_ms = self._parts.clock.monotonic_ms()
+
+        def on_response(refusal: Refusal | None) -> None:
+            if refusal is not None and refusal.code in RETRIED:
+                self.spawn(self._write_with_retries(key, update, count, started_ms))
+            else:
+                self._finish_writes(key, count, refusal)
+
+        broker_id = self._remote_coordinator(key)
+        if broker_id is None:
+            self.spawn(self._write_with_retries(key, update, count, started_ms))
+        else:
+            self._parts.channels.send(broker_id, StateWrite(key, update, on_response))
+
+    async def _write_with_retries(self, key: ShareKey, update: StateUpdate, count: int, started_ms: int) -> None:
+        refusal: Refusal | None = Refusal(ErrorCode.COORDINATOR_NOT_AVAILABLE)
         try:
-            while queue:
-                data, count = _merged(key, [update for update, _ in queue])
-                refusal = _refusal_of((await self._call(rpcs.WRITE, {key: data}))[key])
-                for _ in range(count):
-                    _notify(queue.popleft()[1], refusal)
+            elapsed_ms = self._parts.clock.monotonic_ms() - started_ms
+            results = await self._call(rpcs.WRITE, {key: rpcs.write_data(key, update)}, elapsed_ms)
+            refusal = _refusal_of(results[key])
         finally:
-            self._fail_queued(key)
+            self._finish_writes(key, count, refusal)
+
+    def _finish_writes(self, key: ShareKey, count: int, refusal: Refusal | None) -> None:
+        queue = self._queued_writes.get(key)
+        if queue is None:
+            # `close` has failed them.
+            return
+        for _ in range(count):
+            # A callback can queue another update, and must not find the queue empty.
+            _notify(queue[0][1], refusal)
+            queue.popleft()
+        if queue:
+            self._write_next(key, queue)
+        else:
+            del self._queued_writes[key]
 
     def _fail_queued(self, key: ShareKey) -> None:
         for _, then in self._queued_writes.pop(key, ()):
@@ -149,9 +177,10 @@ class StatePersister:
 
     # Routing and retries
 
-    async def _call(self, rpc: StateRpc, calls: Mapping[ShareKey, PartitionData]) -> dict[ShareKey, PartitionResult]:
+    async def _call(self, rpc: StateRpc, calls: Mapping[ShareKey, PartitionData], elapsed_ms: int = 0) -> dict[ShareKey, PartitionResult]:
+        """`elapsed_ms` is the time since an earlier attempt started."""
         results: dict[ShareKey, PartitionResult] = {}
-        deadline_ms = self._parts.clock.monotonic_ms() + RETRY_MS_MAX
+        deadline_ms = self._parts.clock.monotonic_ms() + RETRY_MS_MAX - elapsed_ms
         backoff_ms = BACKOFF_MS.first
         while True:
             for key, later in (await rpcs.start_calls(partial(self._call_once, rpc), calls.items())).items():
@@ -163,12 +192,25 @@ class StatePersister:
             backoff_ms = BACKOFF_MS.after(backoff_ms)
 
     def _call_once(self, rpc: StateRpc, key: ShareKey, data: PartitionData) -> Later[PartitionResult]:
-        topic = self._parts.metadata.image.topics.by_name.get(SHARE_GROUP_STATE_TOPIC)
-        leader = NO_LEADER if topic is None else topic.partitions[partition_of(coordinator_key(key), len(topic.partitions))].leader
-        if leader in (self._node_id, NO_LEADER) or self._is_closed:
+        broker_id = self._remote_coordinator(key)
+        if broker_id is None:
             # Without a leader, the local coordinator returns a retriable error.
             return rpc.call_locally(self._decide, key, data)
-        return self._remote.call(leader, rpc, key, data)
+        later: Later[PartitionResult] = Later()
+        if rpc is rpcs.WRITE:
+            write = StateWrite(key, rpcs.update_of(data), lambda refusal: later.give(rpc.result(key, refusal or ACCEPTED)))
+            self._parts.channels.send(broker_id, write)
+        else:
+            self._parts.channels.send(broker_id, StateCall(rpc, key, data, later.give))
+        return later
+
+    def _remote_coordinator(self, key: ShareKey) -> int | None:
+        """The broker that stores the state of `key`, or None if that is this broker or there is none."""
+        topic = self._parts.metadata.image.topics.by_name.get(SHARE_GROUP_STATE_TOPIC)
+        if topic is None or self._is_closed:
+            return None
+        leader = topic.partitions[partition_of(coordinator_key(key), len(topic.partitions))].leader
+        return None if leader in (self._node_id, NO_LEADER) else leader
 
     def spawn(self, work: Coroutine[None, None, None]) -> None:
         """Run `work` in the background, at most until the node stops."""
@@ -184,24 +226,26 @@ class StatePersister:
         self._is_closed = True
         for task in self._tasks:
             task.cancel()
-        self._remote.close()
         for key in list(self._queued_writes):
             self._fail_queued(key)
 
 
-def _merged(key: ShareKey, updates: list[StateUpdate]) -> tuple[write_share_group_state.PartitionData, int]:
+def _merged(queue: _Queue) -> tuple[StateUpdate, int]:
     """Merge the leading updates that have the same epochs. Return the result and their number."""
-    first = updates[0]
-    data = write_share_group_state.PartitionData(key.partition, first.state_epoch, first.leader_epoch, UNSET)
+    first = queue[0][0]
+    if len(queue) == 1:
+        return first, 1
+    start_offset = complete_count = UNSET
+    batches: list[StateBatch] = []
     count = 0
-    for update in updates:
+    for update, _ in queue:
         if (update.state_epoch, update.leader_epoch) != (first.state_epoch, first.leader_epoch):
             break
-        data.start_offset = max(data.start_offset, update.start_offset)
-        data.delivery_complete_count = update.delivery_complete_count
-        data.state_batches += [write_share_group_state.StateBatch(*batch) for batch in update.batches]
+        start_offset = max(start_offset, update.start_offset)
+        complete_count = update.delivery_complete_count
+        batches += update.batches
         count += 1
-    return data, count
+    return StateUpdate(first.state_epoch, first.leader_epoch, start_offset, complete_count, batches), count
 
 
 def _notify(then: Written, refusal: Refusal | None) -> None:

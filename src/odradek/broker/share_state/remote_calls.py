@@ -1,84 +1,136 @@
-"""Sends share state RPCs to other brokers (`PersisterStateManager.java`).
+"""Share state RPCs for a coordinator on another broker, as calls of its peer channel (`PersisterStateManager.java`).
 
-One request per broker, RPC and group is in flight. Calls that arrive meanwhile are sent together in the next request, so the number of
-connections does not grow with the number of partitions.
+A request names one group and has one result per partition, so the group is the scope of a call and the share partition is its key.
+Every acknowledgement needs a write, which is encoded directly. The other four RPCs use the generated codec.
+
+mypyc compiles this module.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Coroutine
-from typing import Final, final
+from collections.abc import Callable
+from typing import Final, cast, final
 
-from odradek.base.error_codes import ErrorCode
-from odradek.base.errors import ProtocolViolation
-from odradek.broker.quorum.broker_peers import BrokerPeers
-from odradek.broker.requests.later import Later
+from librt.strings import BytesWriter, write_i32_be, write_i64_be
+from mypy_extensions import i32, i64
+
+from odradek.base.error_codes import ErrorCode, error_entry
+from odradek.broker.coordinators.peer_calls import PeerApi, PeerCall
 from odradek.broker.share_state.rpcs import PartitionData, PartitionResult, StateRpc
-from odradek.coordinator.share.state import ShareKey
+from odradek.coordinator.shard import Refusal
+from odradek.coordinator.share.records import write_state_batches
+from odradek.coordinator.share.state import ShareKey, StateUpdate
+from odradek.protocol.api_keys import WRITE_SHARE_GROUP_STATE
+from odradek.protocol.field_versions import WRITE_SHARE_GROUP_STATE_DELIVERY_COMPLETE_COUNT_SINCE
+from odradek.wire.frame_cursor import FrameCursor
+from odradek.wire.frame_writing import write_compact_string, write_length
 
 # Longer than the default `share.coordinator.write.timeout.ms`, after which a live coordinator responds.
-RESPONSE_TIMEOUT_S: Final = 7.0
+RESPONSE_TIMEOUT_MS: Final = 7_000
+# The bytes of a partition and its topic, and of each state batch.
+PARTITION_SIZE: Final = 48
+STATE_BATCH_SIZE: Final = 20
 
-_Call = tuple[ShareKey, PartitionData, Later[PartitionResult]]
-_Lane = tuple[int, StateRpc, str]
+_UNREACHED: Final = Refusal(ErrorCode.NETWORK_EXCEPTION)
 
 
 @final
-class RemoteCalls:
-    """`spawn(work)` runs `work` in the background."""
+class StateWrite(PeerCall):
+    """One partition of a WriteShareGroupState request. `then` receives None or the error."""
 
-    def __init__(self, brokers: BrokerPeers, spawn: Callable[[Coroutine[None, None, None]], None]) -> None:
-        self._brokers = brokers
-        self._spawn = spawn
-        # The unanswered calls of each lane, including those in flight.
-        self._calls: dict[_Lane, list[_Call]] = {}
+    __slots__ = ("_then", "refusal", "share_key", "update")
 
-    def call(self, broker_id: int, rpc: StateRpc, key: ShareKey, data: PartitionData) -> Later[PartitionResult]:
-        """Send the call once. If the broker cannot be reached, the result has NETWORK_EXCEPTION."""
-        lane = (broker_id, rpc, key.group_id)
-        later: Later[PartitionResult] = Later()
-        if lane not in self._calls:
-            self._calls[lane] = []
-            self._spawn(self._send_all(lane))
-        self._calls[lane].append((key, data, later))
-        return later
+    def __init__(self, key: ShareKey, update: StateUpdate, then: Callable[[Refusal | None], None]) -> None:
+        super().__init__(_WRITE_API, key.group_id, key, PARTITION_SIZE + STATE_BATCH_SIZE * len(update.batches))
+        self.share_key = key
+        self.update = update
+        self.refusal: Refusal | None = _UNREACHED
+        self._then = then
 
-    def close(self) -> None:
-        """Fail all unanswered calls."""
-        for lane in list(self._calls):
-            self._fail_all(lane)
+    def finish(self) -> None:
+        self._then(self.refusal)
 
-    async def _send_all(self, lane: _Lane) -> None:
-        calls = self._calls[lane]
-        try:
-            while calls:
-                # A response has one result per partition, so a second call for a partition waits for the next request.
-                sent: dict[ShareKey, _Call] = {}
-                for call in calls:
-                    sent.setdefault(call[0], call)
-                results = await self._send(lane, sent)
-                if not results:
-                    # The broker may be gone. The queued calls fail too, so that their retries go to the current coordinator.
-                    failed = calls.copy()
-                    calls.clear()
-                    for key, _, later in failed:
-                        later.give(lane[1].failure(key, ErrorCode.NETWORK_EXCEPTION))
-                    continue
-                calls[:] = [call for call in calls if sent.get(call[0]) is not call]
-                for key, _, later in sent.values():
-                    later.give(results.get(key) or lane[1].failure(key, ErrorCode.NETWORK_EXCEPTION))
-        finally:
-            self._fail_all(lane)
 
-    async def _send(self, lane: _Lane, calls: dict[ShareKey, _Call]) -> dict[ShareKey, PartitionResult]:
-        broker_id, rpc, group_id = lane
-        request = rpc.request(group_id, [(key, data) for key, data, _ in calls.values()])
-        try:
-            response = await self._brokers.request(broker_id, rpc.request_type, lambda _: request, rpc.response_type, RESPONSE_TIMEOUT_S)
-        except (OSError, ProtocolViolation):
-            return {}
-        return {ShareKey(group_id, topic.topic_id, result.partition): result for topic in response.results for result in topic.partitions}
+@final
+class _WriteShareGroupState(PeerApi):
+    __slots__ = ()
 
-    def _fail_all(self, lane: _Lane) -> None:
-        for key, _, later in self._calls.pop(lane, ()):
-            later.give(lane[1].failure(key, ErrorCode.COORDINATOR_NOT_AVAILABLE))
+    def write_request(self, out: BytesWriter, calls: list[PeerCall], version: i64) -> None:
+        by_topic: dict[bytes, list[StateWrite]] = {}
+        for call in calls:
+            write = cast(StateWrite, call)
+            by_topic.setdefault(write.share_key.topic_id, []).append(write)
+        write_compact_string(out, calls[0].scope)
+        write_length(out, len(by_topic), True)
+        for topic_id, writes in by_topic.items():
+            out.write(topic_id)
+            write_length(out, len(writes), True)
+            for write in writes:
+                update = write.update
+                write_i32_be(out, i32(write.share_key.partition))
+                write_i32_be(out, i32(update.state_epoch))
+                write_i32_be(out, i32(update.leader_epoch))
+                write_i64_be(out, update.start_offset)
+                if version >= WRITE_SHARE_GROUP_STATE_DELIVERY_COMPLETE_COUNT_SINCE:
+                    write_i32_be(out, i32(update.delivery_complete_count))
+                write_state_batches(out, update.batches)
+                out.append(0)
+            out.append(0)
+        out.append(0)
+
+    def read_response(self, cursor: FrameCursor, calls: list[PeerCall], version: i64) -> None:
+        refusals: dict[tuple[bytes, int], Refusal | None] = {}
+        for _ in range(cursor.array_length(True)):
+            topic_id = cursor.uuid()
+            for _ in range(cursor.array_length(True)):
+                index = int(cursor.i32())
+                code = int(cursor.i16())
+                message = cursor.nullable_string(True)
+                cursor.skip_tagged_fields()
+                refusals[topic_id, index] = None if code == 0 else Refusal(error_entry(code).code, message)
+            cursor.skip_tagged_fields()
+        cursor.skip_tagged_fields()
+        for call in calls:
+            write = cast(StateWrite, call)
+            write.refusal = refusals.get((write.share_key.topic_id, write.share_key.partition), _UNREACHED)
+
+
+@final
+class StateCall(PeerCall):
+    """One partition of any other RPC."""
+
+    __slots__ = ("_then", "data", "result", "rpc", "share_key")
+
+    def __init__(self, rpc: StateRpc, key: ShareKey, data: PartitionData, then: Callable[[PartitionResult], None]) -> None:
+        api = _GeneratedApi(rpc.request_type.API_KEY, rpc.request_type.VERSION_MIN, RESPONSE_TIMEOUT_MS)
+        super().__init__(api, key.group_id, key, PARTITION_SIZE)
+        self.rpc = rpc
+        self.share_key = key
+        self.data = data
+        self.result: PartitionResult = None
+        self._then = then
+
+    def finish(self) -> None:
+        self._then(self.result or self.rpc.failure(self.share_key, ErrorCode.NETWORK_EXCEPTION))
+
+
+@final
+class _GeneratedApi(PeerApi):
+    __slots__ = ()
+
+    def write_request(self, out: BytesWriter, calls: list[PeerCall], version: i64) -> None:
+        state_calls = [cast(StateCall, call) for call in calls]
+        request = state_calls[0].rpc.request(calls[0].scope, [(call.share_key, call.data) for call in state_calls])
+        body = bytearray()
+        request.encode(body, int(version))
+        out.write(bytes(body))
+
+    def read_response(self, cursor: FrameCursor, calls: list[PeerCall], version: i64) -> None:
+        state_calls = [cast(StateCall, call) for call in calls]
+        response, _ = state_calls[0].rpc.response_type.decode(cursor.data[cursor.position : cursor.end], 0, int(version))
+        results = {(topic.topic_id, result.partition): result for topic in response.results for result in topic.partitions}
+        for call in state_calls:
+            call.result = results.get((call.share_key.topic_id, call.share_key.partition))
+
+
+_WRITE_API: Final = _WriteShareGroupState(WRITE_SHARE_GROUP_STATE, 0, RESPONSE_TIMEOUT_MS)

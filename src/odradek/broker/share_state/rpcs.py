@@ -58,7 +58,7 @@ class StateRpc:
         code = decide(
             coordinator_key(key),
             lambda shard, ticket, now: self.operation(shard, ticket, key, data, now),
-            lambda response: later.give(self._result(key, response)),
+            lambda response: later.give(self.result(key, response)),
         )
         if code is not ErrorCode.NONE:
             later.give(self.failure(key, code))
@@ -76,7 +76,7 @@ class StateRpc:
         results = _by_topic([(key, await later) for key, later in calls.items()])
         return cast(Message, self.response_type([self.topic_result_type(topic_id, listed) for topic_id, listed in results.items()]))
 
-    def _result(self, key: ShareKey, response: Response) -> PartitionResult:
+    def result(self, key: ShareKey, response: Response) -> PartitionResult:
         if isinstance(response, Refusal):
             return self.failure(key, response.code, response.message)
         result = self.partition_result_type(key.partition)
@@ -113,8 +113,16 @@ def _by_topic(partitions: Iterable[tuple[ShareKey, object]]) -> Mapping[Uuid, li
     return by_topic
 
 
-def _update_of(data: write.PartitionData) -> StateUpdate:
+def update_of(data: write.PartitionData) -> StateUpdate:
     return StateUpdate(data.state_epoch, data.leader_epoch, data.start_offset, data.delivery_complete_count, batches_of(data.state_batches))
+
+
+def write_data(key: ShareKey, update: StateUpdate) -> write.PartitionData:
+    """The inverse of `update_of`."""
+    batches = [write.StateBatch(*batch) for batch in update.batches]
+    return write.PartitionData(
+        key.partition, update.state_epoch, update.leader_epoch, update.start_offset, update.delivery_complete_count, batches
+    )
 
 
 INITIALIZE: Final = StateRpc(
@@ -139,7 +147,7 @@ WRITE: Final = StateRpc(
     write.WriteShareGroupStateResponse,
     write.WriteStateResult,
     write.PartitionResult,
-    lambda shard, ticket, key, data, now: shard.write(ticket, key, _update_of(data), now),
+    lambda shard, ticket, key, data, now: shard.write(ticket, key, update_of(data), now),
 )
 DELETE: Final = StateRpc(
     delete.DeleteShareGroupStateRequest,

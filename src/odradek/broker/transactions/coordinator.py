@@ -48,7 +48,7 @@ class TransactionCoordinator(LazyCoordinator["TransactionShard"]):
         self._producer_ids = producer_ids
         self._groups_at = groups_at
         # The coordinators on other brokers.
-        self.elsewhere = RemoteCoordinators(parts.brokers, parts.metadata, parts.settings[NODE_ID])
+        self.elsewhere = RemoteCoordinators(parts.channels, parts.metadata, parts.settings[NODE_ID])
         self._markers: TransactionMarkers | None = None
         self._at_work: set[asyncio.Task[None]] = set()
         self._is_closed = False
@@ -58,10 +58,8 @@ class TransactionCoordinator(LazyCoordinator["TransactionShard"]):
         """The transaction marker writer, created on first use."""
         if self._markers is None:
             from odradek.broker.transactions.markers import TransactionMarkers
-            from odradek.broker.transactions.remote_markers import RemoteMarkers
 
-            remote = RemoteMarkers(self._parts.brokers, self.spawn)
-            self._markers = TransactionMarkers(self._parts, self._groups_at, self._retry_later, remote)
+            self._markers = TransactionMarkers(self._parts, self._groups_at, self._retry_later)
         return self._markers
 
     async def producer_id_for(self, transactional_id: str) -> int:
@@ -74,7 +72,7 @@ class TransactionCoordinator(LazyCoordinator["TransactionShard"]):
 
     def ends_with_other_producer_id(self, transactional_id: str) -> bool:
         """Whether ending the transaction under transaction version 2 needs a new producer id. False if the shard is not active here."""
-        shard = None if self._driver is None else self._driver.peek_or_none(transactional_id)
+        shard = self.peek_or_none(transactional_id)
         transaction = None if shard is None else shard.get(transactional_id)
         return transaction is not None and transaction.is_epoch_exhausted
 
@@ -89,6 +87,14 @@ class TransactionCoordinator(LazyCoordinator["TransactionShard"]):
             RequestRefused: the shard is loading, or is not on this node.
         """
         return self._present_driver().peek(transactional_id)
+
+    def why_inactive(self, transactional_id: str) -> ErrorCode:
+        """The error for a transactional id that `decide` has not accepted."""
+        try:
+            self.peek(transactional_id)
+        except RequestRefused as refused:
+            return refused.code
+        return ErrorCode.NOT_COORDINATOR
 
     def verify_partition(self, transactional_id: str, producer: tuple[int, int], partition: tuple[str, int]) -> ErrorCode:
         """NONE if `producer` (id and epoch) has added `partition` to its current transaction, as far as this node can tell."""

@@ -23,7 +23,7 @@ from odradek.broker.coordinators.parts import CoordinatorParts
 from odradek.broker.coordinators.shard_runner import ShardRunner
 from odradek.broker.replicas.partition import Partition
 from odradek.broker.requests.later import Later
-from odradek.broker.transactions.remote_markers import RemoteMarker, RemoteMarkers
+from odradek.broker.transactions.remote_markers import RemoteMarker
 from odradek.config.broker.node_settings import NODE_ID
 from odradek.controller.topic_names import GROUP_METADATA_TOPIC
 from odradek.coordinator.transaction.shard import MarkersDue
@@ -49,7 +49,7 @@ class TransactionMarkers:
     """The marker writer of one node.
 
     `groups_at(index)` returns the group runner of a `__consumer_offsets` partition, or None if it is not active. `retry_later(delay_s,
-    retry)` calls `retry` unless the node has stopped. `remote` sends markers to other brokers.
+    retry)` calls `retry` unless the node has stopped.
     """
 
     def __init__(
@@ -57,12 +57,10 @@ class TransactionMarkers:
         parts: CoordinatorParts,
         groups_at: Callable[[int], ShardRunner[GroupShard] | None],
         retry_later: Callable[[float, Callable[[], None]], None],
-        remote: RemoteMarkers,
     ) -> None:
         self._parts = parts
         self._groups_at = groups_at
         self._retry_later = retry_later
-        self._remote = remote
         self._node_id: int = parts.settings[NODE_ID]
         # The markers staged since the last writes.
         self._staged: list[_Marker] = []
@@ -99,12 +97,9 @@ class TransactionMarkers:
             # The topic was deleted: nothing is left to mark.
             ending.take(NO_ERROR)
         elif registration is not None and registration.leader not in (self._node_id, NO_LEADER):
-            marker = RemoteMarker(
-                name, due.producer_id, due.epoch, coordinator_epoch, bool(due.is_commit), int(due.transaction_version), take
-            )
-            self._remote.write(registration.leader, marker)
+            self._parts.channels.send(registration.leader, RemoteMarker(due, name, coordinator_epoch, take))
         else:
-            self._write(
+            self.stage(
                 name,
                 due.producer_id,
                 due.epoch,
@@ -126,7 +121,7 @@ class TransactionMarkers:
     ) -> Later[ErrorCode]:
         """Write one marker. The result is set when it is committed or has failed."""
         later: Later[ErrorCode] = Later()
-        self._write(
+        self.stage(
             name,
             producer_id,
             producer_epoch,
@@ -137,7 +132,7 @@ class TransactionMarkers:
         )
         return later
 
-    def _write(
+    def stage(
         self,
         name: tuple[str, int],
         producer_id: int,

@@ -20,6 +20,7 @@ from odradek.broker.quorum.metadata_publisher import MetadataPublisher
 from odradek.broker.requests.frame_path import FramePath
 from odradek.broker.requests.held_response import DeferredResponse
 from odradek.broker.transactions.coordinator import TransactionCoordinator
+from odradek.broker.transactions.peer_paths import TransactionChecksPath
 from odradek.broker.transactions.response import encode_end_response, encode_join_response
 from odradek.controller.topic_names import is_internal_topic
 from odradek.coordinator.transaction.producer_requests import read_end_request, read_join_request
@@ -82,14 +83,15 @@ class EndTxnPath(FramePath):
 
 @final
 class AddPartitionsToTxnPath(FramePath):
-    """Serves the simple AddPartitionsToTxn requests of one node."""
+    """Serves the simple AddPartitionsToTxn requests of one node. `peer_paths` has the batched form, which only brokers send."""
 
-    __slots__ = ("_access", "_metadata", "_transactions")
+    __slots__ = ("_access", "_from_brokers", "_metadata", "_transactions")
 
     def __init__(self, transactions: TransactionCoordinator, metadata: MetadataPublisher, access: Access | None) -> None:
         self._access = access
         self._transactions = transactions
         self._metadata = metadata
+        self._from_brokers = TransactionChecksPath(transactions, metadata, access)
 
     def handle(self, connection: FrameConnection, data: bytes, start: i64, end: i64) -> bool:
         """Serve the frame `data[start:end]`. Returns False, without side effects, if the general handler must serve it.
@@ -98,7 +100,7 @@ class AddPartitionsToTxnPath(FramePath):
             ProtocolViolation: the frame is malformed.
         """
         if i64(read_i16_be(data, start + 2)) >= ADD_PARTITIONS_TO_TXN_TRANSACTIONS_SINCE:
-            return False
+            return self._from_brokers.handle(connection, data, start, end)
         request = read_join_request(data, start, end)
         if request is None:
             return False

@@ -1,107 +1,87 @@
-"""Sends transaction markers to other brokers (`TransactionMarkerChannelManager.scala`).
+"""Transaction markers for partitions that another broker leads, as calls of its peer channel (`TransactionMarkerChannelManager.scala`).
 
-Each broker has one request in flight. Markers that become due meanwhile are batched into the next.
+The key of a call is its producer and partition. A marker therefore never overtakes an earlier one, which would then end the producer's next
+transaction.
+
+mypyc compiles this module.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Coroutine
-from typing import Final, NamedTuple, final
+from collections.abc import Callable
+from typing import Final, cast, final
+
+from librt.strings import BytesWriter, write_i16_be, write_i32_be, write_i64_be
+from mypy_extensions import i16, i32, i64, u8
 
 from odradek.base.error_codes import ErrorCode
-from odradek.base.errors import ProtocolViolation
-from odradek.broker.quorum.broker_peers import BrokerPeers
-from odradek.protocol.messages.write_txn_markers import (
-    WritableTxnMarker,
-    WritableTxnMarkerTopic,
-    WriteTxnMarkersRequest,
-    WriteTxnMarkersResponse,
-)
+from odradek.broker.coordinators.peer_calls import PeerApi, PeerCall
+from odradek.broker.transactions.partition_codes import CodeByPartition, read_partition_codes, write_partitions
+from odradek.coordinator.transaction.shard import MarkersDue
+from odradek.protocol.api_keys import WRITE_TXN_MARKERS
+from odradek.protocol.field_versions import WRITE_TXN_MARKERS_TRANSACTION_VERSION_SINCE
+from odradek.wire.frame_cursor import FrameCursor
+from odradek.wire.frame_writing import write_length
 
+VERSION_MIN: Final = 1
 # Each marker waits for the replicas of its partition.
-RESPONSE_TIMEOUT_S: Final = 40.0
-MARKERS_MAX: Final = 10_000
-
-
-class RemoteMarker(NamedTuple):
-    """A marker for the partition `name`, which another broker leads. `done` receives its result."""
-
-    name: tuple[str, int]
-    producer_id: int
-    producer_epoch: int
-    coordinator_epoch: int
-    is_commit: bool
-    transaction_version: int
-    done: Callable[[ErrorCode], None]
+RESPONSE_TIMEOUT_MS: Final = 40_000
+# The bytes of a marker besides its topic name.
+FIELDS_SIZE: Final = 28
 
 
 @final
-class RemoteMarkers:
-    """`spawn` runs work in the background, at most until the node stops."""
+class RemoteMarker(PeerCall):
+    """A marker of `due` for the partition `name`. `done` receives its result."""
 
-    __slots__ = ("_brokers", "_due", "_spawn")
+    __slots__ = ("code", "coordinator_epoch", "done", "due", "name")
 
-    def __init__(self, brokers: BrokerPeers, spawn: Callable[[Coroutine[None, None, None]], None]) -> None:
-        self._brokers = brokers
-        self._spawn = spawn
-        # The queued markers by broker. A broker has an entry while a request to it is in flight.
-        self._due: dict[int, list[RemoteMarker]] = {}
+    def __init__(self, due: MarkersDue, name: tuple[str, int], coordinator_epoch: int, done: Callable[[ErrorCode], None]) -> None:
+        super().__init__(_API, "", (due.producer_id, name), FIELDS_SIZE + len(name[0]))
+        self.due = due
+        self.name = name
+        self.coordinator_epoch = coordinator_epoch
+        self.done = done
+        self.code = ErrorCode.NETWORK_EXCEPTION
 
-    def write(self, broker_id: int, marker: RemoteMarker) -> None:
-        """Send `marker` to `broker_id`. The result is NETWORK_EXCEPTION if the outcome is unknown."""
-        due = self._due.get(broker_id)
-        if due is None:
-            self._due[broker_id] = [marker]
-            self._spawn(self._send_all(broker_id))
-        else:
-            due.append(marker)
-
-    async def _send_all(self, broker_id: int) -> None:
-        try:
-            while due := self._due[broker_id][:MARKERS_MAX]:
-                del self._due[broker_id][:MARKERS_MAX]
-                codes = await self._send(broker_id, due)
-                if not codes:
-                    # The broker may be gone. The queued markers fail too, so that their retries go to the current leaders.
-                    due += self._due[broker_id]
-                    self._due[broker_id].clear()
-                for marker in due:
-                    marker.done(codes.get((marker.producer_id, *marker.name), ErrorCode.NETWORK_EXCEPTION))
-        finally:
-            del self._due[broker_id]
-
-    async def _send(self, broker_id: int, due: list[RemoteMarker]) -> dict[tuple[int, str, int], ErrorCode]:
-        try:
-            response = await self._brokers.request(
-                broker_id, WriteTxnMarkersRequest, lambda _: _request(due), WriteTxnMarkersResponse, RESPONSE_TIMEOUT_S
-            )
-        except (OSError, ProtocolViolation):
-            # The coordinator retries with the current leader.
-            return {}
-        return {
-            (marker.producer_id, topic.name, result.partition_index): ErrorCode(result.error_code)
-            for marker in response.markers
-            for topic in marker.topics
-            for result in topic.partitions
-        }
+    def finish(self) -> None:
+        self.done(self.code)
 
 
-def _request(due: list[RemoteMarker]) -> WriteTxnMarkersRequest:
-    """One entry for each transaction, with all of its partitions at the broker."""
-    by_transaction: dict[tuple[int, int, int, bool, int], dict[str, list[int]]] = {}
-    for marker in due:
-        topics = by_transaction.setdefault(marker[1:6], {})
-        topics.setdefault(marker.name[0], []).append(marker.name[1])
-    return WriteTxnMarkersRequest(
-        markers=[
-            WritableTxnMarker(
-                producer_id=producer_id,
-                producer_epoch=producer_epoch,
-                transaction_result=is_commit,
-                topics=[WritableTxnMarkerTopic(name, indexes) for name, indexes in topics.items()],
-                coordinator_epoch=coordinator_epoch,
-                transaction_version=transaction_version,
-            )
-            for (producer_id, producer_epoch, coordinator_epoch, is_commit, transaction_version), topics in by_transaction.items()
-        ]
-    )
+@final
+class _WriteTxnMarkers(PeerApi):
+    __slots__ = ()
+
+    def write_request(self, out: BytesWriter, calls: list[PeerCall], version: i64) -> None:
+        """Write one entry for each transaction, with all of its partitions."""
+        by_transaction: dict[tuple[MarkersDue, int], list[tuple[str, int]]] = {}
+        for call in calls:
+            marker = cast(RemoteMarker, call)
+            by_transaction.setdefault((marker.due, marker.coordinator_epoch), []).append(marker.name)
+        write_length(out, len(by_transaction), True)
+        for (due, coordinator_epoch), names in by_transaction.items():
+            write_i64_be(out, due.producer_id)
+            write_i16_be(out, i16(due.epoch))
+            out.append(1 if due.is_commit else 0)
+            write_partitions(out, names)
+            write_i32_be(out, i32(coordinator_epoch))
+            if version >= WRITE_TXN_MARKERS_TRANSACTION_VERSION_SINCE:
+                out.append(u8(due.transaction_version))
+            out.append(0)
+        out.append(0)
+
+    def read_response(self, cursor: FrameCursor, calls: list[PeerCall], version: i64) -> None:
+        by_producer: dict[int, CodeByPartition] = {}
+        for _ in range(cursor.array_length(True)):
+            producer_id = int(cursor.int64())
+            read_partition_codes(cursor, by_producer.setdefault(producer_id, {}))
+            cursor.skip_tagged_fields()
+        cursor.skip_tagged_fields()
+        for call in calls:
+            marker = cast(RemoteMarker, call)
+            codes = by_producer.get(marker.due.producer_id)
+            if codes is not None and marker.name in codes:
+                marker.code = codes[marker.name]
+
+
+_API: Final = _WriteTxnMarkers(WRITE_TXN_MARKERS, VERSION_MIN, RESPONSE_TIMEOUT_MS)

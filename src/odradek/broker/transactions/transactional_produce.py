@@ -24,6 +24,7 @@ from odradek.broker.produce.stages import ProduceStages
 from odradek.broker.produce.transaction_gate import IMPLICIT_JOIN_VERSION_MIN, TransactionGate
 from odradek.broker.replicas.partition import Partition
 from odradek.broker.replicas.registry import PartitionRegistry
+from odradek.broker.transactions.partition_codes import CodeByPartition
 from odradek.broker.transactions.rejected_sequences import RejectedSequences
 from odradek.broker.transactions.verification import as_produce_says, partitions_to_join, refusal
 from odradek.config.broker.log_settings import TRANSACTION_PARTITION_VERIFICATION_ENABLE
@@ -84,7 +85,7 @@ class TransactionalProduce(TransactionGate):
             return False
         connection.is_blocked = True
         if elsewhere is not None:
-            self._transactions.spawn(self._decide_after(connection, frame, data, produce))
+            self._check_elsewhere(elsewhere, missing, connection, frame, data, produce)
             return True
         transactional_id = frame.transactional_id or ""
         producer = _producer_of(missing)
@@ -105,6 +106,29 @@ class TransactionalProduce(TransactionGate):
             self._transactions.spawn(self._decide_after(connection, frame, data, produce))
         return True
 
+    def _check_elsewhere(
+        self, broker_id: int, missing: Missing, connection: FrameConnection, frame: ProduceFrame, data: bytes, produce: ProduceStages
+    ) -> None:
+        """Query the coordinator on another broker, and continue the request in the turn of its response. Only retries need a task."""
+        is_to_add = frame.version >= IMPLICIT_JOIN_VERSION_MIN
+
+        def go_on(codes: CodeByPartition) -> None:
+            verdicts = {name: int(code) for name, code in codes.items()}
+            is_ending = is_to_add and ErrorCode.CONCURRENT_TRANSACTIONS in codes.values()
+            if is_ending and self._configuration[ADD_PARTITIONS_TO_TXN_RETRY_BACKOFF_MAX_MS] > 0:
+                backoff_ms = self._configuration[ADD_PARTITIONS_TO_TXN_RETRY_BACKOFF_MS]
+                self._transactions.spawn(self._decide_after(connection, frame, data, produce, backoff_ms / 1000))
+            elif not _MOVING.isdisjoint(verdicts.values()):
+                self._transactions.spawn(self._decide_after(connection, frame, data, produce, COORDINATOR_MOVE_PAUSE_S))
+            else:
+                frame.verdicts = verdicts
+                _decide(connection, frame, data, produce, NO_ERROR)
+
+        partitions = [partition for partition, _ in missing]
+        self._transactions.elsewhere.check(
+            broker_id, frame.transactional_id or "", _producer_of(missing), partitions, go_on, is_to_add=is_to_add
+        )
+
     def refusal(self, frame: ProduceFrame, partition: Partition, header: BatchHeader, part: ProducedPart) -> int:
         """Return the error code for a transactional batch, or 0 if it may be written. May set an error message in `part`."""
         code = refusal(self._transactions, self._configuration, frame, partition, header)
@@ -120,9 +144,13 @@ class TransactionalProduce(TransactionGate):
                 part.log_start_offset = partition.log.log_start_offset
         return code
 
-    async def _decide_after(self, connection: FrameConnection, frame: ProduceFrame, data: bytes, produce: ProduceStages) -> None:
+    async def _decide_after(
+        self, connection: FrameConnection, frame: ProduceFrame, data: bytes, produce: ProduceStages, pause_s: float = 0.0
+    ) -> None:
         """Continue the request once the coordinator has responded."""
         try:
+            if pause_s > 0:
+                await asyncio.sleep(pause_s)
             code = await self._follow_coordinator(frame, data)
         except Exception as error:  # a bug: close only this connection
             connection.close(f"a transactional produce request could not be processed: {error!r}")

@@ -2,17 +2,23 @@
 
 A snapshot holds the whole state of a share partition, and an update holds a change since the previous record. A snapshot tombstone deletes
 the state. The topic is not compacted, because all updates after the last snapshot are needed.
+
+mypyc compiles this module.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Final, final
 
-from odradek.coordinator.record import CoordinatorRecord, MessageRecord, RecordTypes
-from odradek.coordinator.share.state import ShareKey, SharePartitionState, StateUpdate
+from librt.strings import BytesWriter, write_i16_be, write_i32_be, write_i64_be
+from mypy_extensions import i16, i32, u8
+
+from odradek.coordinator.record import CoordinatorRecord, MessageRecord, RecordTypes, name_of_record
+from odradek.coordinator.share.state import UNSET, ShareKey, SharePartitionState, StateBatch, StateUpdate
 from odradek.protocol.internal_records import share as records
 from odradek.records.key_values import KeyValue, RecordCursor
+from odradek.wire.frame_writing import write_length, write_string_size
 
 # Kafka's coordinator runtime writes this base sequence in every batch.
 BASE_SEQUENCE: Final = 0
@@ -21,6 +27,9 @@ RECORD_TYPES: Final[RecordTypes] = {
     1: (records.ShareUpdateKey, records.ShareUpdateValue),
 }
 _SNAPSHOT_PREFIX: Final = b"\x00\x00"
+_UPDATE_TYPE: Final = 1
+# One tagged field, with tag 0 and four bytes.
+_COMPLETE_COUNT_TAG: Final = b"\x01\x00\x04"
 
 
 def snapshot(key: ShareKey, state: SharePartitionState, snapshot_epoch: int, *, created_ms: int, written_ms: int) -> CoordinatorRecord:
@@ -38,15 +47,54 @@ def snapshot(key: ShareKey, state: SharePartitionState, snapshot_epoch: int, *, 
     return MessageRecord(records.ShareSnapshotKey(*key), value)
 
 
-def update(key: ShareKey, change: StateUpdate, snapshot_epoch: int) -> CoordinatorRecord:
-    value = records.ShareUpdateValue(
-        snapshot_epoch,
-        change.leader_epoch,
-        change.start_offset,
-        change.delivery_complete_count,
-        [records.ShareUpdateValueStateBatch(*batch) for batch in change.batches],
-    )
-    return MessageRecord(records.ShareUpdateKey(*key), value)
+@final
+class UpdateRecord(CoordinatorRecord):
+    """An update, which every acknowledgement writes. A test compares its bytes with those of the generated classes."""
+
+    __slots__ = ("change", "key", "snapshot_epoch")
+
+    def __init__(self, key: ShareKey, change: StateUpdate, snapshot_epoch: int) -> None:
+        super().__init__()
+        self.key = key
+        self.change = change
+        self.snapshot_epoch = snapshot_epoch
+
+    def encoded_key(self) -> bytes:
+        out = BytesWriter()
+        write_i16_be(out, _UPDATE_TYPE)
+        group_id = name_of_record(self.key.group_id)
+        write_string_size(out, len(group_id), False)
+        out.write(group_id)
+        out.write(self.key.topic_id)
+        write_i32_be(out, i32(self.key.partition))
+        return out.getvalue()
+
+    def encoded_value(self) -> bytes | None:
+        change = self.change
+        out = BytesWriter()
+        # The version.
+        write_i16_be(out, 0)
+        write_i32_be(out, i32(self.snapshot_epoch))
+        write_i32_be(out, i32(change.leader_epoch))
+        write_i64_be(out, change.start_offset)
+        write_state_batches(out, change.batches)
+        if change.delivery_complete_count == UNSET:
+            out.append(0)
+        else:
+            out.write(_COMPLETE_COUNT_TAG)
+            write_i32_be(out, i32(change.delivery_complete_count))
+        return out.getvalue()
+
+
+def write_state_batches(out: BytesWriter, batches: Sequence[StateBatch]) -> None:
+    """Append the batches as both the update record and WriteShareGroupState encode them."""
+    write_length(out, len(batches), True)
+    for batch in batches:
+        write_i64_be(out, batch.first_offset)
+        write_i64_be(out, batch.last_offset)
+        out.append(u8(batch.delivery_state & 0xFF))
+        write_i16_be(out, i16(batch.delivery_count))
+        out.append(0)
 
 
 def tombstone(key: ShareKey) -> CoordinatorRecord:

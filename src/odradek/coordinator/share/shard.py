@@ -9,12 +9,14 @@ every initialization, because a pruned log does not show which state was deleted
 
 The log is pruned up to the oldest snapshot that is still needed. Snapshots of idle share partitions are rewritten, so that they do not
 prevent pruning.
+
+mypyc compiles this module.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from itertools import islice
 from typing import Final, NamedTuple, final
 
@@ -50,22 +52,23 @@ class Prune(NamedTuple):
     offset: int
 
 
-@dataclass(slots=True, kw_only=True)
+@final
 class _Stored:
     """One share partition. `batches` may overlap; they are combined only for a read or a snapshot, so that a write takes constant time."""
 
-    state_epoch: int = 0
-    leader_epoch: int = 0
-    start_offset: int = UNSET
-    delivery_complete_count: int = UNSET
-    batches: list[StateBatch] = field(default_factory=list)
-    # The highest leader epoch seen. Unlike `leader_epoch`, it survives an initialization.
-    fencing_leader_epoch: int = 0
-    snapshot_epoch: int = 0
-    snapshot_offset: int
-    created_ms: int = 0
-    written_ms: int = 0
-    updates_count: int = 0
+    def __init__(self, snapshot_epoch: int, snapshot_offset: int) -> None:
+        self.state_epoch = 0
+        self.leader_epoch = 0
+        self.start_offset = UNSET
+        self.delivery_complete_count = UNSET
+        self.batches: list[StateBatch] = []
+        # The highest leader epoch seen. Unlike `leader_epoch`, it survives an initialization.
+        self.fencing_leader_epoch = 0
+        self.snapshot_epoch = snapshot_epoch
+        self.snapshot_offset = snapshot_offset
+        self.created_ms = 0
+        self.written_ms = 0
+        self.updates_count = 0
 
     def state(self) -> SharePartitionState:
         self.batches = combine(self.batches, self.start_offset)
@@ -180,7 +183,7 @@ class ShareShard:
     def _record(self, key: ShareKey, stored: _Stored, change: StateUpdate, now: Moment) -> CoordinatorRecord:
         """Return an update record, or a snapshot that includes the change if one is due."""
         if stored.updates_count < self._settings.updates_per_snapshot:
-            return share_records.update(key, change, stored.snapshot_epoch)
+            return share_records.UpdateRecord(key, change, stored.snapshot_epoch)
         start_offset = max(change.start_offset, stored.start_offset)
         batches = tuple(combine([*stored.batches, *change.batches], start_offset))
         state = SharePartitionState(stored.state_epoch, start_offset, batches, change.delivery_complete_count, change.leader_epoch)
@@ -198,6 +201,10 @@ class ShareShard:
         """This topic has no transactions."""
 
     def replay(self, record: CoordinatorRecord, *, offset: int, producer_id: int) -> None:
+        if isinstance(record, share_records.UpdateRecord):
+            self._replay_update(record.key, record.change, record.snapshot_epoch, offset)
+            self._last_change_offset = offset
+            return
         assert isinstance(record, MessageRecord)
         record_key, value = record.key, record.value
         assert isinstance(record_key, (records.ShareUpdateKey, records.ShareSnapshotKey))
@@ -207,40 +214,39 @@ class ShareShard:
             if value.create_timestamp != value.write_timestamp:
                 return
         elif isinstance(value, records.ShareUpdateValue):
-            self._replay_update(key, value, offset)
+            batches = [StateBatch(it.first_offset, it.last_offset, it.delivery_state, it.delivery_count) for it in value.state_batches]
+            change = StateUpdate(UNSET, value.leader_epoch, value.start_offset, value.delivery_complete_count, batches)
+            self._replay_update(key, change, value.snapshot_epoch, offset)
         elif isinstance(record_key, records.ShareSnapshotKey):
             self._stored.pop(key, None)
         self._last_change_offset = offset
 
     def _replay_snapshot(self, key: ShareKey, value: records.ShareSnapshotValue, offset: int) -> None:
         before = self._stored.get(key)
-        self._stored[key] = _Stored(
-            state_epoch=value.state_epoch,
-            leader_epoch=value.leader_epoch,
-            start_offset=value.start_offset,
-            delivery_complete_count=value.delivery_complete_count,
-            batches=[StateBatch(it.first_offset, it.last_offset, it.delivery_state, it.delivery_count) for it in value.state_batches],
-            fencing_leader_epoch=value.leader_epoch if before is None else max(value.leader_epoch, before.fencing_leader_epoch),
-            snapshot_epoch=value.snapshot_epoch,
-            snapshot_offset=offset,
-            created_ms=value.create_timestamp,
-            written_ms=value.write_timestamp,
-        )
+        stored = self._stored[key] = _Stored(value.snapshot_epoch, offset)
+        stored.state_epoch = value.state_epoch
+        stored.leader_epoch = value.leader_epoch
+        stored.start_offset = value.start_offset
+        stored.delivery_complete_count = value.delivery_complete_count
+        stored.batches = [StateBatch(it.first_offset, it.last_offset, it.delivery_state, it.delivery_count) for it in value.state_batches]
+        stored.fencing_leader_epoch = value.leader_epoch if before is None else max(value.leader_epoch, before.fencing_leader_epoch)
+        stored.created_ms = value.create_timestamp
+        stored.written_ms = value.write_timestamp
 
-    def _replay_update(self, key: ShareKey, value: records.ShareUpdateValue, offset: int) -> None:
+    def _replay_update(self, key: ShareKey, change: StateUpdate, snapshot_epoch: int, offset: int) -> None:
         stored = self._stored.get(key)
         if stored is None:
-            stored = self._stored[key] = _Stored(snapshot_epoch=value.snapshot_epoch, snapshot_offset=offset)
-        if value.start_offset != UNSET:
-            if value.start_offset < stored.start_offset:
+            stored = self._stored[key] = _Stored(snapshot_epoch, offset)
+        if change.start_offset != UNSET:
+            if change.start_offset < stored.start_offset:
                 # Apache Kafka 4.3 can write this. Batches that the higher start offset has removed must not reappear.
                 stored.batches = combine(stored.batches, stored.start_offset)
-            stored.start_offset = value.start_offset
-        if value.leader_epoch != UNSET:
-            stored.leader_epoch = value.leader_epoch
-            stored.fencing_leader_epoch = max(stored.fencing_leader_epoch, value.leader_epoch)
-        stored.delivery_complete_count = value.delivery_complete_count
-        stored.batches += [StateBatch(it.first_offset, it.last_offset, it.delivery_state, it.delivery_count) for it in value.state_batches]
+            stored.start_offset = change.start_offset
+        if change.leader_epoch != UNSET:
+            stored.leader_epoch = change.leader_epoch
+            stored.fencing_leader_epoch = max(stored.fencing_leader_epoch, change.leader_epoch)
+        stored.delivery_complete_count = change.delivery_complete_count
+        stored.batches += change.batches
         stored.updates_count += 1
 
     def on_loaded(self, image: MetadataImage, now: Moment) -> Outcome:

@@ -1,4 +1,7 @@
-"""The durable state of a share partition: its start offset, and the delivery state of the records after it (KIP-932)."""
+"""The durable state of a share partition: its start offset, and the delivery state of the records after it (KIP-932).
+
+mypyc compiles this module.
+"""
 
 from __future__ import annotations
 
@@ -82,13 +85,14 @@ def combine(batches: Iterable[StateBatch], start_offset: int) -> list[StateBatch
     Where batches overlap, the higher delivery count wins, and then the higher delivery state. The order of `batches` therefore does not
     matter, and applying an update twice has no effect.
     """
-    live = sorted(
+    live = [
         batch if batch.first_offset >= start_offset else batch._replace(first_offset=start_offset)
         for batch in batches
         if batch.last_offset >= max(start_offset, batch.first_offset)
-    )
+    ]
     if len(live) < 2:
         return live
+    live.sort()
     edges = sorted({batch.first_offset for batch in live} | {batch.last_offset + 1 for batch in live})
     combined: list[StateBatch] = []
     # A max-heap of the batches that have started. Those that have ended are removed when they reach the top.

@@ -96,7 +96,7 @@ def read_join_request(data: bytes, start: i64, end: i64) -> JoinRequest | None:
     request = JoinRequest(producer)
     count = cursor.array_length(is_flexible)
     while count > 0:
-        topic = _read_topic(cursor, is_flexible)
+        topic = read_joined_topic(cursor, is_flexible)
         if topic is None:
             return None
         request.topics.append(topic)
@@ -120,7 +120,7 @@ def _read_producer(cursor: FrameCursor, start: i64) -> ProducerRequest | None:
     return ProducerRequest(version, i64(read_i32_be(cursor.data, start + 4)), transactional_id, producer_id, cursor.i16())
 
 
-def _read_topic(cursor: FrameCursor, is_flexible: bool) -> JoinedTopic | None:
+def read_joined_topic(cursor: FrameCursor, is_flexible: bool) -> JoinedTopic | None:
     raw_start = cursor.position
     name = cursor.name(is_flexible)
     if name is None:
