@@ -69,6 +69,10 @@ class WaitingRequest(Protocol):
         ...
 
 
+class Closable(Protocol):
+    def close(self) -> None: ...
+
+
 @final
 class FrameConnection:
     """Parses frames and keeps responses in order, with backpressure."""
@@ -93,6 +97,7 @@ class FrameConnection:
         "frames_count",
         "handler",
         "identity",
+        "implicit_session",
         "is_behind_large",
         "is_blocked",
         "is_flush_due",
@@ -157,6 +162,8 @@ class FrameConnection:
         self.waiting_request: WaitingRequest | None = None
         # Called once after the transport has closed. Share sessions end with their connection.
         self.on_closed: Callable[[FrameConnection], None] | None = None
+        # What the fetch path remembers of a consumer that has no fetch session.
+        self.implicit_session: Closable | None = None
         # Set only on a node that serves metrics.
         self.on_error: ErrorListener | None = None
         # Both change when the client has authenticated.
@@ -442,6 +449,9 @@ class FrameConnection:
         if self.waiting_request is not None:
             waiting, self.waiting_request = self.waiting_request, None
             waiting.cancel()
+        if self.implicit_session is not None:
+            session, self.implicit_session = self.implicit_session, None
+            session.close()
         if self.on_closed is not None:
             on_closed, self.on_closed = self.on_closed, None
             on_closed(self)

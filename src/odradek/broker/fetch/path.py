@@ -4,7 +4,7 @@ The request is decoded, and its session selects the partitions to read (`session
 size limits (`plan`). If the total is below `min_bytes` and no partition has an error, the request is parked (`parked`). A partition that
 changes is then read alone. When the total is enough, the selected and the changed partitions are read again and the response is written
 (`response`). Consumers and followers, both isolation levels, and topic names and ids share this path (`KafkaApis.handleFetchRequest`,
-`DelayedFetch`).
+`DelayedFetch`). A consumer without a session gets an implicit one (`implicit_session`).
 
 The event loop never waits for the disk: pages that are not in memory are loaded first (`cold_reads`), and then the fetch is retried.
 Records that exist only in remote storage are read by `remote_fetch`.
@@ -37,10 +37,12 @@ from odradek.broker.cluster_view.client_endpoints import ClientEndpoints
 from odradek.broker.cluster_view.leader_hints import leader_hint
 from odradek.broker.fetch.cold_reads import ColdReads, Warming
 from odradek.broker.fetch.gate import FetchGate
+from odradek.broker.fetch.implicit_session import IDLE_MAX, PARTITIONS_MIN, IdleBudget, ImplicitFetch, ImplicitSession
 from odradek.broker.fetch.parked import AwaitedPartition, ParkedFetch
 from odradek.broker.fetch.plan import READ_COMMITTED, FetchParameters, PartitionFetch, PartitionResult, find, has_remote, locate, read_all
 from odradek.broker.fetch.request import FetchFrame, read_fetch
 from odradek.broker.fetch.response import NodeEndpoint, ResponseWriter
+from odradek.broker.fetch.session_partitions import position_of
 from odradek.broker.fetch.sessions import FetchContext, FetchSessionCache, Incremental
 from odradek.broker.fetch.throttled_reads import hold_back
 from odradek.broker.quorum.metadata_publisher import MetadataPublisher
@@ -60,6 +62,7 @@ from odradek.protocol.field_versions import (
     FETCH_PREFERRED_READ_REPLICA_SINCE,
     FETCH_TOPIC_ID_SINCE,
 )
+from odradek.replication.session_epochs import FINAL_EPOCH
 from odradek.storage.files.page_cache import ColdPages
 from odradek.wire.frame_cursor import FrameCursor
 
@@ -111,7 +114,18 @@ class _LaterResponse:
     need no garbage collection.
     """
 
-    __slots__ = ("_encode", "_fetches", "_found_now", "_parameters", "_parts", "_remote", "_reply", "_warming", "_warmings_left")
+    __slots__ = (
+        "_encode",
+        "_fetches",
+        "_found_now",
+        "_parameters",
+        "_parts",
+        "_remote",
+        "_reply",
+        "_warming",
+        "_warmings_left",
+        "is_in_request_order",
+    )
 
     def __init__(
         self,
@@ -130,6 +144,8 @@ class _LaterResponse:
         self._found_now: list[PartitionResult] | None = None
         self._warming: Warming | None = None
         self._warmings_left = WARMINGS_MAX
+        # Whether included partitions are read at their position in the request, instead of last.
+        self.is_in_request_order = False
 
     def include(self, parked: ParkedFetch, partition: Partition, fetch: PartitionFetch) -> None:
         """An idle partition of the session has changed while the request is parked: wait for it, and read it for the response."""
@@ -163,6 +179,8 @@ class _LaterResponse:
             self._parameters.never_waits = self._warmings_left > 0
             results, self._found_now = self._found_now, None
             if results is None:
+                if self.is_in_request_order and len(self._fetches) > 1:
+                    self._fetches.sort(key=position_of)
                 results = read_all(self._fetches, self._parameters, self._parts.partitions, self._parts.metadata.image)
             if self._remote is not None:
                 results = self._remote.fill(results)
@@ -181,9 +199,11 @@ class _LaterResponse:
 class FetchPath(FramePath):
     """Serves the Fetch requests of one node."""
 
-    __slots__ = ("_parts",)
+    __slots__ = ("_idle_budget", "_parts")
 
-    def __init__(self, parts: FetchParts) -> None:
+    def __init__(self, parts: FetchParts, idle_max: int = IDLE_MAX) -> None:
+        """`idle_max` is the most partitions that the implicit sessions remember together."""
+        self._idle_budget = IdleBudget(idle_max)
         self._parts = parts
 
     def take_back(self, session_id: int, is_new_session: bool) -> None:
@@ -216,7 +236,7 @@ class FetchPath(FramePath):
                 connection.close("a fetch failed without a response")
             held.fulfil(pieces)
 
-        waiting = self.fetch(context, frame, cursor.position, reply)
+        waiting = self.fetch(context, frame, cursor.position, reply, connection)
         if context.is_from_follower:
             connection.lanes = NODE_LANES
         if not is_sent and waiting is not None:
@@ -225,15 +245,21 @@ class FetchPath(FramePath):
             connection.waiting_request = waiting
         return True
 
-    def fetch(self, context: RequestContext, frame: bytes, body_position: int, reply: Reply) -> ParkedFetch | Warming | RemoteFetch | None:
+    def fetch(
+        self, context: RequestContext, frame: bytes, body_position: int, reply: Reply, connection: FrameConnection | None = None
+    ) -> ParkedFetch | Warming | RemoteFetch | None:
         """Call `reply` exactly once, now or later, with the response to `frame`. Returns the pending operation, if any.
+
+        `connection` keeps the implicit session.
 
         Raises:
             ProtocolViolation: the frame is not a valid Fetch request of its version.
         """
         parts = self._parts
         version = context.api_version
-        request = read_fetch(frame, body_position, len(frame), version)
+        kept = None if connection is None else connection.implicit_session
+        implicit = kept if isinstance(kept, ImplicitSession) else None
+        request = read_fetch(frame, body_position, len(frame), version, None if implicit is None else implicit.by_topic)
         if request.isolation_level > READ_COMMITTED:
             # The generated codec is not loaded at startup.
             from odradek.broker.fetch.rejection import rejection
@@ -242,15 +268,17 @@ class FetchPath(FramePath):
             return None
         replica_id = request.replica_id
         image = parts.metadata.image
-        session = parts.sessions.begin(
-            request.session_id,
-            request.session_epoch,
-            request.fetches,
-            request.forgotten,
-            is_follower=replica_id >= 0,
-            uses_topic_ids=version >= FETCH_TOPIC_ID_SINCE,
-            read_conditions=_read_conditions(request, context, image) if request.session_epoch > 0 else None,
-        )
+        session: FetchContext | ImplicitFetch | None = None if connection is None else self._begin_implicit(request, context, connection)
+        if session is None:
+            session = parts.sessions.begin(
+                request.session_id,
+                request.session_epoch,
+                request.fetches,
+                request.forgotten,
+                is_follower=replica_id >= 0,
+                uses_topic_ids=version >= FETCH_TOPIC_ID_SINCE,
+                read_conditions=_read_conditions(request, context, image) if request.session_epoch > 0 else None,
+            )
         known, unknown = find(session.fetches(), parts.partitions, image)
         parameters = _parameters(request, version, parts.response_bytes_max)
         is_redirected = False
@@ -269,21 +297,22 @@ class FetchPath(FramePath):
             results = read_all(known, parameters, parts.partitions, image)
         finally:
             parts.purgatory.resume()
-        can_wait = bool(results) or is_held_back or (isinstance(session, Incremental) and session.partitions.has_idle)
+        can_wait = bool(results) or is_held_back or _has_idle(session)
         is_enough = not can_wait or is_redirected or parameters.wait_max_ms <= 0 or _is_enough(results, parameters.bytes_min)
         remote_fetches = parts.remote_fetches
         is_remote = remote_fetches is not None and has_remote(results) and not remote_fetches.is_throttled
         cold = [result.cold for result in results if result.cold is not None] if is_enough or is_remote else []
         if is_enough and not cold and not is_remote:
-            reply(self._response(context, session, [*results, *unknown], parameters))
+            reply(self._response(context, session, results, unknown, parameters))
             return None
         if not is_enough and not is_remote and len(results) > 1 and isinstance(session, Incremental):
             # Most of these have just been consumed to their end, and will not change during the wait.
             results = [result for result in results if not session.partitions.deactivate(result, parameters, parts.purgatory)]
             known = [result.fetch for result in results]
-        later = _LaterResponse(
-            parts, parameters, known, lambda found: self._response(context, session, [*found, *unknown], parameters), reply
-        )
+        elif not is_enough and not is_remote and isinstance(session, ImplicitFetch):
+            results = session.deactivate(results, parameters)
+            known = [result.fetch for result in results]
+        later = _LaterResponse(parts, parameters, known, lambda found: self._response(context, session, found, unknown, parameters), reply)
         if remote_fetches is not None and is_remote:
             if cold:
                 # Load the local pages during the remote read, so that they are ready for the response.
@@ -296,7 +325,26 @@ class FetchPath(FramePath):
             return later.take_warming()
         if isinstance(session, Incremental) and session.partitions.has_idle:
             session.partitions.on_activated = partial(later.include, parked)
+        elif isinstance(session, ImplicitFetch):
+            later.is_in_request_order = True
+            session.session.on_activated = partial(later.include, parked)
         return parked
+
+    def _begin_implicit(self, request: FetchFrame, context: RequestContext, connection: FrameConnection) -> ImplicitFetch | None:
+        """Continue or start the connection's implicit session, if the request can use one."""
+        parts = self._parts
+        kept = connection.implicit_session
+        session = kept if isinstance(kept, ImplicitSession) else None
+        found: ImplicitFetch | None = None
+        if request.session_epoch == FINAL_EPOCH and request.replica_id < 0 and len(request.fetches) >= PARTITIONS_MIN:
+            if session is None:
+                session = ImplicitSession(parts.purgatory, self._idle_budget)
+                connection.implicit_session = session
+            parts.sessions.remove(request.session_id)
+            found = session.begin(request.fetches, _read_conditions(request, context, parts.metadata.image), parts.clock.monotonic_ms())
+        if found is None and session is not None:
+            session.clear()
+        return found
 
     def _park(
         self, finish: Callable[[], None], parameters: FetchParameters, fetches: list[PartitionFetch], results: list[PartitionResult]
@@ -312,10 +360,18 @@ class FetchPath(FramePath):
         return None if parked.is_over else parked
 
     def _response(
-        self, context: RequestContext, session: FetchContext, results: list[PartitionResult], parameters: FetchParameters
+        self,
+        context: RequestContext,
+        session: FetchContext | ImplicitFetch,
+        found: list[PartitionResult],
+        unread: list[PartitionResult],
+        parameters: FetchParameters,
     ) -> list[bytes | FileRange]:
+        """`unread` are the results of the partitions that are unknown, denied, redirected or held back."""
         throttle = self._parts.throttle
-        error, session_id, selected = session.select(results)
+        if isinstance(session, ImplicitFetch):
+            found = session.complete(found, parameters)
+        error, session_id, selected = session.select(found + unread if unread else found)
         if isinstance(session, Incremental):
             session.deactivate_unchanged(parameters, self._parts.purgatory)
         is_follower = parameters.replica_id >= 0
@@ -328,7 +384,7 @@ class FetchPath(FramePath):
             if result.error == NO_ERROR:
                 if result.partition is not None:
                     result.partition.note_fetch(result.size, is_follower=is_follower)
-                    if is_follower and throttle is not None:
+                    if is_follower and result.size > 0 and throttle is not None:
                         throttle.on_copied(result.partition, result.size, int(parameters.replica_id))
                 continue
             if result.error == ErrorCode.KAFKA_STORAGE_ERROR and version < STORAGE_ERROR_VERSION_MIN:
@@ -352,6 +408,12 @@ class FetchPath(FramePath):
         result.current_leader_epoch = hint.leader_epoch
         if hint.endpoint is not None:
             endpoints[hint.leader_id] = NodeEndpoint(hint.leader_id, hint.endpoint.host, hint.endpoint.port, hint.endpoint.rack)
+
+
+def _has_idle(session: FetchContext | ImplicitFetch) -> bool:
+    if isinstance(session, ImplicitFetch):
+        return session.session.has_idle
+    return isinstance(session, Incremental) and session.partitions.has_idle
 
 
 def _parameters(request: FetchFrame, version: i64, response_bytes_max: int) -> FetchParameters:

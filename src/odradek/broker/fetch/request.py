@@ -23,10 +23,14 @@ from odradek.protocol.field_versions import (
     FETCH_SESSION_ID_SINCE,
     FETCH_TOPIC_ID_SINCE,
 )
+from odradek.replication.session_epochs import FINAL_EPOCH
 from odradek.wire.frame_cursor import FrameCursor, text_of
 
 REPLICA_STATE_TAG: Final[i64] = 1
 UUID_SIZE: Final[i64] = 16
+
+# By topic name or id, and partition index.
+KnownFetches = dict[str | bytes, dict[int, PartitionFetch]]
 
 
 @final
@@ -61,8 +65,10 @@ class FetchFrame:
         self.forgotten: list[PartitionKey] = []
 
 
-def read_fetch(data: bytes, start: i64, end: i64, version: i64) -> FetchFrame:
+def read_fetch(data: bytes, start: i64, end: i64, version: i64, known: KnownFetches | None = None) -> FetchFrame:
     """Parse the body of a Fetch request of version 4 to 18 in `data[start:end]`.
+
+    A request without a session reuses the objects in `known` for the entries that equal them.
 
     Raises:
         ProtocolViolation: the request is truncated, too long or malformed.
@@ -81,7 +87,7 @@ def read_fetch(data: bytes, start: i64, end: i64, version: i64) -> FetchFrame:
         frame.session_epoch = cursor.i32()
     count = cursor.array_length(is_flexible)
     while count > 0:
-        _read_topic(frame, cursor, version)
+        _read_topic(frame, cursor, version, known if frame.session_epoch == FINAL_EPOCH else None)
         count -= 1
     if version >= FETCH_SESSION_ID_SINCE:
         _read_forgotten(frame, cursor, version)
@@ -96,7 +102,7 @@ def read_fetch(data: bytes, start: i64, end: i64, version: i64) -> FetchFrame:
     return frame
 
 
-def _read_topic(frame: FetchFrame, cursor: FrameCursor, version: i64) -> None:
+def _read_topic(frame: FetchFrame, cursor: FrameCursor, version: i64, known: KnownFetches | None) -> None:
     is_flexible = version >= FETCH_FLEXIBLE_SINCE
     topic = ""
     topic_id = ZERO_UUID
@@ -104,6 +110,7 @@ def _read_topic(frame: FetchFrame, cursor: FrameCursor, version: i64) -> None:
         topic_id = _uuid(cursor)
     else:
         topic = _name(cursor, is_flexible)
+    by_index = None if known is None else known.get(topic or topic_id)
     count = cursor.array_length(is_flexible)
     while count > 0:
         index = cursor.i32()
@@ -114,9 +121,17 @@ def _read_topic(frame: FetchFrame, cursor: FrameCursor, version: i64) -> None:
         bytes_max = cursor.i32()
         if is_flexible:
             cursor.skip_tagged_fields()
-        frame.fetches.append(
-            PartitionFetch(topic, topic_id, index, offset, bytes_max, current_leader_epoch, last_fetched_epoch, log_start_offset)
-        )
+        fetch = None if by_index is None else by_index.get(int(index))
+        if (
+            fetch is None
+            or fetch.offset != offset
+            or fetch.bytes_max != bytes_max
+            or fetch.current_leader_epoch != current_leader_epoch
+            or fetch.last_fetched_epoch != last_fetched_epoch
+            or fetch.log_start_offset != log_start_offset
+        ):
+            fetch = PartitionFetch(topic, topic_id, index, offset, bytes_max, current_leader_epoch, last_fetched_epoch, log_start_offset)
+        frame.fetches.append(fetch)
         count -= 1
     if is_flexible:
         cursor.skip_tagged_fields()

@@ -69,7 +69,7 @@ class SessionPartitions:
         """The partitions that a request has to read, in reading order."""
         fetches = list(self._active.values())
         if len(fetches) > 1:
-            fetches.sort(key=_position_of)
+            fetches.sort(key=position_of)
         return fetches
 
     def find_active(self, key: PartitionKey) -> PartitionFetch | None:
@@ -135,7 +135,7 @@ class SessionPartitions:
         return True
 
 
-def _position_of(fetch: PartitionFetch) -> int:
+def position_of(fetch: PartitionFetch) -> int:
     return fetch.position
 
 
