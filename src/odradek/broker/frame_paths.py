@@ -20,6 +20,7 @@ from odradek.broker.fetch.path import FetchParts, FetchPath
 from odradek.broker.fetch.read_replicas import read_replicas
 from odradek.broker.fetch.sessions import FetchSessionCache
 from odradek.broker.groups.commit_path import CommitPath
+from odradek.broker.groups.offsets_path import GroupOffsetsPath
 from odradek.broker.node import Node
 from odradek.broker.produce.conversions import Conversions
 from odradek.broker.produce.guarded_path import GuardedProducePath
@@ -61,6 +62,7 @@ def frame_paths(node: Node, parts: CoordinatorParts, conversions: Conversions, p
         api_keys.WRITE_SHARE_GROUP_STATE: LazyPath(lambda: _state_write_path(node)),
         api_keys.LIST_OFFSETS: ListOffsetsPath(parts.partitions, access),
         api_keys.OFFSET_COMMIT: CommitPath(node.groups, parts.metadata, access),
+        api_keys.OFFSET_FETCH: GroupOffsetsPath(node.groups, parts.metadata, access),
         api_keys.ADD_PARTITIONS_TO_TXN: AddPartitionsToTxnPath(node.transactions, parts.metadata, access),
         api_keys.END_TXN: EndTxnPath(node.transactions, access),
         api_keys.WRITE_TXN_MARKERS: MarkersPath(node.transactions, parts.partitions, access),

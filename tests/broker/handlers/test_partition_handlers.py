@@ -15,7 +15,7 @@ from odradek.config.settings import Settings
 from odradek.config.topic.log_configuration import LogConfiguration
 from odradek.protocol.internal_records.metadata import PartitionChangeRecord
 from odradek.protocol.messages.delete_records import DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsResponse, DeleteRecordsTopic
-from odradek.protocol.messages.describe_log_dirs import DescribableLogDirTopic, DescribeLogDirsRequest
+from odradek.protocol.messages.describe_log_dirs import DescribableLogDirTopic, DescribeLogDirsRequest, DescribeLogDirsResponse
 from odradek.protocol.messages.describe_producers import DescribeProducersRequest, ProducerState, TopicRequest
 from odradek.protocol.messages.offset_for_leader_epoch import OffsetForLeaderEpochRequest, OffsetForLeaderPartition, OffsetForLeaderTopic
 from odradek.records.builder import encode_batch
@@ -166,11 +166,18 @@ def test_producers_of_a_topic_that_cannot_exist_are_an_error_of_its_name(node: S
 # DescribeLogDirs
 
 
+def log_dirs(node: SmallNode, request: DescribeLogDirsRequest, version: int = 5) -> DescribeLogDirsResponse:
+    """The response as a client decodes it."""
+    encoded = bytearray()
+    describe_log_dirs.handle(node.as_node, request, node.context(35, version)).encode(encoded, version)
+    return DescribeLogDirsResponse.decode(bytes(encoded), 0, version)[0]
+
+
 def test_directories_are_described_with_their_partitions_and_their_room(node: SmallNode) -> None:
     node.create_topic("refunds", partitions=2)
     node.append("orders", b"x" * 1_000)
 
-    response = describe_log_dirs.handle(node.as_node, DescribeLogDirsRequest(topics=None), node.context(35, 5))
+    response = log_dirs(node, DescribeLogDirsRequest(topics=None))
 
     (directory,) = response.results
     described = {(topic.name, it.partition_index): it.partition_size for topic in directory.topics for it in topic.partitions}
@@ -180,11 +187,12 @@ def test_directories_are_described_with_their_partitions_and_their_room(node: Sm
     assert 0 < directory.usable_bytes <= directory.total_bytes
 
 
-def test_only_what_is_asked_for_is_described(node: SmallNode) -> None:
+@pytest.mark.parametrize("version", [1, 2, 5])
+def test_only_what_is_asked_for_is_described(node: SmallNode, version: int) -> None:
     node.create_topic("refunds", partitions=2)
     request = DescribeLogDirsRequest(topics=[DescribableLogDirTopic("refunds", [1, 7])])
 
-    response = describe_log_dirs.handle(node.as_node, request, node.context(35, 5))
+    response = log_dirs(node, request, version)
 
     assert [(topic.name, [it.partition_index for it in topic.partitions]) for topic in response.results[0].topics] == [("refunds", [1])]
 

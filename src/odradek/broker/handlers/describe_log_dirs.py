@@ -9,12 +9,12 @@ Version 5: each directory has a cordoned flag.
 from __future__ import annotations
 
 import os
-from collections import defaultdict
-from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING
+from collections.abc import Awaitable
+from typing import TYPE_CHECKING, Final, cast
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.steps import Steps
+from odradek.broker.logs.log_sizes import LogSizes
 from odradek.broker.requests.context import RequestContext
 from odradek.config.broker.precedence import log_directories
 from odradek.metadata.feature_levels import CORDONED_DIRECTORIES_SINCE
@@ -26,38 +26,30 @@ from odradek.protocol.messages.describe_log_dirs import (
     DescribeLogDirsTopic,
 )
 from odradek.storage.directories.log_directory import LogDirectory
-from odradek.storage.log.log import Log
 
 if TYPE_CHECKING:
     from odradek.broker.node import Node
+
+LOGS_PER_STEP: Final = 200
 
 
 def handle(
     node: Node, request: DescribeLogDirsRequest, context: RequestContext
 ) -> DescribeLogDirsResponse | Awaitable[DescribeLogDirsResponse]:
     """Describe every configured directory, including failed ones. A null topic list selects all partitions."""
-    return node.slices.run(_describe_all(node, request))
+    return node.slices.run(_describe_all(node, request, context.api_version))
 
 
-def _describe_all(node: Node, request: DescribeLogDirsRequest) -> Steps[DescribeLogDirsResponse]:
-    if request.topics is None:
-
-        def is_wanted(log: Log) -> bool:
-            return True
-    else:
-        wanted = {(topic.topic, index) for topic in request.topics for index in topic.partitions}
-
-        def is_wanted(log: Log) -> bool:
-            return log.topic_partition in wanted
-
+def _describe_all(node: Node, request: DescribeLogDirsRequest, version: int) -> Steps[DescribeLogDirsResponse]:
+    wanted = None if request.topics is None else {(topic.topic, index) for topic in request.topics for index in topic.partitions}
     found = []
     for directory in list(node.logs.directories):
-        result = yield from _describe(node, directory, is_wanted)
+        result = yield from _describe(node, directory, LogSizes(version, wanted))
         found.append(result)
     return DescribeLogDirsResponse(results=found + _never_opened(node))
 
 
-def _describe(node: Node, directory: LogDirectory, is_wanted: Callable[[Log], bool]) -> Steps[DescribeLogDirsResult]:
+def _describe(node: Node, directory: LogDirectory, sizes: LogSizes) -> Steps[DescribeLogDirsResult]:
     path = os.path.abspath(directory.path)
     if not directory.is_online:
         return DescribeLogDirsResult(error_code=ErrorCode.KAFKA_STORAGE_ERROR, log_dir=path)
@@ -66,31 +58,18 @@ def _describe(node: Node, directory: LogDirectory, is_wanted: Callable[[Log], bo
     except OSError:
         return DescribeLogDirsResult(error_code=ErrorCode.KAFKA_STORAGE_ERROR, log_dir=path)
     knows_cordoned = node.image.features.metadata_version_or_minimum >= CORDONED_DIRECTORIES_SINCE
-    partitions_by_topic: dict[str, list[DescribeLogDirsPartition]] = defaultdict(list)
-    for log in list(node.logs.logs_in(directory)):
+    logs = node.logs.logs_in(directory)
+    for start in range(0, len(logs), LOGS_PER_STEP):
         yield
-        if is_wanted(log) and node.logs.get(log.topic_partition) is log:
-            name = log.topic_partition
-            partitions_by_topic[name.topic].append(
-                DescribeLogDirsPartition(
-                    partition_index=name.partition,
-                    partition_size=log.size,
-                    offset_lag=max(log.high_watermark - log.log_end_offset, 0),
-                )
-            )
+        sizes.add_logs(logs[start : start + LOGS_PER_STEP], node.logs.by_partition)
     for future in node.moves.coming_to(directory):
         name = future.topic_partition
-        copied = node.logs.get(name)
-        if copied is None or not is_wanted(copied):
-            continue
-        partitions_by_topic[name.topic].append(
-            DescribeLogDirsPartition(
-                partition_index=name.partition, partition_size=future.size, offset_lag=future.offset_lag, is_future_key=True
-            )
-        )
+        if node.logs.get(name) is not None:
+            sizes.add(name.topic, name.partition, future.size, future.offset_lag, is_future=True)
+    topics = [DescribeLogDirsTopic(topic, cast("list[DescribeLogDirsPartition]", encoded)) for topic, encoded in sizes.by_topic().items()]
     return DescribeLogDirsResult(
         log_dir=path,
-        topics=[DescribeLogDirsTopic(name=topic, partitions=partitions) for topic, partitions in partitions_by_topic.items()],
+        topics=topics,
         total_bytes=total_bytes,
         usable_bytes=usable_bytes,
         is_cordoned=knows_cordoned and directory.path in node.logs.directories.cordoned_paths,

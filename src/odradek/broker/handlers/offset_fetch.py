@@ -1,4 +1,7 @@
-"""OffsetFetch (key 9): returns committed offsets. Version 8 adds several groups per request, and version 10 topic ids."""
+"""OffsetFetch (key 9): returns committed offsets. Version 8 adds several groups per request, and version 10 topic ids.
+
+`broker.groups.offsets_path` serves most requests for all offsets of a group.
+"""
 
 from __future__ import annotations
 

@@ -35,7 +35,7 @@ from odradek.coordinator.group.offsets.committed_offset import CommittedOffset
 from odradek.coordinator.group.offsets.lag import GroupLag, LogEndOffsetOf, group_lag
 from odradek.coordinator.group.offsets.plain_commits import PlainCommits
 from odradek.coordinator.group.offsets.requests import OffsetRequests
-from odradek.coordinator.group.offsets.store import OffsetStore
+from odradek.coordinator.group.offsets.store import OffsetsByTopic, OffsetStore
 from odradek.coordinator.group.settings import GroupSettings
 from odradek.coordinator.group.shard_parts import ShardParts
 from odradek.coordinator.record import CoordinatorRecord, MessageRecord
@@ -203,6 +203,9 @@ class GroupShard:
 
     def fetch_offsets(self, ticket: Ticket, request: OffsetFetchRequestGroup, *, is_stable_required: bool) -> Outcome:
         return self._offset_requests.fetch(ticket, request, is_stable_required=is_stable_required)
+
+    def all_offsets(self, group_id: str, member_id: str | None, member_epoch: int, *, is_stable_required: bool) -> OffsetsByTopic | None:
+        return self._offset_requests.all_offsets(group_id, member_id, member_epoch, is_stable_required=is_stable_required)
 
     def delete_offsets(self, ticket: Ticket, request: OffsetDeleteRequest) -> Outcome:
         return self._offset_requests.delete(ticket, request)

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import logging
 import random
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 
 from odradek.base.clock import Clock
@@ -286,6 +286,10 @@ class LogDirectories:
 
     def get(self, partition: TopicPartition) -> Log | None:
         return self._logs.get(partition)
+
+    @property
+    def by_partition(self) -> Mapping[TopicPartition, Log]:
+        return self._logs
 
     def __iter__(self) -> Iterator[Log]:
         return iter(list(self._logs.values()))

@@ -202,6 +202,15 @@ class OffsetRequests:
         steps = _fetch(request, snapshot, lambda name, index: checks_pending and (name, index) in pending, self._image())
         return Outcome.respond(ticket, Unfinished(steps))
 
+    def all_offsets(self, group_id: str, member_id: str | None, member_epoch: int, *, is_stable_required: bool) -> OffsetsByTopic | None:
+        """Return a group's stored offsets, which the caller must not modify. Returns None if `fetch` could report an error."""
+        group = self._groups.get(group_id)
+        if group is None:
+            return {}
+        if group.refusal_of_fetch(member_id, member_epoch) is not ErrorCode.NONE:
+            return None
+        return None if is_stable_required and self._offsets.has_pending(group_id) else self._offsets.of_group(group_id)
+
     # Delete
 
     def delete(self, ticket: Ticket, request: OffsetDeleteRequest) -> Outcome:
