@@ -13,6 +13,7 @@ import pytest
 from odradek.base.error_codes import ErrorCode
 from odradek.broker.logs import cleaner, cleaner_runner
 from odradek.broker.logs.cleaner_pace import CleanerPace
+from odradek.broker.logs.cleaner_process import CleanerProcesses
 from odradek.broker.logs.cleaner_thread import in_thread
 from odradek.config.resource_type import ResourceType
 from odradek.protocol.messages.fetch import FetchPartition, FetchRequest, FetchResponse, FetchTopic
@@ -144,6 +145,25 @@ def test_topic_that_is_to_be_compacted_now_keeps_one_record_of_each_key() -> Non
         await compact_now(node, "customers")
 
         await node.until(lambda: _holds(node, "customers", list(last.values())))
+
+    run_scenario(scenario)
+
+
+def test_cleaner_processes_are_kept_for_a_minute_after_the_last_compaction(monkeypatch: pytest.MonkeyPatch) -> None:
+    end_idle = Mock()
+    monkeypatch.setattr(CleanerProcesses, "has_idle", lambda _: True)
+    monkeypatch.setattr(CleanerProcesses, "end_idle", end_idle)
+
+    async def scenario(node: SickNode) -> None:
+        await node.create("customers", cleanup_policy="compact")
+        last = await overwrite(node, "customers", 5)
+        await compact_now(node, "customers")
+        await node.until(lambda: _holds(node, "customers", list(last.values())))
+
+        await asyncio.sleep(40)
+        assert not end_idle.called
+        await asyncio.sleep(25)
+        assert end_idle.called
 
     run_scenario(scenario)
 

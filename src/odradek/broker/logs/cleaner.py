@@ -16,6 +16,7 @@ import random
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import Executor, ThreadPoolExecutor
+from contextlib import suppress
 from typing import TYPE_CHECKING, Final, final
 
 from odradek.base.clock import Clock
@@ -55,6 +56,8 @@ log = logging.getLogger("odradek.broker.log_cleaner")
 THREADS_MAX: Final = 64
 # The number of logs scanned per turn of the event loop.
 LOGS_PER_TURN: Final = 32
+# How long the cleaner processes are kept after the last compaction.
+PROCESS_IDLE_MS: Final = 60_000
 
 
 @final
@@ -99,6 +102,7 @@ class LogCleaner:
         self.last_look_ms = clock.monotonic_ms()
         self.last_duration_ms = 0
         self._peers_due_ms = 0
+        self._processes_kept_until_ms = 0
 
     async def run(self) -> None:
         """Clean what is due until cancelled."""
@@ -110,12 +114,24 @@ class LogCleaner:
                 if dirty is not None:
                     self._begin(dirty.log)
                     continue
+            await self._back_off()
+
+    async def _back_off(self) -> None:
+        """Wait until the next scan is due. Meanwhile, stop the processes that have been idle for too long."""
+        backoff_ms = self._configuration[LOG_CLEANER_BACKOFF_MS]
+        kept_ms = max(self._processes_kept_until_ms - self._clock.monotonic_ms(), 0)
+        if kept_ms <= backoff_ms:
+            if kept_ms > 0 and await self._is_woken_within(kept_ms):
+                return
             await self._end_idle_processes()
-            try:
-                async with asyncio.timeout(self._configuration[LOG_CLEANER_BACKOFF_MS] / 1000):
-                    await self._wake.wait()
-            except TimeoutError:
-                continue
+            backoff_ms -= kept_ms
+        await self._is_woken_within(backoff_ms)
+
+    async def _is_woken_within(self, timeout_ms: int) -> bool:
+        with suppress(TimeoutError):
+            async with asyncio.timeout(timeout_ms / 1000):
+                await self._wake.wait()
+        return self._wake.is_set()
 
     async def close(self) -> None:
         """Abort the running cleanings, which loses only time. `run` has already been cancelled."""
@@ -190,7 +206,9 @@ class LogCleaner:
             try:
                 roll_if_overdue(held, now_ms)
                 self._expiry_of(held).mark_dirty_if_due(now_ms)
-                found.append(dirty_log(held, now_ms))
+                # The active segment is never cleaned, and most partitions of the internal topics have no other.
+                if held.segments.first is not held.segments.active:
+                    found.append(dirty_log(held, now_ms))
             except Exception as error:  # an error in one log must not stop the cleaning of the others
                 self._failed(held, error)
         self.dirtiest_ratio = max((dirty.dirty_ratio for dirty in found), default=0.0)
@@ -239,6 +257,7 @@ class LogCleaner:
             self._failed(held, error)
         finally:
             self._leases.pop(held.topic_partition).release()
+            self._processes_kept_until_ms = self._clock.monotonic_ms() + PROCESS_IDLE_MS
             self._wake.set()
 
     async def _make_durable(self, held: Log, end_offset: int, pace: CleanerPace) -> None:

@@ -1,7 +1,7 @@
 """The node's side of running compaction in separate processes.
 
 In the node's own process, a cleaner would hold the GIL and delay every request. A separate process can use another CPU core, and the memory
-of its offset map is freed when it exits. The processes are kept as long as there is something to compact.
+of its offset map is freed when it exits. Starting one costs more than a small compaction, so the node keeps idle ones for a while.
 """
 
 from __future__ import annotations

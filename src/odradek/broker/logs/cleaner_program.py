@@ -38,6 +38,7 @@ class Service:
         self._node_process_id = os.getppid()
         self._cleaning: Cleaning | None = None
         self._directory = ""
+        self._groups_left = 0
         self._unreported_bytes = 0
 
     def run(self) -> None:
@@ -57,11 +58,18 @@ class Service:
                 self._directory = plan.directory
                 self._cleaning = cleaning = Cleaning(plan, memory, self._pace, secret)
                 cleaning.read_keys()
-                return KeysRead(cleaning.end_offset, cleaning.groups(), cleaning.statistics)
+                groups = cleaning.groups()
+                self._groups_left = len(groups)
+                return KeysRead(cleaning.end_offset, groups, cleaning.statistics)
             case CleanGroup(base_offsets) if self._cleaning is not None:
                 with self._alone():
                     size = self._cleaning.clean(base_offsets).size
-                return GroupCleaned(size, self._cleaning.statistics)
+                statistics = self._cleaning.statistics
+                self._groups_left -= 1
+                if self._groups_left == 0:
+                    # The process may now be idle for a while, and should not keep the offset map.
+                    self._cleaning = None
+                return GroupCleaned(size, statistics)
         raise ValueError(request)
 
     def _pace(self, byte_count: int) -> None:
