@@ -8,6 +8,8 @@ Each kind of write stops at its own limit, so that the more important ones conti
     no limit             the metadata log, transaction markers, indexes, checkpoints and compaction
 
 Other programs do not respect these limits. A ballast file therefore occupies some space, and is removed when they have taken the rest.
+
+mypyc compiles this module.
 """
 
 from __future__ import annotations

@@ -24,7 +24,7 @@ from odradek.storage.log.tail import LogTail, StagedAppend
 from odradek.storage.producers.entry import ProducerEntry
 from odradek.storage.producers.states import CompletedTransaction
 from odradek.storage.recovery.loader import LoadedLog
-from odradek.storage.recovery.rebuild import marker_in, replay_batch
+from odradek.storage.recovery.rebuild import marker_in
 from odradek.storage.segment.segment import Segment
 from odradek.storage.segment.segment_end import INT32_MAX
 from odradek.storage.segment.segments import Segments
@@ -203,12 +203,20 @@ class LogWriter:
             self.note_leader_epoch(int(header.partition_leader_epoch), offset)
             self.tail.leader_epoch = header.partition_leader_epoch
         if header.producer_id >= 0:
-            self.keep_producer(int(header.producer_id), self._producers.entries.get(int(header.producer_id)))
-        completed = replay_batch(self._producers, header, batches, position)
+            self._replay_producer(batches, position, header)
+        self.tail.stage_as_is(batches, position, header)
+
+    def _replay_producer(self, batches: bytes, position: int, header: BatchHeader) -> None:
+        """Apply a replicated batch to its producer's state, as recovery does."""
+        self.keep_producer(int(header.producer_id), self._producers.entries.get(int(header.producer_id)))
+        if not header.is_control():
+            self._producers.replay_data(header)
+            return
+        marker = read_end_marker(batches, position, header) or marker_in(batches, position)
+        completed = None if marker is None else self._producers.end_transaction(header, marker, int(header.base_offset))
         if completed is not None:
             self._unwritten().completed.append(completed)
             self.tail.is_owner_waiting = True
-        self.tail.stage_as_is(batches, position, header)
 
     def cut(self, steps: Callable[[], None]) -> None:
         """Run the `steps` of a truncation, which must be repeatable from the start after any failure. Nothing may be staged.
