@@ -36,6 +36,7 @@ async def running(group, sink, signals, flush_ms=600_000, on_notice=None):
     plan = SimpleNamespace(
         id=SimpleNamespace(connector=group.name, task=0),
         config={},
+        offsets=(),
         worker=SimpleNamespace(offset_flush_interval_ms=flush_ms),
         client=SimpleNamespace(consumer=lambda needed: given),
     )
@@ -126,7 +127,7 @@ def test_write_that_was_abandoned_in_a_rebalance_is_not_committed(node):
                     consumer.assignment = assignments.pop(0)
                     raise RetriableError("later", retry_s=0)
 
-        plan = SimpleNamespace(id=SimpleNamespace(connector="c", task=0), config={})
+        plan = SimpleNamespace(id=SimpleNamespace(connector="c", task=0), config={}, offsets=())
         intake = SimpleNamespace(plain=lambda records: [converted(record) for record in records])
         host = SimpleNamespace(on_stalled=lambda reason: None, on_topic=lambda topic: None, on_records=lambda count: None)
         task = SinkTask(plan, None, intake, None, host, Signals())

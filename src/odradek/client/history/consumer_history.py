@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple, final
 
+from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import Misuse
 from odradek.base.identifiers import TopicPartition, Uuid
 from odradek.client.connection.broker_connection import Connection
@@ -80,6 +81,10 @@ class ConsumerHistory:
         """The partition's current leader epoch, if it is known."""
         epoch = self._leaders.leader_epoch(partition)
         return None if epoch < 0 else epoch
+
+    def is_missing(self, topic: str) -> bool:
+        """Whether the latest metadata reports that a subscribed topic does not exist."""
+        return self._leaders.error_of(topic) == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
 
     def _state(self, partition: TopicPartition) -> PartitionState:
         if (state := self._positions.get(partition)) is None:

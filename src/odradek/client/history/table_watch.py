@@ -32,8 +32,16 @@ class TableWatch:
     """`run` is a background task. The methods ignore other topics than the added ones. `on_warning` gets each warning once."""
 
     def __init__(
-        self, admin: AdminClient, now_ms: Callable[[], int], on_warning: Callable[[str], None], *, follows_progress: bool = False
+        self,
+        admin: AdminClient,
+        now_ms: Callable[[], int],
+        on_warning: Callable[[str], None],
+        *,
+        follows_progress: bool = False,
+        only_missed: bool = False,
     ) -> None:
+        """With `only_missed`, it reports neither what retention will delete nor what the sources report."""
+        self._only_missed = only_missed
         self._follows_progress = follows_progress
         self._admin, self._now_ms, self._on_warning = admin, now_ms, on_warning
         self._topics: dict[str, TableTopic] = {}
@@ -45,7 +53,9 @@ class TableWatch:
     async def add_topics(self, names: Iterable[str], cataloged: Collection[str] = ()) -> None:
         """For the `cataloged` topics, the caller follows the source's catalog itself."""
         added = {
-            name: TableTopic(self._admin, name, follows_progress=self._follows_progress, checks_source=name not in cataloged)
+            name: TableTopic(
+                self._admin, name, follows_progress=self._follows_progress, checks_source=not (self._only_missed or name in cataloged)
+            )
             for name in names
             if name not in self._topics
         }
@@ -120,6 +130,7 @@ class TableWatch:
         return {text for one in partitions if one in self._findings for text in stored_warnings([one.topic], self._findings[one])}
 
     def _announce(self, partitions: Iterable[TopicPartition]) -> None:
-        for text in sorted(self.warnings(partitions) - self._announced):
+        warnings = self.missed(partitions) if self._only_missed else self.warnings(partitions)
+        for text in sorted(warnings - self._announced):
             self._announced.add(text)
             self._on_warning(text)

@@ -121,6 +121,8 @@ class SinkConnector(Connector[S]):
     notice: str | None = None
     # Whether the target keeps the latest row of each key. The status then warns if changes were deleted before the sink read them.
     copies_tables: bool = False
+    # The same for a sink that also serves topics with retention: a new sink may start wherever its topics start. Set either in `open`.
+    keeps_rows: bool = False
 
     def __init__(self, settings: S, context: SinkContext) -> None:
         self.settings = settings

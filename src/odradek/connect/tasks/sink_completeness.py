@@ -1,4 +1,4 @@
-"""Tells a sink that keeps copies of tables when retention or compaction has removed changes that it had not read."""
+"""Tells a sink that keeps rows when retention or compaction has removed changes that it had not read."""
 
 from __future__ import annotations
 
@@ -16,6 +16,7 @@ from odradek.client.admin.admin_client import wall_clock_ms
 from odradek.client.history.consumer_history import ConsumerHistory
 from odradek.client.history.core.completeness import Cause
 from odradek.client.history.table_watch import TableWatch
+from odradek.connect.data.target_differences import Difference
 
 log = logging.getLogger("odradek.connect")
 
@@ -27,11 +28,18 @@ def without_findings(metadata: str) -> str:
     return _FINDING.sub("", metadata)
 
 
+def _own_findings(metadata: str) -> dict[str, int]:
+    """`SinkDifferences` keeps the others."""
+    others = {difference.value for difference in Difference}
+    return {name: int(number) for name, number in _FINDING.findall(metadata) if name.partition(":")[0] not in others}
+
+
 @final
 class SinkCompleteness:
-    """`notice` is the text for the task's status."""
+    """`notice` is the text for the task's status. Without `needs_whole_topics`, a new sink may start wherever its topics start."""
 
-    def __init__(self, watch: TableWatch, history: ConsumerHistory) -> None:
+    def __init__(self, watch: TableWatch, history: ConsumerHistory, *, needs_whole_topics: bool = True) -> None:
+        self._needs_whole_topics = needs_whole_topics
         self._missed: list[str] = []
         self._watch, self._history = watch, history
         self._findings: dict[TopicPartition, dict[str, int]] = {}
@@ -46,9 +54,10 @@ class SinkCompleteness:
         await self._watch.add_topics(sorted({one.topic for one in partitions}))
         for partition in partitions:
             start = committed.get(partition, OffsetAndMetadata(0))
-            self._findings[partition] = {name: int(number) for name, number in _FINDING.findall(start.metadata or "")}
+            self._findings[partition] = _own_findings(start.metadata or "")
             self._watch.on_started(partition, start.offset, self._findings[partition])
-        self._unchecked |= set(partitions) - committed.keys()
+        if self._needs_whole_topics:
+            self._unchecked |= set(partitions) - committed.keys()
         await self.check({}, {})
 
     def on_revoked(self, partitions: Collection[TopicPartition]) -> None:
@@ -75,15 +84,17 @@ class SinkCompleteness:
 
 
 @asynccontextmanager
-async def watching(task: str, admin_settings: Mapping[str, str], history: ConsumerHistory) -> AsyncIterator[SinkCompleteness]:
+async def watching(
+    task: str, admin_settings: Mapping[str, str], history: ConsumerHistory, *, needs_whole_topics: bool = True
+) -> AsyncIterator[SinkCompleteness]:
     def warn(reason: str) -> None:
         log.warning("the topic of a sink's table may be incomplete", extra={"task": task, "reason": reason})
 
     async with Admin(settings=admin_settings) as admin:
-        watch = TableWatch(admin, wall_clock_ms, warn, follows_progress=True)
+        watch = TableWatch(admin, wall_clock_ms, warn, follows_progress=True, only_missed=not needs_whole_topics)
         running = asyncio.create_task(watch.run(), name=f"completeness of {task}")
         try:
-            yield SinkCompleteness(watch, history)
+            yield SinkCompleteness(watch, history, needs_whole_topics=needs_whole_topics)
         finally:
             running.cancel()
             await asyncio.wait([running])

@@ -17,7 +17,7 @@ from typing import Any, Final, Protocol, final
 
 from odradek.base.backoff import Backoff
 from odradek.base.errors import CorruptRecords
-from odradek.base.identifiers import TopicPartition
+from odradek.base.identifiers import ZERO_UUID, TopicPartition, Uuid
 from odradek.base.java.regex import compile_subscription
 from odradek.base.restored_history import is_restored_between
 from odradek.client import Admin
@@ -34,11 +34,14 @@ from odradek.connect.core.error_handling import FILTERED, Failure, Stage
 from odradek.connect.core.owners import OWNER
 from odradek.connect.data.losses import counted_on_success, counting_losses
 from odradek.connect.data.record import ConnectRecord
+from odradek.connect.data.target_differences import Difference, reporting_differences
 from odradek.connect.plugin.connector import SinkConnector
 from odradek.connect.plugin.errors import ConnectError, DependencyFailed, RetriableError, ToleranceExceeded
 from odradek.connect.tasks.host import Host, Signals, TaskPlan
+from odradek.connect.tasks.missing_topics import MissingTopics
 from odradek.connect.tasks.record_errors import RecordErrors
 from odradek.connect.tasks.sink_completeness import SinkCompleteness, watching, without_findings
+from odradek.connect.tasks.sink_differences import SinkDifferences
 from odradek.connect.tasks.sink_inputs import SinkInputs
 from odradek.connect.tasks.sink_substitutes import SinkSubstitutes
 from odradek.connect.tasks.stall import Stall
@@ -120,6 +123,8 @@ class SinkTask:
         self._substitutes = SinkSubstitutes()
         self._inputs = SinkInputs()
         self._completeness: SinkCompleteness | None = None
+        self._differences = SinkDifferences(plan, host)
+        self._missing_topics = MissingTopics()
         self._has_owner = OWNER in plan.config
         self._matched: set[str] = set()
         self._match_due_s = 0.0
@@ -135,10 +140,12 @@ class SinkTask:
             "enable.auto.commit": "false",
         }
         self._sink, resources = sink, AsyncExitStack()
+        resources.enter_context(reporting_differences(self._differences.report))
         resources.push_async_callback(sink.close)
         try:
             await sink.open()
-            settings = self._plan.client.consumer(needed) | ({"allow.auto.create.topics": "false"} if self._has_owner else {})
+            settings = self._plan.client.consumer(needed) | {"allow.auto.create.topics": "false"}
+            self._differences.keeps_rows = sink.copies_tables or sink.keeps_rows
             if sink.copies_tables:
                 settings.setdefault("metadata.max.age.ms", str(COPY_METADATA_AGE_MS))
             self._sets_fetch_wait = not {"fetch.max.wait.ms", "fetch.min.bytes"} & settings.keys()
@@ -146,8 +153,9 @@ class SinkTask:
             self._history = consumer.track_history()
             await consumer.start()
             try:
-                if sink.copies_tables:
-                    watch = watching(str(self._plan.id), self._plan.client.admin_of_consumer(), self._history)
+                if self._differences.keeps_rows:
+                    admin_settings = self._plan.client.admin_of_consumer()
+                    watch = watching(str(self._plan.id), admin_settings, self._history, needs_whole_topics=sink.copies_tables)
                     self._completeness = await resources.enter_async_context(watch)
                 if not self._settings.topics_regex:
                     await self._subscribe(self._settings.topics)
@@ -214,11 +222,15 @@ class SinkTask:
                 flushed_s = loop.time()
 
     def _report_notice(self) -> None:
-        notices = (self._sink.notice, self._completeness.notice if self._completeness else None, self._substitutes.notice)
+        notices = (self._sink.notice, self._completeness and self._completeness.notice, self._substitutes.notice, self._input_notice())
         notice = "\n".join(dict.fromkeys(line for text in (*notices, *self._inputs.warnings) if text for line in text.split("\n"))) or None
         if notice != self._notice:
             self._notice = notice
             self._host.on_notice(notice)
+
+    def _input_notice(self) -> str:
+        missing = self._missing_topics.notice(self._settings.topics, self._history.is_missing, asyncio.get_running_loop().time())
+        return "\n".join(filter(None, (missing, self._differences.notice)))
 
     def _pace(self, is_quiet: bool) -> float:
         """Set how long a fetch waits, and return how long a poll does."""
@@ -251,6 +263,7 @@ class SinkTask:
             del self._starts[partition]
             # Release 0.2.0 committed no leader epoch.
             if is_restored_between(start.leader_epoch or 0, epoch):
+                self._differences.report(Difference.REPLACED_TOPIC, partition.topic)
                 log.warning(
                     "Kafka was restored after a sink's last commit, so its target may have records that Kafka has lost",
                     extra={"task": str(self._plan.id), "partition": str(partition), "first_offset": start.offset},
@@ -263,6 +276,7 @@ class SinkTask:
             "a sink's topic was rewound, so its target may have records that Kafka has lost",
             extra={"task": str(self._plan.id), "reason": str(divergence)},
         )
+        self._differences.report(Difference.REPLACED_TOPIC, partition.topic)
         if partition in self._written and not divergence.is_replaced:
             await self._flush()
             safe = self._sink.safe_offsets({partition: self._written[partition]})
@@ -302,6 +316,7 @@ class SinkTask:
         if self._completeness is not None:
             self._completeness.on_records(records)
         self._substitutes.on_records(records)
+        self._differences.on_records(records)
         ready, failure = await self._read(records, positions)
         if self._filtered:
             self._host.on_dropped(FILTERED, self._filtered)
@@ -372,7 +387,7 @@ class SinkTask:
 
     def _preview(self, record: ConsumerRecord) -> None:
         """A record's errors and losses are handled when the task reaches it."""
-        with suppress(Exception), counting_losses(None):
+        with suppress(Exception), counting_losses(None), reporting_differences(None):
             if (converted := self._intake.read(record)) is not None:
                 self._sink.preview(converted)
 
@@ -421,6 +436,10 @@ class SinkTask:
         if original is None:
             raise LookupError("only a record of the batch that is being written can be reported")
         await self._give_up(original, Stage.TASK_PUT, type(self._sink).__qualname__, error)
+
+    def topic_id(self, partition: TopicPartition) -> Uuid:
+        """The id of the topic from which the current records of this partition were read; ZERO_UUID if it is unknown."""
+        return self._history.position(partition, 0).topic_id if partition in self._consumer.assignment else ZERO_UUID
 
     def rewind(self, offsets: Mapping[TopicPartition, int]) -> None:
         self._rewound.update(offsets)
@@ -479,9 +498,11 @@ class SinkTask:
             log.warning("offset commit failed; retrying with the next commit", extra={"task": str(self._plan.id), "reason": str(error)})
             return
         self._committed |= new
+        await self._differences.on_committed(new)
 
     def _metadata(self, partition: TopicPartition, offset: int) -> str:
-        return self._history.position(partition, offset).history + (self._completeness.metadata(partition) if self._completeness else "")
+        findings = self._completeness.metadata(partition) if self._completeness else ""
+        return self._history.position(partition, offset).history + findings + self._differences.metadata(partition)
 
     # Rebalance callbacks
 
@@ -489,6 +510,7 @@ class SinkTask:
         if self._is_holding:
             self._consumer.pause(partitions)
         offsets = await self._consumer.committed_offsets(partitions)
+        self._differences.on_assigned(partitions, offsets)
         if self._completeness is not None:
             await self._completeness.on_assigned(partitions, offsets)
         for partition, committed in offsets.items():

@@ -11,14 +11,15 @@ from dataclasses import dataclass
 from typing import Any, ClassVar, Final, final
 
 from odradek.base.errors import SettingError
+from odradek.connect.data.deletes import DELETED, RecentDeletes
 from odradek.connect.data.losses import warn_of_skipped_truncate
 from odradek.connect.data.record import ConnectHeader, ConnectRecord
 from odradek.connect.data.schema import OPTIONAL_STRING, STRING, Field, Schema, replace_schema
+from odradek.connect.data.target_differences import Difference, report_difference
 from odradek.connect.plugin.settings import setting
 from odradek.connect.transforms.part import BySchema
 from odradek.connect.transforms.routing import RegexRouter, RegexRouterSettings
 
-DELETED: Final = "__deleted"
 # Events in the legacy format lack this field. They keep `__deleted` last, because Protobuf numbers fields by position.
 _MODERN: Final = "transaction"
 _PARTS: Final = frozenset({"before", "after", "op"})
@@ -64,22 +65,27 @@ class ExtractNewRecordState:
         if settings.drop_tombstones is not None and (older is not None or mode != "tombstone"):
             self._is_dropping_tombstones = settings.drop_tombstones
         self._schemas = BySchema(self._row_schema)
+        self._key_row_schemas = BySchema(self._key_row_schema)
+        self._deletes = RecentDeletes()
 
     def apply(self, record: ConnectRecord) -> ConnectRecord | None:
         """Replace the change event with the new row."""
         value = record.value
+        is_repeat = self._deletes.is_repeat(record)
         if value is None:
-            # A tombstone follows each delete event.
-            return None if self._is_dropping_tombstones else self._with_headers(record, {"op": "d"}, only="op")
+            return self._for_tombstone(record, is_repeat=is_repeat)
         if not isinstance(value, dict) or not value.keys() >= _PARTS:
             return record
         record = self._with_headers(record, value)
         if value["op"] == "t":
             warn_of_skipped_truncate(record.topic)
+            report_difference(Difference.TRUNCATE, record.original_topic)
         if value["op"] in ("t", "m"):
             return None  # a truncation or a logical decoding message has no row
         is_deleted = value["op"] == "d" or value["after"] is None
         row = dict((value["before"] if is_deleted else value["after"]) or {})
+        if is_deleted and self._mode == "drop" and self._is_dropping_tombstones:
+            report_difference(Difference.DROPPED_DELETE, record.original_topic)
         if is_deleted and not self._mode.startswith("rewrite"):
             # The delete event itself becomes the tombstone, because none follows it with tombstones.on.delete=false.
             return None if self._mode == "drop" else self._routed(record.with_value(None), row)
@@ -89,6 +95,32 @@ class ExtractNewRecordState:
         if self._mode.startswith("rewrite"):
             row[DELETED] = "true" if is_deleted else "false"
         return self._routed(record.with_value(row, None if record.value_schema is None else self._schemas[record.value_schema]), row)
+
+    def _for_tombstone(self, record: ConnectRecord, *, is_repeat: bool) -> ConnectRecord | None:
+        """A source writes a delete event before each tombstone. A sink may get only the tombstone, because compaction removes the event."""
+        is_only_trace = not is_repeat and record.key is not None and record.offset is not None
+        tombstone = self._with_headers(record, {"op": "d"}, only="op")
+        if not is_only_trace:
+            return None if self._is_dropping_tombstones else tombstone
+        if self._mode == "drop" and self._is_dropping_tombstones:
+            report_difference(Difference.DROPPED_DELETE, record.original_topic)
+            return None
+        if self._settings.route_by_field:
+            remedy = "After compaction, a delete lacks the field of route.by.field. Route by topic instead."
+            report_difference(Difference.SKIPPED_DELETE, record.original_topic, remedy)
+            return None if self._is_dropping_tombstones else tombstone
+        if self._mode != "rewrite" or not self._is_dropping_tombstones or not isinstance(record.key, dict):
+            return tombstone
+        row = {**record.key, **dict.fromkeys(self._operation_fields(), "d"), DELETED: "true"}
+        return tombstone.with_value(row, record.key_schema and self._key_row_schemas[record.key_schema])
+
+    def _operation_fields(self) -> list[str]:
+        return [self._name(path, self._settings.add_fields_prefix) for path in self._settings.add_fields if path.partition(":")[0] == "op"]
+
+    def _key_row_schema(self, key: Schema) -> Schema:
+        added = [Field(name, OPTIONAL_STRING) for name in (*self._operation_fields(), DELETED)]
+        name = key.name and f"{key.name.removesuffix('.Key')}.Value"
+        return replace_schema(key, name=name, fields=(*key.fields, *added), is_optional=False)
 
     def _routed(self, record: ConnectRecord, row: Mapping[str, Any]) -> ConnectRecord:
         topic = row.get(self._settings.route_by_field) if self._settings.route_by_field else None

@@ -13,6 +13,7 @@ from odradek.client.admin.admin import Admin
 from odradek.client.errors import ClientError, Refused
 from odradek.connect.client_settings import ClientSettings
 from odradek.connect.core.configs import TargetState
+from odradek.connect.core.sink_partitions import committed_partitions, partition_key
 from odradek.connect.core.source_offsets import Fields, SourceOffsets
 from odradek.connect.core.worker_settings import WorkerSettings
 from odradek.connect.plugin.catalog import UnknownConnector
@@ -68,6 +69,7 @@ class ConnectorOffsets:
         if self._connectors.kind(config) == "sink":
             places = {_place(partition): None if offset is None else _offset(offset) for partition, offset in offsets}
             await self._alter_group(name, places)
+            await self._forget_commits(name, [partition for partition, offset in places.items() if offset is None])
         else:
             self._check(config, offsets)
             await self._replace(name, offsets)
@@ -117,9 +119,21 @@ class ConnectorOffsets:
                     raise _failed(name, error) from error
             except ClientError as error:
                 raise _failed(name, error) from error
+            await self._forget_commits(name, None)
         else:
             await self._replace(name, [(partition, None) for partition, _ in await self._positions(name)])
         return "The offsets for this connector have been reset successfully"
+
+    async def _forget_commits(self, name: str, partitions: Sequence[TopicPartition] | None) -> None:
+        """A sink must not report offsets as lost that its user has reset. None stands for all partitions."""
+        store = self._connectors.store
+        try:
+            await store.catch_up()
+            known = committed_partitions(store.state.offsets.of(name))
+            if reset := known if partitions is None else known.intersection(partitions):
+                await store.write(Kind.OFFSET, [store.state.offsets.record(name, partition_key(partition), None) for partition in reset])
+        except StoreFailed as error:
+            raise HttpRefusal(500, str(error)) from error
 
     async def erase(self, name: str) -> None:
         """Delete a stopped source's offsets together with the state that a reset retains."""
