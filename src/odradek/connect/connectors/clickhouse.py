@@ -1,7 +1,10 @@
 """Writes topics into tables of ClickHouse, with the configuration of `com.clickhouse.kafka.connect.ClickHouseSinkConnector`.
 
-Rows are sent as JSON over HTTP, and the table's column types apply. An insert has a deduplication token made of its offsets, so a
-replicated table drops a retried insert. Batches can have other boundaries after a crash, unless `exactlyOnce` records them.
+Rows are sent as JSON over HTTP, after a check against the table's column types. A delete is a row with the record's key and a marker: the
+`is_deleted` column of a ReplacingMergeTree, or a column named `__deleted`. Without one, the status warns.
+
+An insert has a deduplication token made of its offsets, so a replicated table drops a retried insert. Batches can have other boundaries
+after a crash, unless `exactlyOnce` records them.
 """
 
 from __future__ import annotations
@@ -16,11 +19,12 @@ from uuid import uuid4
 from odradek.base.errors import OdradekError, SettingError
 from odradek.base.identifiers import TopicPartition
 from odradek.connect.connectors.clickhouse_state import Insert, InsertStates
+from odradek.connect.connectors.clickhouse_tables import TableDefinition, TableRows, definition_query
 from odradek.connect.connectors.http_server import BUSY, HttpServer, Patience, Response, ServerUnreachable, tls_of, tls_problems, tls_stores
 from odradek.connect.connectors.tls import TlsSettings
 from odradek.connect.converters.json_text import json_text, with_quoted_floats
+from odradek.connect.data.deletes import RecentDeletes, is_delete_event
 from odradek.connect.data.errors import DataError
-from odradek.connect.data.losses import Loss, count_loss
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.plugin.compatibility import Unsupported, each
 from odradek.connect.plugin.connector import SinkConnector
@@ -78,10 +82,11 @@ class ClickHouseSink(SinkConnector[ClickHouseSettings]):
     """By default, each table is named after its topic."""
 
     aliases = ("com.clickhouse.kafka.connect.ClickHouseSinkConnector",)
+    keeps_rows = True
     ignored_settings: ClassVar[Mapping[str, str]] = {
         "tolerateStateMismatch": "records before the stored range are always skipped",
         "clusterName": "keeperOnCluster names the cluster of the state table",
-        **each("tableRefreshInterval bypassSchemaValidation bypassFieldCleanup", "the server checks each row against its table"),
+        **each("tableRefreshInterval bypassSchemaValidation bypassFieldCleanup", "each batch is checked against its table"),
         **each("bypassRowBinary client_version", "rows are always sent as JSON over HTTP"),
         "dateTimeFormats": "the server parses timestamps with date_time_input_format=best_effort",
         **each("bufferCount bufferFlushTime ignorePartitionsWhenBatching", "each poll is inserted immediately, by partition"),
@@ -93,7 +98,7 @@ class ClickHouseSink(SinkConnector[ClickHouseSettings]):
         "suppressTableExistenceException": Unsupported("a missing table always fails the task", ("false",)),
         "customInsertFormat": Unsupported("values must be structs or JSON objects", ("false",)),
         "enableDbTopicSplit": Unsupported("all tables are in one database", ("false",)),
-        "debeziumCDCEnabled": Unsupported("use the ExtractNewRecordState transformation", ("false",)),
+        "debeziumCDCEnabled": Unsupported("change events are unwrapped without it", ("false",)),
         "auto.evolve": Unsupported("the connector does not alter tables", ("false",)),
         "proxyType": Unsupported("proxies are not implemented", ("IGNORE", "DIRECT")),
         "jdbcConnectionProperties": Unsupported(
@@ -122,6 +127,8 @@ class ClickHouseSink(SinkConnector[ClickHouseSettings]):
         settings = self.settings
         self._tables = _pairs(settings.topic2TableMap)
         self._server = _server_of(settings, retries=settings.retryCount)
+        self._rows: dict[str, TableRows] = {}
+        self._deletes = RecentDeletes()
         self._states: InsertStates | None = None
         # DLQ records are retried out of order, and were never inserted.
         if settings.exactlyOnce and not self.context.is_dlq_retry:
@@ -137,27 +144,48 @@ class ClickHouseSink(SinkConnector[ClickHouseSettings]):
             await self._server.close()
 
     async def write(self, records: Sequence[ConnectRecord]) -> None:
-        """Insert the rows of each partition together, and skip tombstones."""
+        """Insert the rows of each partition together."""
         if self._states is not None:
             # This task may have stalled since its last insert, while another task owned the partitions.
             self._states.forget()
-        rows = []
-        for record in records:
-            if isinstance(record.value, dict):
-                rows.append(record)
-            elif record.value is not None:
-                await self.context.report(record, DataError("a row needs fields, and this value has none"))
-            else:
-                count_loss(Loss.DELETE)
+        for topic in {record.topic for record in records}:
+            await self._describe(self._tables.get(topic, topic), records)
         groups: dict[tuple[str, TopicPartition], list[ConnectRecord]] = {}
-        for row in rows:
-            partition = TopicPartition(row.original_topic, row.original_partition or 0)
-            groups.setdefault((self._tables.get(row.topic, row.topic), partition), []).append(row)
+        for record in records:
+            table = self._tables.get(record.topic, record.topic)
+            try:
+                row = self._rows[table].row(record, is_repeat=self._deletes.is_repeat(record))
+            except DataError as error:
+                await self.context.report(record, error)
+                continue
+            if row is not None:
+                partition = TopicPartition(record.original_topic, record.original_partition or 0)
+                groups.setdefault((table, partition), []).append(record.with_value(row))
         for (table, partition), group in groups.items():
             if self._states is None:
                 await self._insert(table, group, None)
             else:
                 await self._insert_once(self._states, table, partition, group)
+
+    async def _describe(self, table: str, records: Sequence[ConnectRecord]) -> None:
+        """A table can be altered at any time, so this precedes each batch."""
+        definition = TableDefinition.parse(table, await self._select(definition_query(self.settings.database, table)))
+        if table not in self._rows or self._rows[table].table != definition:
+            self._rows[table] = TableRows(definition)
+        rows, version = self._rows[table], definition.version
+        if rows.has_own_versions is not None or version is None or version.has_default or definition.marker is None:
+            return
+        if any(record.value is None or is_delete_event(record.value) for record in records):
+            # No row has shown yet whether the records have versions, so the stored rows decide. A denied query assumes that they do not.
+            query = f"SELECT 1 FROM {_quoted(self.settings.database, table)} WHERE toUInt64({_quoted(version.name)}) != 0 LIMIT 1"
+            response = await self._execute(query, {}, b"")
+            rows.has_own_versions = response.status == 200 and bool(response.content.strip())
+
+    async def _select(self, query: str) -> bytes:
+        response = await self._execute(query, {}, b"")
+        if response.status >= 300:
+            raise ConnectError(f"ClickHouse rejected the request for a table's columns: HTTP status {response.status} {response.shown}")
+        return response.content
 
     def safe_offsets(self, offsets: Mapping[TopicPartition, int]) -> Mapping[TopicPartition, int]:
         """Limit each offset to the first row that is held back."""

@@ -51,7 +51,7 @@ class InsertStates:
         """The last insert that was started."""
         if key not in self._known:
             await self._create_table()
-            query = f"SELECT * FROM {self._table} WHERE key = {_literal(key)} FORMAT JSONEachRow"
+            query = f"SELECT * FROM {self._table} WHERE key = {literal(key)} FORMAT JSONEachRow"
             content = self._checked(await self._execute(query, {"final": "1"}, b"")).content
             row = json.loads(content) if content.strip() else None
             self._known[key] = (
@@ -67,9 +67,9 @@ class InsertStates:
         # If the request fails, the stored state is unknown.
         del self._known[key]
         state = _DONE if insert.is_done else _STARTED
-        row = {"key": _literal(key), "minOffset": insert.first, "maxOffset": insert.last, "state": f"'{state}'"}
+        row = {"key": literal(key), "minOffset": insert.first, "maxOffset": insert.last, "state": f"'{state}'"}
         row |= {"maxTimestamp": insert.newest_ms} if self.has_timestamps else {}
-        others = f"SELECT countIf((minOffset, maxOffset) != {expected[:2]}) FROM {self._table} WHERE key = {_literal(key)}"
+        others = f"SELECT countIf((minOffset, maxOffset) != {expected[:2]}) FROM {self._table} WHERE key = {literal(key)}"
         query = f"INSERT INTO {self._table} ({', '.join(row)}) SELECT {', '.join(map(str, row.values()))} WHERE ({others}) = 0"
         self._checked(await self._execute(query, {"insert_deduplicate": "0", "async_insert": "0", "final": "1"}, b""))
         if (await self.last(key))[:2] != insert[:2]:
@@ -95,5 +95,5 @@ class InsertStates:
         return response
 
 
-def _literal(text: str) -> str:
+def literal(text: str) -> str:
     return f"unhex('{text.encode().hex()}')"

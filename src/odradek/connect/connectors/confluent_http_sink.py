@@ -14,6 +14,7 @@ from typing import ClassVar, Final, final
 from urllib.parse import quote, urlsplit
 
 from odradek.base.errors import SettingError
+from odradek.connect.connectors.change_rows import ChangeRows, DecodingSettings
 from odradek.connect.connectors.http_login import ClientToken, TokenRequest
 from odradek.connect.connectors.http_reporter import Reporter, ReporterSettings
 from odradek.connect.connectors.http_server import (
@@ -28,6 +29,7 @@ from odradek.connect.connectors.http_server import (
 )
 from odradek.connect.connectors.http_sink import RefusedRequest, body_of, pairs_of, token_tls
 from odradek.connect.connectors.tls import TlsSettings
+from odradek.connect.data.deletes import DELETE_REMEDY, RecentDeletes, report_skipped_delete
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.plugin.compatibility import Unsupported, each
@@ -44,7 +46,7 @@ _PLACEHOLDER: Final = re.compile(r"\$\{(topic|key)\}")
 
 
 @dataclass(frozen=True, kw_only=True)
-class ConfluentHttpSettings(ReporterSettings, TlsSettings):
+class ConfluentHttpSettings(DecodingSettings, ReporterSettings, TlsSettings):
     """The implemented settings."""
 
     http_api_url: str = setting("The URL. ${topic} and ${key} in its path or query are replaced, percent-encoded.")
@@ -89,6 +91,7 @@ class ConfluentHttpSink(SinkConnector[ConfluentHttpSettings]):
     """Delivery is at least once."""
 
     aliases = ("io.confluent.connect.http.HttpSinkConnector",)
+    keeps_rows = True
     ignored_settings: ClassVar[Mapping[str, str]] = {
         "ssl.enabled": "the URL decides whether TLS is used",
         **each("reporter.result.topic.key.format* reporter.error.topic.key.format*", "reports have no key"),
@@ -125,6 +128,8 @@ class ConfluentHttpSink(SinkConnector[ConfluentHttpSettings]):
         """Prepare the requests."""
         settings, parts = self.settings, urlsplit(self.settings.http_api_url)
         self._path = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
+        self._rows = ChangeRows(is_enabled=settings.decode_debezium_types)
+        self._deletes = RecentDeletes()
         self._reporter = Reporter(settings, self.context.connector)
         self._token = _token_of(settings) if settings.auth_type.upper() == "OAUTH2" else None
         self._server = HttpServer(
@@ -156,7 +161,7 @@ class ConfluentHttpSink(SinkConnector[ConfluentHttpSettings]):
         for record in records:
             try:
                 if (target := self._target(record)) is not None:
-                    requests.append((target, (record, body_of(record.value, is_json=is_json))))
+                    requests.append((target, (record, body_of(self._rows.value(record), is_json=is_json))))
             except DataError as error:
                 await self.context.report(record, error)
         for (method, path), group in groupby(requests, key=lambda one: one[0]):
@@ -167,11 +172,14 @@ class ConfluentHttpSink(SinkConnector[ConfluentHttpSettings]):
     def _target(self, record: ConnectRecord) -> tuple[str, str] | None:
         """The method and the path; None for a tombstone that is skipped."""
         method, behavior = self.settings.request_method.upper(), self.settings.behavior_on_null_values.lower()
+        is_repeat = self._deletes.is_repeat(record)
         if record.value is None:
             if behavior == "fail":
                 raise DataError("the value is null, and behavior.on.null.values=fail")
             if behavior == "log":
                 log.info("a tombstone was skipped", extra={"topic": record.topic, "offset": record.offset})
+            if not is_repeat and (behavior != "delete" or "${key}" not in self._path):
+                report_skipped_delete(record, f"{DELETE_REMEDY} A DELETE request needs ${{key}} in http.api.url.")
             if behavior != "delete":
                 return None
             method = "DELETE"

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from odradek.changes import placeholders
 from odradek.changes.column_types import DEBEZIUM_TIMES
-from odradek.connect.data.logical_types import unscaled_bytes
+from odradek.connect.data.logical_types import INFINITE_DATES, INFINITE_TIMESTAMPS, NEWER_INFINITE_DATES, unscaled_bytes
 from odradek.connect.data.schema import (
     BYTES,
     FLOAT32,
@@ -31,6 +31,12 @@ CONNECTOR_HEADER: Final = "__debezium.context.connectorName"
 UNAVAILABLE_VALUE: Final = placeholders.UNAVAILABLE_VALUE
 # PostgreSQL's infinities in Debezium 3.7. `logical_types` has those in milliseconds, and those of earlier versions.
 INFINITE_MICROSECONDS: Final = {"infinity": (1 << 63) - 1, "-infinity": -(1 << 63)}
+# The name of each number that stands for an infinity.
+INFINITIES: Final = {
+    number: text
+    for table in (INFINITE_DATES, INFINITE_TIMESTAMPS, NEWER_INFINITE_DATES, INFINITE_MICROSECONDS)
+    for text, number in table.items()
+}
 
 
 def _named(schema: Schema, name: str) -> Schema:

@@ -19,6 +19,7 @@ from io import FileIO
 from select import select
 from typing import Any, Final, final
 
+from odradek.connect.connectors.change_rows import ChangeRows
 from odradek.connect.connectors.log_files.generations import CHUNK_BYTES
 from odradek.connect.connectors.log_files.lines import LINE_BYTES_MAX, Line
 from odradek.connect.connectors.log_files.log_set import FILENAME, LogSet
@@ -154,6 +155,7 @@ class FileSink(SinkConnector[FileSinkSettings]):
     _output: FileIO | None = None
 
     async def open(self) -> None:
+        self._rows = ChangeRows()
         try:
             self._output = (
                 FileIO(sys.stdout.fileno(), "w", closefd=False) if self.settings.file is None else FileIO(self.settings.file, "a")
@@ -163,7 +165,7 @@ class FileSink(SinkConnector[FileSinkSettings]):
 
     async def write(self, records: Sequence[ConnectRecord]) -> None:
         assert self._output is not None, "it was opened"
-        data = memoryview(b"".join([_line(record.value) for record in records]))
+        data = memoryview(b"".join([_line(self._rows.value(record)) for record in records]))
         while data:
             data = data[self._output.write(data) :]
 

@@ -36,6 +36,7 @@ RETRY_AFTER_S_MAX: Final = 60.0
 PAUSE_S_MAX: Final = 60.0
 # A proxy's error page may be long, and its start is enough to identify it.
 SHOWN_MAX: Final = 300
+READ_TIMEOUTS_PER_REQUEST: Final = 20
 REDIRECTS_MAX: Final = 5
 _TLS_SETTINGS: Final = {row.name: row for row in SECURITY_SETTINGS if row.name.startswith("ssl.")}
 
@@ -71,6 +72,11 @@ class Patience:
     read_s: float = 30.0
     retries: int = 5
     pause_s: float = 0.1
+
+    @property
+    def total_s(self) -> float:
+        """`read_s` limits each silence, so it alone would never end a response that trickles."""
+        return self.connect_s + self.read_s * READ_TIMEOUTS_PER_REQUEST
 
 
 def shown_url(url: str) -> str:
@@ -185,7 +191,8 @@ class HttpServer:
             wanted_s = 0.0
             for address in list(self._addresses):
                 try:
-                    found = await self._request(method, address, path, body, headers or {})
+                    async with asyncio.timeout(self._patience.total_s):
+                        found = await self._request(method, address, path, body, headers or {})
                 except httpx.LocalProtocolError:
                     # The library's message quotes the header, which may be a secret.
                     raise SettingError(f"a header or credential for {address} has a line break, or starts or ends with a space") from None

@@ -14,10 +14,12 @@ from urllib.parse import urlsplit
 
 from odradek.base.errors import OdradekError, SettingError
 from odradek.config.setting import Importance
+from odradek.connect.connectors.change_rows import ChangeRows, DecodingSettings, parsed_key
 from odradek.connect.connectors.http_login import ClientToken, TokenRequest
 from odradek.connect.connectors.http_server import BUSY, HttpServer, Patience, Response, shown_url, tls_of, tls_problems, tls_stores
 from odradek.connect.connectors.tls import TlsSettings
 from odradek.connect.converters.json_text import json_bytes, with_quoted_floats
+from odradek.connect.data.deletes import DELETE_REMEDY, RecentDeletes, report_skipped_delete
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.plugin.compatibility import Unsupported
@@ -31,7 +33,7 @@ _FAILED: Final = BUSY | {408, 500}
 
 
 @dataclass(frozen=True, kw_only=True)
-class HttpSinkSettings(TlsSettings):
+class HttpSinkSettings(DecodingSettings, TlsSettings):
     """The implemented settings."""
 
     http_url: str = setting("The URL to post to.")
@@ -40,7 +42,11 @@ class HttpSinkSettings(TlsSettings):
     http_headers_content_type: str | None = setting("The Content-Type header; application/json if unset.", default=None)
     http_headers_additional: tuple[str, ...] = setting("Additional headers, as name:value.", default=())
     http_timeout: int = setting("How long to wait for a response, in seconds.", default=30, minimum=1)
-    behavior_on_null_values: str = setting("What to do with a tombstone.", default="fail", one_of=("fail", "ignore"))
+    behavior_on_null_values: str = setting(
+        'What to do with a tombstone. delete posts {"op":"d","before":KEY,"after":null}, unless the delete event was just posted.',
+        default="fail",
+        one_of=("fail", "ignore", "delete"),
+    )
     batching_enabled: bool = setting("Whether to send several records per request.", default=False)
     batch_max_size: int = setting("The maximum number of records per request.", default=500, minimum=1)
     batch_prefix: str = setting("The text before the first record of a batch.", default="")
@@ -68,6 +74,7 @@ class HttpSink(SinkConnector[HttpSinkSettings]):
     """Posts strings and bytes unchanged, and other values as JSON."""
 
     aliases = ("io.aiven.kafka.connect.http.HttpSinkConnector",)
+    keeps_rows = True
     ignored_settings: ClassVar[Mapping[str, str]] = {
         "kafka.retry.backoff.ms": "see retry.backoff.ms",
         "batch.buffering.enabled": "records are sent as they arrive",
@@ -114,6 +121,8 @@ class HttpSink(SinkConnector[HttpSinkSettings]):
                 ("suffix", settings.batch_suffix),
             )
         )
+        self._rows = ChangeRows(is_enabled=settings.decode_debezium_types)
+        self._deletes = RecentDeletes()
         self._token = token_of(settings) if settings.http_authorization_type.lower() == "oauth2" else None
         headers = {"Content-Type": settings.http_headers_content_type or "application/json", **pairs_of(settings.http_headers_additional)}
         if settings.http_authorization_type.lower() == "static":
@@ -138,11 +147,10 @@ class HttpSink(SinkConnector[HttpSinkSettings]):
         present = []
         for record in records:
             try:
-                if record.value is None:
-                    if self.settings.behavior_on_null_values.lower() == "ignore":
-                        continue
-                    raise DataError("the value is null, and there is nothing to post; behavior.on.null.values=ignore skips it")
-                present.append((record, body_of(record.value)))
+                is_repeat = self._deletes.is_repeat(record)
+                value = self._for_tombstone(record, is_repeat=is_repeat) if record.value is None else self._rows.value(record)
+                if value is not None:
+                    present.append((record, body_of(value)))
             except DataError as error:
                 await self.context.report(record, error)
         for batch in self._batches(present):
@@ -154,6 +162,19 @@ class HttpSink(SinkConnector[HttpSinkSettings]):
                     raise ConnectError(str(rejection))  # every record would fail in the same way
                 for record, _ in batch:
                     await self.context.report(record, rejection)
+
+    def _for_tombstone(self, record: ConnectRecord, *, is_repeat: bool) -> dict[str, object] | None:
+        behavior = self.settings.behavior_on_null_values.lower()
+        if behavior == "fail":
+            raise DataError(
+                "the value is null, and there is nothing to post; behavior.on.null.values=ignore skips it, and delete posts its key"
+            )
+        if is_repeat:
+            return None
+        if behavior == "ignore" or record.key is None:
+            report_skipped_delete(record, DELETE_REMEDY)
+            return None
+        return {"op": "d", "before": self._rows.decoded(*parsed_key(record)), "after": None}
 
     def _batches(self, records: Sequence[tuple[ConnectRecord, bytes]]) -> Iterator[Sequence[tuple[ConnectRecord, bytes]]]:
         size = self.settings.batch_max_size if self.settings.batching_enabled else 1

@@ -52,9 +52,11 @@ class BulkRequests:
     """Retries documents until each has a final result."""
 
     def __init__(self, server: HttpServer, *, retries: int, is_compressed: bool, is_ordered: bool) -> None:
+        """If `is_ordered`, a retry also repeats the later actions, so that an older update is never applied last."""
         # The last offset of each topic and partition in the records that are being written.
         self.last_offsets: Mapping[tuple[str, int | None], int] = {}
-        """If `is_ordered`, a retry also repeats the later actions, so that an older update is never applied last."""
+        # The highest offset that the index had for a skipped document, by topic and partition.
+        self.conflicts: dict[tuple[str, int | None], int] = {}
         self._is_ordered = is_ordered
         self._server = server
         self._retries = retries
@@ -66,10 +68,11 @@ class BulkRequests:
         for action, outcome in zip(actions, outcomes, strict=True):
             if outcome.get("status") == 409 and action.is_versioned:
                 record, version = action.record, _CURRENT_VERSION.search(str(outcome.get("error")))
-                if version is None or not (record.offset or 0) < int(version[1]) <= self.last_offsets.get(
-                    (record.original_topic, record.original_partition), -1
-                ):
+                partition = record.original_topic, record.original_partition
+                stored_offset = -1 if version is None else int(version[1]) - action.version_base
+                if not (record.offset or 0) < stored_offset <= self.last_offsets.get(partition, -1):
                     skipped.append(record)
+                    self.conflicts[partition] = max(stored_offset, self.conflicts.get(partition, -1))
         if skipped:
             count_loss(Loss.CONFLICT, len(skipped))
             fields = {"topic": skipped[0].original_topic, "offset": skipped[0].offset, "records": len(skipped)}

@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import Any, Final
 
+from odradek.changes.column_types import DEBEZIUM_TIMES
+from odradek.connect.connectors.change_rows import KEPT_ENCODED, is_encoded, is_variable_decimal
+from odradek.connect.connectors.debezium_types import BITS, ZONED_TIMESTAMP
 from odradek.connect.data.logical_types import DATE_NAME, DECIMAL_NAME, TIME_NAME, TIMESTAMP_NAME
 from odradek.connect.data.nulls import keeps_nulls
-from odradek.connect.data.schema import Schema, replace_schema
+from odradek.connect.data.schema import Field, Schema, replace_schema
 from odradek.values.text import iso_text
 
 KEYWORD_LENGTH_MAX: Final = 256
@@ -21,11 +25,23 @@ _TYPES: Final = {
     "float64": "double",
     "bytes": "binary",
 }
+# PostgreSQL's infinities and distant years stay in the document, and are only not indexed.
+_DATE: Final = {"type": "date", "ignore_malformed": True}
+_DEBEZIUM: Final[Mapping[str | None, Mapping[str, Any]]] = {
+    **{name: {"type": "keyword"} if meaning.kind == "time" else _DATE for name, meaning in DEBEZIUM_TIMES.items()},
+    ZONED_TIMESTAMP.name: _DATE,
+    BITS.name: {"type": "keyword"},
+}
+_ENCODED_TYPES: Final = frozenset({"integer", "long", "binary"})
 _TEXT: Final = {"type": "text", "fields": {"keyword": {"type": "keyword", "ignore_above": KEYWORD_LENGTH_MAX}}}
 
 
 def mapping_of(schema: Schema, *, has_compact_maps: bool) -> dict[str, Any]:
     """The mapping of an index, or of one field in it."""
+    if schema.name in _DEBEZIUM:
+        return dict(_DEBEZIUM[schema.name])
+    if is_variable_decimal(schema):
+        return {"type": "double"}
     if schema.name in _LOGICAL:
         return _with_null_value({"type": _LOGICAL[schema.name]}, schema)
     if schema.type == "struct":
@@ -46,6 +62,25 @@ def mapping_of(schema: Schema, *, has_compact_maps: bool) -> dict[str, Any]:
     if schema.type == "string":
         return dict(_TEXT)
     return _with_null_value({"type": _TYPES[schema.type]}, schema)
+
+
+def with_kept_encodings(schema: Schema, mapping: Mapping[str, Any] | None) -> Schema:
+    """Mark the fields that an existing mapping has in Debezium's encoding, because it would reject their values. None marks all."""
+    if is_encoded(schema):
+        return replace_schema(schema, name=KEPT_ENCODED) if mapping is None or _needs_encoding(mapping) else schema
+    if schema.items is not None:
+        return replace_schema(schema, items=with_kept_encodings(schema.items, mapping))
+    properties = (mapping or {}).get("properties", {})
+    fields = [
+        Field(name, with_kept_encodings(part, None if mapping is None else properties.get(name, {})))
+        for name, part in schema.by_name.items()
+    ]
+    return replace_schema(schema, fields=tuple(fields))
+
+
+def _needs_encoding(field: Mapping[str, Any]) -> bool:
+    takes_only_numbers = field.get("format", "").startswith("epoch_") and "||" not in field["format"]
+    return field.get("type") in _ENCODED_TYPES or "properties" in field or takes_only_numbers
 
 
 def _with_null_value(mapping: dict[str, Any], schema: Schema) -> dict[str, Any]:

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from odradek.config.setting import Importance
+from odradek.connect.connectors.change_rows import DecodingSettings
 from odradek.connect.connectors.http_server import tls_stores
 from odradek.connect.connectors.tls import TlsSettings
 from odradek.connect.plugin.compatibility import Unsupported, each
@@ -17,7 +18,7 @@ HIGH: Final = Importance.HIGH
 
 
 @dataclass(frozen=True, kw_only=True)
-class ElasticsearchSettings(TlsSettings):
+class ElasticsearchSettings(DecodingSettings, TlsSettings):
     """The implemented settings."""
 
     connection_url: tuple[str, ...] = setting("The URLs of the cluster, such as http://127.0.0.1:9200.")

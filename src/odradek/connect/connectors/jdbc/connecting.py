@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Final, final
 
 from odradek.base.errors import SettingError
 from odradek.connect.connectors.jdbc.address import MYSQL_DRIVER, POSTGRESQL_DRIVER, DatabaseAddress
+from odradek.connect.connectors.jdbc.deadlines import Deadlines
 from odradek.connect.connectors.jdbc.library import sqlalchemy
 from odradek.connect.connectors.postgres import libpq
 from odradek.connect.connectors.postgres.text_format import SESSION_SETTINGS
@@ -36,11 +37,12 @@ class Connections:
     def __init__(self, address: DatabaseAddress) -> None:
         """Raises SettingError if the TLS settings cannot be applied, and ModuleNotFoundError if the driver is missing."""
         self._address = address
+        self.deadlines = Deadlines()
         # It gets a new connection before any setting is changed, and a function that opens another one. It raises to reject it.
         # Without it, a pooler may share the session with an application, so the settings last only for each transaction.
         self.check_session: Callable[[Any, Callable[[], Any]], None] | None = None
         # They override the arguments that the address implies.
-        self.driver_options: Mapping[str, str] = {}
+        self.driver_options: Mapping[str, object] = {}
         self.has_postgresql_driver = address.driver == POSTGRESQL_DRIVER
         tls_attempts(address.driver, address.tls)
         driver, query = address.driver, {**address.query, **({"charset": "utf8mb4"} if address.driver.startswith("mysql") else {})}
@@ -75,6 +77,7 @@ class Connections:
                 return self._first_that_connects(lambda arguments: dialect.connect(*positional, **arguments), options)
 
         connection = connect()
+        self.deadlines.on_connected(connection)
         if self.check_session is not None:
             try:
                 self.check_session(connection, connect)

@@ -6,9 +6,10 @@ import logging
 from collections.abc import Callable, Mapping
 from decimal import Decimal
 from functools import cache
-from typing import TYPE_CHECKING, Any, Final, final
+from typing import TYPE_CHECKING, Any, Final, TypeVar, final
 
 from odradek.base.install_hint import install_command
+from odradek.changes.column_types import DEBEZIUM_TIMES
 from odradek.connect.connectors.debezium_types import VARIABLE_SCALE_DECIMAL
 from odradek.connect.connectors.jdbc.address import parse_address, shown_address
 from odradek.connect.connectors.jdbc.connecting import Connections
@@ -26,6 +27,8 @@ if TYPE_CHECKING:
     from sqlalchemy.types import TypeEngine
 
 log = logging.getLogger("odradek.connect")
+
+Result = TypeVar("Result")
 
 # The largest precision and scale in MySQL.
 DECIMAL_DIGITS: Final = 65
@@ -69,6 +72,18 @@ class Database:
     def close(self) -> None:
         """Close all connections."""
         self.engine.dispose()
+
+    async def call(self, blocking_call: Callable[[], Result], timeout_ms: int) -> Result:
+        """Run a call in a thread. It is the only method that does not block. Raises RetriableError after the timeout."""
+        try:
+            return await self.connections.deadlines.run(blocking_call, timeout_ms / 1_000)
+        except TimeoutError as error:
+            raise self.as_connect_error(error) from error
+
+    def limit_handshakes(self, timeout_ms: int) -> None:
+        """PyMySQL's own timeout does not cover the server's greeting, during which `call` cannot reach the socket."""
+        if self.is_mysql and self.engine.driver == "pymysql":
+            self.connections.driver_options = {"read_timeout": timeout_ms / 1_000}
 
     def warn_of_ignored_options(self, connector: str) -> None:
         """Log the URL options that have no effect."""
@@ -151,8 +166,9 @@ class Database:
         self._tables.clear()
 
     def type_of(self, schema: Schema, *, is_key: bool) -> TypeEngine[Any]:
-        """The column type that Confluent's connector uses for a field."""
-        if self.creates_debezium_types and (found := self._debezium_type(schema.name or "")) is not None:
+        """The column type that Confluent's connector uses for a field, except that Debezium's dates and times are not integers."""
+        is_typed = self.creates_debezium_types or schema.name in DEBEZIUM_TIMES
+        if is_typed and (found := self._debezium_type(schema.name or "")) is not None:
             return found
         match schema.name:
             case _ if schema.name in (DECIMAL_NAME, VARIABLE_SCALE_DECIMAL.name):

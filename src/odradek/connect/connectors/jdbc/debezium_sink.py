@@ -5,11 +5,11 @@ It unwraps each event and passes the row to the JDBC sink. Records that are alre
 
 from __future__ import annotations
 
-import asyncio
 import logging
 import re
 import time
 from collections.abc import Collection, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, fields
 from itertools import islice
 from typing import Any, ClassVar, Final, final
@@ -23,18 +23,21 @@ from odradek.changes.reader import Change, ChangeReader
 from odradek.connect.connectors.debezium_types import CONNECTOR_HEADER, UNAVAILABLE_VALUE
 from odradek.connect.connectors.jdbc.copies import Copies
 from odradek.connect.connectors.jdbc.database import is_passing, reason_of
+from odradek.connect.connectors.jdbc.foreign_keys import ForeignKeys
 from odradek.connect.connectors.jdbc.ledger import DIALECTS, Ledger
 from odradek.connect.connectors.jdbc.library import sqlalchemy
 from odradek.connect.connectors.jdbc.rows import TRUNCATION, Row, written_type
-from odradek.connect.connectors.jdbc.settings import JdbcSinkSettings
+from odradek.connect.connectors.jdbc.settings import JdbcSinkSettings, timeout_setting
 from odradek.connect.connectors.jdbc.sink import JdbcSink
 from odradek.connect.connectors.jdbc.tombstone_sources import TombstoneSources
 from odradek.connect.connectors.tls import TlsSettings
+from odradek.connect.data.deletes import report_skipped_delete
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.losses import Loss, count_loss, warn_of_skipped_truncate
 from odradek.connect.data.record import ConnectHeader, ConnectRecord
 from odradek.connect.plugin.compatibility import Unsupported, each
 from odradek.connect.plugin.connector import SinkConnector
+from odradek.connect.plugin.errors import RetriableError
 from odradek.connect.plugin.settings import Password, setting
 
 log = logging.getLogger("odradek.connect")
@@ -87,6 +90,7 @@ class DebeziumSinkSettings(TlsSettings):
     batch_size: int = setting("The maximum number of rows per statement.", default=500, minimum=1)
     flush_max_retries: int = setting("How often to retry a batch while the database is unavailable.", default=5, minimum=0)
     flush_retry_delay_ms: int = setting("The delay before each retry.", default=1_000, minimum=0)
+    database_timeout_ms: int = timeout_setting()
 
     @property
     def schema_and_table(self) -> re.Match[str] | None:
@@ -101,7 +105,7 @@ class DebeziumSinkSettings(TlsSettings):
             db_timezone=self.use_time_zone, insert_mode=self.insert_mode, batch_size=self.batch_size, delete_enabled=self.delete_enabled,
             table_name_format=f"{schema}.${{topic}}" if schema else "${topic}", pk_mode=self.primary_key_mode,
             pk_fields=self.primary_key_fields, auto_create=evolves, auto_evolve=evolves, max_retries=self.flush_max_retries,
-            unavailable_value_placeholder=self.unavailable_value_placeholder,
+            unavailable_value_placeholder=self.unavailable_value_placeholder, database_timeout_ms=self.database_timeout_ms,
             retry_backoff_ms=self.flush_retry_delay_ms, **{one.name: getattr(self, one.name) for one in fields(TlsSettings)},
         )  # fmt: skip
 
@@ -153,15 +157,28 @@ class DebeziumJdbcSink(SinkConnector[DebeziumSinkSettings]):
         self._key_mode = self.settings.primary_key_mode.lower()
         await self._sink.open()
         is_copy = self.copies_tables = self.settings.insert_mode.lower() != "insert" and self._key_mode != "kafka"
+        if is_copy and self._sink.database.kind == "postgresql":
+            self._sink.foreign_keys = ForeignKeys()
+            self._note_tables(self.context.config.get("topics", "").replace(",", " ").split())
         if is_copy and self.settings.ledger_table_prefix and self._sink.database.kind in DIALECTS:
             ledger = Ledger(name[1], self.settings.ledger_table_prefix, self.context.connector)
             self._ledger_topics = tuple(f".{one}" for one in ledger.table_names)
             self._sink.copies = Copies(self._sink.database, ledger, evolves=self._sink.settings.auto_evolve)
 
+    def _note_tables(self, topics: Collection[str]) -> None:
+        """A topic is normally named PREFIX.SCHEMA.TABLE, which shows its table before its first record."""
+        if self._sink.foreign_keys is None:
+            return
+        for topic in topics:
+            parts = dict(zip(("source.table", "source.schema", "source.name"), reversed(topic.rsplit(".", 2)), strict=False))
+            with suppress(DataError):
+                self._sink.foreign_keys.copied_tables.add(self._table_of({"topic": topic, **parts}))
+
     async def on_assigned(self, partitions: Collection[TopicPartition]) -> None:
         """Note the topics whose records have no total order."""
         self._partitioned_topics |= {one.topic for one in partitions if one.partition}
         self._assigned.update(partitions)
+        self._note_tables({partition.topic for partition in partitions})
         if self._sink.copies is not None:
             self._sink.copies.on_assigned()
             self._audit_due_s = 0.0
@@ -178,7 +195,9 @@ class DebeziumJdbcSink(SinkConnector[DebeziumSinkSettings]):
         failures = []
         try:
             if copies.needs_audit:
-                await asyncio.to_thread(copies.audit)
+                await self._sink.database.call(copies.audit, self.settings.database_timeout_ms)
+        except RetriableError as error:
+            failures = [f"The target cannot be compared with its source: {error}"]
         except (sqlalchemy.exc.SQLAlchemyError, OSError) as error:
             failures = [] if is_passing(error) else [f"The target cannot be compared with its source: {reason_of(error)}"]
         self._audit_due_s = time.monotonic() + min(
@@ -271,7 +290,10 @@ class DebeziumJdbcSink(SinkConnector[DebeziumSinkSettings]):
         if schema is None or record.key_schema is None or isinstance(record.key, str):
             record = self._marked(record, names.get("source.connector"))
         if record.value is None and not self.settings.delete_enabled:
-            count_loss(Loss.DELETE)
+            if self.copies_tables:
+                report_skipped_delete(record, "Set delete.enabled=true.")
+            else:
+                count_loss(Loss.DELETE)
             return None
         row = self._sink.rules.row(record.with_topic(self._table_of(names)), change)
         if record.value is None and self.copies_tables:

@@ -25,17 +25,12 @@ from odradek.connect.connectors.postgres.geometry import geometry_text
 from odradek.connect.connectors.postgres.text_format import DAY_US, quoted
 from odradek.connect.converters.json_text import json_text, parsed_json, rounded, with_quoted_floats
 from odradek.connect.data.errors import DataError
-from odradek.connect.data.logical_types import INFINITE_DATES, INFINITE_TIMESTAMPS, NEWER_INFINITE_DATES
+from odradek.connect.data.logical_types import INFINITE_TIMESTAMPS
 from odradek.connect.data.schema import Schema
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection, Table
 
-_INFINITIES: Final = {
-    number: text
-    for table in (INFINITE_DATES, INFINITE_TIMESTAMPS, NEWER_INFINITE_DATES, debezium.INFINITE_MICROSECONDS)
-    for text, number in table.items()
-}
 # Marks the parameter until the names are escaped. No name can contain it.
 _ROWS: Final = "\0"
 _JSON_TYPES: Final = ("json", "jsonb")
@@ -169,8 +164,8 @@ class PostgresWriter:
         return value
 
     def _timestamp(self, value: Any, type_name: str, schema: Schema | None) -> str:
-        if type(value) is int and value in _INFINITIES and (abs(value) > 1 << 31 or type_name == "date"):
-            return _INFINITIES[value]
+        if type(value) is int and value in debezium.INFINITIES and (abs(value) > 1 << 31 or type_name == "date"):
+            return debezium.INFINITIES[value]
         microseconds = debezium.microseconds_of(value, schema)
         if microseconds is None and type_name == "date" and is_day_count(value, schema):
             microseconds = value * DAY_US

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
-from contextlib import suppress
 from dataclasses import dataclass
 from functools import lru_cache
 from typing import Any, Final, final
@@ -12,9 +11,9 @@ from odradek.changes.column_types import connect_type
 from odradek.changes.envelopes import SCHEMAS_CACHED
 from odradek.changes.placeholders import Placeholder
 from odradek.changes.reader import Change
+from odradek.connect.connectors.change_rows import parsed_key
 from odradek.connect.connectors.debezium_types import CONNECTOR_HEADER
 from odradek.connect.connectors.jdbc.settings import JdbcSinkSettings
-from odradek.connect.converters.json_converter import LenientValues
 from odradek.connect.converters.json_schema_text import schema_as_json
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.inference import inferred_schema
@@ -96,7 +95,6 @@ class RowRules:
         self._mode = settings.pk_mode.lower()
         self._fields = settings.pk_fields
         self._placeholder = Placeholder(settings.unavailable_value_placeholder)
-        self._json = LenientValues()
         self._allowed = frozenset(settings.fields_whitelist)
         # Split the format before substitution, because a dot in a topic name does not separate schema and table.
         self._schema_format, _, self._table_format = settings.table_name_format.rpartition(".")
@@ -121,11 +119,7 @@ class RowRules:
         return row
 
     def parsed_key(self, record: ConnectRecord) -> Part:
-        if self._mode == "record_key" and isinstance(record.key, str) and record.key.startswith("{"):
-            # The default converter reads keys as strings. This one is a JSON object, perhaps an envelope, or else text such as a GUID.
-            with suppress(DataError):
-                return Part(*self._json.read(record.topic, record.key.encode(), ()))
-        return Part(record.key, record.key_schema)
+        return parsed_key(record) if self._mode == "record_key" else Part(record.key, record.key_schema)
 
     def _row(self, record: ConnectRecord, key: Part, change: Change) -> Row:
         schema = self._schema_format.replace("${topic}", record.topic) or None

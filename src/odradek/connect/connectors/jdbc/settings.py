@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Final
+from typing import Any, Final
 
 from odradek.config.setting import Importance
 from odradek.connect.connectors.debezium_types import UNAVAILABLE_VALUE
@@ -17,6 +17,10 @@ LOW: Final = Importance.LOW
 HIGH: Final = Importance.HIGH
 
 
+def timeout_setting() -> Any:
+    return setting("How long one batch or query may take before it is aborted and retried.", default=600_000, minimum=1, importance=LOW)
+
+
 @dataclass(frozen=True, kw_only=True)
 class DatabaseSettings(TlsSettings):
     """The settings that the sink and the source share."""
@@ -27,6 +31,7 @@ class DatabaseSettings(TlsSettings):
     connection_user: str | None = setting("The user.", default=None, importance=HIGH)
     connection_password: Password | None = setting("The user's password.", default=None, importance=HIGH)
     db_timezone: str = setting("The time zone of timestamp columns that have none. For MySQL, use the server's zone.", default="UTC")
+    database_timeout_ms: int = timeout_setting()
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -19,6 +19,7 @@ from odradek.connect.connectors.jdbc.connection_checks import connection_problem
 from odradek.connect.connectors.jdbc.copies import Copies
 from odradek.connect.connectors.jdbc.copy_status import primary_key
 from odradek.connect.connectors.jdbc.database import Database, reason_of
+from odradek.connect.connectors.jdbc.foreign_keys import FOREIGN_KEY_REMEDY, ForeignKeys, is_violation
 from odradek.connect.connectors.jdbc.library import sqlalchemy
 from odradek.connect.connectors.jdbc.rows import Row, RowRules
 from odradek.connect.connectors.jdbc.settings import SINK_IGNORED, SINK_UNSUPPORTED, JdbcSinkSettings
@@ -47,12 +48,14 @@ class JdbcSink(SinkConnector[JdbcSinkSettings]):
     aliases = ("io.confluent.connect.jdbc.JdbcSinkConnector", "io.aiven.connect.jdbc.JdbcSinkConnector")
     ignored_settings: ClassVar[Mapping[str, str]] = SINK_IGNORED
     unsupported_settings: ClassVar[Mapping[str, Unsupported]] = SINK_UNSUPPORTED
-    # Debezium's sink creates temporal and JSON columns for Debezium's types. Confluent's creates integer and text columns.
+    # Debezium's sink creates temporal and JSON columns for Debezium's types. Confluent's creates text columns for those that are text.
     creates_debezium_types = False
     # Whether the table of a delete may be a guess; see `TombstoneSources`.
     infers_delete_tables = False
     # Set if the rows are the changes of source tables.
     copies: Copies | None = None
+    # Set if such tables are in PostgreSQL.
+    foreign_keys: ForeignKeys | None = None
 
     @classmethod
     async def validate(cls, settings: JdbcSinkSettings) -> Mapping[str, str]:
@@ -71,6 +74,8 @@ class JdbcSink(SinkConnector[JdbcSinkSettings]):
         """Prepare the sink. The first write connects to the database."""
         settings = self.settings
         self.database = Database(settings.connection_url, settings.connection_user, settings.connection_password, settings.tls_over)
+        self.database.limit_handshakes(settings.database_timeout_ms)
+        self.keeps_rows = settings.insert_mode.lower() != "insert" and settings.pk_mode.lower() != "kafka"
         self.database.creates_debezium_types = self.creates_debezium_types
         self.database.warn_of_ignored_options(self.context.connector)
         unwraps = any(str(text).endswith(("ExtractNewRecordState", "UnwrapFromEnvelope")) for text in self.context.config.values())
@@ -98,7 +103,7 @@ class JdbcSink(SinkConnector[JdbcSinkSettings]):
         if not rows:
             return
         try:
-            refused = await asyncio.to_thread(self._write, rows)
+            refused = await self.database.call(lambda: self._write(rows), self.settings.database_timeout_ms)
         except RetriableError as error:
             self._failures += 1
             if self._failures > self.settings.max_retries:
@@ -122,6 +127,7 @@ class JdbcSink(SinkConnector[JdbcSinkSettings]):
             except (sqlalchemy.exc.SQLAlchemyError, DataError, OSError) as error:
                 self._raise_if_passing(error)
                 hint = self._mark_rejected(row) or (SCHEMA_HINT if row.untyped and _is_about_value(error) else "")
+                hint = FOREIGN_KEY_REMEDY if is_violation(error) and self.keeps_rows else hint
                 refused.append((row.record, f"{reason_of(error)}. {hint}" if hint else reason_of(error)))
         return refused
 
@@ -144,6 +150,8 @@ class JdbcSink(SinkConnector[JdbcSinkSettings]):
         except Exception:
             # A table may have been altered since its definition was cached, and the rollback undoes this transaction's own DDL.
             self.database.forget_tables()
+            if self.foreign_keys:
+                self.foreign_keys.forget()
             if self.copies:
                 self.copies.on_rollback()
             raise
@@ -159,7 +167,10 @@ class JdbcSink(SinkConnector[JdbcSinkSettings]):
         table, names = self._table(connection, batch)
         if first.values is None:
             _check_key(connection, table, batch)
+        is_suspended = self.foreign_keys is not None and self.foreign_keys.suspend(connection, first.schema, first.table)
         self._statements.execute(connection, table, names, batch)
+        if self.foreign_keys is not None and is_suspended:
+            self.foreign_keys.resume(connection)
 
     def _mark_rejected(self, row: Row) -> str:
         """Return the likely cause if that is a migration of the source table."""

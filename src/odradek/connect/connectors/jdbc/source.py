@@ -111,14 +111,16 @@ class JdbcSource(SourceConnector[JdbcSourceSettings]):
         if settings.query_text:
             return [{}]
 
+        database = _database_of(settings)
+
         def list_names() -> list[str]:
-            with closing(_database_of(settings)) as database:
+            with closing(database):
                 try:
                     return [_task_name(table) for table in _list_tables(database, settings)[1]]
                 except (sqlalchemy.exc.SQLAlchemyError, OSError) as error:
                     raise database.as_connect_error(error) from error
 
-        names = await asyncio.to_thread(list_names)
+        names = await database.call(list_names, settings.database_timeout_ms)
         return [{TABLES: ",".join(names[index::task_count_max])} for index in range(min(task_count_max, len(names)))]
 
     async def open(self) -> None:
@@ -129,8 +131,8 @@ class JdbcSource(SourceConnector[JdbcSourceSettings]):
         self._values = ColumnValues(zone_named(settings.db_timezone))
         self._selections = Selections(self._database, self._values, settings.query_text, settings.numeric_mapping.lower())
         try:
-            self._targets = await asyncio.to_thread(self._open_targets)
-            initial = await asyncio.to_thread(self._initial_timestamp)
+            self._targets = await self._database.call(self._open_targets, settings.database_timeout_ms)
+            initial = await self._database.call(self._initial_timestamp, settings.database_timeout_ms)
         except (sqlalchemy.exc.SQLAlchemyError, OSError) as error:
             raise self._database.as_connect_error(error) from error
         for target in self._targets:
@@ -159,7 +161,8 @@ class JdbcSource(SourceConnector[JdbcSourceSettings]):
             await asyncio.sleep(min(wait_s, PAUSE_S_MAX))
             return []
         try:
-            found, has_more = await asyncio.to_thread(self._read_all if target.new_rows is None else self._read_new, target)
+            read = self._read_all if target.new_rows is None else self._read_new
+            found, has_more = await self._database.call(lambda: read(target), self.settings.database_timeout_ms)
         except (sqlalchemy.exc.SQLAlchemyError, OSError) as error:
             raise self._database.as_connect_error(error) from error
         if not has_more:
@@ -275,7 +278,9 @@ class JdbcSource(SourceConnector[JdbcSourceSettings]):
 
 
 def _database_of(settings: JdbcSourceSettings) -> Database:
-    return Database(settings.connection_url, settings.connection_user, settings.connection_password, settings.tls_over)
+    database = Database(settings.connection_url, settings.connection_user, settings.connection_password, settings.tls_over)
+    database.limit_handshakes(settings.database_timeout_ms)
+    return database
 
 
 def _confluent_partitions(table: TableName | None) -> list[Mapping[str, str]]:

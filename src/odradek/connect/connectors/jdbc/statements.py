@@ -6,14 +6,16 @@ import logging
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, final
 
+from odradek.changes.column_types import DEBEZIUM_TIMES
 from odradek.connect.connectors.jdbc.change_values import postgres_equivalent, restored
 from odradek.connect.connectors.jdbc.library import mysql, sqlalchemy, sqlite
 from odradek.connect.connectors.jdbc.postgres_writer import PostgresColumn, PostgresWriter
-from odradek.connect.connectors.jdbc.rows import Row
+from odradek.connect.connectors.jdbc.rows import NO_CHANGE, Row
 from odradek.connect.connectors.jdbc.values import ColumnValues
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.losses import Loss, count_loss
 from odradek.connect.data.schema import Schema
+from odradek.connect.data.target_differences import Difference, report_difference
 from odradek.connect.plugin.errors import ConnectError
 
 if TYPE_CHECKING:
@@ -60,6 +62,8 @@ class Statements:
 
     def _report_placeholders(self, rows: Sequence[Row]) -> None:
         count_loss(Loss.VALUE, len(rows))
+        if rows[0].change is NO_CHANGE:  # the ledger of debezium-jdbc-sink reports its own
+            report_difference(Difference.PLACEHOLDER, rows[0].record.original_topic)
         if (table := rows[0].table) not in self._reported_tables:
             self._reported_tables.add(table)
             log.warning("a new row was stored with a placeholder", extra={"table": table, "columns": ", ".join(rows[0].unavailable)})
@@ -71,6 +75,7 @@ class Statements:
         if len(set(rest)) < len(rest):
             _check_shared_columns(names, rows, fields)
         columns = {} if self._postgres is None else self._postgres.columns(connection, table)
+        _report_encoded_times(columns, table, names, rows[0])
         content = [self._content(columns, table, names, row, fields) for row in rows]
         if mode != "insert":
             # Only the last record for a key matters, and one statement must not change a row twice. The last records keep their order,
@@ -113,6 +118,14 @@ class Statements:
             of_mysql = mysql.insert(table)
             return of_mysql.on_duplicate_key_update({name: _inserted(of_mysql, name) for name in rest or keys})
         raise ConnectError(f"insert.mode=upsert is not supported for {self._dialect.name}; use insert or update")
+
+
+def _report_encoded_times(columns: Mapping[str, PostgresColumn], table: Table, names: Mapping[str, str], row: Row) -> None:
+    """Earlier releases of jdbc-sink created integer columns for Debezium's dates and times."""
+    for name in (names[field] for field, schema in row.declared_schemas.items() if schema.name in DEBEZIUM_TIMES):
+        if columns[name].kind.name in ("int4", "int8") if columns else isinstance(table.c[name].type, sqlalchemy.Integer):
+            remedy = f"Give the column {name} of {table.name} a temporal type, or Cast the field to int64 to keep the number."
+            report_difference(Difference.ENCODED_VALUE, row.record.original_topic, remedy)
 
 
 def _check_shared_columns(names: Mapping[str, str], rows: Sequence[Row], fields: Sequence[str]) -> None:

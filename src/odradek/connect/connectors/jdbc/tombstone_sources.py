@@ -12,6 +12,7 @@ from typing import final
 
 from odradek.connect.data.losses import Loss, count_loss
 from odradek.connect.data.record import ConnectRecord
+from odradek.connect.data.target_differences import Difference, report_difference
 
 log = logging.getLogger("odradek.connect")
 
@@ -42,6 +43,7 @@ class TombstoneSources:
             source = {"source.name": parts[0], "source.schema": parts[1], "source.db": parts[1], "source.table": parts[2]}
         if source is None or not self._needed <= source.keys():
             warn_of_unknown_table(tombstone)
+            report_difference(Difference.SKIPPED_DELETE, tombstone.original_topic, "Use only ${topic} in collection.name.format.")
             return None
         return source
 

@@ -13,9 +13,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final, NoReturn, TypeAlias, final
 
-from odradek.connect.converters.json_text import json_text
+from odradek.connect.converters.json_text import json_text, with_quoted_floats
 from odradek.connect.data.errors import DataError
-from odradek.connect.data.losses import Loss, count_loss
 from odradek.connect.data.record import ConnectRecord
 
 Command: TypeAlias = tuple[bytes | str | int | float, ...]
@@ -27,6 +26,8 @@ COMMAND_BY_TYPE: Final[Mapping[str, str]] = {
     "TIMESERIES": "TSADD",
 }  # fmt: skip
 _REMOVALS: Final[Mapping[str, tuple[str | int, ...]]] = {"LPUSH": ("LREM", 0), "RPUSH": ("LREM", 0), "SADD": ("SREM",), "ZADD": ("ZREM",)}
+# A tombstone deletes nothing from these.
+APPENDING: Final = ("XADD", "TSADD")
 TOPIC: Final = "${topic}"
 
 
@@ -54,7 +55,6 @@ def commands_of(record: ConnectRecord, layout: Layout) -> list[Command]:
     if layout.command in _REMOVALS:
         return _of_member(record, layout, keyspace)
     if record.value is None:
-        count_loss(Loss.DELETE)
         return []
     if layout.command == "TSADD":
         if not isinstance(record.key, int) or isinstance(record.key, bool):
@@ -109,12 +109,20 @@ def _fields(value: Any) -> Mapping[str, Any]:
 
 def _document(value: Any) -> str | bytes:
     if not isinstance(value, str | bytes):
-        return json_text(value)
+        return _json(value)
     try:
         json.loads(value, parse_constant=_reject_constant)
     except (ValueError, RecursionError) as error:
         raise DataError(f"JSONSET needs a JSON document, but this value is not valid JSON: {error}") from error
     return value
+
+
+def _json(value: Any) -> str:
+    """NaN and the infinities are strings."""
+    try:
+        return json_text(value)
+    except DataError:
+        return json_text(with_quoted_floats(value))
 
 
 def _reject_constant(name: str) -> NoReturn:
@@ -133,7 +141,7 @@ def _bytes(value: Any, layout: Layout) -> bytes:
     """Encode strings and bytes unchanged, and other values as JSON. Timestamps lose their quotes."""
     if isinstance(value, bytes | bytearray | memoryview):
         return bytes(value)
-    text = value if isinstance(value, str) else json_text(value)
+    text = value if isinstance(value, str) else _json(value)
     if not isinstance(value, str) and text.startswith('"'):
         text = text[1:-1]
     try:

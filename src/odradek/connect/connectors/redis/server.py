@@ -49,7 +49,8 @@ class RedisServerSettings(TlsSettings):
     redis_host: str = setting("The host of the server, if redis.uri is not set.", default="localhost")
     redis_port: int = setting("The port of the server.", default=DEFAULT_PORT, minimum=1, maximum=65_535)
     redis_hosts: tuple[str, ...] = setting(
-        "An alternative to redis.host and redis.port, as host:port. Only the first entry is used.", default=()
+        "An alternative to redis.host and redis.port, as host:port. A cluster tries all entries; otherwise only the first is used.",
+        default=(),
     )
     redis_database: int | None = setting("The database number.", default=None, minimum=0)
     redis_username: str = setting("The user.", default="")
@@ -87,6 +88,7 @@ def redis_client(settings: RedisServerSettings, config: Mapping[str, str]) -> An
     """
     try:
         from redis.asyncio import Redis, RedisCluster
+        from redis.asyncio.cluster import ClusterNode
         from redis.asyncio.retry import Retry
         from redis.backoff import NoBackoff
     except ImportError:
@@ -100,25 +102,25 @@ def redis_client(settings: RedisServerSettings, config: Mapping[str, str]) -> An
     if is_tls:
         options |= _tls_options(tls)
     database = settings.redis_database if settings.redis_database is not None else int(uses_cache_defaults(config))
-    address = settings.redis_uri or f"redis{'s' if is_tls else ''}://{_host(settings)}"
+    address = settings.redis_uri or f"redis{'s' if is_tls else ''}://{_hosts(settings)[0]}"
     retry = Retry(NoBackoff(), 0)
     try:
         if settings.is_cluster:
+            others = [] if settings.redis_uri else [host.rpartition(":") for host in _hosts(settings)[1:]]
+            options["startup_nodes"] = [ClusterNode(name.strip("[]"), int(port)) for name, _, port in others] or None
             return RedisCluster.from_url(address, cluster_error_retry_attempts=0, **options)
         if settings.redis_database is not None or not settings.redis_uri:
             options["db"] = database
         return Redis.from_url(address, retry=retry, **options)
     except ValueError as error:
         raise SettingError(
-            f"{settings.redis_uri.rpartition('@')[2] or _host(settings)} is not the address of a Redis server: {error}"
+            f"{settings.redis_uri.rpartition('@')[2] or ', '.join(_hosts(settings))} is not the address of a Redis server: {error}"
         ) from error
 
 
-def _host(settings: RedisServerSettings) -> str:
-    if not settings.redis_hosts:
-        return f"{settings.redis_host}:{settings.redis_port}"
-    host = settings.redis_hosts[0]
-    return host if host.rpartition(":")[2].isdigit() else f"{host}:{DEFAULT_PORT}"
+def _hosts(settings: RedisServerSettings) -> list[str]:
+    hosts = settings.redis_hosts or (f"{settings.redis_host}:{settings.redis_port}",)
+    return [host if host.rpartition(":")[2].isdigit() else f"{host}:{DEFAULT_PORT}" for host in hosts]
 
 
 def _tls_of(settings: RedisServerSettings) -> Tls:
@@ -158,7 +160,9 @@ def failure_of(error: Exception) -> OdradekError:
         exceptions.ConnectionError, exceptions.TimeoutError, exceptions.ReadOnlyError, exceptions.OutOfMemoryError,
         exceptions.ClusterDownError, exceptions.MasterDownError, exceptions.TryAgainError, exceptions.WatchError, OSError,
     )  # fmt: skip
-    is_passing = isinstance(error, passing) and not isinstance(error, exceptions.AuthenticationError | exceptions.AuthorizationError)
+    # A cluster client wraps the error of the last node that it has tried.
+    cause = error.__cause__ if isinstance(error, exceptions.RedisClusterException) and error.__cause__ else error
+    is_passing = isinstance(cause, passing) and not isinstance(cause, exceptions.AuthenticationError | exceptions.AuthorizationError)
     text = f"Redis: {str(error) or type(error).__name__}"
     return RetriableError(text) if is_passing or _NO_WRITES.search(str(error)) else ConnectError(text)
 

@@ -12,7 +12,8 @@ from collections.abc import Awaitable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, ClassVar, Final, final
 
-from odradek.connect.connectors.redis.commands import COMMAND_BY_TYPE, COMMANDS, TOPIC, Command, Layout, commands_of
+from odradek.connect.connectors.change_rows import ChangeRows, DecodingSettings
+from odradek.connect.connectors.redis.commands import APPENDING, COMMAND_BY_TYPE, COMMANDS, TOPIC, Command, Layout, commands_of
 from odradek.connect.connectors.redis.server import (
     CACHE_CLASS,
     INERT,
@@ -23,6 +24,7 @@ from odradek.connect.connectors.redis.server import (
     rejects_command,
     uses_cache_defaults,
 )
+from odradek.connect.data.deletes import RecentDeletes, report_skipped_delete
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.plugin.compatibility import Unsupported
@@ -43,7 +45,7 @@ log = logging.getLogger("odradek.connect")
 
 
 @dataclass(frozen=True, kw_only=True)
-class RedisSinkSettings(RedisServerSettings):
+class RedisSinkSettings(DecodingSettings, RedisServerSettings):
     """`redis.type` and `redis.keyspace` are newer alternatives to `redis.command` and `redis.key`."""
 
     redis_command: str = setting(
@@ -92,6 +94,9 @@ class RedisSink(SinkConnector[RedisSinkSettings]):
         # A DLQ record is older than the stored offset. It must neither be skipped nor move that offset back.
         self._counts_once = self.settings.redis_multiexec and not self.context.is_dlq_retry
         self._layout = layout_of(self.settings, self.context.config)
+        self.keeps_rows = self._layout.command not in APPENDING
+        self._rows = ChangeRows(is_enabled=self.settings.decode_debezium_types)
+        self._deletes = RecentDeletes()
         self._client = redis_client(self.settings, self.context.config)
         await self._ask(("PING",))
 
@@ -161,7 +166,7 @@ class RedisSink(SinkConnector[RedisSinkSettings]):
         planned = []
         for record in records:
             try:
-                if commands := commands_of(record, self._layout):
+                if commands := self._commands(record):
                     planned.append((record, commands))
             except DataError as error:
                 await self.context.report(record, error)
@@ -178,6 +183,13 @@ class RedisSink(SinkConnector[RedisSinkSettings]):
             else:
                 writes += [(record, command) for command in commands]
         return writes
+
+    def _commands(self, record: ConnectRecord) -> list[Command]:
+        """The record key stays as it is, because it names Redis keys that exist."""
+        if not self.keeps_rows and not self._deletes.is_repeat(record) and record.value is None:
+            report_skipped_delete(record, "Set redis.command to HSET, SET or JSONSET, or drop tombstones with the Filter transformation.")
+        value = self._rows.value(record)
+        return commands_of(record if value is record.value else record.with_value(value), self._layout)
 
     async def _types(self, keys: Collection[object]) -> dict[object, bytes]:
         async with self._client.pipeline(transaction=False) as pipeline:

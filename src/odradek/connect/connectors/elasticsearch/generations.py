@@ -1,0 +1,42 @@
+"""Keeps the versions of documents increasing when a topic is recreated and its offsets restart at 0.
+
+A version is an offset plus a multiple of `OFFSETS_PER_GENERATION`. The `_meta` of the index's mapping stores that multiple and the id of
+each topic. It grows when an id changes. Tasks that race compute the same result.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from typing import Any, Final, Protocol, runtime_checkable
+
+from odradek.base.identifiers import TopicPartition, Uuid
+
+OFFSETS_PER_GENERATION: Final = 1 << 48
+_KEY: Final = "odradek"
+
+
+@runtime_checkable
+class TopicIds(Protocol):
+    """The context of a running task."""
+
+    def topic_id(self, partition: TopicPartition) -> Uuid: ...
+
+
+def mappings_in(content: bytes) -> list[dict[str, Any]]:
+    """The mapping of each index in a response to `GET /NAME/_mapping`. An alias can have several."""
+    try:
+        return [index["mappings"] for index in json.loads(content).values()]
+    except (ValueError, TypeError, KeyError, AttributeError):
+        return []
+
+
+def generation_of(meta: Mapping[str, Any]) -> int:
+    return int(meta.get(_KEY, {}).get("generation", 0))
+
+
+def with_topic(meta: Mapping[str, Any], topic: str, topic_id: Uuid) -> dict[str, Any]:
+    """The `_meta` for records of this topic. Entries of other programs stay."""
+    topics = meta.get(_KEY, {}).get("topics", {})
+    is_recreated = topics.get(topic, topic_id.hex()) != topic_id.hex()
+    return {**meta, _KEY: {"generation": generation_of(meta) + is_recreated, "topics": {**topics, topic: topic_id.hex()}}}
