@@ -197,15 +197,18 @@ def test_clickhouse_reports_bad_rows_that_get_status_500(clickhouse):
     sql(f"CREATE TABLE checked (id Int8, kind Enum('a' = 1), CONSTRAINT small CHECK id < 9) {DEDUPLICATING}")
     values = [{"id": 0, "kind": "a"}, {"id": 1, "kind": "b"}, {"id": 9, "kind": "a"}, {"id": 3, "kind": "a"}, {"id": float("nan")}]
     run = try_sink(ClickHouseSink, clickhouse_config(url), [record(n, value, topic="checked") for n, value in enumerate(values)])
-    assert ([one.offset for one, _ in run.reported], sql("SELECT id FROM checked ORDER BY id")) == ([1, 2, 4], ["0", "3"])
+    assert (sorted(one.offset for one, _ in run.reported), sql("SELECT id FROM checked ORDER BY id")) == ([1, 2, 4], ["0", "3"])
 
 
 def test_clickhouse_does_not_split_an_insert_that_failed_in_a_view():
     """The table may have the rows already, and the halves would have other deduplication tokens."""
     failure = Answer(400, b"Code: 6. DB::Exception: Cannot parse string: " + b"x" * 400 + b": while pushing to view default.v")
-    with ScriptedServer(lambda _: failure) as server, pytest.raises(ConnectError, match="materialized view"):
+    with (
+        ScriptedServer(lambda asked: failure if asked.body else Answer(200)) as server,
+        pytest.raises(ConnectError, match="materialized view"),
+    ):
         try_sink(ClickHouseSink, clickhouse_config(server.url), [record(0), record(1)])
-    assert len(server.asked) == 1
+    assert len([asked for asked in server.asked if asked.body]) == 1
 
 
 def test_clickhouse_keeps_held_rows_when_a_split_insert_is_retried(clickhouse):

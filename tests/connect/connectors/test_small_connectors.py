@@ -48,7 +48,7 @@ def test_rows_are_inserted_with_a_token_and_the_one_at_fault_is_found() -> None:
         values = [{"n": 1}, {"n": "bad"}, {"n": 3}, {"n": 4}]
         run = try_sink(ClickHouseSink, config, [ConnectRecord("t", value, partition=0, offset=n) for n, value in enumerate(values)])
         assert [(one.offset, str(error)) for one, error in run.reported] == [(1, "HTTP status 400 Code: 27. Cannot parse")]
-        query = parse_qs(urlsplit(server.asked[0].path).query)
+        query = parse_qs(urlsplit(server.asked[1].path).query)
         assert (query["query"], query["insert_deduplication_token"]) == (
             ["INSERT INTO `default`.`odd\\`name` FORMAT JSONEachRow"],
             ["t-0-0-3"],
