@@ -38,7 +38,7 @@ async def running(group, sink, signals, flush_ms=600_000, on_notice=None):
         config={},
         offsets=(),
         worker=SimpleNamespace(offset_flush_interval_ms=flush_ms),
-        client=SimpleNamespace(consumer=lambda needed: given),
+        client=SimpleNamespace(consumer=lambda needed: given, admin_of_consumer=lambda: {"bootstrap.servers": group.node.bootstrap}),
     )
     settings = SimpleNamespace(topics_regex=None, topics=[group.name])
     intake = SimpleNamespace(plain=lambda records: [converted(record) for record in records])
