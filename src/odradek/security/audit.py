@@ -46,13 +46,14 @@ class AuditChoice:
         # The number of dropped decisions. The caller resets it.
         self.left_out = 0
 
-    def takes(self, action: Action, *, is_allowed: bool, now_ms: int) -> bool:
-        """Whether to record this decision."""
+    def takes(self, action: Action, *, is_allowed: bool, now_ms: int, is_routine: bool = False) -> bool:
+        """Whether to record this decision. `is_routine` marks an administrative request that brokers also send, once per transaction."""
         operation = action[2]
         if is_allowed and operation is AclOperation.CLUSTER_ACTION:
             return False
         is_ordinary = is_allowed and operation in _ORDINARY
-        if is_ordinary and now_ms - self._written_ms.get(action, now_ms - REPEATED_MS) < REPEATED_MS:
+        is_sampled = is_ordinary or (is_allowed and is_routine)
+        if is_sampled and now_ms - self._written_ms.get(action, now_ms - REPEATED_MS) < REPEATED_MS:
             return False
         if now_ms // SECOND_MS != self._second:
             self._second = now_ms // SECOND_MS
@@ -61,7 +62,7 @@ class AuditChoice:
             self.left_out += 1
             return False
         self._counts[is_ordinary] += 1
-        if is_ordinary:
+        if is_sampled:
             if len(self._written_ms) >= REMEMBERED_MAX:
                 self._written_ms.clear()
             self._written_ms[action] = now_ms

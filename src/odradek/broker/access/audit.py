@@ -46,7 +46,10 @@ class AuditTrail:
         name = shortened(event.name)
         action = (identity.principal, identity.host, event.operation, event.resource, name)
         is_own = event.resource is ResourceKind.TOPIC and event.name == self._log.topic and event.verdict.is_allowed
-        if is_own or not self._choice.takes(action, is_allowed=event.verdict.is_allowed, now_ms=self._clock.monotonic_ms()):
+        # A broker is a super user, so its markers are allowed by the ALTER permission that an operator uses to abort a transaction.
+        is_routine = event.api == "WriteTxnMarkers"
+        now_ms = self._clock.monotonic_ms()
+        if is_own or not self._choice.takes(action, is_allowed=event.verdict.is_allowed, now_ms=now_ms, is_routine=is_routine):
             return
         entry = event.verdict.entry
         self._add(
