@@ -15,7 +15,7 @@ from odradek.protocol.messages.describe_quorum import (
     DescribeQuorumRequestTopicData,
     DescribeQuorumResponse,
 )
-from odradek.protocol.node_problems import controller_probe_key
+from odradek.protocol.node_problems import PROBLEMS_KEY, controller_probe_key
 from odradek.raft.voters import Voter, VoterEndpoint, VoterKey, VoterSet
 from tests.broker.quorum.three_nodes import CLUSTER_ID, Cluster, active_controller
 from tests.sampling import random_seed
@@ -54,7 +54,10 @@ class DynamicCluster(Cluster):
         return [f"{node.listeners[0].host}:{node.listeners[0].port}" for node in sorted(described.nodes, key=lambda node: node.node_id)]
 
     async def probe(self, broker_id, voter_id):
-        resource = DescribeConfigsResource(ResourceType.BROKER, str(broker_id), [controller_probe_key(voter_id)])
+        return await self.config(broker_id, controller_probe_key(voter_id))
+
+    async def config(self, broker_id, key):
+        resource = DescribeConfigsResource(ResourceType.BROKER, str(broker_id), [key])
         client = self.world.client("operator", self.node(broker_id), timeout_ms=30_000)
         response = await client.request(DescribeConfigsRequest([resource]), DescribeConfigsResponse, 4)
         return response.results[0].configs[0].value
@@ -131,11 +134,14 @@ def test_voter_keeps_its_stored_address_while_the_new_one_is_unreachable():
             await asyncio.sleep(20)
             assert await cluster.stored_endpoints() == [f"{host}:9093" for host in OLD_HOSTS]
             assert (await cluster.probe(other_id, voter_id)).startswith(f"node-{voter_id}:9093: ")
+            assert "the quorum's leader cannot reach new:9093" in await cluster.config(voter_id, PROBLEMS_KEY)
 
         async def is_reached():
             return await cluster.probe(other_id, voter_id) == ""
 
         await cluster.until(is_reached)
         assert "new:9093" in await cluster.stored_endpoints()
+        await asyncio.sleep(1)
+        assert await cluster.config(voter_id, PROBLEMS_KEY) == "[]"
 
     run(2, scenario)

@@ -76,7 +76,7 @@ def test_problem_of_a_broker_that_cannot_report_is_inferred_from_the_quorum(sile
         1: QuorumReplica(1, ZERO_UUID, 500, NOW_MS, NOW_MS),
         2: QuorumReplica(2, ZERO_UUID, 500 - behind_ms // 500, NOW_MS - silent_ms, NOW_MS - behind_ms),
     }
-    listing = SimpleNamespace(brokers={2: SimpleNamespace(is_fenced=error is None)})
+    listing = SimpleNamespace(brokers={2: SimpleNamespace(is_fenced=error is None, address="b:9092")})
 
     found = asyncio.run(broker_problems(SimpleNamespace(each_prompt=each_prompt), listing, QuorumDescription(1, 1, 500, voters, {}, {})))
 
@@ -104,11 +104,23 @@ def test_running_voter_that_a_broker_cannot_reach_is_a_problem(errors, silent_ms
         return Outcomes(done={key: {name: SimpleNamespace(value=value) for name, value in values.items()} for key in keys})
 
     voters = {1: QuorumReplica(1, ZERO_UUID, 500, NOW_MS, NOW_MS), 2: QuorumReplica(2, ZERO_UUID, 500, NOW_MS - silent_ms, NOW_MS)}
-    listing = SimpleNamespace(brokers={1: SimpleNamespace(is_fenced=False)})
+    listing = SimpleNamespace(brokers={1: SimpleNamespace(is_fenced=False, address="a:9092")})
 
     found = asyncio.run(broker_problems(SimpleNamespace(each_prompt=each_prompt), listing, QuorumDescription(1, 1, 500, voters, {}, {})))
 
     assert ([problem.what for problem in found], remaining) == (expected, [])
+
+
+def test_address_that_several_serving_brokers_advertise_is_a_problem():
+    async def each_prompt(call, keys):
+        return Outcomes()
+
+    addresses = {1: "nat:9092", 2: "nat:9093", 3: "nat:9092", 4: "nat:9093"}
+    brokers = {node_id: SimpleNamespace(is_fenced=node_id == 4, address=address) for node_id, address in addresses.items()}
+
+    found = asyncio.run(broker_problems(SimpleNamespace(each_prompt=each_prompt), SimpleNamespace(brokers=brokers), None))
+
+    assert [problem.what for problem in found] == ["brokers 1, 3 all advertise nat:9092, so clients can reach only one of them"]
 
 
 def test_scrape_without_a_free_descriptor_is_retried_once_and_logs_no_error(monkeypatch, caplog):

@@ -2,7 +2,7 @@
 
 import pytest
 
-from odradek.cli.cluster.redundancy import DEFAULT, machine_warnings, warnings_for
+from odradek.cli.cluster.redundancy import DEFAULT, behind_gateways, machine_warnings, warnings_for
 from odradek.client.connection.core.cluster import Cluster, PartitionDescription, TopicDescription
 
 
@@ -51,3 +51,10 @@ def test_each_weakness_is_reported(brokers_count, voters_count, factors, min_isr
     (warning,) = warnings_for(brokers_count, voters_count, cluster(**factors), min_isr)
 
     assert expected in warning
+
+
+def test_nodes_behind_one_gateway_are_told_apart_by_their_controller_hosts():
+    advertised = {1: "nat", 2: "nat", 3: "nat", 4: "big", 5: "big", 6: "big"}
+    internal = {1: "10.0.0.1", 2: "10.0.0.2", 4: "10.0.0.4", 5: "10.0.0.4"}
+
+    assert behind_gateways(advertised, internal) == {1: "10.0.0.1", 2: "10.0.0.2", 3: "node 3", 4: "big", 5: "big", 6: "big"}

@@ -114,6 +114,7 @@ def _result(
         entries = [_corrupt_segments(node)]
     if resource.resource_type == ResourceType.BROKER and resource.resource_name and wanted.keys == {PROBLEMS_KEY}:
         problems = node.foreign_requests.problems(node.node_id, node.clock.monotonic_ms())
+        problems += node.quorum.address_watch.problems()
         if node.problems is not None:
             problems += node.problems()
         if node.cleaner is not None:

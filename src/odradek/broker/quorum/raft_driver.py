@@ -21,9 +21,9 @@ from typing import assert_never
 from odradek.base.clock import Clock
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import CorruptRecords, RequestRefused, StartRefused, StorageFailure
+from odradek.broker.quorum.address_watch import AddressWatch
 from odradek.broker.quorum.commit_waiters import CommitWaiters
 from odradek.broker.quorum.disk_work import DiskWork
-from odradek.broker.quorum.duplicate_voter import check_not_duplicate
 from odradek.broker.quorum.ended_voters import EndedVoters
 from odradek.broker.quorum.history_guard import HistoryGuard
 from odradek.broker.quorum.metadata_flush import MetadataFlush
@@ -126,6 +126,7 @@ class RaftDriver:
         self.on_ended: Callable[[int], None] = _nothing
         self._ended = EndedVoters(lambda: self._node.voter_ids)
         self._restores = RestoreWatch(node)
+        self.address_watch = AddressWatch(node)
         self._history = HistoryGuard(node, metadata_log)
         # The monotonic time of the last message from each node. A new leader has no other information about silent nodes.
         self.heard_at_ms: dict[int, int] = {}
@@ -352,7 +353,7 @@ class RaftDriver:
             self._restores.check(outcome)
             if isinstance(outcome, ResponseReceived) and not self._is_closed:
                 self._history.check_response(outcome)
-                check_not_duplicate(self._node, outcome)
+                self.address_watch.check(outcome)
         self._take(outcome)
         # A VersionsRequest probes the address that an operator gave for a new voter. A refusal there may only mean a typo.
         if isinstance(outcome, RequestFailed) and outcome.is_refused and not isinstance(outcome.request, VersionsRequest):

@@ -62,7 +62,7 @@ def run(options: argparse.Namespace) -> int:
     settings = None if options.config is None else settings_of(options.config)
     root = options.data.absolute() if settings is None else Path(metadata_log_directory(settings))
     with ExitStack() as locks:
-        copies = open_survivors(root, locks)
+        copies = open_survivors(root, locks, running_help="fork a backup or a snapshot of this directory instead")
         identities = _identities(copies, settings)
         if not options.force:
             _check_copied(copies)

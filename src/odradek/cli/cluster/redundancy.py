@@ -41,8 +41,19 @@ async def redundancy_warnings(view: ClusterView, listing: ClusterListing, quorum
                 min_isr[resource.name] = int(value)
     warnings = warnings_for(len(listing.brokers), None if quorum is None else len(quorum.voters), cluster, min_isr)
     if spans_machines:
+        if quorum is not None:
+            machines = behind_gateways(machines, {node_id: machine_of(address.host) for node_id, address in quorum.endpoints.items()})
         warnings += machine_warnings(machines, () if quorum is None else quorum.voters, cluster, min_isr)
     return warnings
+
+
+def behind_gateways(advertised: Mapping[int, str], internal: Mapping[int, str]) -> dict[int, str]:
+    """The machine of each node. An advertised host is a gateway if the controllers behind it have different `internal` hosts."""
+    hosts_behind: dict[str, set[str]] = {}
+    for node_id, host in internal.items():
+        hosts_behind.setdefault(advertised[node_id], set()).add(host)
+    gateways = {host for host, behind in hosts_behind.items() if len(behind) > 1}
+    return {node_id: internal.get(node_id, f"node {node_id}") if host in gateways else host for node_id, host in advertised.items()}
 
 
 def machine_warnings(machines: Mapping[int, str], voters: Collection[int], cluster: Cluster, min_isr: Mapping[str, int]) -> list[str]:

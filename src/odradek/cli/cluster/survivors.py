@@ -36,9 +36,9 @@ class Survivor:
     stored: StoredMetadata
 
 
-def open_survivors(root: Path, locks: ExitStack) -> list[Survivor]:
+def open_survivors(root: Path, locks: ExitStack, running_help: str = "stop every surviving node before a rebuild") -> list[Survivor]:
     """Lock and read the nodes in `root`, the one with the latest metadata first. Raises CommandFailed."""
-    survivors = [_open(root / relative, locks) for relative in log_directories_in(root)]
+    survivors = [_open(root / relative, locks, running_help) for relative in log_directories_in(root)]
     survivors.sort(key=lambda survivor: (survivor.stored.image.epoch, survivor.stored.image.offset), reverse=True)
     if not survivors or survivors[0].stored.image.features.metadata_version is None:
         raise CommandFailed(f"{root} has no metadata of a cluster", help_line="name the data directory of a node that has survived")
@@ -47,13 +47,13 @@ def open_survivors(root: Path, locks: ExitStack) -> list[Survivor]:
     return survivors
 
 
-def _open(directory: Path, locks: ExitStack) -> Survivor:
+def _open(directory: Path, locks: ExitStack, running_help: str) -> Survivor:
     filesystem = RealFileSystem()
     try:
         # A lock file that root created would keep the node's user from starting it.
         if (directory / LOCK_FILE).exists():
             if (lock := filesystem.lock(str(directory / LOCK_FILE))) is None:
-                raise CommandFailed(f"a node is running in {directory}", help_line="stop every surviving node before a rebuild")
+                raise CommandFailed(f"a node is running in {directory}", help_line=running_help)
             locks.callback(lock.release)
         identity = read_meta_properties(filesystem, str(directory))
         stored = read_stored_metadata(filesystem, str(directory))

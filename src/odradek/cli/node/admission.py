@@ -90,7 +90,8 @@ def admit(
         if empty or not (is_member or own is not None):
             raise
         # After an outage of the whole cluster, no broker serves until a majority of the voters has started.
-        log.warning("starting with the stored addresses of the cluster", extra={"reason": failure.what})
+        if contacts:
+            log.warning("starting before the rest of the cluster", extra={"reason": failure.what})
         controllers = _listed_controllers(listed, settings)
         return [replace(membership, listed_controllers=controllers) for membership in stored]
 

@@ -37,6 +37,7 @@ async def broker_problems(questions: Asking, listing: ClusterListing, quorum: Qu
     outcomes = await questions.each_prompt(DescribeSettings([PROBLEMS_KEY]), map(_resource, serving))
     without_report = [resource for resource, settings in outcomes.done.items() if PROBLEMS_KEY not in settings]
     problems = await _problems_of_older_brokers(questions, without_report)
+    problems += _shared_addresses(listing, serving)
     for node_id in sorted(listing.brokers):
         reported = outcomes.done.get(_resource(node_id), {}).get(PROBLEMS_KEY)
         if reported is not None and reported.value:
@@ -54,6 +55,19 @@ async def broker_problems(questions: Asking, listing: ClusterListing, quorum: Qu
         reporting = [resource for resource, settings in outcomes.done.items() if PROBLEMS_KEY in settings]
         problems += await _unreachable_controllers(questions, reporting, listing, quorum)
     return problems
+
+
+def _shared_addresses(listing: ClusterListing, node_ids: Sequence[int]) -> list[Problem]:
+    """Such an address responds, but only as one of the brokers, so requests for the partitions of the others time out."""
+    ids_by_address: dict[str, list[str]] = {}
+    for node_id in sorted(node_ids):
+        ids_by_address.setdefault(str(listing.brokers[node_id].address), []).append(str(node_id))
+    remedy = "give each broker its own host or port in --advertise or advertised.listeners"
+    return [
+        Problem(f"brokers {', '.join(ids)} all advertise {address}, so clients can reach only one of them", remedy)
+        for address, ids in ids_by_address.items()
+        if len(ids) > 1
+    ]
 
 
 async def _unreachable_controllers(
