@@ -80,10 +80,10 @@ class Database:
         except TimeoutError as error:
             raise self.as_connect_error(error) from error
 
-    def limit_handshakes(self, timeout_ms: int) -> None:
-        """PyMySQL's own timeout does not cover the server's greeting, during which `call` cannot reach the socket."""
+    def limit_mysql_waits(self, timeout_ms: int) -> None:
+        """`call` cannot reach PyMySQL's socket, so that driver limits each read and write, including the server's greeting."""
         if self.is_mysql and self.engine.driver == "pymysql":
-            self.connections.driver_options = {"read_timeout": timeout_ms / 1_000}
+            self.connections.driver_options = dict.fromkeys(("read_timeout", "write_timeout"), timeout_ms / 1_000)
 
     def warn_of_ignored_options(self, connector: str) -> None:
         """Log the URL options that have no effect."""

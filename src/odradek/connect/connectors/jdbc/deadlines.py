@@ -1,6 +1,6 @@
 """Limits how long a connector waits for its database.
 
-TCP keepalives detect only a lost host. A server that is frozen, or a statement that waits for a lock, would block a task for ever.
+TCP keepalives detect only a lost host. A server that is frozen, or a statement that waits for a lock, would block a task forever.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ class Deadlines:
         self._connections: WeakSet[Any] = WeakSet()
 
     def on_connected(self, connection: Any) -> None:
-        """SQLite has no socket, and limits its own wait for a lock."""
+        """PyMySQL and SQLite expose no socket, and limit their own waits."""
         if _descriptor(connection) is not None:
             self._connections.add(connection)
 
@@ -55,9 +55,8 @@ class Deadlines:
 
 
 def _descriptor(connection: Any) -> int | None:
-    """The socket of an open connection of psycopg or PyMySQL."""
-    owner = getattr(connection, "_sock", connection)
-    with suppress(Exception):  # each driver has its own error for a closed connection
-        descriptor = int(owner.fileno())
+    """The socket of an open psycopg connection."""
+    with suppress(Exception):  # the method is missing, or the connection is closed
+        descriptor = int(connection.fileno())
         return descriptor if descriptor >= 0 else None
     return None

@@ -74,7 +74,7 @@ class JdbcSink(SinkConnector[JdbcSinkSettings]):
         """Prepare the sink. The first write connects to the database."""
         settings = self.settings
         self.database = Database(settings.connection_url, settings.connection_user, settings.connection_password, settings.tls_over)
-        self.database.limit_handshakes(settings.database_timeout_ms)
+        self.database.limit_mysql_waits(settings.database_timeout_ms)
         self.keeps_rows = settings.insert_mode.lower() != "insert" and settings.pk_mode.lower() != "kafka"
         self.database.creates_debezium_types = self.creates_debezium_types
         self.database.warn_of_ignored_options(self.context.connector)

@@ -279,7 +279,7 @@ class JdbcSource(SourceConnector[JdbcSourceSettings]):
 
 def _database_of(settings: JdbcSourceSettings) -> Database:
     database = Database(settings.connection_url, settings.connection_user, settings.connection_password, settings.tls_over)
-    database.limit_handshakes(settings.database_timeout_ms)
+    database.limit_mysql_waits(settings.database_timeout_ms)
     return database
 
 

@@ -33,9 +33,9 @@ from odradek.connect.connectors.mysql_changes.defaults import default_value, une
 from odradek.connect.connectors.mysql_changes.position import Position
 from odradek.connect.connectors.mysql_changes.secret_moves import expression_names
 from odradek.connect.connectors.mysql_changes.settings import MySqlSettings
+from odradek.connect.connectors.mysql_changes.sockets import greeted_socket
 from odradek.connect.connectors.mysql_changes.yielding import yielding
 from odradek.connect.plugin.errors import ConnectError, RetriableError
-from odradek.net.keepalive import enable_keepalive
 
 try:
     import pymysql as pymysql  # type: ignore[import-untyped]
@@ -124,17 +124,11 @@ class Server:
 
     def connect(self, **options: Any) -> Any:
         """A new connection in UTC. The option `read_timeout` replaces `database.query.timeout.ms`."""
-        read_timeout_s = options.pop("read_timeout", self._settings.database_query_timeout_ms / 1_000 or None)
-        connection = self._authenticated(options)
-        # The driver has no public way to change this timeout.
-        connection._read_timeout = read_timeout_s
-        enable_keepalive(connection._sock, idle_s=30, interval_s=10, probes_count=3)
-        return connection
-
-    def _authenticated(self, options: Mapping[str, Any]) -> Any:
         settings = self._settings
-        # The driver's `connect_timeout` covers neither the server's greeting nor the TLS handshake.
-        timeouts = dict.fromkeys(("connect_timeout", "read_timeout", "write_timeout"), settings.connect_timeout_ms / 1_000)
+        timeouts = {
+            "read_timeout": settings.database_query_timeout_ms / 1_000 or None,
+            "write_timeout": settings.connect_timeout_ms / 1_000,
+        }
         arguments = {
             "host": settings.database_hostname, "port": settings.database_port, "user": settings.database_user,
             "password": (settings.database_password or "").encode(), **timeouts,
@@ -146,27 +140,37 @@ class Server:
             return self._connect_preferring_tls(arguments)
         for attempt in attempts[:-1]:
             try:
-                return pymysql.connect(**arguments, **attempt)
+                return self._open(**arguments, **attempt)
             except pymysql.OperationalError:
                 continue
-        return pymysql.connect(**arguments, **attempts[-1])
+        return self._open(**arguments, **attempts[-1])
 
     def _connect_preferring_tls(self, arguments: Mapping[str, Any]) -> Any:
         """The driver's default does the same, but loads the system's CAs for each connection, which costs far more than the connection."""
         if not self._offers_tls:
             self._offers_tls = True
-            connection = pymysql.connect(**arguments, ssl_disabled=True)
+            connection = self._open(**arguments, ssl_disabled=True)
             self._offers_tls = bool(connection.server_capabilities & pymysql.constants.CLIENT.SSL)
             if not self._offers_tls:
                 return connection
             connection.close()
         try:
-            return pymysql.connect(**arguments, ssl=self._settings.tls.context())
+            return self._open(**arguments, ssl=self._settings.tls.context())
         except pymysql.OperationalError as error:
             if tls_failure(error) is None:
                 raise
         self._offers_tls = False
-        return pymysql.connect(**arguments, ssl_disabled=True)
+        return self._open(**arguments, ssl_disabled=True)
+
+    def _open(self, **arguments: Any) -> Any:
+        connection = pymysql.connect(**arguments, defer_connect=True)
+        try:
+            connected = greeted_socket(arguments["host"], arguments["port"], self._settings.connect_timeout_ms / 1_000)
+        except OSError as error:
+            reason = f"Can't connect to MySQL server on {arguments['host']!r} ({error})"
+            raise pymysql.OperationalError(pymysql.constants.CR.CR_CONN_HOST_ERROR, reason) from error
+        connection.connect(connected)
+        return connection
 
     def as_connect_error(self, error: Exception) -> Exception:
         """A RetriableError if the server is unavailable, otherwise a ConnectError."""
