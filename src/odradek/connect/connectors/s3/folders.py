@@ -9,6 +9,7 @@ from typing import Any, Final, final
 
 from odradek.base.errors import SettingError
 from odradek.base.java.simple_date_format import JODA_LETTERS, SimpleDateFormat
+from odradek.connect.connectors.change_rows import ChangeRows
 from odradek.connect.connectors.jdbc.values import zone_named
 from odradek.connect.connectors.s3.settings import S3Settings
 from odradek.connect.data.errors import DataError
@@ -30,6 +31,7 @@ class Folders:
         """Raises SettingError if the partitioner is unknown or lacks a required setting."""
         self._settings = settings
         self._now_ms = now_ms
+        self._rows = ChangeRows(is_enabled=settings.decode_debezium_types)
         self._extractor = settings.timestamp_extractor.lower()
         kind = settings.partitioner_class.rpartition(".")[2].lower().removesuffix("partitioner")
         formats = {"daily": _DAILY, "hourly": f"{_DAILY}/'hour'=HH", "timebased": settings.path_format}
@@ -57,7 +59,7 @@ class Folders:
             local = midnight + (local - midnight) // self._duration * self._duration
             return self._format.format(local)
         if self._is_by_field:
-            return "/".join(f"{name}={_safe(_field(record, name))}" for name in self._settings.partition_field_name)
+            return "/".join(f"{name}={_safe(self._field(record, name))}" for name in self._settings.partition_field_name)
         return f"partition={record.original_partition}"
 
     def time_ms(self, record: ConnectRecord) -> int:
@@ -66,7 +68,7 @@ class Folders:
             return self._now_ms()
         if self._extractor == "record":
             return record.timestamp or 0
-        value = _field(record, self._settings.timestamp_field)
+        value = self._field(record, self._settings.timestamp_field)
         try:
             if isinstance(value, str):
                 value = datetime.fromisoformat(value)
@@ -76,14 +78,14 @@ class Folders:
         except (TypeError, ValueError):
             raise DataError(f"{self._settings.timestamp_field}={value!r} is not a timestamp") from None
 
-
-def _field(record: ConnectRecord, path: str) -> Any:
-    found: Any = record.value
-    for name in path.split("."):
-        found = found.get(name) if isinstance(found, dict) else None
-    if found is None:
-        raise DataError(f"the record has no field {path}, which the partitioner needs")
-    return found
+    def _field(self, record: ConnectRecord, path: str) -> Any:
+        found, schema = record.value, record.value_schema
+        for name in path.split("."):
+            found = found.get(name) if isinstance(found, dict) else None
+            schema = schema and schema.by_name.get(name)
+        if found is None:
+            raise DataError(f"the record has no field {path}, which the partitioner needs")
+        return self._rows.decoded(found, schema)
 
 
 def _safe(value: object) -> str:

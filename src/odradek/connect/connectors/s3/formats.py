@@ -11,6 +11,7 @@ from typing import Final, NamedTuple
 
 from odradek.base.errors import SettingError
 from odradek.base.install_hint import install_command
+from odradek.connect.connectors.change_rows import ChangeRows
 from odradek.connect.converters.avro_schemas import avro_of, change_for_writing
 from odradek.connect.converters.json_text import json_bytes, with_quoted_floats
 from odradek.connect.data.errors import DataError
@@ -75,7 +76,7 @@ def _avro(records: Sequence[ConnectRecord]) -> bytes:
     return out.getvalue()
 
 
-def _parquet(records: Sequence[ConnectRecord]) -> bytes:
+def _parquet(records: Sequence[ConnectRecord], *, decodes: bool = False) -> bytes:
     try:
         import pyarrow
         from pyarrow import parquet
@@ -88,7 +89,7 @@ def _parquet(records: Sequence[ConnectRecord]) -> bytes:
     rows = [one.value if isinstance(one.value, dict) and is_struct is not False else {"value": one.value} for one in records]
     try:
         if schema is not None:
-            table = table_of(rows, schema if is_struct else struct_of({"value": schema}))
+            table = table_of(rows, schema if is_struct else struct_of({"value": schema}), decodes=decodes)
         else:
             # `from_pylist` would take the columns from the first row only.
             table = pyarrow.table({name: [row.get(name) for row in rows] for name in dict.fromkeys(name for row in rows for name in row)})
@@ -107,14 +108,27 @@ _FORMATS: Final[Mapping[str, ObjectFormat]] = {
 }
 
 
-def format_named(name: str, *, is_compressed: bool, extension: str = ".bin", separator: bytes = b"\n") -> ObjectFormat:
-    """Look up a format by its Java class name. `extension` and `separator` apply to ByteArrayFormat. Raises SettingError."""
+def _decoded(rows: ChangeRows, prepare: Callable[[ConnectRecord], ConnectRecord], record: ConnectRecord) -> ConnectRecord:
+    return prepare(record.with_value(rows.value(record)))
+
+
+def format_named(
+    name: str, *, is_compressed: bool, extension: str = ".bin", separator: bytes = b"\n", decodes: bool = False
+) -> ObjectFormat:
+    """Look up a format by its Java class name. `extension` and `separator` apply to ByteArrayFormat. Raises SettingError.
+
+    `decodes` applies to Debezium's types. Avro keeps them, because its files have the schema that names them.
+    """
     short = name.rpartition(".")[2].lower().removesuffix("format")
     found = _FORMATS.get(short)
     if found is None:
         raise SettingError(f"format.class={name} is not one of JsonFormat, ByteArrayFormat, AvroFormat and ParquetFormat")
     if short == "bytearray":
         found = found._replace(suffix=extension, encode=partial(_separated, separator=separator))
+    if decodes and short == "parquet":
+        found = found._replace(encode=partial(_parquet, decodes=True))
+    elif decodes and short != "avro":
+        found = found._replace(prepare=partial(_decoded, ChangeRows(), found.prepare))
     if not is_compressed or short in ("avro", "parquet"):
         return found
     return ObjectFormat(f"{found.suffix}.gz", lambda records: gzip.compress(found.encode(records), mtime=0), found.prepare)

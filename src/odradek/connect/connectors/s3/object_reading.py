@@ -32,7 +32,7 @@ def values_in(
         return _avro(content) if suffix == ".avro" else _parquet(content)
     except ImportError as error:
         raise Misuse(f"{suffix} objects need {error.name}: {install_command('serde' if suffix == '.avro' else 'tables')}") from error
-    except (ValueError, EOFError, OSError) as error:
+    except (ValueError, OverflowError, EOFError, OSError) as error:
         raise DataError(f"it is not a valid {suffix} file: {error}") from error
 
 

@@ -8,8 +8,10 @@ from typing import Any, Final
 
 import pyarrow
 
+from odradek.connect.connectors.s3.parquet_changes import Column, debezium_column
 from odradek.connect.data.logical_types import DATE_NAME, DECIMAL_NAME, PRECISION, TIME_NAME, TIMESTAMP_NAME, scale_of
 from odradek.connect.data.schema import Schema
+from odradek.values.conversion import nullable
 
 # Spark, Trino and Athena read decimals of up to 38 digits, so a wider type is only used if the schema declares it.
 _DECIMAL128_DIGITS: Final = 38
@@ -21,41 +23,57 @@ _PRIMITIVE: Final = {
 }  # fmt: skip
 
 
-def table_of(rows: Sequence[Any], schema: Schema) -> Any:
-    """An Arrow table with a column for each field of a struct. Raises ValueError, TypeError or OverflowError if a value does not fit."""
-    columns = {one.name: pyarrow.array([_value(row.get(one.name), one.schema) for row in rows], _type(one.schema)) for one in schema.fields}
-    return pyarrow.table(columns)
+def table_of(rows: Sequence[Any], schema: Schema, *, decodes: bool) -> Any:
+    """An Arrow table with a column for each field of a struct. With `decodes`, Debezium's types get Parquet's.
+
+    Raises ValueError, TypeError or OverflowError if a value does not fit.
+    """
+    arrays = {}
+    for field in schema.fields:
+        column = _column(field.schema, decodes)
+        convert = nullable(column.convert)
+        arrays[field.name] = pyarrow.array([convert(row.get(field.name)) for row in rows], column.type)
+    return pyarrow.table(arrays)
 
 
-def _type(schema: Schema) -> Any:
+def _column(schema: Schema, decodes: bool, *, is_item: bool = False) -> Column:
+    if decodes and (decoded := debezium_column(schema, is_item=is_item)) is not None:
+        return decoded
     if schema.name == DECIMAL_NAME:
-        digits = _digits(schema)
-        if digits > _DECIMAL256_DIGITS:
-            return pyarrow.string()
-        return (pyarrow.decimal128 if digits == _DECIMAL128_DIGITS else pyarrow.decimal256)(digits, scale_of(schema))
+        return _decimal_column(schema)
     if schema.name in _LOGICAL:
-        return _LOGICAL[schema.name]
+        return Column(_LOGICAL[schema.name], _unchanged)
     if schema.type == "struct":
-        return pyarrow.struct([(one.name, _type(one.schema)) for one in schema.fields])
+        fields = {field.name: _column(field.schema, decodes) for field in schema.fields}
+        converts = {name: nullable(column.convert) for name, column in fields.items()}
+        struct = pyarrow.struct([(name, column.type) for name, column in fields.items()])
+        return Column(struct, lambda row: {name: convert(row.get(name)) for name, convert in converts.items()})
     if schema.items is None:
-        return _PRIMITIVE[schema.type]
-    return pyarrow.list_(_type(schema.items)) if schema.keys is None else pyarrow.map_(_type(schema.keys), _type(schema.items))
-
-
-def _digits(schema: Schema) -> int:
-    return max(_DECIMAL128_DIGITS, scale_of(schema), int(schema.parameters.get(PRECISION, 0)))
-
-
-def _value(value: Any, schema: Schema) -> Any:
-    if value is None:
-        return None
-    if isinstance(value, Decimal) and _digits(schema) > _DECIMAL256_DIGITS:
-        text = f"{value:f}"
-        return text.rstrip("0").rstrip(".") if "." in text else text
-    if schema.type == "struct":
-        return {one.name: _value(value.get(one.name), one.schema) for one in schema.fields}
-    if schema.items is None:
-        return value
+        return Column(_PRIMITIVE[schema.type], _unchanged)
+    items = _column(schema.items, decodes, is_item=True)
+    convert_item = nullable(items.convert)
     if schema.keys is None:
-        return [_value(one, schema.items) for one in value]
-    return [(_value(key, schema.keys), _value(one, schema.items)) for key, one in value.items()]
+        return Column(pyarrow.list_(items.type), lambda values: [convert_item(value) for value in values])
+    keys = _column(schema.keys, decodes, is_item=True)
+    convert_key = nullable(keys.convert)
+    return Column(
+        pyarrow.map_(keys.type, items.type), lambda entries: [(convert_key(key), convert_item(value)) for key, value in entries.items()]
+    )
+
+
+def _decimal_column(schema: Schema) -> Column:
+    digits = max(_DECIMAL128_DIGITS, scale_of(schema), int(schema.parameters.get(PRECISION, 0)))
+    if digits > _DECIMAL256_DIGITS:
+        return Column(pyarrow.string(), _decimal_text)
+    return Column((pyarrow.decimal128 if digits == _DECIMAL128_DIGITS else pyarrow.decimal256)(digits, scale_of(schema)), _unchanged)
+
+
+def _decimal_text(value: Any) -> Any:
+    if not isinstance(value, Decimal):
+        return value
+    text = f"{value:f}"
+    return text.rstrip("0").rstrip(".") if "." in text else text
+
+
+def _unchanged(value: Any) -> Any:
+    return value

@@ -100,6 +100,10 @@ class S3Settings(ByteArraySettings):
     s3_compression_type: str = setting("The compression for JsonFormat and ByteArrayFormat.", default="none", one_of=("none", "gzip"))
     s3_part_size: int = setting("The part size of multipart uploads, in bytes.", default=26_214_400, minimum=5 << 20, importance=LOW)
     behavior_on_null_values: str = setting("How to handle tombstones.", default="fail", one_of=("fail", "ignore"), importance=LOW)
+    decode_debezium_types: bool = setting(
+        "Decode Debezium's dates, times and decimals in JSON, Parquet and folder names. With false, readers get its encodings.",
+        default=True,
+    )
     store_kafka_keys: bool = setting(
         "Also write the record keys, to NAME.keys.EXTENSION. A record without a key is an error.", default=False
     )

@@ -26,6 +26,7 @@ from odradek.connect.connectors.s3.formats import ObjectFormat, format_named
 from odradek.connect.connectors.s3.settings import IGNORED, UNSUPPORTED, S3Settings
 from odradek.connect.connectors.s3.store import client_options, encryption_options
 from odradek.connect.converters.json_text import json_text, with_quoted_floats
+from odradek.connect.data.deletes import RecentDeletes, report_skipped_delete
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.inference import inferred_schema
 from odradek.connect.data.record import ConnectRecord
@@ -36,6 +37,7 @@ from odradek.connect.plugin.errors import ConnectError
 from odradek.tables.object_stores import OBJECT_SCHEMES
 
 OFFSET_DIGITS: Final = 10
+_DELETE_REMEDY: Final = "To archive tombstones, use the HoistField$Value transformation and store.kafka.keys=true."
 _HEADERS: Final = array_of(struct_of({"key": STRING, "value": OPTIONAL_STRING}))
 
 
@@ -88,7 +90,11 @@ class S3Sink(SinkConnector[S3Settings]):
         self._archive = Archive(settings, is_dlq_retry=self.context.is_dlq_retry)
         is_compressed = settings.s3_compression_type.lower() == "gzip"
         output_format = partial(
-            format_named, is_compressed=is_compressed, extension=settings.format_bytearray_extension, separator=settings.separator
+            format_named,
+            is_compressed=is_compressed,
+            extension=settings.format_bytearray_extension,
+            separator=settings.separator,
+            decodes=settings.decode_debezium_types,
         )
         # The objects for each group of records: the infix of their names, their format, and what they hold of a record.
         self._outputs: list[tuple[str, ObjectFormat, Callable[[ConnectRecord], ConnectRecord]]] = []
@@ -102,6 +108,9 @@ class S3Sink(SinkConnector[S3Settings]):
         # Transformations can route several topics to one, and then only the original topic makes an object's name unique.
         config = self.context.config
         self._has_several_topics = bool(config.get("topics.regex")) or "," in config.get("topics", "")
+        # Otherwise the first tombstone fails the task, so the sink does not follow a table that has them.
+        self.keeps_rows = settings.behavior_on_null_values.lower() == "ignore" or bool(config.get("transforms"))
+        self._deletes = RecentDeletes()
         self._partitions: dict[TopicPartition, _Partition] = {}
         # The last offset of each partition that an interrupted `write` has buffered or reported, which its retry must not repeat.
         self._handled: dict[TopicPartition, int] = {}
@@ -126,10 +135,13 @@ class S3Sink(SinkConnector[S3Settings]):
         if self.context.is_dlq_retry:
             # The buffer can only hold a record whose upload failed, and which therefore stays in the DLQ.
             self._partitions.clear()
+        repeats_delete = self._deletes.is_repeat(record)
         try:
             if record.value is None:
                 if self.settings.behavior_on_null_values.lower() == "fail":
                     raise DataError("the value is null; behavior.on.null.values=ignore skips it")
+                if not repeats_delete:
+                    report_skipped_delete(record, _DELETE_REMEDY)
             elif self.settings.store_kafka_keys and record.key is None:
                 raise DataError("store.kafka.keys=true needs a key, and this record has none")
             else:
