@@ -7,12 +7,12 @@ from decimal import Decimal
 
 import duckdb
 import pytest
-from odradek.connect.data.target_differences import Difference, reporting_differences
 from pyarrow import parquet
 
 from odradek.connect.connectors import debezium_types as debezium
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.data.schema import array_of, struct_of
+from odradek.connect.data.target_differences import Difference, reporting_differences
 from tests.connect.connectors.test_s3_sink import objects, record, sink
 
 ROW = struct_of({
