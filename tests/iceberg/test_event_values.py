@@ -38,7 +38,7 @@ def change(registry, key, **columns):
     """Each column is a pair of its Avro type and its value."""
 
     def record(name, **fields):
-        return {"type": "record", "name": name, "fields": [{"name": one, "type": ["null", kind]} for one, kind in fields.items()]}
+        return {"type": "record", "name": name, "fields": [{"name": field, "type": ["null", kind]} for field, kind in fields.items()]}
 
     row = record("Value", id="int", **{name: kind for name, (kind, _) in columns.items()})
     envelope = record("Envelope", before=row, after="Value", source=record("Source", table="string"), op="string")

@@ -95,7 +95,7 @@ def follow_types(table: Table | None, layout: Layout, row: Type, versions: Versi
     is_typed, columns = "value" in layout.typed, {one.name: one.type for one in layout.value}
     field_ids = _field_ids(table)
     stored, _ = stored_row(row, is_typed, text_columns_of(layout.value))
-    for field in (one for one in stored.fields if len(versions.labels(one.name)) > 1):
+    for field in (column for column in stored.fields if len(versions.labels(column.name)) > 1):
         name, wanted = field.name, column_type(field.type, has_nanos=False) if is_typed else arrow_type(field.type)
         is_exhausted = sum(one.startswith(name + REPLACED_INFIX) for one in columns) >= REPLACEMENTS_MAX
         if is_exhausted or (name in columns and _is_same_kind(columns[name], wanted)):

@@ -222,8 +222,12 @@ def _written_decoder(codec: Decoding) -> Callable[[bytes], Typed]:
 def _exact_event_decoder(codec: Decoding, *, is_typed: bool) -> Convert:
     """Decode a whole event, with the `stored_row` of each row image."""
     fields = codec.type.fields
-    images = {one.name: stored_row(one.type, is_typed) for one in fields if one.name in ("before", "after") and one.type.kind == "struct"}
-    stored = replace(codec.type, fields=[one._replace(type=images[one.name][0]) if one.name in images else one for one in fields])
+    images = {
+        field.name: stored_row(field.type, is_typed)
+        for field in fields
+        if field.name in ("before", "after") and field.type.kind == "struct"
+    }
+    stored = replace(codec.type, fields=[field._replace(type=images[field.name][0]) if field.name in images else field for field in fields])
     decode, render, encode = codec.decoder(), renderer(stored, COLUMNS), json.JSONEncoder(default=str).encode
 
     def decode_event(payload: bytes) -> Typed | bytes:

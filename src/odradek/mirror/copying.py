@@ -139,7 +139,7 @@ class Copying:
     async def use(self, topics: SyncedTopics) -> None:
         """Copy these partitions from now on, each from its stored progress."""
         positions = self._consumer.positions()
-        ids = await self._current_ids({one.topic for one in topics.partitions})
+        ids = await self._current_ids({partition.topic for partition in topics.partitions})
         await self._forget_recreated(ids)
         ends = await copy_ends_of(self._flow, self._target_admin, topics.partitions)
         if changed := await self._audit.reconcile(topics, ids, ends) & self._consumer.assignment:
@@ -159,10 +159,12 @@ class Copying:
         await self._report_gaps(starts)
         # Progress from MirrorMaker 2 or an earlier release gets a history even if its partition is idle.
         progress, self._lags = self._target.progress, self.lag()
-        bare = {one: old.offset for one, old in progress.items() if old.history is None and one in self._read_to}
+        bare = {partition: old.offset for partition, old in progress.items() if old.history is None and partition in self._read_to}
         await self._target.store({one: new for one, offset in bare.items() if (new := self._progress_at(one, offset)).history})
         # `status` reads the lag from the target once the source is lost.
-        await self._target.store({one: progress[one]._replace(lag=lag) for one, lag in self._lags.items() if progress[one].lag != lag})
+        await self._target.store(
+            {partition: progress[partition]._replace(lag=lag) for partition, lag in self._lags.items() if progress[partition].lag != lag}
+        )
 
     def positions(self) -> dict[TopicPartition, int | None]:
         """The next source offset of each partition. Between steps, everything before it has been copied."""
@@ -294,8 +296,10 @@ class Copying:
         for topic in sorted({one.topic for one in stale}):
             log.warning("a source topic was recreated; copying it from its start", extra={"flow": str(self._flow), "topic": topic})
         self._former_ids.update(progress[one].topic_id for one in stale)
-        copies = {one: progress[one].copy or CopyState(None, self._target.offsets[one].copy_end) for one in stale}
-        await self._target.reset({one: Progress(0, ids[one.topic], copy=copy.disowned_from(0)) for one, copy in copies.items()})
+        copies = {partition: progress[partition].copy or CopyState(None, self._target.offsets[partition].copy_end) for partition in stale}
+        await self._target.reset(
+            {partition: Progress(0, ids[partition.topic], copy=copy.disowned_from(0)) for partition, copy in copies.items()}
+        )
 
     async def _assign(self, partitions: Collection[TopicPartition], ids: Mapping[str, str | None]) -> None:
         await self._forget_recreated(ids)
@@ -310,15 +314,15 @@ class Copying:
                 self._read_to.pop(one, None)
                 self._blocks.pop(one, None)
         await self._consumer.assign(wanted)
-        resumed = {one: progress[one] for one in wanted - kept if progress[one].offset}
+        resumed = {partition: progress[partition] for partition in wanted - kept if progress[partition].offset}
         for one, stored in resumed.items():
             self._history.seek(one, stored.position)
             self._read_to[one] = stored.offset
-        for one in (wanted - kept - resumed.keys()) & self.origins.keys():
+        for partition in (wanted - kept - resumed.keys()) & self.origins.keys():
             # A reverse flow starts where the forward flow ended.
-            if (start := self.origins[one].next_new(0)) > 0:
-                self._history.seek(one, LogPosition(start))
-                self._read_to[one] = start
+            if (start := self.origins[partition].next_new(0)) > 0:
+                self._history.seek(partition, LogPosition(start))
+                self._read_to[partition] = start
         # Progress from MirrorMaker 2 or an earlier release has no topic id. It is taken to belong to the current topic.
         await self._target.store(
             {one: old._replace(topic_id=ids[one.topic]) for one, old in resumed.items() if old.topic_id is None and ids[one.topic]}

@@ -106,9 +106,9 @@ async def plan_moves(flow: Flow, groups: Collection[str], *, with_all: bool = Fa
         moves = await _moves(flow, target, [*groups, *selected], translation)
         failovers = FailoverLog(flow, target)
         await failovers.catch_up()
-    moved_before = [one.group for one in moves if one.group not in groups and _is_moved(one, failovers.groups.get(one.group))]
-    moves = [one for one in moves if one.group not in moved_before]
-    warnings = [text for one in moves for text in translation.warnings.get(one.group, ())]
+    moved_before = [move.group for move in moves if move.group not in groups and _is_moved(move, failovers.groups.get(move.group))]
+    moves = [move for move in moves if move.group not in moved_before]
+    warnings = [text for move in moves for text in translation.warnings.get(move.group, ())]
     return MovePlan(moves, lost, warnings, is_down, moved_before, [name for name in others if not flow.groups.takes(name)])
 
 
@@ -158,7 +158,9 @@ async def _places_by_source(flow: Flow, target: AdminClient, groups: Collection[
         await origins.discover()
         await origins.catch_up({name: topic_id for name, topic_id in source_ids.items() if flow.copies(name)}, target_ids)
     found = _Translation(used_in_source={group.group_id for group in listed if group.state not in (EMPTY, DEAD)})
-    found.places = {name: places_in_copy(flow, one, copies.offsets, origins.by_partition) for name, one in committed.items()}
+    found.places = {
+        name: places_in_copy(flow, group_offsets, copies.offsets, origins.by_partition) for name, group_offsets in committed.items()
+    }
     recreated = [each.topic for each, progress in copies.progress.items() if not progress.applies_to(source_ids.get(each.topic))]
     found.stale = set(map(flow.naming.in_target, recreated))
     back = flow.turned_round()
@@ -174,7 +176,7 @@ async def _places_by_source(flow: Flow, target: AdminClient, groups: Collection[
         }
         for name, places in found.places.items():
             known_copies = {place.copy for place in places}
-            places += [one for one in places_in_original(back, committed[name], offsets) if one.copy not in known_copies]
+            places += [place for place in places_in_original(back, committed[name], offsets) if place.copy not in known_copies]
     found.warnings = {name: list(translation_warnings(flow, name, committed[name], places)) for name, places in found.places.items()}
     return found
 

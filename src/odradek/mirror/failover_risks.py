@@ -42,7 +42,9 @@ def group_risks(flow: Flow, moves: Sequence[GroupMove]) -> Iterator[str]:
                 "a worker repeats what it finished after its oldest unfinished record, and a materialized view must be created again"
             )
         if back := [
-            str(one.copy) for one in planned.places if one.copy in planned.there and planned.there[one.copy].offset > one.copy_offset
+            str(place.copy)
+            for place in planned.places
+            if place.copy in planned.there and planned.there[place.copy].offset > place.copy_offset
         ]:
             yield f"the group {planned.group} moves back in {listed(back)}"
 

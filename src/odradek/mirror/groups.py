@@ -49,7 +49,11 @@ class Groups:
         listed = [group for group in await self._source.list_groups() if self._flow.groups.takes(group.group_id)]
         names = [group.group_id for group in listed if commits_offsets(group)]
         committed = await self._committed(self._source, "source", names)
-        places = {name: found for name, one in committed.items() if (found := places_in_copy(self._flow, one, offsets, origins))}
+        places = {
+            name: found
+            for name, group_offsets in committed.items()
+            if (found := places_in_copy(self._flow, group_offsets, offsets, origins))
+        }
         for name, found in places.items():
             self._write_checkpoints(name, found)
         share_groups = [group.group_id for group in listed if is_share_group(group)]

@@ -64,9 +64,9 @@ def families(by_flow: Mapping[str, FlowMetrics]) -> Iterator[Family]:
     yield REWOUND, [((flow, topic), count) for flow, one in flows for topic, count in one.rewound.items()]
     yield LAG, [((flow, each.topic, str(each.partition)), lag) for flow, one in flows for each, lag in one.lag.items()]
     yield BLOCKED, [((flow, each.topic, str(each.partition)), 1) for flow, one in flows for each in one.blocked]
-    yield SHARED, [((flow, each.topic, str(each.partition)), 1) for flow, one in flows for each in one.shared]
-    yield LAG_SECONDS, [((flow,), one.lag_s()) for flow, one in flows if not one.is_failed_over]
-    yield FAILED_OVER, [((flow,), int(one.is_failed_over)) for flow, one in flows]
+    yield SHARED, [((flow, each.topic, str(each.partition)), 1) for flow, metrics in flows for each in metrics.shared]
+    yield LAG_SECONDS, [((flow,), metrics.lag_s()) for flow, metrics in flows if not metrics.is_failed_over]
+    yield FAILED_OVER, [((flow,), int(metrics.is_failed_over)) for flow, metrics in flows]
     yield from health_families([health for _, one in flows for health in one.health])
 
 

@@ -185,7 +185,7 @@ class FlowRun:
                 await history.check(copying.written())
             if refreshing.is_due(monotonic_ms()):
                 await copying.use(topics := await keeping.refresh())
-                self.metrics.targets = {one.topic: flow.naming.in_target(one.topic) for one in topics.partitions}
+                self.metrics.targets = {partition.topic: flow.naming.in_target(partition.topic) for partition in topics.partitions}
             if beating.is_due(monotonic_ms()):
                 announcing.heartbeat(wall_clock_ms())
             if checking.is_due(monotonic_ms()):

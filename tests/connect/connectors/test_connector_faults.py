@@ -197,7 +197,7 @@ def test_clickhouse_reports_bad_rows_that_get_status_500(clickhouse):
     sql(f"CREATE TABLE checked (id Int8, kind Enum('a' = 1), CONSTRAINT small CHECK id < 9) {DEDUPLICATING}")
     values = [{"id": 0, "kind": "a"}, {"id": 1, "kind": "b"}, {"id": 9, "kind": "a"}, {"id": 3, "kind": "a"}, {"id": float("nan")}]
     run = try_sink(ClickHouseSink, clickhouse_config(url), [record(n, value, topic="checked") for n, value in enumerate(values)])
-    assert (sorted(one.offset for one, _ in run.reported), sql("SELECT id FROM checked ORDER BY id")) == ([1, 2, 4], ["0", "3"])
+    assert (sorted(rejected.offset for rejected, _ in run.reported), sql("SELECT id FROM checked ORDER BY id")) == ([1, 2, 4], ["0", "3"])
 
 
 def test_clickhouse_does_not_split_an_insert_that_failed_in_a_view():

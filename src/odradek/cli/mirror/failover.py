@@ -80,12 +80,12 @@ async def _report(flow: Flow, plan: MovePlan, options: argparse.Namespace) -> tu
     from odradek.mirror.failover_risks import group_risks, listed, missing_in_target, platform_risks, transaction_risk
     from odradek.mirror.lag import stored_lags, topic_lags
 
-    rows = [row for one in plan.moves for row in _rows(one)]
+    rows = [row for move in plan.moves for row in _rows(move)]
     none = "every group has already moved" if plan.moved_before else "no group has committed offsets in a replicated topic"
     report = listing(options.output, COLUMNS, rows, none=none)
-    report.failures += [failed for one in plan.moves if (failed := _obstacle(one, flow.target.alias)) is not None]
-    report.done_count = sum(one.is_possible for one in plan.moves)
-    consumed = {place.copy.topic for one in plan.moves for place in one.places}
+    report.failures += [failed for move in plan.moves if (failed := _obstacle(move, flow.target.alias)) is not None]
+    report.done_count = sum(move.is_possible for move in plan.moves)
+    consumed = {place.copy.topic for move in plan.moves for place in move.places}
 
     def is_affected(topic: str, copy: str) -> bool:
         return copy in consumed or (options.all and not flow.naming.is_heartbeats(topic))
@@ -93,22 +93,22 @@ async def _report(flow: Flow, plan: MovePlan, options: argparse.Namespace) -> tu
     risks = [*plan.warnings, *group_risks(flow, plan.moves)]
     lags = []
     if plan.lost is None:
-        lags = [one for one in await topic_lags(flow, wall_clock_ms()) if is_affected(one.topic, one.copy)]
-        late = [one for one in lags if one.lag and not one.is_service_state]
-        notes = [*problem_notes(lags), *(f"note: {one.lag} offsets of {one.topic} are not replicated yet" for one in late)]
-        copies = [one.copy for one in lags if not one.is_service_state]
+        lags = [entry for entry in await topic_lags(flow, wall_clock_ms()) if is_affected(entry.topic, entry.copy)]
+        late = [entry for entry in lags if entry.lag and not entry.is_service_state]
+        notes = [*problem_notes(lags), *(f"note: {entry.lag} offsets of {entry.topic} are not replicated yet" for entry in late)]
+        copies = [entry.copy for entry in lags if not entry.is_service_state]
         risks += [transaction_risk(flow)] if late and options.all else []
     else:
         stored = await stored_lags(flow)
-        affected = [one for one in stored if is_affected(one.topic, one.copy)]
+        affected = [entry for entry in stored if is_affected(entry.topic, entry.copy)]
         notes = [f"note: {flow.source.alias} is unreachable ({plan.lost}): these offsets are from the last checkpoints"]
         notes += [f"warning: {last_contact(stored)}", *problem_notes(affected)]
-        notes += [f"warning: at least {one.lag} offsets of {one.topic} were not replicated" for one in affected if one.lag]
-        copies = [one.copy for one in affected]
+        notes += [f"warning: at least {entry.lag} offsets of {entry.topic} were not replicated" for entry in affected if entry.lag]
+        copies = [entry.copy for entry in affected]
         risks.append(transaction_risk(flow))
     if options.all:
         risks += platform_risks(flow, plan, copies)
-        risks += await missing_in_target(flow, [one.group for one in plan.moves]) if plan.lost is None else []
+        risks += await missing_in_target(flow, [move.group for move in plan.moves]) if plan.lost is None else []
     if plan.moved_before:
         notes.append(f"note: these groups have already moved, and keep their offsets unless you name them: {listed(plan.moved_before)}")
     report.notes += [*(f"warning: {risk}" for risk in risks), *notes]
@@ -120,10 +120,10 @@ def _refusal(flow: Flow, plan: MovePlan, lags: Sequence[TopicLag]) -> CommandFai
     from odradek.mirror.failover_risks import listed
 
     source, what = flow.source.alias, "nothing was changed, because the flow would stop"
-    if late := [one.topic for one in lags if one.lag and not one.is_service_state]:
+    if late := [entry.topic for entry in lags if entry.lag and not entry.is_service_state]:
         help_line = f"stop the producers of {source} and wait until `odradek mirror status` shows no lag, or pass --force"
         return CommandFailed(f"{what} before it has copied {listed(late)}", help_line=help_line)
-    if active := [one.group for one in plan.moves if source in one.used_in]:
+    if active := [move.group for move in plan.moves if source in move.used_in]:
         return CommandFailed(f"{what} while groups consume in {source}: {listed(active)}", help_line="stop them, or pass --force")
     return None
 
@@ -135,7 +135,7 @@ def _confirm(flow: Flow, plan: MovePlan, report: Report, options: argparse.Names
         # The user decides with the risks in view.
         Report(notes=report.notes).show()
         report.notes = []
-    groups = listed([one.group for one in plan.moves if one.is_possible]) or "no group"
+    groups = listed([move.group for move in plan.moves if move.is_possible]) or "no group"
     stop = f", and stop the flow {flow}" if is_fencing else ""
     confirm(options, f"Fail over {groups} to {flow.target.alias}{stop}?")
 
@@ -145,7 +145,7 @@ async def _move(target: AdminClient, failovers: FailoverLog, plan: MovePlan, rep
     from odradek.mirror.failover import move
 
     moved = {}
-    for planned in filter(lambda one: one.is_possible, plan.moves):
+    for planned in filter(lambda move: move.is_possible, plan.moves):
         errors = await move(target, planned)
         report.failures += [CommandFailed(f"the group {planned.group} was not moved: {error}") for error in errors]
         if not errors:

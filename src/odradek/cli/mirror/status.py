@@ -71,31 +71,33 @@ async def _rows(flow: Flow, notes: list[str]) -> list[dict[str, object]]:
         lags += stored
         notes.append(f"warning: {flow.source.alias} is unreachable ({outage}): {last_contact(stored)}")
         # A script that waits for a lag of 0 must not take the last known lag for the current one.
-        measured = [{"lag": None, "lag_s": None, "last_known_lag": one.lag, "last_known_ms": one.stored_ms} for one in stored]
+        measured = [{"lag": None, "lag_s": None, "last_known_lag": entry.lag, "last_known_ms": entry.stored_ms} for entry in stored]
     else:
         current = await topic_lags(flow, wall_clock_ms())
         lags += current
-        measured = [{"lag": one.lag, "lag_s": None if one.lag_ms is None else round(one.lag_ms / 1_000, 1)} for one in current]
+        measured = [{"lag": entry.lag, "lag_s": None if entry.lag_ms is None else round(entry.lag_ms / 1_000, 1)} for entry in current]
     notes += problem_notes(lags)
     return [
         {
             "flow": str(flow),
-            "topic": one.topic,
-            "copy": one.copy,
-            "partitions": one.partition_count,
+            "topic": entry.topic,
+            "copy": entry.copy,
+            "partitions": entry.partition_count,
             **values,
-            "problems": one.problems,
+            "problems": entry.problems,
             "failed_over": failovers.fenced_ms is not None,
         }
-        for one, values in zip(lags, measured, strict=True)
+        for entry, values in zip(lags, measured, strict=True)
     ]
 
 
 def problem_notes(lags: Sequence[TopicLag | StoredLag]) -> list[str]:
-    return [f"warning: {one.topic}: {problem}" for one in lags for problem in one.problems]
+    return [f"warning: {entry.topic}: {problem}" for entry in lags for problem in entry.problems]
 
 
 def last_contact(lags: Sequence[StoredLag]) -> str:
     if not lags:
         return "the mirror has stored no progress"
-    return f"the mirror last stored progress at {local_text(max(one.stored_ms for one in lags))}, and did not copy what was written later"
+    return (
+        f"the mirror last stored progress at {local_text(max(entry.stored_ms for entry in lags))}, and did not copy what was written later"
+    )

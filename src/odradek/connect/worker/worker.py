@@ -148,15 +148,15 @@ class Worker:
                 self._apply_rights()
             self._connectors.update(self.membership.place.work)
             due = self._due()
-            for one in due.stop | (self._to_restart & self._tasks.keys()):
-                self._stop(one)
+            for task in due.stop | (self._to_restart & self._tasks.keys()):
+                self._stop(task)
             self._to_restart.clear()
-            stopping_connectors = {one.connector for one in self._stops}
+            stopping_connectors = {task.connector for task in self._stops}
             for one in sorted(due.start):
                 if one.connector not in stopping_connectors:
                     self._start(one)
-            for one in (due.pause | due.resume) - self._stops.keys():
-                self._pause(one, is_paused=one in due.pause)
+            for task in (due.pause | due.resume) - self._stops.keys():
+                self._pause(task, is_paused=task in due.pause)
             self.membership.on_given_back()
             await self._something_new()
 

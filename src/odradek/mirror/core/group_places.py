@@ -83,7 +83,7 @@ def translation_warnings(flow: Flow, group: str, committed: Iterable[TopicPartit
     """A sentence for each way in which the group may not continue at its next record."""
     if early := [str(one.copy) for one in places if one.may_be_early]:
         yield f"the group {group} may read records of {', '.join(early)} again, because the mirror has thinned out its older offset ranges"
-    if reordered := [str(one.copy) for one in places if one.is_reordered]:
+    if reordered := [str(place.copy) for place in places if place.is_reordered]:
         yield f"the group {group} may read records of {', '.join(reordered)} again, because the two clusters have them in different orders"
     copies = {TopicPartition(flow.naming.in_target(one.topic), one.partition) for one in committed if flow.copies(one.topic)}
     if places and (omitted := sorted(copies - {one.copy for one in places})):

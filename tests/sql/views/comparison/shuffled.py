@@ -94,8 +94,8 @@ class _Tasks:
             is_clearing = is_clearing or (self._guard is not None and bool(self._guard.requests) and rng.random() < 0.1)
             if len(self._times_ms) > 1 and rng.random() < 0.04:
                 del self._times_ms[0]
-            waiting = [one for one, offset in positions.items() if offset < len(self._logs[one])]
-            if waiting := [one for one in waiting if not is_clearing or one.topic.endswith("-repartition")]:
+            waiting = [partition for partition, offset in positions.items() if offset < len(self._logs[partition])]
+            if waiting := [partition for partition in waiting if not is_clearing or partition.topic.endswith("-repartition")]:
                 (partition,) = rng.choices(waiting, [speeds[one] for one in waiting])
                 task_id, start = self._owners[partition], positions[partition]
                 batch, task = self._logs[partition][start : start + rng.randint(1, batch_max)], self._tasks[task_id]

@@ -72,8 +72,8 @@ def test_a_forgotten_second_extreme_is_found_and_shrunk(monkeypatch):
 
 def test_a_wrong_result_in_the_topic_is_found(monkeypatch):
     monkeypatch.setattr(Exchange, "doubt", lambda *_: None)
-    found = (one for seed in range(30) for one in compare(generate(seed)[0], shuffled))
-    assert any("a wrong result was published" in one.symptom for one in found)
+    found = (difference for seed in range(30) for difference in compare(generate(seed)[0], shuffled))
+    assert any("a wrong result was published" in difference.symptom for difference in found)
 
 
 def test_state_that_is_not_restored_after_a_kill_is_found(monkeypatch):
