@@ -65,13 +65,21 @@ def test_mirror_is_linked_only_to_the_topics_of_this_cluster(cluster_id, inputs,
     metrics = FlowMetrics(is_up=True, targets={"t": "a.t"}, cluster_ids=("A", "B"), lag={TopicPartition("t", 0): 7})
     metrics.missed["t"] = 2
 
-    async def read():
-        text = b"".join([one async for one in exposition([at_hand(lambda: families({"a->b": metrics}))])]).decode()
-        return await mirror_steps(service({"/metrics": text}), cluster_id)
-
-    (found,) = asyncio.run(read())
+    (found,) = asyncio.run(steps_of_mirror(metrics, cluster_id))
 
     assert (found.inputs, found.outputs, found.lag, found.dropped) == (inputs, outputs, 7, 2)
+
+
+async def steps_of_mirror(metrics, cluster_id):
+    text = b"".join([part async for part in exposition([at_hand(lambda: families({"a->b": metrics}))])]).decode()
+    return await mirror_steps(service({"/metrics": text}), cluster_id)
+
+
+def test_flow_that_has_failed_over_is_not_shown_as_restarting():
+    (found,) = asyncio.run(steps_of_mirror(FlowMetrics(is_failed_over=True), "A"))
+
+    assert found.state == "STOPPED"
+    assert "mirror resume" in found.warning
 
 
 @pytest.mark.parametrize(("members", "is_partial", "rate"), [(2, False, 20), (3, True, 33)])

@@ -13,7 +13,7 @@ from odradek.client.services.health import ServiceHealth, health_families
 
 _BY_TOPIC: Final = ("flow", "topic")
 _BY_PARTITION: Final = ("flow", "topic", "partition")
-UP: Final = Metric("odradek_mirror_flow_up", ("flow",), "1 while the flow runs, 0 while it starts or restarts.")
+UP: Final = Metric("odradek_mirror_flow_up", ("flow",), "1 while the flow runs, 0 while it starts, restarts or has failed over.")
 RESTARTS: Final = Metric("odradek_mirror_flow_restarts_total", ("flow",), "Times that the flow restarted after an error.", COUNTER)
 RECORDS: Final = Metric("odradek_mirror_records_total", _BY_TOPIC, "Records committed to the target cluster.", COUNTER)
 MISSED: Final = Metric(

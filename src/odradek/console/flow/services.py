@@ -160,17 +160,20 @@ def _mirror(name: str, metrics: Sequence[Metric], cluster_id: str | None) -> Ste
     inputs = frozenset(one["topic"] for one in routes if one["source_cluster_id"] == cluster_id)
     outputs = frozenset(one["target_topic"] for one in routes if one["target_cluster_id"] == cluster_id)
     is_up, blocked = _total(metrics, "odradek_mirror_flow_up"), _total(metrics, "odradek_mirror_partition_blocked")
+    state, warning = ("RUNNING", "") if is_up else ("RESTARTING", "The flow is starting, or restarting after an error.")
+    if _total(metrics, "odradek_mirror_flow_failed_over"):
+        state, warning = "STOPPED", "The flow has failed over, and copies nothing until you run odradek mirror resume."
     return Step(
         kind=Kind.MIRROR,
         name=name,
-        state="BLOCKED" if blocked else "RUNNING" if is_up else "RESTARTING",
+        state="BLOCKED" if blocked else state,
         inputs=inputs,
         outputs=outputs,
         processed=_total(metrics, "odradek_mirror_records_total"),
         lag=_total(metrics, "odradek_mirror_lag") if is_up else None,
         drops=_drops({"deleted-before-copy": _total(metrics, "odradek_mirror_missed_offsets_total")}),
         failure=f"The target rejects the next record of {counted(blocked, 'partition')}." if blocked else "",
-        warning="" if is_up else "The flow is starting, or restarting after an error.",
+        warning=warning,
         unknown="" if inputs or outputs else "The mirror reports no topic of this cluster.",
     )
 

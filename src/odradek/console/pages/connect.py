@@ -295,7 +295,7 @@ def compare_or_repair(page: Page) -> Change:
 async def mirrors(page: Page) -> Response:
     services = [page.access.service("The mirror", url) for url in page.cluster.mirrors]
     view = await limited_view(page.access)
-    failures, flows = [], {}
+    failures, flows, failed_over = [], {}, set()
     totals: defaultdict[tuple[str, str], Counter[str]] = defaultdict(Counter)
     for found in await asyncio.gather(*(one.metrics() for one in services), return_exceptions=True):
         if isinstance(found, Failure):
@@ -306,8 +306,9 @@ async def mirrors(page: Page) -> Response:
         for name, labels, value in found if view is None else view.mirror_metrics(found):
             if name == "odradek_mirror_flow_up":
                 flows[labels["flow"]] = bool(value)
+            elif name == "odradek_mirror_flow_failed_over" and value:
+                failed_over.add(labels["flow"])
             elif name.startswith("odradek_mirror_") and "topic" in labels:
                 totals[labels["flow"], labels["topic"]][name.removeprefix("odradek_mirror_")] += int(value)
-    return page.render(
-        "connect/mirrors.html", failures=failures, flows=flows, rows=page.sliced(sorted(totals.items(), key=lambda row: row[0]))
-    )
+    rows = page.sliced(sorted(totals.items(), key=lambda row: row[0]))
+    return page.render("connect/mirrors.html", failures=failures, flows=flows, failed_over=failed_over, rows=rows)
