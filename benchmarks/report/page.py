@@ -31,7 +31,10 @@ FOLLOW_HEADLINES: Final = (
     ("Follow a database: 10,000 transactions, CPU s", "A backlog of 10,000 transactions"),
 )
 # The same for the summary of `benchmarks.secured_cluster`.
-SECURED_CLUSTER_HEADLINES: Final = (("Three secured nodes: CPU per operation relative to Kafka", "CPU per operation, all loads"),)
+SECURED_CLUSTER_HEADLINES: Final = (
+    ("Three secured nodes: CPU per operation relative to Kafka", "CPU per operation, all loads"),
+    ("The same: time of the busiest thread", "Busiest thread, all loads"),
+)
 
 
 def with_sections(page: str, sections: Mapping[str, str]) -> str:

@@ -34,7 +34,7 @@ def forked_image(image: MetadataImage, kept_ids: Collection[int], cluster_id: st
 
 
 def forked_cluster_id(image: MetadataImage) -> str | None:
-    """The id that the latest fork has given this cluster, or None if it is no fork."""
+    """The id that the latest fork has given this cluster, or None if it was never forked."""
     return image.configs.of_broker(_NO_BROKER).get(_CLUSTER_ID)
 
 

@@ -152,7 +152,7 @@ async def _add_lag(
 ) -> None:
     origin = screening.origins.by_partition.get(partition)
     ranges = [uncopied] if origin is None else list(origin.new_ranges(uncopied))
-    # Ranges that have only transaction markers and aborted records are no lag.
+    # Ranges that have only transaction markers and aborted records do not count as lag.
     first = await first_record(source, partition, ranges)
     if first is None:
         return

@@ -1,4 +1,4 @@
-"""Tells a moved data directory from a copy of a running node, before the node contacts its cluster as a member.
+"""Distinguishes a moved data directory from a copy of a running node, before the node contacts its cluster as a member.
 
 Every node fetches the metadata log twice a second. If the quorum's leader still receives fetches from a node that has not started here, its
 original runs elsewhere. The check only reads, and needs no connection to that original.
