@@ -119,6 +119,7 @@ CALLBACKS: Final[Mapping[str, Failure]] = {
     "broker.authentication.sasl_gate._turn_away": Failure(GIVEN_UP, "one connection of a client that failed authentication"),
     "broker.authentication.sasl_gate.on_login_frame": Failure(GIVEN_UP, "one authentication that waits for a signing key times out"),
     "net.hedging.hedged": Failure(RAISED, "one fetch of the metadata log, which is sent again"),
+    "net.hedging.raced": Failure(RAISED, "one vote request, which is sent again"),
     "net.late_connections.open": Failure(RAISED, "one connection to another node, which is opened again"),
     "net.address_race._race": Failure(RAISED, "one connection to another node, which is opened again"),
     "broker.authentication.node_network._secured": Failure(GIVEN_UP, "one connection to another node, which is reopened"),

@@ -30,8 +30,8 @@ from odradek.net.loopback import is_loopback, is_private
 from odradek.net.server_choice import split_urls
 
 DEFAULT_PORTS: Final = {BOOTSTRAP_SERVERS: 9092, REGISTRY_URL: 8081, CONNECT_URL: 8083, SQL_URL: 8088}
-# The second is the internal port of `up --advertise`.
-_DEFAULT_BROKER_PORTS: Final = (DEFAULT_PORTS[BOOTSTRAP_SERVERS], 11092)
+# The default internal port of `up --advertise`.
+_INTERNAL_BROKER_PORT: Final = 11092
 LOGIN_HINT: Final = "a context's login goes only to its own services, over HTTPS or loopback: see `odradek context add --help`"
 PROBE_S_MAX: Final = 5.0
 # The subject of the CA that `up --secure` generates starts with this.
@@ -124,11 +124,12 @@ class ServiceContext:
         if self._saved.get(setting.SECURITY_PROTOCOL.name, "").upper() != "SASL_SSL":
             return None
         addresses = parse_addresses(self._saved[BOOTSTRAP_SERVERS])
-        if addresses[0].port not in _DEFAULT_BROKER_PORTS or not self._certificates:
+        default_ports = (DEFAULT_PORTS[BOOTSTRAP_SERVERS], _INTERNAL_BROKER_PORT)
+        if addresses[0].port not in default_ports or not self._certificates:
             return None
         if not any(_GENERATED_CA in str(one["subject"]) for one in certificates_context(self._certificates).get_ca_certs()):
             return None
-        hosts = dict.fromkeys(address.host for address in addresses if address.port in _DEFAULT_BROKER_PORTS)
+        hosts = dict.fromkeys(address.host for address in addresses if address.port in default_ports)
         return ",".join(_url_on(host, DEFAULT_PORTS[service]) for host in hosts)
 
 
