@@ -1,4 +1,4 @@
-"""CREATE OR REPLACE with an unchanged statement, and a folder with one, rebuild a view that is wrong or whose input types have changed."""
+"""An unchanged CREATE OR REPLACE rebuilds a view that is wrong or whose input types have changed. A folder rebuilds only the latter."""
 
 # ruff: noqa: F811
 import pytest
@@ -74,6 +74,7 @@ def test_wrong_view_is_rebuilt_although_its_types_are_unchanged(broker, sql, top
     sql.execute(f"CREATE TABLE t (id INT PRIMARY KEY, n INT) WITH (KAFKA_TOPIC='{topic}', FORMAT='JSON', PARTITIONS=1)")
     sql.execute(f"INSERT INTO t VALUES (1, 0); CREATE {view}; REFRESH MATERIALIZED VIEW ratios")
 
+    assert planned_steps(sql, view) == []
     assert "Replacing" in sql.execute(f"CREATE OR REPLACE {view}").message
 
     sql.execute("INSERT INTO t VALUES (1, 5)")

@@ -101,17 +101,16 @@ def _replace_view(statement: CreateView, text: str, catalog: Catalog, facts: Fac
 
 
 def _is_current(statement: CreateView, query: PersistentQuery | None, catalog: Catalog, facts: Facts) -> bool:
-    return query is not None and _is_same(statement, query, catalog, facts) and rebuild_reason(query, catalog, facts) is None
+    if query is None or not _is_same(statement, query, catalog, facts):
+        return False
+    return replanning_reason(query, catalog, facts) is None and not facts.view_health(query.id).is_wrong
 
 
-def rebuild_reason(query: PersistentQuery, catalog: Catalog, facts: Facts) -> str | None:
-    """Name what CREATE OR REPLACE corrects in a view although its statement is unchanged. `apply` uses this too."""
-    plan = view_plan_of(query)
-    if _is_outdated(query, catalog) or any(retyped_columns(query, catalog)) or has_wider_topic_column(plan.view, facts):
+def replanning_reason(query: PersistentQuery, catalog: Catalog, facts: Facts) -> str | None:
+    """Name what gives an unchanged statement another plan now. For `apply`, only this is drift: a rebuild does not correct bad records."""
+    if _is_outdated(query, catalog) or any(retyped_columns(query, catalog)) or has_wider_topic_column(query, facts):
         return "input types"
-    if plan.plan_warning is not None or facts.view_health(query.id).is_wrong:
-        return "wrong result"
-    return None
+    return None if view_plan_of(query).plan_warning is None else "plan"
 
 
 def _is_outdated(query: PersistentQuery, catalog: Catalog) -> bool:

@@ -62,13 +62,15 @@ def unreadable_view_columns(query: PersistentQuery, catalog: Catalog) -> Iterato
             yield f"the column {planned.standard_name} of {relation.name} has changed from {planned.type} to {current.type}"
 
 
-def has_wider_topic_column(view: ViewPlan, facts: Facts) -> bool:
+def has_wider_topic_column(query: PersistentQuery, facts: Facts) -> bool:
     """Whether an undeclared topic now has wider numbers. Any other record that does not fit makes the view wrong when it reads it."""
-    for step in read_steps(view):
+    for step in read_steps(view_plan_of(query).view):
         if step.source.is_declared:
             continue
         try:
             stream = facts.inferred_stream(step.source.topic)
+            if stream is not None:
+                stream = facts.resampled(stream, facts.view_health(query.id).unreadable_offsets)
         except SqlError:
             # Retention has deleted all records, so the topic shows no types.
             continue

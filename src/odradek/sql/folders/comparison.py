@@ -9,7 +9,7 @@ from typing import Final
 from odradek.sql.catalog.model import Source
 from odradek.sql.catalog.plan import Read
 from odradek.sql.ddl.commands import plan_command
-from odradek.sql.ddl.view_commands import rebuild_reason
+from odradek.sql.ddl.view_commands import replanning_reason
 from odradek.sql.ddl.view_sources import ViewSources
 from odradek.sql.dialect import KSQLDB
 from odradek.sql.folders.definitions import Definition, without_spelling
@@ -68,7 +68,7 @@ def difference(wanted: Definition, existing: Definition, trial: Trial) -> str | 
     }
     part = next((part for part, is_different in differs.items() if is_different), None)
     if part is None and isinstance(new, s.CreateView) and (query := catalog.replacement(new.name) or catalog.materializing(new.name)):
-        return rebuild_reason(query, catalog, facts)
+        return replanning_reason(query, catalog, facts)
     return part
 
 
