@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Final
 
 from odradek.base.identifiers import random_uuid, uuid_to_text
+from odradek.base.name_lists import abbreviated
 from odradek.cli.cluster.rebuild_steps import check_clock, install, kept_node_ids, partition_lines, read_adopted, settings_of
 from odradek.cli.cluster.survivors import Survivor, new_voter, open_survivors
 from odradek.cli.common.cluster_command import add_change_arguments
@@ -141,9 +142,8 @@ def _check_outside_systems(image: MetadataImage, *, has_own_stores: bool) -> Non
         print("warning: Connect would run the copied connectors against the same databases and targets; start the copy without it")
     topics = [name for name in sorted(image.topics.by_name) if _has_outside_store(image, name)]
     if topics and not has_own_stores:
-        more = f" and {len(topics) - TOPICS_SHOWN_MAX} more" if len(topics) > TOPICS_SHOWN_MAX else ""
         raise CommandFailed(
-            f"these topics use tiered storage or Iceberg tables: {', '.join(topics[:TOPICS_SHOWN_MAX])}{more}",
+            f"these topics use tiered storage or Iceberg tables: {abbreviated(topics, TOPICS_SHOWN_MAX)}",
             why="with the same stores, the copy would delete the original's remote segments and write to its tables",
             help_line="copy those stores, point the copy's settings at them, and add --own-stores",
         )

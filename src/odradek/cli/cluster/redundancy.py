@@ -7,6 +7,7 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 
 from odradek.base.machines import machine_of
+from odradek.base.name_lists import abbreviated
 from odradek.client.admin.cluster_view import ClusterView
 from odradek.client.admin.core.cluster_calls import ClusterListing, QuorumDescription
 from odradek.client.connection.core.cluster import Cluster
@@ -123,5 +124,4 @@ def _internal_topics(cluster: Cluster) -> list[str]:
 
 
 def _listed(names: Sequence[str]) -> str:
-    more = len(names) - NAMES_SHOWN_MAX
-    return ", ".join(names[:NAMES_SHOWN_MAX]) + (f" and {more} more" if more > 0 else "")
+    return abbreviated(names, NAMES_SHOWN_MAX)

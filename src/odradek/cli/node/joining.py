@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Final, TypeVar
 
 from odradek.base.identifiers import ZERO_UUID
+from odradek.base.name_lists import abbreviated
 from odradek.cli.node.cluster_search import ClusterUnreachable, admin_of
 from odradek.cli.node.machine_addresses import is_same_host
 from odradek.cli.node.node_id_claim import CLAIM_PREFIX, claim_node_id, release_node_id, taken_node_ids
@@ -139,9 +140,8 @@ def check_no_sole_replicas(addresses: Sequence[Address], login: Mapping[str, str
         if not name.startswith(CLAIM_PREFIX) and any(set(partition.replica_ids) <= set(node_ids) for partition in topic.partitions.values())
     )
     if lost:
-        more = f" and {len(lost) - TOPICS_SHOWN_MAX} more" if len(lost) > TOPICS_SHOWN_MAX else ""
         raise CommandFailed(
-            f"the data directory is empty, but it had the only replica of partitions of {', '.join(lost[:TOPICS_SHOWN_MAX])}{more}",
+            f"the data directory is empty, but it had the only replica of partitions of {abbreviated(lost, TOPICS_SHOWN_MAX)}",
             help_line="mount the data disk. If it is lost, start once with --accept-data-loss, and these partitions restart empty",
         )
 

@@ -12,6 +12,7 @@ from typing import Final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import EARLIEST_TIMESTAMP, TopicPartition
+from odradek.base.name_lists import abbreviated
 from odradek.cli.problems import CommandFailed
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.connection.requester import Deadline
@@ -47,11 +48,10 @@ async def unreadable_starts(admin: AdminClient, local_starts: Mapping[TopicParti
     failed = sorted(partition for partition, has_failed in zip(probed, results, strict=True) if has_failed)
     if not failed:
         return []
-    named = ", ".join(f"{partition} at offset {starts[partition]}" for partition in failed[:_NAMED_MAX])
-    more = f" and {len(failed) - _NAMED_MAX} more" if len(failed) > _NAMED_MAX else ""
+    named = abbreviated([f"{partition} at offset {starts[partition]}" for partition in failed], _NAMED_MAX)
     return [
         CommandFailed(
-            f"the first records of {named}{more} cannot be read from the remote store",
+            f"the first records of {named} cannot be read from the remote store",
             why="the store is failing, or the cluster was restored from a backup that lists segments which have since been deleted",
             help_line="`odradek tier check` lists the missing segments; discard them with `odradek topic truncate TOPIC:P --before OFFSET`",
         )

@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final, Literal, final
 
+from odradek.base.name_lists import abbreviated
 from odradek.client.connection.core.cluster import NO_LEADER
 from odradek.console.cluster.group_names import group_label, query_id
 from odradek.console.cluster.history import History
@@ -123,6 +124,4 @@ def _growing_lag(history: History) -> Iterator[Problem]:
 
 
 def _listed(names: Sequence[str]) -> str:
-    distinct = sorted(set(names))
-    more = len(distinct) - NAMES_MAX
-    return ", ".join(distinct[:NAMES_MAX]) + (f" and {more} more" if more > 0 else "")
+    return abbreviated(sorted(set(names)), NAMES_MAX)
