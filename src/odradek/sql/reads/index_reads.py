@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Hashable, Mapping, Sequence
 from typing import Final, NamedTuple, final
 
 from odradek.sql.catalog.catalog import Catalog
@@ -27,6 +27,11 @@ class IndexRead(NamedTuple):
     label: str
     layout: IndexLayout
     ranges: list[Range]
+
+    @property
+    def identity(self) -> Hashable:
+        """Reads of one path with equal identities have equal rows."""
+        return tuple(self.ranges)
 
 
 @final

@@ -28,6 +28,7 @@ from odradek.sql.copies.table_snapshot import KeyRanges, TableSnapshot
 from odradek.sql.copies.topic_follower import TopicAccess
 from odradek.sql.errors import SqlError
 from odradek.sql.reads.access_paths import Access, KeyRead
+from odradek.sql.reads.copy_reads import read_copy
 from odradek.sql.reads.index_ranges import union
 from odradek.sql.reads.index_reads import IndexRead
 from odradek.sql.reads.local_table import LocalTable
@@ -59,7 +60,7 @@ def run_at_hand(plan: RowPlan, literals: Row, arguments: Row, tables: Mapping[st
         table = tables[access.source.name]
         if isinstance(table, TableSnapshot):
             access.source.check_captured(access.names)
-            return _from_copy(table, access, read, rows_max, may_verify=False)
+            return read_copy(table, access, read, rows_max, may_verify=False)
         if isinstance(read, IndexRead):
             rows = table.find(read.layout.id, read.ranges, rows_max)
         else:
@@ -69,19 +70,6 @@ def run_at_hand(plan: RowPlan, literals: Row, arguments: Row, tables: Mapping[st
         return rows
 
     return plan.run(RowRun(fetch, _LOOP_CPU_S_MAX, AT_HAND_ROWS_MAX), literals, arguments)
-
-
-def _from_copy(snapshot: TableSnapshot, access: Access, read: _Read, rows_max: int, *, may_verify: bool) -> list[Row]:
-    if isinstance(read, IndexRead):
-        parts = [snapshot.find(read.ranges, access.names, rows_max, may_verify=may_verify)]
-    elif len(read.keys) <= rows_max:
-        keys = read.keys if len(read.keys) == 1 else sorted(read.keys, key=snapshot.layout.stored_key)
-        parts = [snapshot.get(key, access.names, may_verify=may_verify) for key in keys]
-    else:
-        raise NotSmall
-    if None in parts:
-        raise NotSmall
-    return [row for part in parts for row in part or ()]
 
 
 @final
@@ -144,7 +132,7 @@ class SmallReads:
                 snapshots[source.name] = self._caught_up(source, names, _key_ranges(source, reads), started_ms, bridge, run)
             rows_left, results = ROWS_MAX, []
             for read in reads:
-                results.append(_from_copy(snapshots[source.name], access, read, rows_left, may_verify=True))
+                results.append(read_copy(snapshots[source.name], access, read, rows_left, may_verify=True))
                 rows_left -= len(results[-1])
             return results
 
@@ -209,7 +197,7 @@ class _Rounds:
         return None if self.missing else result
 
     def _fetch(self, access: Access, read: _Read, _: int) -> list[Row]:
-        key = access, repr(read) if isinstance(read, KeyRead) else tuple(read.ranges)
+        key = access, repr(read) if isinstance(read, KeyRead) else read.identity
         if key not in self.fetched:
             self.missing[key] = access, read
         return self.fetched.get(key, [])
