@@ -4,7 +4,7 @@ The topic `PREFIX.catalog` is compacted and has one partition. It has a JSON rec
 the tables of the first listing. A table's topic exists before its record does. The record leaves the state READY before the topic gets an
 event that could make it differ from the table. So a read is right if the record is READY and equal before and after it, and the read
 includes the `ready_offsets` of the topic with the `topic_id`. One more record has the source's progress, and is replaced every few seconds.
-The record of a collation precedes those of the tables that use it.
+The record of a collation precedes those of the tables that use it. Each view has a record too, which follows that of the source.
 
 `source_state` decides what a source writes, and `readability` what a reader does with it. `channels` lists what is not in the catalog.
 """
@@ -17,12 +17,15 @@ from typing import Final, final
 
 import msgspec
 
+from odradek.changes.structure import Structure
+
 # The only field of the record key of a table without a primary key. It is a string that tells equal rows apart, and is not in the row.
 ROW_KEY: Final = "__row"
 SOURCE_KEY: Final = b"source"
 PROGRESS_KEY: Final = b"progress"
 _TABLE_KEY_PREFIX: Final = b"table "
 _COLLATION_KEY_PREFIX: Final = b"collation "
+_VIEW_KEY_PREFIX: Final = b"view "
 
 
 class TableStatus(StrEnum):
@@ -54,6 +57,43 @@ class CatalogColumn(msgspec.Struct, frozen=True, omit_defaults=True):
     problem: str = ""
     # The text of its `MissingValue`. Without one, an event that lacks the field has null.
     missing_value: str = ""
+
+
+class IndexColumn(msgspec.Struct, frozen=True, omit_defaults=True):
+    """`name` is that of a `CatalogColumn`, or empty for an `expression`. `nulls_first` applies to the order as it is given."""
+
+    name: str
+    is_descending: bool = False
+    nulls_first: bool = False
+    expression: str = ""
+    # These are set only if they differ from the column's default.
+    collation: str = ""
+    operator_class: str = ""
+    # MySQL can index the first characters or bytes of a value.
+    prefix_length: int | None = None
+
+
+class CatalogIndex(msgspec.Struct, frozen=True, omit_defaults=True):
+    """A valid index of the source. It is unique in the database now, which does not prove that of older rows in the topic."""
+
+    name: str
+    columns: tuple[IndexColumn, ...]
+    is_unique: bool = False
+    is_primary: bool = False
+    # In lower case, such as hash, gin or fulltext.
+    method: str = "btree"
+    is_partial: bool = False
+    # Only PostgreSQL has the rest, which is for display. `included` has the columns of INCLUDE, and `options` those of WITH.
+    predicate: str = ""
+    included: tuple[str, ...] = ()
+    options: tuple[str, ...] = ()
+    nulls_are_distinct: bool = True
+    # The part of CREATE INDEX that starts with USING.
+    definition: str = ""
+
+    @property
+    def has_expressions(self) -> bool:
+        return not all(column.name for column in self.columns)
 
 
 class CatalogTable(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -96,6 +136,9 @@ class CatalogTable(msgspec.Struct, frozen=True, omit_defaults=True):
     seconds_left: int | None = None
     # The columns with a `missing_value` that the last event of some row may still lack.
     unpublished: tuple[str, ...] = ()
+    # Release 0.5 wrote neither. They can change while the table is ready. An index that uses an excluded or masked column is omitted.
+    indexes: tuple[CatalogIndex, ...] = ()
+    structure: Structure | None = None
 
     @property
     def collection(self) -> str:
@@ -120,6 +163,28 @@ class CatalogTable(msgspec.Struct, frozen=True, omit_defaults=True):
     def is_settling(self) -> bool:
         """Whether waiting makes the table ready."""
         return self.status in (TableStatus.SNAPSHOTTING, TableStatus.CATCHING_UP, TableStatus.REPAIRING)
+
+
+class CatalogView(msgspec.Struct, frozen=True, omit_defaults=True):
+    """A view of PostgreSQL. Release 0.5 did not write this record."""
+
+    schema: str
+    name: str
+    # The `collection` of each captured table that it reads, directly or through other views.
+    tables: tuple[str, ...] = ()
+    # Whether it also reads a relation that is not captured.
+    reads_others: bool = False
+    is_materialized: bool = False
+    # Why it cannot be queried. If that is an excluded column or a relation that is not captured, it has no structure and no definition.
+    problem: str = ""
+    structure: Structure = Structure()
+    # Its query, in the two forms of `pg_get_viewdef`.
+    definition: str = ""
+    pretty_definition: str = ""
+
+    @property
+    def collection(self) -> str:
+        return f"{self.schema}.{self.name}"
 
 
 class CatalogSource(msgspec.Struct, frozen=True):
@@ -174,6 +239,8 @@ class Catalog:
         self.tables: dict[str, CatalogTable] = {}
         # By name.
         self.collations: dict[str, CatalogCollation] = {}
+        # By `collection`.
+        self.views: dict[str, CatalogView] = {}
 
     def apply(self, key: bytes | None, value: bytes | None) -> None:
         """Other keys are skipped, because a later release may add them. Raises ValueError for an invalid value."""
@@ -190,9 +257,15 @@ class Catalog:
         elif key is not None and key.startswith(_COLLATION_KEY_PREFIX) and value is not None:
             collation = msgspec.json.decode(value, type=CatalogCollation)
             self.collations[collation.name] = collation
+        elif key is not None and key.startswith(_VIEW_KEY_PREFIX):
+            collection = key.removeprefix(_VIEW_KEY_PREFIX).decode()
+            if value is None:
+                self.views.pop(collection, None)
+            else:
+                self.views[collection] = msgspec.json.decode(value, type=CatalogView)
 
 
-def catalog_record(entry: CatalogTable | CatalogSource | CatalogProgress | CatalogCollation) -> tuple[bytes, bytes]:
+def catalog_record(entry: CatalogTable | CatalogSource | CatalogProgress | CatalogCollation | CatalogView) -> tuple[bytes, bytes]:
     """The key and the value."""
     match entry:
         case CatalogSource():
@@ -203,7 +276,13 @@ def catalog_record(entry: CatalogTable | CatalogSource | CatalogProgress | Catal
             key = _TABLE_KEY_PREFIX + entry.collection.encode()
         case CatalogCollation():
             key = _COLLATION_KEY_PREFIX + entry.name.encode()
+        case CatalogView():
+            key = view_key(entry.collection)
     return key, msgspec.json.encode(entry)
+
+
+def view_key(collection: str) -> bytes:
+    return _VIEW_KEY_PREFIX + collection.encode()
 
 
 def catalog_topic(prefix: str) -> str:

@@ -1,0 +1,121 @@
+"""What a database's own catalog shows of a table or a view: column types, defaults, constraints and comments.
+
+It serves tools that inspect a schema. Nothing here decides whether a table is ready, or how its events are read. Expressions are text, as
+the database prints them with the search path `public`. An excluded column does not appear, and neither does anything that uses one.
+"""
+
+from __future__ import annotations
+
+from enum import StrEnum
+
+import msgspec
+
+
+class ConstraintKind(StrEnum):
+    """As in `pg_constraint.contype`."""
+
+    PRIMARY_KEY = "p"
+    UNIQUE = "u"
+    FOREIGN_KEY = "f"
+    CHECK = "c"
+    EXCLUSION = "x"
+
+
+class Reference(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The target of a foreign key. The actions and `match` are PostgreSQL's letters, as in `pg_constraint.confdeltype`."""
+
+    schema: str
+    table: str
+    columns: tuple[str, ...]
+    # The target's unique index, if it is known.
+    index: str = ""
+    on_update: str = "a"
+    on_delete: str = "a"
+    match: str = "s"
+
+
+class Constraint(msgspec.Struct, frozen=True, omit_defaults=True):
+    """`kind` is a ConstraintKind, or one of a later release. A primary key, unique or exclusion constraint has an index of its name."""
+
+    name: str
+    kind: str
+    columns: tuple[str, ...] = ()
+    # Only PostgreSQL has these. `pretty_definition` omits needless parentheses, and is empty if there are none.
+    definition: str = ""
+    pretty_definition: str = ""
+    references: Reference | None = None
+    is_deferrable: bool = False
+    is_deferred: bool = False
+    is_validated: bool = True
+    comment: str | None = None
+
+
+class DataType(msgspec.Struct, frozen=True, omit_defaults=True):
+    """A row of `pg_type`, with the OIDs of the source. `kind` is its `typtype`."""
+
+    oid: int
+    schema: str
+    name: str
+    # The result of `format_type` without a modifier.
+    sql_name: str
+    category: str
+    size: int = -1
+    kind: str = "b"
+    array_oid: int = 0
+    # The element of an array, the base of a domain, the subtype of a range, or the range of a multirange.
+    inner_oid: int = 0
+    is_collatable: bool = False
+    labels: tuple[str, ...] = ()
+    # The rest is for a domain.
+    modifier: int = -1
+    declaration: str = ""
+    is_required: bool = False
+    default: str | None = None
+    checks: tuple[Constraint, ...] = ()
+
+    @property
+    def is_array(self) -> bool:
+        return self.kind == "b" and self.inner_oid != 0
+
+
+class OwnedSequence(msgspec.Struct, frozen=True, array_like=True):
+    """The sequence of a serial or identity column. It is in the table's schema."""
+
+    name: str
+    start: int
+    increment: int
+    minimum: int
+    maximum: int
+    cache: int
+    cycles: bool
+
+
+class ColumnStructure(msgspec.Struct, frozen=True, omit_defaults=True):
+    """`identity` and `generated` are the letters of `pg_attribute`. MySQL's columns have only a name, `is_required` and a comment."""
+
+    name: str
+    type_oid: int = 0
+    modifier: int = -1
+    # The result of `format_type`, if the column has a modifier.
+    declaration: str = ""
+    dimensions: int = 0
+    is_required: bool = False
+    default: str | None = None
+    identity: str = ""
+    generated: str = ""
+    sequence: OwnedSequence | None = None
+    # The schema and the name of its collation, unless that is the database's default.
+    collation: tuple[str, str] | None = None
+    comment: str | None = None
+
+
+class Structure(msgspec.Struct, frozen=True, omit_defaults=True):
+    """`types` has the types of the columns, and those that they are made of."""
+
+    columns: tuple[ColumnStructure, ...] = ()
+    constraints: tuple[Constraint, ...] = ()
+    types: tuple[DataType, ...] = ()
+    comment: str | None = None
+    is_partitioned: bool = False
+    # What was omitted to keep the record small enough.
+    omission: str = ""
