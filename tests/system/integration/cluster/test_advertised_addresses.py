@@ -3,10 +3,11 @@
 from contextlib import closing
 
 import pytest
-from confluent_kafka.admin import AdminClient
 
+from odradek.protocol.messages.metadata import MetadataRequest, MetadataResponse
 from tests.support.odradek_node import free_port
 from tests.support.polling import TIMEOUT_S
+from tests.support.wire_client import WireClient
 from tests.system.integration.cluster.machines import Machines
 from tests.system.integration.cluster.test_up_cluster import running_up
 
@@ -15,8 +16,11 @@ HOSTS = ["127.0.7.1", "127.0.7.2", "127.0.7.3"]
 
 
 def advertised_by(address):
-    brokers = AdminClient({"bootstrap.servers": address, "log_level": 0}).list_topics(timeout=TIMEOUT_S).brokers
-    return {node_id: f"{broker.host}:{broker.port}" for node_id, broker in brokers.items()}
+    """This node's own response. A client library may query any broker, and one without the option returns the internal ports."""
+    host, _, port = address.rpartition(":")
+    with closing(WireClient(host, int(port), timeout_s=TIMEOUT_S)) as client:
+        brokers = client.request(MetadataRequest(topics=[]), MetadataResponse, 12).brokers
+    return {broker.node_id: f"{broker.host}:{broker.port}" for broker in brokers}
 
 
 @pytest.mark.timeout(400)
