@@ -86,6 +86,11 @@ def test_a_webhook_gets_the_key_of_a_tombstone():
     assert [json.loads(asked.body) for asked in server.asked] == [event("d", KEY), {"op": "d", "before": {"id": 2}, "after": None}]
 
 
+def test_a_file_keeps_the_encodings_on_request(tmp_path):
+    written(FileSink, {"file": str(tmp_path / "rows"), "decode.debezium.types": "false"}, [ROW])
+    assert json.loads((tmp_path / "rows").read_text())["day"] == 20_517
+
+
 def test_a_file_gets_decoded_values(tmp_path):
     written(FileSink, {"file": str(tmp_path / "rows")}, [ROW])
     assert json.loads((tmp_path / "rows").read_text()) == {"price": "19.99", "day": "2026-03-05"}

@@ -1,8 +1,12 @@
 """What a sink's status reports about its input and its target, also after a restart."""
 
+import json
+
 import pytest
 
 from odradek.client import blocking
+from odradek.connect.core.configs import connector_record
+from odradek.connect.core.worker_settings import CONFIG_TOPIC
 from odradek.connect.tasks import missing_topics
 from tests.connect.connectors.test_open_search import documents
 from tests.connect.connectors.test_open_search import url as url
@@ -32,10 +36,10 @@ def webhook():
 
 
 class Sink:
-    def __init__(self, worker, name, config):
+    def __init__(self, worker, name, config, status=201):
         self._worker, self._path = worker, f"/connectors/{name}"
         self._name = name
-        assert worker(f"PUT {self._path}/config", {"topics": name, **config})[0] == 201
+        assert worker(f"PUT {self._path}/config", {"topics": name, **config})[0] == status
 
     def warnings(self):
         return "".join(task.get("trace", "") for task in self._worker(f"GET {self._path}/status")[1].get("tasks", ()))
@@ -87,6 +91,36 @@ def test_a_skipped_delete_is_reported_until_the_offsets_are_reset(broker, worker
     sink.resume()
     sink.await_commit(1)
     assert (sink.warnings(), len(webhook.asked)) == ("", 1)
+
+
+def test_a_sink_of_an_earlier_release_keeps_its_format_with_a_warning_until_its_user_chooses(broker, worker, webhook):
+    day = {"field": "day", "type": "int32", "name": "io.debezium.time.Date"}
+    row = json.dumps({"schema": {"type": "struct", "fields": [day]}, "payload": {"day": 20_517}})
+    config = {"connector.class": "http-sink", "http.url": webhook.url}
+    config |= {"value.converter": "org.apache.kafka.connect.json.JsonConverter", "value.converter.schemas.enable": "true"}
+
+    def posted(topic):
+        count = len(webhook.asked)
+        topic.send(row)
+        wait_until(lambda: len(webhook.asked) > count)
+        return json.loads(webhook.asked[-1].body)["day"]
+
+    former_topic = broker.create_topic("former")
+    key, value = connector_record("former", config | {"name": "former", "topics": "former"})
+    broker.topic(CONFIG_TOPIC).send(value, key=key)
+    worker.wait_for("former", "RUNNING", "RUNNING")
+    former = Sink(worker, "former", config, status=200)
+    assert posted(former_topic) == 20_517
+    former.await_warning("because an earlier release created this connector")
+    former.await_commit(1)
+    former.stop()
+    worker("PATCH /connectors/former/config", {"decode.debezium.types": "true"})
+    former.resume()
+    assert (posted(former_topic), former.warnings()) == ("2026-03-05", "")
+
+    current_topic = broker.create_topic("current")
+    Sink(worker, "current", config)
+    assert posted(current_topic) == "2026-03-05"
 
 
 @pytest.mark.sampled(one_in=3)

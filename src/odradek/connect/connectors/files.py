@@ -19,7 +19,7 @@ from io import FileIO
 from select import select
 from typing import Any, Final, final
 
-from odradek.connect.connectors.change_rows import ChangeRows
+from odradek.connect.connectors.change_rows import ChangeRows, DecodingSettings
 from odradek.connect.connectors.log_files.generations import CHUNK_BYTES
 from odradek.connect.connectors.log_files.lines import LINE_BYTES_MAX, Line
 from odradek.connect.connectors.log_files.log_set import FILENAME, LogSet
@@ -143,7 +143,7 @@ class _StandardInput:
 
 @final
 @dataclass(frozen=True, kw_only=True)
-class FileSinkSettings:
+class FileSinkSettings(DecodingSettings):
     file: str | None = setting("Destination filename. If not specified, the standard output will be used", default=None)
 
 
@@ -155,7 +155,7 @@ class FileSink(SinkConnector[FileSinkSettings]):
     _output: FileIO | None = None
 
     async def open(self) -> None:
-        self._rows = ChangeRows()
+        self._rows = ChangeRows(is_enabled=self.settings.decode_debezium_types)
         try:
             self._output = (
                 FileIO(sys.stdout.fileno(), "w", closefd=False) if self.settings.file is None else FileIO(self.settings.file, "a")

@@ -24,6 +24,9 @@ FENCING_PREFIX: Final = "tasks-fencing-"
 RESTART_PREFIX: Final = "restart-connector-"
 LOGGER_PREFIX: Final = "logger-cluster-"
 SESSION_KEY: Final = "session-key"
+# Beside the properties of a connector that has today's defaults; see `former_defaults`. Other workers ignore it.
+DEFAULTS_FIELD: Final = "odradek.defaults"
+DEFAULTS_REVISION: Final = 1
 
 Config = Mapping[str, str]
 
@@ -89,9 +92,15 @@ class UnreadableConfig(OdradekError):
 Written = tuple[bytes, bytes | None]
 
 
-def connector_record(name: str, config: Config | None) -> Written:
+def connector_record(name: str, config: Config | None, *, has_current_defaults: bool = False) -> Written:
     """Build a connector configuration record. None deletes the connector."""
-    return f"{CONNECTOR_PREFIX}{name}".encode(), None if config is None else compact_json({"properties": dict(config)})
+    key = f"{CONNECTOR_PREFIX}{name}".encode()
+    if config is None:
+        return key, None
+    fields: JsonObject = {"properties": dict(config)}
+    if has_current_defaults:
+        fields[DEFAULTS_FIELD] = DEFAULTS_REVISION
+    return key, compact_json(fields)
 
 
 def target_record(name: str, state: TargetState | None) -> Written:
@@ -135,6 +144,7 @@ class Configs:
     """The state of the config topic. Only `replay` modifies it, one record at a time."""
 
     connectors: dict[str, Config] = field(default_factory=dict)
+    has_former_defaults: set[str] = field(default_factory=set)
     targets: dict[str, TargetState] = field(default_factory=dict)
     tasks: dict[TaskId, Config] = field(default_factory=dict)
     task_counts: dict[str, int] = field(default_factory=dict)
@@ -204,7 +214,12 @@ class Configs:
     def _replay_connector(self, name: str, fields: JsonObject | None) -> None:
         if fields is not None:
             self.connectors[name] = _texts(fields, "properties")
+            if DEFAULTS_FIELD in fields:
+                self.has_former_defaults.discard(name)
+            else:
+                self.has_former_defaults.add(name)
             return
+        self.has_former_defaults.discard(name)
         self.connectors.pop(name, None)
         self.targets.pop(name, None)
         self.task_counts.pop(name, None)

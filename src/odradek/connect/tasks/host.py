@@ -11,6 +11,7 @@ from odradek.base.identifiers import TopicPartition
 from odradek.connect.client_settings import ClientSettings
 from odradek.connect.config_providers import ConfigProviders
 from odradek.connect.core.configs import Config, TaskId
+from odradek.connect.core.former_defaults import with_former_defaults
 from odradek.connect.core.isolation import runs_in_process
 from odradek.connect.core.source_offsets import Fields
 from odradek.connect.core.worker_settings import WorkerSettings
@@ -37,11 +38,13 @@ class TaskPlan:
     generation: int = 0
     # False if the offsets are in a file or in memory, where a restore of the cluster does not rewind them.
     has_offsets_in_kafka: bool = True
+    has_former_defaults: bool = False
     providers: ConfigProviders = field(default_factory=ConfigProviders)
 
     def resolved(self) -> TaskPlan:
-        """Return the plan with config provider references resolved. Raises SettingError if one cannot be resolved."""
-        return replace(self, config=self.providers.resolved(self.config))
+        """Return the plan with its former defaults, and with provider references resolved. Raises SettingError if one cannot be."""
+        config = self.providers.resolved(self.config)
+        return replace(self, config=with_former_defaults(self.connector, config) if self.has_former_defaults else config)
 
     @property
     def has_own_process(self) -> bool:

@@ -38,6 +38,7 @@ from odradek.connect.data.target_differences import Difference, reporting_differ
 from odradek.connect.plugin.connector import SinkConnector
 from odradek.connect.plugin.errors import ConnectError, DependencyFailed, RetriableError, ToleranceExceeded
 from odradek.connect.tasks.host import Host, Signals, TaskPlan
+from odradek.connect.tasks.kept_encodings import KeptEncodings
 from odradek.connect.tasks.missing_topics import MissingTopics
 from odradek.connect.tasks.record_errors import RecordErrors
 from odradek.connect.tasks.sink_completeness import SinkCompleteness, watching, without_findings
@@ -125,6 +126,7 @@ class SinkTask:
         self._completeness: SinkCompleteness | None = None
         self._differences = SinkDifferences(plan, host)
         self._missing_topics = MissingTopics()
+        self._kept_encodings = KeptEncodings(plan.config)
         self._has_owner = OWNER in plan.config
         self._matched: set[str] = set()
         self._match_due_s = 0.0
@@ -230,7 +232,7 @@ class SinkTask:
 
     def _input_notice(self) -> str:
         missing = self._missing_topics.notice(self._settings.topics, self._history.is_missing, asyncio.get_running_loop().time())
-        return "\n".join(filter(None, (missing, self._differences.notice)))
+        return "\n".join(filter(None, (missing, self._differences.notice, self._kept_encodings.notice)))
 
     def _pace(self, is_quiet: bool) -> float:
         """Set how long a fetch waits, and return how long a poll does."""
@@ -318,6 +320,7 @@ class SinkTask:
         self._substitutes.on_records(records)
         self._differences.on_records(records)
         ready, failure = await self._read(records, positions)
+        self._kept_encodings.on_records(ready)
         if self._filtered:
             self._host.on_dropped(FILTERED, self._filtered)
             self._filtered = 0

@@ -203,7 +203,8 @@ class Connectors:
                 log.warning("a connector setting is ignored", extra={"connector": name, "reason": warning})
             previous_owner = configs.connectors.get(name, {}).get(OWNER)
             before = [] if initial is None else [target_record(name, initial)]
-            await self.write([*before, connector_record(name, config)])
+            has_current_defaults = name not in configs.has_former_defaults
+            await self.write([*before, connector_record(name, config, has_current_defaults=has_current_defaults)])
         caller.audit("CREATE" if is_new else "ALTER", "CONNECTOR", name)
         if is_new:
             caller.audit_assignment("CONNECTOR", name, config.get(OWNER))
