@@ -20,7 +20,6 @@ SOURCES = Path(odradek.__file__).parent
 ROOMS = ("base", "broker", "controller", "coordinator", "metadata", "net", "protocol", "raft", "records", "replication", "storage", "wire")
 # Loaded before the node serves, where it is asked for at all.
 AT_THE_START = {
-    "crc32c",
     # Only for the messages of commands.
     "difflib",
     "cryptography.hazmat.primitives.serialization",

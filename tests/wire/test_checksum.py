@@ -1,7 +1,10 @@
-"""CRC-32C against the values of RFC 3720, appendix B.4."""
+"""CRC-32C against the values of RFC 3720, appendix B.4, and against another library."""
 
 from __future__ import annotations
 
+import random
+
+import crc32c as other_library
 import pytest
 
 from odradek.wire.checksum import crc32c
@@ -17,3 +20,14 @@ def test_checksum_has_the_published_values(data: bytes, expected: int) -> None:
 
 def test_checksum_continues_where_it_was_left() -> None:
     assert crc32c(b"56789", crc32c(b"1234")) == crc32c(b"123456789")
+
+
+def test_checksum_equals_another_library_at_any_length_alignment_and_split():
+    seed = random.randrange(1 << 32)
+    print("seed", seed)
+    rng = random.Random(seed)
+    data = memoryview(bytearray(rng.randbytes(1 << 17)))
+    for size in [*range(600), *(rng.randrange(100_000) for _ in range(200))]:
+        part = data[rng.randrange(64) :][:size]
+        split = rng.choice((0, size, rng.randint(0, size)))
+        assert crc32c(part) == crc32c(part[split:], crc32c(part[:split])) == other_library.crc32c(part)
