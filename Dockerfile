@@ -6,7 +6,7 @@ FROM python:${PYTHON_VERSION}-bookworm AS build
 ARG EXTRAS=all
 ARG ODRADEK_PURE=0
 WORKDIR /source
-COPY pyproject.toml constraints.txt setup.py README.md LICENSE ./
+COPY pyproject.toml constraints.txt setup.py README.md LICENSE NOTICE ./
 COPY src ./src
 # The build has no git history. Pass `--build-arg COMMIT=$(git rev-parse HEAD)` for `odradek version -v`.
 ARG COMMIT=
