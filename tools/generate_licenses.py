@@ -50,12 +50,15 @@ SPDX_BY_TEXT: Final = {
 
 INTRODUCTION: Final = """# Licenses of the dependencies
 
-Odradek has the Apache License 2.0, and its `NOTICE` file lists what derives from the work of others. It bundles no library: pip installs the ones below.
+Odradek has the Apache License 2.0, and its `NOTICE` file lists what derives from the work of others.
+It bundles no library: pip installs the ones below.
 
-An install without extras has only permissively licensed libraries. These need an extra, and have a weak copyleft license: {copyleft}.
+An install without extras has only permissively licensed libraries.
+These need an extra, and have a weak copyleft license: {copyleft}.
 Odradek imports them unmodified, and you can replace them with other builds.
 
-`python -m tools.generate_licenses` writes this table from each library's own metadata, for Python 3.11 on Linux. A wheel can contain further components, such as OpenSSL, which its license files name.
+`python -m tools.generate_licenses` writes this table from each library's own metadata, for Python 3.11 on Linux.
+A wheel can contain further components, such as OpenSSL, which its license files name.
 
 | Library | License | Installed by |
 |---|---|---|
@@ -69,7 +72,7 @@ def license_of(name: str) -> str:
     fields = metadata.metadata(name)
     if "License-Expression" in fields:
         return fields["License-Expression"]
-    text = fields["License"] if "License" in fields else ""
+    text = next(iter(fields.get_all("License") or ()), "")
     if text in PERMISSIVE | WEAK_COPYLEFT:
         return text
     classified = [entry.rpartition(" :: ")[2] for entry in fields.get_all("Classifier") or () if entry.startswith("License ::")]
