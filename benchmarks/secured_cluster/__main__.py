@@ -37,7 +37,6 @@ from tests.support import reference_kafka
 
 PRODUCTS: Final = ("odradek", "kafka")
 QUICK: Final = Effort(time_ratio=1 / 3, quiet_topics=10, wait_s=120)
-ODRADEK_WARM_UP_S: Final = 5
 # On two cores, Kafka takes about this long for a load with its search, and for a load's cost alone.
 LOAD_S: Final = 35
 COST_S: Final = 25
@@ -91,7 +90,7 @@ def main() -> int:
     # Deleting thousands of partitions can take minutes, so it happens after all results are saved.
     with tempfile.TemporaryDirectory(prefix="odradek-benchmark-") as directory:
         for index, product in enumerate(products):
-            warm_up_s = options.warm_up if product.name == KAFKA_NAME else ODRADEK_WARM_UP_S
+            warm_up_s = options.warm_up if product.name == KAFKA_NAME else 0
             try:
                 _measure_product(run, product, Path(directory, str(index)), warm_up_s)
             except NotMeasurable as reason:
@@ -114,8 +113,8 @@ def _parse_arguments() -> argparse.Namespace:
     parser.add_argument("--odradek", type=Path, metavar="COMMAND", help="a compiled install of this checkout; default: install it")
     parser.add_argument("--loads", type=names, default=list(LOAD_BY_NAME), metavar="NAME,NAME", help=f"of {', '.join(LOAD_BY_NAME)}")
     parser.add_argument("--products", type=names, default=PRODUCTS, metavar="NAME,NAME", help="default: odradek,kafka")
-    parser.add_argument("--warm-up", type=float, default=600, metavar="SECONDS", help="Kafka's warm-up; default: 600")
-    parser.add_argument("--minutes", type=float, default=23.5, help="shortens the warm-up and the searches to end by then; default: 23.5")
+    parser.add_argument("--warm-up", type=float, default=300, metavar="SECONDS", help="Kafka's longest warm-up for a load; default: 300")
+    parser.add_argument("--minutes", type=float, default=60, help="shortens the warm-ups and the searches to end by then; default: 60")
     parser.add_argument("--update", action="store_true", help="keep the file's other results, to repeat some loads or one product")
     parser.add_argument("--quick", action="store_true", help="short steps and few quiet partitions, for a trial that cannot be published")
     options = parser.parse_args()
@@ -166,15 +165,12 @@ def _measure_product(run: Run, product: ClusterCandidate, directory: Path, warm_
     run.report(f"{product.name}: starting three nodes")
     with running_nodes(product, directory) as nodes:
         measuring.create_user_and_acls(nodes)
-        warm_up_s = max(0, min(warm_up_s, run.end_s - time.monotonic() - LOAD_S * len(run.loads)))
-        run.report(f"{product.name}: warming up for {warm_up_s:.0f} s")
-        measuring.warm_up(nodes, run.loads, warm_up_s)
-        # After --update, the page reports the shortest warm-up of any figure.
-        run.results.warm_up_s[product.name] = min(warm_up_s, run.results.warm_up_s.get(product.name, warm_up_s))
-        run.report(f"{product.name}: measuring")
         for index, load in enumerate(run.loads):
             later_loads = len(run.loads) - index - 1
             if time.monotonic() < run.end_s:
+                started_s = time.monotonic()
+                measuring.warm_up(nodes, load, run.effort, end_s=min(started_s + warm_up_s, run.end_s - LOAD_S * (later_loads + 1)))
+                run.results.warm_up_s[product.name] = run.results.warm_up_s.get(product.name, 0) + time.monotonic() - started_s
                 measurement = measuring.measure(nodes, load, run.effort, search_end_s=run.end_s - COST_S * later_loads)
             else:
                 measurement = Measurement(failure="the time limit of --minutes was reached")

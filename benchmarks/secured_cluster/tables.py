@@ -153,7 +153,7 @@ def _run_text(results: Results) -> str:
     versions = ", ".join(f"{name} {results.versions[name]}" for name in ("Python", KAFKA_NAME, "Java") if name in results.versions)
     text = f"One run on {results.date} at commit {results.commit}: {results.machine}; {versions}."
     if KAFKA_NAME in results.warm_up_s:
-        text += f" Kafka's warm-up took {results.warm_up_s[KAFKA_NAME]:.0f} s."
+        text += f" Kafka's warm-ups took {results.warm_up_s[KAFKA_NAME]:.0f} s in all."
     return f"{text} Each pair is Odradek / Apache Kafka."
 
 

@@ -24,6 +24,7 @@ SATURATED_IDLE_CORES: Final = 0.3
 OTHER_CORES_MAX: Final = 0.3
 COMPILER_CORES_MAX: Final = 0.3
 FALLING_COST_RATIO: Final = 0.8
+WARM_COMPILER_CORES_MAX: Final = 0.15
 
 
 class Doubt(StrEnum):
@@ -124,6 +125,24 @@ def next_rate(load: Load, cost_steps: Sequence[Step], search_steps: Sequence[Ste
     if failed.rate <= held.rate * PRECISION:
         return None
     return math.sqrt(held.rate * failed.rate)
+
+
+def is_compiling(step: Step) -> bool:
+    return step.compiler_cores > WARM_COMPILER_CORES_MAX
+
+
+def next_warm_up_rate(load: Load, last: Step) -> float | None:
+    """The rate of the next warm-up step, or None once the JIT compiler is idle at the highest rate.
+
+    A high rate makes methods hot sooner, but on a saturated machine the compiler gets too little CPU time to compile them.
+    """
+    is_saturated = last.idle_cores <= SATURATED_IDLE_CORES or not has_kept_up(last)
+    if is_compiling(last):
+        is_starved = is_saturated and last.compiler_cores < last.broker_cores
+        return max(load.rate, last.rate / 2) if is_starved else last.rate
+    if is_saturated or last.rate >= load.warm_up_rate_max:
+        return None
+    return min(last.rate * GROWTH, load.warm_up_rate_max)
 
 
 def _deserves_retry(load: Load, search_steps: Sequence[Step]) -> bool:

@@ -14,7 +14,17 @@ from benchmarks.secured_cluster import measuring, publish, tables
 from benchmarks.secured_cluster.loads import LOAD_BY_NAME, LOADS
 from benchmarks.secured_cluster.nodes import running_nodes
 from benchmarks.secured_cluster.results import Measurement, Results, Step, read_results
-from benchmarks.secured_cluster.verdicts import PRECISION, SEARCH_STEPS_MAX, Doubt, Limit, capacity_of, cost_of, has_held, next_rate
+from benchmarks.secured_cluster.verdicts import (
+    PRECISION,
+    SEARCH_STEPS_MAX,
+    Doubt,
+    Limit,
+    capacity_of,
+    cost_of,
+    has_held,
+    next_rate,
+    next_warm_up_rate,
+)
 
 COMMITS = LOAD_BY_NAME["commits"]
 SATURATED = {"p99_ms": 500, "idle_cores": 0}
@@ -89,6 +99,25 @@ def test_search_finds_no_rate_when_every_step_fails():
 
     assert capacity(measurement).step is None
     assert measurement.search_steps[-1].rate == COMMITS.rate / 8
+
+
+@pytest.mark.parametrize(
+    ("last", "rate"),
+    [
+        (step(600), 2_400),
+        (step(600, compiler_cores=1.2, idle_cores=0), 600),
+        (step(600, compiler_cores=0.4, broker_cores=1.4, idle_cores=0), 300),
+        (step(150, compiler_cores=0.4, broker_cores=1.4, idle_cores=0), 150),
+        (step(600, idle_cores=0), None),
+        (step(600, was_aborted=True), None),
+    ],
+)
+def test_warm_up_leaves_the_compiler_enough_cpu_and_ends_when_it_is_idle_at_the_limit(last, rate):
+    assert next_warm_up_rate(COMMITS, last) == rate
+
+
+def test_warm_up_does_not_raise_the_rate_of_an_idle_cluster():
+    assert next_warm_up_rate(LOAD_BY_NAME["idle"], step(1)) is None
 
 
 def test_step_fails_within_the_p99_limit_when_its_backlog_grows():
