@@ -29,6 +29,9 @@ SQL_HEADLINES: Final = (
 FOLLOW_HEADLINES: Final = (
     ("Follow a database: copy and query 200,000 rows, CPU s", "Snapshot and two reports"),
     ("Follow a database: 10,000 transactions, CPU s", "A backlog of 10,000 transactions"),
+    ("Follow a database: create a view of a join, CPU s", "A view of a join"),
+    ("Follow a database: create a view of an aggregate, CPU s", "A view of an aggregate"),
+    ("Follow a database: median delay of a view, ms", "Median delay at 200 transactions/s"),
 )
 # The same for the summary of `benchmarks.secured_cluster`.
 SECURED_CLUSTER_HEADLINES: Final = (
