@@ -66,6 +66,8 @@ class IndexColumn(msgspec.Struct, frozen=True, omit_defaults=True):
     is_descending: bool = False
     nulls_first: bool = False
     expression: str = ""
+    # It omits needless parentheses, and is empty if there are none.
+    pretty_expression: str = ""
     # These are set only if they differ from the column's default.
     collation: str = ""
     operator_class: str = ""
@@ -88,8 +90,9 @@ class CatalogIndex(msgspec.Struct, frozen=True, omit_defaults=True):
     included: tuple[str, ...] = ()
     options: tuple[str, ...] = ()
     nulls_are_distinct: bool = True
-    # The part of CREATE INDEX that starts with USING.
+    # The part of CREATE INDEX that starts with USING. The second is empty if it is the same.
     definition: str = ""
+    pretty_definition: str = ""
 
     @property
     def has_expressions(self) -> bool:

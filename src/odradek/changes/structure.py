@@ -27,8 +27,6 @@ class Reference(msgspec.Struct, frozen=True, omit_defaults=True):
     schema: str
     table: str
     columns: tuple[str, ...]
-    # The target's unique index, if it is known.
-    index: str = ""
     on_update: str = "a"
     on_delete: str = "a"
     match: str = "s"
@@ -91,7 +89,7 @@ class OwnedSequence(msgspec.Struct, frozen=True, array_like=True):
 
 
 class ColumnStructure(msgspec.Struct, frozen=True, omit_defaults=True):
-    """`identity` and `generated` are the letters of `pg_attribute`. MySQL's columns have only a name, `is_required` and a comment."""
+    """`identity` and `generated` are the letters of `pg_attribute`. MySQL's columns have only a name and `is_required`."""
 
     name: str
     type_oid: int = 0

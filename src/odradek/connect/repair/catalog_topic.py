@@ -6,13 +6,22 @@ import json
 import time
 from collections.abc import Collection, Sequence
 from contextlib import suppress
-from typing import Final, NamedTuple, final
+from typing import Final, NamedTuple, TypeAlias, final
 
 from msgspec.structs import replace
 
-from odradek.changes.catalog import Catalog, CatalogColumn, CatalogSource, CatalogTable, TableStatus, catalog_record, catalog_topic
+from odradek.changes.catalog import (
+    Catalog,
+    CatalogColumn,
+    CatalogSource,
+    CatalogTable,
+    TableStatus,
+    catalog_record,
+    catalog_topic,
+    view_key,
+)
 from odradek.changes.source_state import CATCHING_UP, TableFacts, becomes_ready, with_ready_offsets
-from odradek.connect.connectors.cdc.capture import Details, Shape
+from odradek.connect.connectors.cdc.capture import Details, Shape, TableStructure
 from odradek.connect.connectors.cdc.envelope import ChangeEvents
 from odradek.connect.connectors.cdc.incremental import UnreadableTable
 from odradek.connect.connectors.cdc.transactions import transaction_topic
@@ -27,6 +36,7 @@ from odradek.connect.repair.job import Parts
 from odradek.connect.repair.odd_values import OddValues
 from odradek.connect.repair.progress import Progress
 from odradek.connect.repair.state import OWN_TOPIC, partition_of
+from odradek.connect.repair.structure_limits import fitted_table, fitted_view
 from odradek.connect.repair.topics import next_records
 from odradek.connect.tasks.host import TaskPlan
 from odradek.security.acl import AclOperation
@@ -34,6 +44,9 @@ from odradek.security.acl import AclOperation
 PROGRESS_INTERVAL_S: Final = 1.0
 # Compaction skips the active segment, and each new reader has to read all progress records in it.
 SEGMENT_MS: Final = 1_800_000
+
+# A key and a value.
+_Record: TypeAlias = tuple[bytes, bytes | None]
 
 
 class _Description(NamedTuple):
@@ -153,13 +166,25 @@ class CatalogTopic:
         ]
 
     async def _write(self, tables: Sequence[CatalogTable]) -> None:
-        records = [catalog_record(table) for table in tables]
-        if self._published.source != self._source and self._watch.shapes.keys() <= self._descriptions.keys():
+        records: list[_Record] = [catalog_record(table) for table in tables]
+        is_listed = self._watch.shapes.keys() <= self._descriptions.keys()
+        if self._published.source != self._source and is_listed:
             records.append(catalog_record(self._source))
+        # A reader of release 0.5 ignores a topic that starts with many records of an unknown kind.
+        if is_listed or self._published.source is not None:
+            records += self._changed_views()
         if records:
             await self._send(records)
 
-    async def _send(self, records: Sequence[tuple[bytes, bytes]]) -> None:
+    def _changed_views(self) -> list[_Record]:
+        views, published = self._capture.views, self._published.views
+        if views is None:
+            return []
+        fitted = (fitted_view(view) for view in views.values() if view is not None)
+        records: list[_Record] = [catalog_record(view) for view in fitted if view != published.get(view.collection)]
+        return records + [(view_key(collection), None) for collection in published.keys() - views.keys()]
+
+    async def _send(self, records: Sequence[_Record]) -> None:
         rows = [(key, value, 0, None, ()) for key, value in records]
         await self._parts.output.send_serialized(self._topic, rows, partition_of(OWN_TOPIC, self._topic), {"is_used": True})
         await self._parts.output.flush()
@@ -180,7 +205,8 @@ class CatalogTopic:
                 assert published is not None, "the name is one of the two"
                 self._descriptions.pop(name, None)
                 problem = "it was dropped or renamed, or is no longer captured"
-                tables.append(replace(published, status=TableStatus.DROPPED, problem=problem, filling=(), is_retried=False))
+                dropped = replace(published, status=TableStatus.DROPPED, problem=problem, filling=(), is_retried=False)
+                tables.append(replace(dropped, indexes=(), structure=None))
             elif name in self._descriptions and name in watch.topic_infos:
                 tables.append(self._with_status(self._descriptions[name], published))
             elif published is not None:
@@ -188,8 +214,8 @@ class CatalogTopic:
         return tables
 
     def _with_status(self, description: _Description, published: CatalogTable | None) -> CatalogTable:
-        table = description.table
-        shape, state = self._watch.shapes[table.collection], self._watch.states[table.collection]
+        shape, state = self._watch.shapes[description.table.collection], self._watch.states[description.table.collection]
+        table = _with_structure(description.table, _details(shape).structure, published)
         rows = state.rows if state.is_pending else self._snapshots.row_counts.get(table.collection, self.snapshot_rows.get(table.topic, 0))
         facts = TableFacts(
             previous=None if published is None else published.status,
@@ -259,6 +285,13 @@ class CatalogTopic:
                 version = None if is_outdated and not shape.problem else version
             descriptions[name] = _Description(version, table)
         return descriptions
+
+
+def _with_structure(table: CatalogTable, current: TableStructure | None, published: CatalogTable | None) -> CatalogTable:
+    """The published one stays while the current one is unknown."""
+    if current is not None:
+        return fitted_table(replace(table, indexes=current.indexes, structure=current.structure))
+    return table if published is None else replace(table, indexes=published.indexes, structure=published.structure)
 
 
 def _with_missing_values(columns: Sequence[CatalogColumn], added: AddedColumns) -> tuple[CatalogColumn, ...]:

@@ -10,7 +10,8 @@ from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Collection, Generator, Mapping, Sequence
 from typing import Any, Final, NamedTuple, Protocol, TypeVar
 
-from odradek.changes.catalog import CatalogCollation
+from odradek.changes.catalog import CatalogCollation, CatalogIndex, CatalogView
+from odradek.changes.structure import Structure
 from odradek.connect.connectors.cdc.column_chunks import ColumnChunk
 from odradek.connect.connectors.cdc.declarations import Declaration
 from odradek.connect.connectors.cdc.envelope import ChangeEvents, UnconvertibleValue, Values
@@ -37,6 +38,11 @@ STOP_REASON: Final = (
 )
 
 
+class TableStructure(NamedTuple):
+    indexes: tuple[CatalogIndex, ...]
+    structure: Structure
+
+
 class Details(NamedTuple):
     """What the catalog topic shows of a table, apart from its schemas. Those can change only together with `version`."""
 
@@ -47,6 +53,8 @@ class Details(NamedTuple):
     column_problems: Mapping[str, str] = {}
     children: Sequence[str] = ()
     estimated_rows: int | None = None
+    # It can change without `version`. None if it could not be read yet.
+    structure: TableStructure | None = None
 
 
 class Storage(NamedTuple):
@@ -161,6 +169,11 @@ class Capture(ABC):
     def warnings(self) -> Sequence[str]:
         """The source's lasting warnings, for the task's status."""
         return ()
+
+    @property
+    def views(self) -> Mapping[str, CatalogView | None] | None:
+        """The database's views at the last call of `shapes`, by collection. None stands for what could not be read yet."""
+        return {}
 
     @abstractmethod
     def shapes(self) -> list[Shape]:

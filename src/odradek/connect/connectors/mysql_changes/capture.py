@@ -96,7 +96,9 @@ class MySqlCapture(Capture):
         self._migrations.on_shapes(readable)
         self._read_bounds([shape for shape in readable if traits.is_partitioned(shape.table)])
         exposures = self._survey(traits)
-        described = [shape._replace(problem=exposures.get(shape.table) or shape.problem) for shape in map(traits.described, readable)]
+        structures = traits.structures({table for table, problem in exposures.items() if problem})
+        described = [traits.described(shape, structures[shape.table]) for shape in readable]
+        described = [shape._replace(problem=exposures.get(shape.table) or shape.problem) for shape in described]
         return [*described, *(shape._replace(details=Details({}, "")) for shape in unreadable)]
 
     def _survey(self, traits: TableTraits) -> dict[Table, str]:

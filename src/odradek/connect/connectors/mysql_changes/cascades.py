@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from typing import Any, Final, NamedTuple, final
 
 from odradek.connect.connectors.cdc.envelope import ChangeEvents
@@ -12,7 +12,7 @@ from odradek.connect.connectors.cdc.selection import Table
 _NAME: Final = r"`(?:[^`]|``)+`"
 _NAMES: Final = rf"\(({_NAME}(?:, ?{_NAME})*)\)"
 _FOREIGN_KEY: Final = re.compile(
-    rf"^  CONSTRAINT {_NAME} FOREIGN KEY {_NAMES} REFERENCES (?:({_NAME})\.)?({_NAME}) {_NAMES}([A-Z ]*),?$", re.MULTILINE
+    rf"^  CONSTRAINT ({_NAME}) FOREIGN KEY {_NAMES} REFERENCES (?:({_NAME})\.)?({_NAME}) {_NAMES}([A-Z ]*),?$", re.MULTILINE
 )
 _CHANGING_ACTION: Final = "(CASCADE|SET NULL|SET DEFAULT)"
 # Stands for a delete among the names of changed columns.
@@ -48,14 +48,30 @@ class Cascade(NamedTuple):
     sets_null: bool
 
 
+class DeclaredKey(NamedTuple):
+    """Any foreign key, as SHOW CREATE TABLE prints it. `actions` has its ON DELETE and ON UPDATE clauses."""
+
+    name: str
+    columns: tuple[str, ...]
+    parent: Table
+    referenced: tuple[str, ...]
+    actions: str
+
+
+def declared_keys(table: Table, definition: str) -> Iterator[DeclaredKey]:
+    for name, columns, database, parent, referenced, actions in _FOREIGN_KEY.findall(definition):
+        parent_table = Table(0, _unquoted(database) or table.schema, _unquoted(parent))
+        yield DeclaredKey(_unquoted(name), _column_names(columns), parent_table, _column_names(referenced), actions)
+
+
 def cascading_keys(table: Table, definition: str) -> list[ForeignKey]:
     """Those in the result of SHOW CREATE TABLE that can change the table's rows."""
     keys = []
-    for columns, database, parent, referenced, actions in _FOREIGN_KEY.findall(definition):
-        on_delete, on_update = ("".join(re.findall(f"ON {event} {_CHANGING_ACTION}", actions)) for event in ("DELETE", "UPDATE"))
+    for key in declared_keys(table, definition):
+        on_delete, on_update = ("".join(re.findall(f"ON {event} {_CHANGING_ACTION}", key.actions)) for event in ("DELETE", "UPDATE"))
         if on_delete or on_update:
-            parent_table = Table(0, _unquoted(database) or table.schema, _unquoted(parent))
-            keys.append(ForeignKey(table, _column_names(columns), parent_table, _column_names(referenced), on_delete, on_update))
+            columns, referenced = (tuple(map(str.lower, names)) for names in (key.columns, key.referenced))
+            keys.append(ForeignKey(table, columns, key.parent, referenced, on_delete, on_update))
     return keys
 
 
@@ -129,4 +145,4 @@ def _unquoted(name: str) -> str:
 
 
 def _column_names(text: str) -> tuple[str, ...]:
-    return tuple(_unquoted(name).lower() for name in re.findall(_NAME, text))
+    return tuple(_unquoted(name) for name in re.findall(_NAME, text))

@@ -37,6 +37,8 @@ class Migrations:
             case [["add" | "reorganize", "partition", *_], *_]:
                 self.bounds.forget({unquoted(token) for clause in clauses for token in clause})
                 return False
+        if clauses and all(map(_adds_check, clauses)):
+            return True
         self.bounds.forget()
         self._current = {}
         clauses = [clause for clause in clauses if clause[:2] not in (["add", "index"], ["add", "key"])]
@@ -72,3 +74,11 @@ class Migrations:
             else:
                 self._unconfirmed.discard(key)
                 self._news.note_reason(table, "a column was redefined more than once")
+
+
+def _adds_check(clause: Sequence[str]) -> bool:
+    """A check changes no row, although its condition can have words such as NOT NULL."""
+    match clause:
+        case ["add", "check", "(", *_] | ["add", "constraint", "check", "(", *_] | ["add", "constraint", _, "check", "(", *_]:
+            return True
+    return False

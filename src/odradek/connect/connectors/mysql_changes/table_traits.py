@@ -3,17 +3,19 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from contextlib import closing
 from typing import Any, Final, NamedTuple, final
 
-from odradek.connect.connectors.cdc.capture import Details, Shape
+from odradek.connect.connectors.cdc.capture import Details, Shape, TableStructure
 from odradek.connect.connectors.cdc.exclusion_guard import TableVersion
 from odradek.connect.connectors.cdc.prerequisites import Obstacle
 from odradek.connect.connectors.cdc.selection import Selection, Table
+from odradek.connect.connectors.cdc.shown_columns import ShownColumns
 from odradek.connect.connectors.mysql_changes.cascades import ForeignKey, cascading_keys
 from odradek.connect.connectors.mysql_changes.secret_moves import expression_names
 from odradek.connect.connectors.mysql_changes.server import Server, orders_rows, pymysql, quoted
+from odradek.connect.connectors.mysql_changes.structures import INDEX_PARTS, IndexPart, table_structure
 
 _TABLES: Final = """
     SELECT TABLE_SCHEMA, TABLE_NAME, TABLE_TYPE, ENGINE, TABLE_ROWS, CREATE_OPTIONS
@@ -39,6 +41,10 @@ class _Column(NamedTuple):
     attributes: str
     expression: str | None
 
+    @property
+    def is_required(self) -> bool:
+        return self.attributes.startswith("NO")
+
 
 @final
 class TableTraits:
@@ -51,6 +57,9 @@ class TableTraits:
         self._columns: dict[Table, list[_Column]] = defaultdict(list)
         self._unreadable: set[Table] = set()
         self.foreign_keys: list[ForeignKey] = []
+        self._index_parts: dict[Table, list[IndexPart]] = defaultdict(list)
+        # The result of SHOW CREATE TABLE, for the tables with foreign keys.
+        self._definitions: dict[Table, str] = {}
         if tables:
             with closing(server.connect()) as connection, connection.cursor() as cursor:
                 self._read(cursor, (tuple({table.schema for table in tables}),))
@@ -61,6 +70,9 @@ class TableTraits:
         cursor.execute(_COLUMNS, databases)
         for schema, name, *column in cursor.fetchall():
             self._columns[Table(0, schema, name)].append(_Column(*column))
+        cursor.execute(INDEX_PARTS, databases)
+        for schema, name, *part in cursor.fetchall():
+            self._index_parts[Table(0, schema, name)].append(IndexPart(*part))
         cursor.execute(_CHILDREN, databases)
         for child in sorted(self._captured.intersection(Table(0, *row) for row in cursor.fetchall())):
             try:
@@ -70,7 +82,8 @@ class TableTraits:
                     raise
                 self._unreadable.add(child)
             else:
-                self.foreign_keys += cascading_keys(child, cursor.fetchone()[1])
+                self._definitions[child] = cursor.fetchone()[1]
+                self.foreign_keys += cascading_keys(child, self._definitions[child])
 
     def is_readable(self, table: Table) -> bool:
         return table not in self._unreadable and all("select" in column.privileges for column in self._needed_columns(table))
@@ -120,12 +133,25 @@ class TableTraits:
                 return Obstacle(problem, f"Add {key.parent} to the source")
         return None
 
-    def described(self, shape: Shape) -> Shape:
+    def structures(self, exposed: Collection[Table]) -> dict[Table, TableStructure]:
+        """`exposed` has the tables that could reveal an excluded column."""
+        shown = {}
+        for table in self._captured:
+            names = [column.name for column in self._columns[table]]
+            shown[table] = ShownColumns.of(table, [table], names, self._selection, is_exposed=table in exposed)
+        found = {}
+        for table in self._captured:
+            required = {column.name for column in self._columns[table] if column.is_required}
+            found[table] = table_structure(table, required, self._index_parts[table], self._definitions.get(table, ""), shown)
+        return found
+
+    def described(self, shape: Shape, structure: TableStructure) -> Shape:
         """The shape for a source with `table.catalog`."""
         table = shape.table
         columns = self._columns[table]
         estimated_rows = self._tables[table][2] if table in self._tables else None
-        details = Details({column.name: column.declaration for column in columns}, str(columns), estimated_rows=estimated_rows)
+        declarations = {column.name: column.declaration for column in columns}
+        details = Details(declarations, str(columns), estimated_rows=estimated_rows, structure=structure)
         # A foreign key that is dropped may have cascaded changes that the stream has yet to read.
         cascades = [str(key) for key in self.foreign_keys if key.child == table]
         return shape._replace(

@@ -5,12 +5,13 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, final
 
-from odradek.changes.catalog import CatalogCollation
+from odradek.changes.catalog import CatalogCollation, CatalogView
 from odradek.connect.connectors.cdc.capture import Capture, InThread, LogPosition, Shape, WholeTable, wait_briefly
 from odradek.connect.connectors.cdc.column_chunks import NOT_VISIBLE, ColumnChunk, TableBusy
 from odradek.connect.connectors.cdc.envelope import ChangeEvents
 from odradek.connect.connectors.cdc.incremental import Window
 from odradek.connect.connectors.cdc.selection import Table
+from odradek.connect.connectors.cdc.shown_columns import ShownColumns
 from odradek.connect.connectors.cdc.signals import Progress, Request
 from odradek.connect.connectors.postgres_changes.chunks import PostgresChunks
 from odradek.connect.connectors.postgres_changes.collations import examine_collations
@@ -21,6 +22,7 @@ from odradek.connect.connectors.postgres_changes.publication import Publication
 from odradek.connect.connectors.postgres_changes.replication import Replication
 from odradek.connect.connectors.postgres_changes.settings import ChangesSettings
 from odradek.connect.connectors.postgres_changes.shapes import Shapes
+from odradek.connect.connectors.postgres_changes.structures import Structures
 from odradek.connect.connectors.postgres_changes.table_traits import TableTraits
 from odradek.connect.connectors.postgres_changes.tables import CapturedTable, Tables
 from odradek.connect.connectors.postgres_changes.visibility import Visibility
@@ -38,12 +40,19 @@ _WAL_ENDS: Final = f"""
     SELECT CASE WHEN pg_is_in_recovery() THEN 0 ELSE pg_current_wal_insert_lsn() - '0/0' END, ({_FLUSHED_END})"""
 # DDL writes new versions of catalog rows, whereas VACUUM and ANALYZE update them in place.
 _ROWS: Final = "SELECT count(*) || ' ' || coalesce(sum(x.xmin::text::bigint), 0) FROM"
-_USER_TABLE: Final = "c.oid >= 16384 AND c.relkind IN ('r', 'p', 'f', 'c') AND c.relpersistence <> 't'"
+_IN_RELATIONS: Final = "IN (SELECT oid FROM r)"
+# Only the first column changes with TRUNCATE, and none with REFRESH MATERIALIZED VIEW or a temporary table.
 _DEFINITIONS_VERSION: Final = f"""
-    WITH c AS MATERIALIZED (SELECT c.oid, c.xmin FROM pg_class c WHERE {_USER_TABLE})
-    SELECT ({_ROWS} c x), ({_ROWS} pg_attribute x WHERE attnum > 0 AND attrelid >= 16384 AND attrelid IN (SELECT oid FROM c)),
-        ({_ROWS} pg_index x WHERE indisunique AND indrelid IN (SELECT oid FROM c)),
-        ({_ROWS} pg_attrdef x WHERE adrelid IN (SELECT oid FROM c)), ({_ROWS} pg_inherits x), ({_ROWS} pg_enum x), ({_ROWS} pg_policy x),
+    WITH r AS MATERIALIZED (
+        SELECT oid, xmin, relkind, relname, relnamespace, reloptions FROM pg_class WHERE oid >= 16384 AND relpersistence <> 't')
+    SELECT ({_ROWS} r x WHERE relkind IN ('r', 'p', 'f', 'c')),
+        (SELECT sum(hashtext(concat(oid, relname, relnamespace, reloptions))) FROM r WHERE relnamespace <> 'pg_toast'::regnamespace),
+        ({_ROWS} pg_attribute x WHERE attnum > 0 AND attrelid >= 16384 AND attrelid IN (SELECT oid FROM r WHERE relkind NOT IN ('t', 'i'))),
+        ({_ROWS} pg_index x WHERE indrelid IN (SELECT oid FROM r WHERE relkind IN ('r', 'p'))),
+        ({_ROWS} pg_attrdef x WHERE adrelid {_IN_RELATIONS}), ({_ROWS} pg_constraint x WHERE contypid <> 0 OR conrelid {_IN_RELATIONS}),
+        ({_ROWS} pg_rewrite x WHERE ev_class {_IN_RELATIONS}), ({_ROWS} pg_sequence x WHERE seqrelid {_IN_RELATIONS}),
+        ({_ROWS} pg_description x WHERE objoid >= 16384), ({_ROWS} pg_type x WHERE oid >= 16384 AND typtype IN ('d', 'e', 'r')),
+        ({_ROWS} pg_inherits x), ({_ROWS} pg_enum x), ({_ROWS} pg_policy x),
         ({_ROWS} pg_namespace x), ({_ROWS} pg_publication x), ({_ROWS} pg_publication_rel x)"""
 
 
@@ -67,6 +76,13 @@ class PostgresCapture(Capture):
         self.must_reconnect = False
         self._key_labels: set[str] = set()
         self._tables_by_id: dict[int, Table] = {}
+        self._structures = Structures(replication, tables.selection)
+        # The part of the last `definitions_version` that concerns them.
+        self._structures_version: object = None
+
+    @property
+    def views(self) -> Mapping[str, CatalogView | None] | None:
+        return self._structures.views
 
     @property
     def warnings(self) -> Sequence[str]:
@@ -123,14 +139,22 @@ class PostgresCapture(Capture):
     def _described(self, shapes: Shapes, tables: Sequence[CapturedTable]) -> list[Shape]:
         traits = TableTraits(self._replication.connection, self._tables, tables)
         exposures = self._tables.survey(self._replication.connection, tables)
+        plain = {captured.table.id: shapes.of(captured) for captured in tables}
+        shown = {}
+        for captured in tables:
+            table = captured.table
+            is_exposed = bool(exposures.get(table.id))
+            shown[table.id] = ShownColumns.of(table, captured.lineage, plain[table.id].columns, self.selection, is_exposed=is_exposed)
+        self._structures.refresh(self._structures_version, shown)
         found = []
         for captured in tables:
-            shape = shapes.of(captured)
+            shape = plain[captured.table.id]
             obstacle = traits.obstacle(captured) or traits.ownership_obstacle(captured) or self._publication.obstacle(captured)
             details = shapes.details(captured.table)._replace(
                 column_problems=traits.column_problems(captured.table),
                 children=traits.children(captured.table),
                 estimated_rows=traits.estimated_rows(captured),
+                structure=self._structures.tables.get(captured.table.id),
             )
             problem = exposures.get(captured.table.id) or str(obstacle or "")
             found.append(shapes.narrowable(shape, captured)._replace(problem=problem, details=details))
@@ -138,7 +162,9 @@ class PostgresCapture(Capture):
 
     def definitions_version(self) -> object:
         wait_briefly(self.visibility.is_complete)
-        return (*self._replication.run(_DEFINITIONS_VERSION)[0], self.selection.guard.revision)
+        storage, *others = self._replication.run(_DEFINITIONS_VERSION)[0]
+        self._structures_version = others
+        return storage, *others, self.selection.guard.revision, self._structures.obstacles()
 
     def read_whole(self, table: Table, condition: str) -> WholeTable | None:
         return self._chunks.read_whole(table, condition) if wait_briefly(self.visibility.is_complete) else None
