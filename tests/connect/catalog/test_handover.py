@@ -1,11 +1,13 @@
 """A task that starts while its predecessor still runs on an evicted worker."""
 
-from contextlib import closing
+import os
+import signal
+from contextlib import closing, suppress
 from dataclasses import replace
 
 import pytest
 
-from odradek.connect.connectors.postgres_changes import slot_lock
+from odradek.connect.connectors.postgres_changes import replication, slot_lock
 from odradek.connect.connectors.postgres_changes.replication import Replication
 from odradek.connect.connectors.postgres_changes.settings import ChangesSettings
 from odradek.connect.plugin.errors import PreviousTaskActive
@@ -48,6 +50,28 @@ def test_task_waits_for_the_slot_without_failing(shop, monkeypatch):
     shop.sql("INSERT INTO t VALUES (2)")
     shop.assert_equal("t")
     wait_until(lambda: not is_waiting())
+
+
+def test_purge_waits_for_a_wal_sender_that_is_slow_to_exit(shop, monkeypatch):
+    start(shop)
+    ((sender_id,),) = shop.sql("SELECT active_pid FROM pg_replication_slots WHERE database = current_database()")
+    drop_slots = Replication.drop_slots
+
+    def resuming_after_the_first_attempt(session):
+        try:
+            drop_slots(session)
+        finally:
+            monkeypatch.undo()
+            os.kill(sender_id, signal.SIGCONT)
+
+    monkeypatch.setattr(replication, "SLOT_WAIT_S", 0)
+    monkeypatch.setattr(Replication, "drop_slots", resuming_after_the_first_attempt)
+    os.kill(sender_id, signal.SIGSTOP)
+    try:
+        assert shop.worker(f"DELETE /connectors/{shop.name}?purge=true") == (200, {"remaining": []})
+    finally:
+        with suppress(ProcessLookupError):
+            os.kill(sender_id, signal.SIGCONT)
 
 
 def test_task_uses_the_last_offsets_of_its_predecessor(shop, monkeypatch):

@@ -12,12 +12,13 @@ from odradek.connect.connectors.postgres.text_format import quoted, without_plac
 from odradek.connect.connectors.postgres_changes.publication_pair import SCHEMA, PublicationPair, literal
 from odradek.connect.connectors.postgres_changes.replication import Replication, pending_slot_name
 from odradek.connect.connectors.postgres_changes.settings import ChangesSettings
-from odradek.connect.connectors.postgres_changes.slot_lock import SlotInUse
+from odradek.connect.connectors.postgres_changes.slot_lock import SLOT_RETRY_S, SlotInUse
 from odradek.connect.plugin.errors import ConnectError
 
 # The task that was stopped may need this long to release the slot.
 TASK_WAIT_S: Final = 35.0
 LOCK_WAIT_MS: Final = 10_000
+_OBJECT_IN_USE: Final = "55006"
 _HAS_FUNCTION: Final = "SELECT 1 FROM pg_proc p JOIN pg_namespace n ON n.oid = pronamespace WHERE nspname = %s AND proname = %s"
 
 
@@ -26,8 +27,9 @@ def remove_objects(settings: ChangesSettings) -> None:
     pair = PublicationPair(settings.publication_name)
     try:
         with closing(Replication(settings)) as replication:
-            _await_lock(replication)
-            replication.drop_slots()
+            end_s = time.monotonic() + TASK_WAIT_S
+            _await_lock(replication, end_s)
+            _drop_slots(replication, end_s)
             replication.run(f"SET lock_timeout = {LOCK_WAIT_MS}")
             if settings.uses_existing_publication or not replication.run(without_placeholders(f"SELECT {pair.is_managed}"))[0][0]:
                 return
@@ -42,9 +44,8 @@ def remove_objects(settings: ChangesSettings) -> None:
         raise ConnectError(reason_of(error)) from error
 
 
-def _await_lock(replication: Replication) -> None:
+def _await_lock(replication: Replication, end_s: float) -> None:
     """While this session holds the slot's lock, no task can create the objects again. Raises SlotInUse."""
-    end_s = time.monotonic() + TASK_WAIT_S
     while True:
         try:
             replication.run("SELECT")
@@ -52,6 +53,18 @@ def _await_lock(replication: Replication) -> None:
         except SlotInUse:
             if time.monotonic() >= end_s:
                 raise
+
+
+def _drop_slots(replication: Replication, end_s: float) -> None:
+    """The WAL sender of the stopped task can be slow to exit. Each attempt waits briefly for that."""
+    while True:
+        try:
+            replication.drop_slots()
+            return
+        except sqlalchemy.exc.DBAPIError as error:
+            if getattr(error.orig, "sqlstate", None) != _OBJECT_IN_USE or time.monotonic() >= end_s:
+                raise
+            time.sleep(SLOT_RETRY_S)
 
 
 def removal_statements(slot: str, publication: str | None) -> list[str]:
