@@ -277,6 +277,17 @@ def test_a_partition_that_was_created_and_truncated_between_two_checks_leaves_no
 
 
 @only_postgres
+@pytest.mark.parametrize("start", ["BEGIN", "BEGIN; INSERT INTO t VALUES (2); SAVEPOINT s"])
+def test_a_partition_that_one_transaction_creates_fills_and_truncates_leaves_no_rows(shop, rows_read, start):
+    shop.sql("CREATE TABLE t (n int PRIMARY KEY) PARTITION BY RANGE (n)", "CREATE TABLE t_0 PARTITION OF t FOR VALUES FROM (0) TO (10)")
+    shop.sql("INSERT INTO t VALUES (1)")
+    shop.start(tables=["t"])
+    create = "CREATE TABLE t_1 PARTITION OF t FOR VALUES FROM (10) TO (20)"
+    assert rows_read(f"{start}; {create}; INSERT INTO t VALUES (11); TRUNCATE t_1; INSERT INTO t VALUES (12); COMMIT") <= 2
+    shop.assert_equal("t")
+
+
+@only_postgres
 def test_other_kinds_of_partitions_and_those_of_a_stopped_source(shop, rows_read):
     shop.sql("CREATE TABLE t (n int PRIMARY KEY) PARTITION BY RANGE (n)", "CREATE TABLE log (n int) PARTITION BY RANGE (n)")
     shop.sql("CREATE TABLE h (n int PRIMARY KEY) PARTITION BY HASH (n)", "ALTER TABLE log REPLICA IDENTITY FULL")

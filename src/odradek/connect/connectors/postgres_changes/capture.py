@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, final
 
 from odradek.changes.catalog import CatalogCollation, CatalogView
@@ -10,6 +10,7 @@ from odradek.connect.connectors.cdc.capture import Capture, InThread, LogPositio
 from odradek.connect.connectors.cdc.column_chunks import NOT_VISIBLE, ColumnChunk, TableBusy
 from odradek.connect.connectors.cdc.envelope import ChangeEvents
 from odradek.connect.connectors.cdc.incremental import Window
+from odradek.connect.connectors.cdc.row_ranges import RowRange
 from odradek.connect.connectors.cdc.selection import Table
 from odradek.connect.connectors.cdc.shown_columns import ShownColumns
 from odradek.connect.connectors.cdc.signals import Progress, Request
@@ -38,6 +39,10 @@ _LOG_END: Final = """
 _FLUSHED_END: Final = "SELECT CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_flush_lsn() END - '0/0'"
 _WAL_ENDS: Final = f"""
     SELECT CASE WHEN pg_is_in_recovery() THEN 0 ELSE pg_current_wal_insert_lsn() - '0/0' END, ({_FLUSHED_END})"""
+# No DDL but GRANT rewrites the row of a system column. A subtransaction has a higher ID than its parent.
+_ANCESTORS_IF_NEW: Final = """
+    SELECT relid::oid::bigint FROM pg_attribute a, pg_partition_ancestors(attrelid)
+    WHERE attrelid = CAST(%s AS oid) AND attname = 'ctid' AND age(a.xmin) <= age(CAST(CAST(%s AS text) AS xid))"""
 # DDL writes new versions of catalog rows, whereas VACUUM and ANALYZE update them in place.
 _ROWS: Final = "SELECT count(*) || ' ' || coalesce(sum(x.xmin::text::bigint), 0) FROM"
 _IN_RELATIONS: Final = "IN (SELECT oid FROM r)"
@@ -76,6 +81,10 @@ class PostgresCapture(Capture):
         self.must_reconnect = False
         self._key_labels: set[str] = set()
         self._tables_by_id: dict[int, Table] = {}
+        # The OIDs of the partitions whose first transaction has been streamed, with their tables.
+        self._new_partitions: list[tuple[Table, int]] = []
+        # By OID, the rows of each partition whose bounds can narrow a repair.
+        self._partition_rows: dict[int, RowRange] = {}
         self._structures = Structures(replication, tables.selection)
         # The part of the last `definitions_version` that concerns them.
         self._structures_version: object = None
@@ -107,6 +116,7 @@ class PostgresCapture(Capture):
         if self.settings.table_catalog:
             found = self._described(shapes, captured)
             self._tables_by_id = {shape.table.id: shape.table for shape in found}
+            self._partition_rows = dict(_narrowing_bounds(found))
         else:
             found = [self._with_omissions(shapes.of(one), one) for one in captured if not self.selection.is_signal_table(one.table)]
             found = list(map(shapes.with_dropped_count, found))
@@ -116,11 +126,23 @@ class PostgresCapture(Capture):
             return found
         return [one._replace(problem="the publication does not send inserts, updates and deletes") for one in found]
 
-    def on_relation(self, streamed: Table) -> None:
+    def on_relation(self, streamed: Table, transaction_id: int) -> None:
         """In the catalog, a rename that was undone looks like a new owner, which needs no repair."""
         known = self._tables_by_id.get(streamed.id)
         if known is not None and known != streamed:
             self.needs_repair(known, "it had changes under another name")
+        if known is None and self.settings.table_catalog:
+            ancestors = [ancestor for (ancestor,) in self._replication.run(_ANCESTORS_IF_NEW, streamed.id, str(transaction_id))]
+            self._new_partitions += [
+                (self._tables_by_id[table_id], streamed.id) for table_id in ancestors if table_id in self._tables_by_id
+            ]
+
+    def note_unlogged_changes(self) -> None:
+        """The transaction that creates a partition can truncate it without a trace: it keeps its file, and the stream omits that."""
+        new_partitions, self._new_partitions = self._new_partitions, []
+        for table, partition_id in new_partitions:
+            rows = self._partition_rows.get(partition_id)
+            self.news.note_changed_rows(table, rows, "a partition got rows in the transaction that created it")
 
     def logical_shapes(self) -> list[Shape]:
         tables = self._tables.captured(self._replication.connection)
@@ -231,3 +253,10 @@ class PostgresCapture(Capture):
         assert self.stream is not None, "a position has just passed"
         stream, wal = self.stream
         return TableSource(self.settings, table).at(time_us, None, max(stream.sent_lsn, wal.end_lsn), wal.previous_lsn)
+
+
+def _narrowing_bounds(shapes: Sequence[Shape]) -> Iterator[tuple[int, RowRange]]:
+    for shape in shapes:
+        for storage_id, storage in shape.storages.items():
+            if storage.rows is not None and (not shape.key or storage.rows.column in shape.key):
+                yield storage_id, storage.rows

@@ -108,7 +108,7 @@ class WalRecords:
                 self._add_event(lsn, message, batch)
             case Relation():
                 self._routine.clear()
-                self._capture.on_relation(Table(message.id, message.schema, message.name))
+                self._capture.on_relation(Table(message.id, message.schema, message.name), self._begin.transaction_id)
                 self._current_rows.forget_tables()
                 self._shared_keys = self._shared_keys if self._has_same_columns(message) else None
                 self._describe(message)
