@@ -5,13 +5,14 @@ lets the shrinker omit steps.
 """
 
 import asyncio
+import inspect
 import random
 import traceback
 
 from tests.system.generated_requests.clusters import poll
 from tests.system.generated_requests.connections import Client
 from tests.system.generated_requests.differences import Difference, compare
-from tests.system.generated_requests.messages import APIS, UNKNOWN_TOPIC_ID, versions_of
+from tests.system.generated_requests.messages import APIS, UNKNOWN_TOPIC_ID, errors_in, versions_of
 
 GROUP, TRANSACTION, SHARE = range(3)
 # Both products apply some changes in the background, so a query is repeated before its difference counts.
@@ -119,7 +120,7 @@ class Sequence:
     async def send(self, api, request, node=None, version=None, *, view=None, situations=(), is_query=False):
         """Compare the responses to a request, and return Kafka's. `view` removes placement or other sequences' resources from each.
 
-        `situations` can be a function of the two responses.
+        `situations` can be a function of the two responses, or a coroutine function.
         """
         node = node or self.pick(*self.cluster.live)
         version = self.version(api) if version is None else version
@@ -129,6 +130,8 @@ class Sequence:
                 for response in responses:
                     view(response)
             facts = situations(*responses) if callable(situations) else situations
+            if inspect.isawaitable(facts):
+                facts = await facts
             differences = self._differences(api, version, responses, facts)
             if pause is None or all(it.listing or it.cause in self._report.unlisted for it in differences):
                 break
@@ -143,7 +146,10 @@ class Sequence:
         return await self.send(*arguments, **options, is_query=True)
 
     def _differences(self, api, version, responses, situations):
-        return [Difference(api, *found, (f"v{version}", *sorted({*self.situations, *situations}))) for found in compare(*responses)]
+        facts = {*self.situations, *situations}
+        if responses[0] != responses[1] and errors_in(responses[0]) != errors_in(responses[1]):
+            facts.add("different errors")
+        return [Difference(api, *found, (f"v{version}", *sorted(facts))) for found in compare(*responses)]
 
     def record(self, api, version, node, request, responses, situations=(), *, is_query=False):
         differences = self._differences(api, version, responses, situations)

@@ -24,6 +24,13 @@ async def set_config(sequence, resource_type, resource_name, name, value):
     await sequence.send("IncrementalAlterConfigs", {"resources": [resource]})
 
 
+def _repeats_policy(config):
+    """Kafka appends a padded policy although the list has it, which is `delete` by default."""
+    if config["name"] != "log.cleanup.policy":
+        return False
+    return config["value"] == "delete,delete" or (config["value"], config.get("config_operation")) == ("compact, delete", APPEND)
+
+
 class Configs(Generator):
     async def set_up(self):
         sequence = self.sequence
@@ -66,8 +73,8 @@ class Configs(Generator):
         is_query |= any(config["value"] == " 7 " for config in configs)
         # If min.insync.replicas changes, Kafka never elects a leader for an offline partition again.
         is_query |= any(it.leader_id < 0 for it in self.sequence.partitions_of(resource["resource_name"]))
-        has_repeated_policy = any((config["name"], config["value"]) == ("log.cleanup.policy", "delete,delete") for config in configs)
-        situations = ["repeated policy"] if has_repeated_policy else []
+        situations = ["repeated policy"] * any(map(_repeats_policy, configs))
+        situations += ["dead letter topic"] * any(config["name"] == "errors.deadletterqueue.topic.name" for config in configs)
         await self.send(api, {"resources": resources, "validate_only": is_query}, situations=situations, is_query=is_query)
         if not is_query:
             await self._describe(resource, [config["name"] for config in configs])

@@ -9,6 +9,7 @@ from tests.system.generated_requests.steps.configs import GROUP, set_config
 from tests.system.generated_requests.steps.share_groups import wait_for_share_state
 
 OPEN, CLOSE = 0, -1
+LATEST, EARLIEST = -1, -2
 GAP, ACCEPT, RELEASE, REJECT, RENEW = range(5)
 # With a delivery limit of 5, a record that was delivered this often is redelivered in smaller groups.
 ISOLATING_COUNT = 3
@@ -27,7 +28,8 @@ def _delivery_counts(response):
 
 
 def _record_state_errors(_, odradek):
-    return ["record not held"] * ("INVALID_RECORD_STATE" in errors_in(odradek))
+    errors = errors_in(odradek)
+    return ["record not held"] * ("INVALID_RECORD_STATE" in errors) + ["unknown topic id"] * ("UNKNOWN_TOPIC_ID" in errors)
 
 
 class ShareFetches(Generator):
@@ -113,10 +115,19 @@ class ShareFetches(Generator):
             situations += ["redelivery beyond the soft limit"] * (is_soft_limit_reached and more[-1][1] > 1)
             situations += ["shorter isolated redelivery"] * (self._delivery_count_max >= ISOLATING_COUNT)
         self._delivery_count_max = max([self._delivery_count_max, *(count for _, count in kafka)])
+        if kafka != ours and "records deleted" in self.sequence.situations:
+            log_start = await self._log_offset(EARLIEST)
+            undeleted = [(offset, count) for offset, count in kafka if offset >= log_start]
+            situations += ["Kafka acquired deleted records"] * (undeleted != kafka and undeleted == ours[: len(undeleted)])
         situations += _record_state_errors(*responses)
         self.sequence.record("ShareFetch", version, node, request, responses, situations)
         self._advance(member_id, epoch, responses[0])
         self._held[member_id] += [(it.first_offset, it.last_offset) for it in _acquired(responses[0])]
+
+    async def _log_offset(self, timestamp):
+        request = {"replica_id": -1, "topics": [{"name": self._name, "partitions": [{"timestamp": timestamp}]}]}
+        response = await self.query("ListOffsets", request, self.sequence.leader(self._name, 0)[0])
+        return response.topics[0].partitions[0].offset
 
     async def _fetch_late_records(self, request, limits, version, responses):
         """Give the cluster that returned no records more time. An empty request keeps the other's session epoch in step."""
@@ -145,7 +156,5 @@ class ShareFetches(Generator):
     @step(2)
     async def describe_offsets(self):
         request = {"groups": [{"group_id": self.sequence.group, "topics": None}]}
-        latest = {"replica_id": -1, "topics": [{"name": self._name, "partitions": [{"timestamp": -1}]}]}
-        end = await self.query("ListOffsets", latest, self.sequence.leader(self._name, 0)[0])
-        situations = ["fetched partition has had records"] * (end.topics[0].partitions[0].offset > 0)
+        situations = ["fetched partition has had records"] * (await self._log_offset(LATEST) > 0)
         await self.query("DescribeShareGroupOffsets", request, await self.sequence.coordinator(), situations=situations)

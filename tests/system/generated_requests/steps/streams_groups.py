@@ -5,7 +5,7 @@ import time
 from tests.system.generated_requests.clusters import LONG_MS
 from tests.system.generated_requests.sequence import step
 from tests.system.generated_requests.steps.configs import GROUP, set_config
-from tests.system.generated_requests.steps.heartbeats import LEAVE_TEMPORARILY, HeartbeatGroups
+from tests.system.generated_requests.steps.heartbeats import LEAVE_TEMPORARILY, HeartbeatGroups, owned_after
 from tests.system.generated_requests.steps.topics import without_placement
 
 MISSING_INTERNAL_TOPICS = 3
@@ -94,9 +94,10 @@ class StreamsGroups(HeartbeatGroups):
             self.sequence.situations.add("two members in one process")
         sent_s = time.monotonic()
 
-        def all_situations(*_):
+        async def all_situations(kafka, odradek):
             has_waited = self._first_request_s is not None and time.monotonic() - self._first_request_s >= DESCRIPTION_PAUSE_S_MIN
-            return [*situations, "description pause may be over"] if has_waited else situations
+            pauses = ["description pause may be over"] * has_waited
+            return [*situations, *pauses, *await self._causes_of_lone_assignment(member_id, kafka, odradek)]
 
         response = await super().call(request, situations=all_situations)
         if self._first_request_s is None and response.get("topology_description_required"):
@@ -112,6 +113,20 @@ class StreamsGroups(HeartbeatGroups):
             await self.sequence.wait_for_metadata()
             await self.query("Metadata", {"topics": self._internal}, view=without_placement)
         return response
+
+    async def _causes_of_lone_assignment(self, member_id, kafka, odradek):
+        """Explains why only one of the two heartbeat responses has tasks."""
+        assignments = [assignment for assignment in map(owned_after, (kafka, odradek)) if assignment]
+        if len(assignments) != 1 or kafka.error_code or odradek.error_code:
+            return []
+        (assignment,) = assignments
+        if assignment | {"standby_tasks": []} == NO_TASKS | self.owned.get(member_id, {}) | {"standby_tasks": []}:
+            return ["same active tasks"]
+        request = {"group_ids": [self.sequence.group]}
+        (group,) = (await self.sequence.clients[0].call("StreamsGroupDescribe", request, await self.sequence.coordinator())).groups
+        member = next((member for member in group.members if member.member_id == member_id), None)
+        is_unmet = member is not None and member.assignment != member.target_assignment == assignment
+        return ["Kafka is stable without its target"] * (is_unmet and group.group_state == "Stable")
 
     @step(1)
     async def change_standby_replicas(self):
