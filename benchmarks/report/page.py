@@ -95,9 +95,8 @@ def with_headlines(readme: str, page: str) -> str:
             lines.append(_headline(title, ours, "Kafka", theirs, ratio, better_is))
     for title, summary in SECURED_CLUSTER_HEADLINES:
         if f"| {summary} |" in page:
-            loads, median, best, worst, better_is = _cells(page, f"{summary} |")
-            ours = f"median {median}, worst {worst}"
-            lines.append(_headline(f"{title}, {loads} loads", ours, "Kafka", "1", f"{median} ({best}–{worst})", better_is))
+            loads, median, _, worst, better_is = _cells(page, f"{summary} |")
+            lines.append(_headline(f"{title}, {loads} loads", f"median {median}, worst {worst}", "Kafka", "1", median, better_is))
     for title, read in SQL_HEADLINES:
         _, ours, theirs, _, ratio = _cells(page, f"{read} | prepared ")
         lines.append(_headline(title, ours, "PostgreSQL", theirs, ratio, "lower"))
