@@ -17,22 +17,19 @@ from pathlib import Path
 import pytest
 
 from odradek.client import TopicPartition
-from odradek.client.admin.admin_client import wall_clock_ms
 from odradek.client.blocking import Admin, Producer
-from odradek.sql.adhoc.run import QueryCancelled
 from odradek.sql.catalog.catalog import Catalog
 from odradek.sql.catalog.model import Upstream
-from odradek.sql.copies import blocks, table_copy
-from odradek.sql.copies.block_files import FileBudget
-from odradek.sql.copies.table_copies import TableCopies
+from odradek.sql.copies import blocks
 from odradek.sql.copies.table_layout import key_layout
 from odradek.sql.errors import SqlError
+from odradek.sql.followed import stored_table
 from odradek.sql.reads.declared_source import StateScan
 from odradek.sql.reads.index_reads import choose_index
 from odradek.sql.rows.change_rows import ChangeRows
-from odradek.streams.settings import StreamsSettings
 from odradek.testing import Kafka
 from tests.sql.adhoc.conftest import Cluster
+from tests.sql.followed.single_table import SingleTable
 from tests.sql.formats.test_debezium import table
 from tests.support.backups import back_up, copy_back
 from tests.support.polling import wait_until
@@ -73,15 +70,14 @@ class History:
     def __init__(self, kafka, rng, folder):
         self.kafka, self.rng, self.cluster = kafka, rng, Cluster(kafka)
         self.folder, self.counts, self.added = folder, Counter(), {}
-        self.start()
         self.times_ms = count(time.time_ns() // 1_000_000 - 600_000)
         self.source = captured_table("id INT PRIMARY KEY, n INT, s STRING")
         self.partition_count = rng.choice((1, 2))
         self.create()
+        self.start()
 
     def start(self):
-        settings = StreamsSettings("copies", {"state.dir": str(self.folder / "state")})
-        self.copies = TableCopies(settings, FileBudget(MAPPED_BYTES), lambda: {"T": self.source}, wall_clock_ms)
+        self.copies = SingleTable(self.kafka.bootstrap, self.folder / "state", lambda: self.source, self.cluster.formats, MAPPED_BYTES)
 
     def scan_table(self, name, bounds):
         index = choose_index({"key": key_layout(self.source)}, bounds.conditions, bounds.alias, self.cluster.functions)
@@ -90,7 +86,7 @@ class History:
     def outcome(self, text, *, is_kept=True, rejects_faults=False):
         """A table without a database source reads its whole topic for each query."""
         source = self.source if is_kept else replace(self.source, upstream=None)
-        options = {"table_copies": self.copies, "scan_table": self.scan_table} if is_kept else {}
+        options = {"followed_table": self.copies.state_of, "scan_table": self.scan_table} if is_kept else {}
         try:
             return self.cluster.query(text, catalog=Catalog({"T": source}), rejects_faults=rejects_faults, **options), self.cluster.warnings
         except SqlError as error:
@@ -137,18 +133,20 @@ class History:
         self.write(self.changes())
 
     def resume(self):
-        """Each new record is decoded once, even if a query is cancelled."""
-        self.write(changes := self.changes())
-        read, calls, cancelled_call = ChangeRows.read, count(), self.rng.randrange(len(changes))
+        """Each new record is decoded once, even if a pass fails."""
+        changes = self.changes()
+        read, calls, failed_call = ChangeRows.read, count(), self.rng.randrange(len(changes))
 
         def counted(reader, record):
-            if next(calls) == cancelled_call:
-                raise QueryCancelled("cancelled")
+            if next(calls) == failed_call:
+                raise SqlError("failed")
             return read(reader, record)
 
         with pytest.MonkeyPatch.context() as patch:
             patch.setattr(ChangeRows, "read", counted)
-            assert [self.outcome("SELECT COUNT(*) FROM t")[0] is None for _ in range(3)] == [True, False, False]
+            self.write(changes)
+            # The first query fails unless the follower has made that pass before it.
+            assert None not in [self.outcome("SELECT COUNT(*) FROM t")[0] for _ in range(3)][1:]
         assert next(calls) == len(changes) + 1
 
     def abort(self):
@@ -214,8 +212,8 @@ class History:
         self.create()
 
     def run_out_of_space(self):
-        self.write(self.changes())
         self.copies.budget.disk_bytes_max = 0
+        self.write(self.changes())
         assert "The copies of tables need more than" in str(self.outcome("SELECT id FROM t"))
         self.copies.budget.disk_bytes_max = None
 
@@ -223,10 +221,9 @@ class History:
         self.source = captured_table("id INT PRIMARY KEY, s STRING, n DOUBLE")
 
     def compare_without_rebuild(self):
-        copy = self.copies.of(self.source)
-        build_count = copy.build_count
+        build_count = self.copies.build_count
         self.compare()
-        assert copy.build_count == build_count
+        assert self.copies.build_count == build_count
 
     def add_column(self):
         """The copy applies events with the new field before the column is declared. Later events lack the field again."""
@@ -261,10 +258,10 @@ class History:
         path = self.rng.choice(sorted(self.folder.rglob("table-*/*"), key=lambda path: path.stat().st_size))
         data = bytearray(path.read_bytes())
         data[self.rng.randrange(len(data))] ^= 1
-        self.start()
         self.rng.choice((path.unlink, lambda: path.write_bytes(data), lambda: path.write_bytes(b"")))()
+        self.start()
         self.compare()
-        assert self.copies.of(self.source).build_count == 1
+        assert self.copies.build_count == 1
 
     def restore_while_stopped(self):
         self.restore()
@@ -281,7 +278,8 @@ def compare_history(seed):
         tempfile.TemporaryDirectory() as folder,
     ):
         patch.setattr(blocks, "BLOCK_ROWS", 16)
-        patch.setattr(table_copy, "FILE_BYTES_MIN", 300)
+        patch.setattr(stored_table, "FILE_BYTES_MIN", 300)
+        patch.setattr(stored_table, "TRUSTED_MS", 0)
         history = History(kafka, rng, Path(folder))
         history.compare()
         for event in rng.sample(EVENTS, len(EVENTS)):

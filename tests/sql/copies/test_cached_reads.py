@@ -6,7 +6,7 @@ from decimal import Decimal
 import psycopg
 import pytest
 
-from odradek.sql.copies import table_copy
+from odradek.sql.followed import stored_table
 from odradek.testing import Kafka
 from tests.access.cluster import acl, secured_cluster
 from tests.access.sql_service import add_service_user, sql_service
@@ -28,11 +28,11 @@ def test_copy_of_a_captured_table_equals_a_new_read_throughout_a_history():
 
 
 def test_closed_copy_leaves_no_replaced_file_that_is_still_referenced(tmp_path, monkeypatch):
-    monkeypatch.setattr(table_copy, "FILE_BYTES_MIN", 0)
+    monkeypatch.setattr(stored_table, "FILE_BYTES_MIN", 0)
     with Kafka(BROKER_SETTINGS) as kafka:
         history = captured_comparison.History(kafka, random.Random(0), tmp_path)
         history.compare()
-        replaced_files = [block.content for block in history.copies.of(history.source)._follower.writer.snapshot.blocks]
+        replaced_files = [block.content for block in history.copies.table.latest.snapshot.blocks]
         history.write([(key, history.event(key)) for key in captured_comparison.KEYS])
         history.compare()
         assert {file.path.exists() for file in replaced_files} == {True}

@@ -15,6 +15,7 @@ from msgspec.structs import replace
 from odradek.changes.catalog import TableStatus
 from odradek.sql import SqlError, connect
 from odradek.sql.reads import client_queries
+from odradek.sql.reads.read_check import ReadCheck
 from odradek.sql.sources import database_sources
 from odradek.testing import Kafka
 from tests.registry.registry_server import RegistryServer
@@ -271,22 +272,7 @@ def test_table_that_differs_from_its_database_is_not_read(shop):
     assert shop.state() == "SNAPSHOTTING"
 
 
-def test_read_fails_if_a_column_is_added_after_it_was_planned(shop, monkeypatch):
-    shop.create()
-    run_query = client_queries.run_query
-
-    async def plan_and_migrate(query, context):
-        rows = await run_query(query, context)
-        await asyncio.to_thread(shop.publish, table(shop.name, "orders", COLUMNS | {"coupon": "string"}))
-        return rows
-
-    monkeypatch.setattr(client_queries, "run_query", plan_and_migrate)
-    with pytest.raises(SqlError, match="have changed during this query"):
-        list(shop.run("SELECT * FROM @.orders"))
-    assert shop.columns("SELECT * FROM @.orders") == [*COLUMNS, "coupon"]
-
-
-def test_read_fails_only_if_it_may_use_a_column_that_changed_after_it_was_planned(shop, monkeypatch):
+def test_read_keeps_its_columns_if_they_change_after_it_was_planned(shop, monkeypatch):
     shop.create()
     run_query, columns = client_queries.run_query, dict(COLUMNS)
 
@@ -297,13 +283,27 @@ def test_read_fails_only_if_it_may_use_a_column_that_changed_after_it_was_planne
 
     monkeypatch.setattr(client_queries, "run_query", plan_and_migrate)
     columns["coupon"] = "string"
-    assert list(shop.run("SELECT count(*), sum(cents) FROM @.orders")) == [(0, None)]
+    assert shop.columns("SELECT * FROM @.orders") == list(COLUMNS)
     del columns["coupon"]
-    with pytest.raises(SqlError, match="have changed during this query"):
-        list(shop.run("SELECT count(coupon) FROM @.orders"))
-    columns["gift"] = "string"
-    with pytest.raises(SqlError, match="have changed during this query"):
-        list(shop.run("SELECT a.id FROM @.orders a NATURAL JOIN @.orders b"))
+    assert list(shop.run("SELECT count(coupon) FROM @.orders")) == [(0,)]
+    assert shop.columns("SELECT * FROM @.orders") == list(COLUMNS)
+
+
+def test_read_fails_only_if_it_may_use_a_column_that_changed_before_it_got_its_version(shop, monkeypatch):
+    shop.create()
+    before_read, columns = ReadCheck.before_read, dict(COLUMNS)
+
+    async def migrate_and_check(check):
+        await asyncio.to_thread(shop.publish, table(shop.name, "orders", columns))
+        await before_read(check)
+
+    monkeypatch.setattr(ReadCheck, "before_read", migrate_and_check)
+    columns["coupon"] = "string"
+    assert list(shop.run("SELECT count(*), sum(cents) FROM @.orders")) == [(0, None)]
+    for column, query in (("gift", "SELECT * FROM @.orders"), ("box", "SELECT a.id FROM @.orders a NATURAL JOIN @.orders b")):
+        columns[column] = "string"
+        with pytest.raises(SqlError, match="have changed during this query"):
+            list(shop.run(query))
 
 
 def test_view_fails_only_while_a_column_that_it_uses_differs(shop):

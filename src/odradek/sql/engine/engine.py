@@ -11,7 +11,7 @@ import hashlib
 import logging
 import re
 from collections.abc import Mapping
-from contextlib import AsyncExitStack, suppress
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -21,15 +21,19 @@ from odradek.base.backoff import Backoff
 from odradek.base.errors import OdradekError, StartRefused
 from odradek.base.java.regex import compile_pattern
 from odradek.client import TopicPartition
+from odradek.client.admin.admin_client import wall_clock_ms
 from odradek.client.services.core.progress import PartPositions
 from odradek.client.services.health import ServiceHealth
 from odradek.security.acl import AclOperation
 from odradek.sql.adhoc.column_cache import EXPIRY_INTERVAL_S
+from odradek.sql.copies.block_files import FileBudget
 from odradek.sql.ddl.commands import COMMAND_STATEMENTS
 from odradek.sql.dialect import Dialect
 from odradek.sql.duck.jobs import close_spare_workers
 from odradek.sql.engine.session import EngineSession, Parts
 from odradek.sql.errors import SqlError
+from odradek.sql.followed.source_follower import EngineParts
+from odradek.sql.followed.table_directories import TableDirectories
 from odradek.sql.reads.client_queries import ClientQueries
 from odradek.sql.reads.tables import Tables
 from odradek.sql.running.peer_keys import PeerKeys
@@ -39,13 +43,22 @@ from odradek.sql.running.view_health import view_health
 from odradek.sql.server.cluster import as_sql_errors
 from odradek.sql.server.permissions import Permissions
 from odradek.sql.server.services import Services
-from odradek.sql.server.settings import LOG_CREATES_STREAM, LOG_CREATES_TOPIC, QUERIES_FILE, READ_ONLY_TOPICS, SqlSettings
+from odradek.sql.server.settings import (
+    COPIES_BYTES,
+    COPIES_SPILL_BYTES,
+    LOG_CREATES_STREAM,
+    LOG_CREATES_TOPIC,
+    QUERIES_FILE,
+    READ_ONLY_TOPICS,
+    SqlSettings,
+)
 from odradek.sql.server.state import Outcome
 from odradek.sql.server.writer import Change, Writer, perform, plan_change
 from odradek.sql.sources.source_catalogs import SourceCatalogs
 from odradek.sql.syntax.parser import parse, parse_statement
 from odradek.sql.syntax.statements import ControlQuery, Define, DropSource, SetProperty
 from odradek.streams.runtime.worker import Worker
+from odradek.streams.settings import STATE_DIR, StreamsSettings
 from odradek.web.access.access import Access
 from odradek.web.access.caller import Caller
 from odradek.web.periodic import repeating
@@ -112,8 +125,8 @@ class Engine:
                 raise StartRefused(f"this service was terminated; delete {services.commands.topic}, or use another ksql.service.id")
             if self._runs_all:
                 await services.plans.save()
-            await stack.enter_async_context(services.table_copies.running(is_server=is_server))
             stack.push_async_callback(self.catalogs.close)
+            await stack.enter_async_context(self._following(is_server=is_server))
             stack.push_async_callback(self.queries.close)
             await self.queries.start()
             self.catalogs.start(follows_all=self._runs_all)
@@ -138,6 +151,22 @@ class Engine:
 
     async def __aexit__(self, *_: object) -> None:
         await self._stack.aclose()
+
+    def _following(self, *, is_server: bool) -> AbstractAsyncContextManager[None]:
+        """An embedded engine leaves no files unless it has a state.dir."""
+        services, settings = self.services, self.settings
+        disk_bytes_max = settings[COPIES_SPILL_BYTES] if COPIES_SPILL_BYTES.name in settings.given else None
+        budget = FileBudget(settings[COPIES_BYTES], disk_bytes_max)
+        parts = EngineParts(
+            admin=services.cluster.admin,
+            formats=lambda: services.formats,
+            definitions=lambda: None if services.commands.is_outdated else services.state.catalog,
+            catalog_of=self.catalogs.of,
+            directories=TableDirectories(StreamsSettings(f"{settings.topic_prefix}table-copies", settings.streams), budget),
+            now_ms=wall_clock_ms,
+            follows_all=is_server,
+        )
+        return services.followers.running(parts, keeps_files=is_server or bool(settings.validated_streams[STATE_DIR]))
 
     def session(self, caller: Caller | None = None, *, shows_tombstones: bool = True) -> EngineSession:
         """Without `caller`, the session has the engine's own permissions, and is not audited."""

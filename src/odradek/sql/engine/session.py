@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 import re
 import time
-from collections.abc import Callable, Mapping, Sequence
-from contextlib import nullcontext, suppress
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from contextlib import asynccontextmanager, nullcontext, suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import final
@@ -29,6 +29,7 @@ from odradek.sql.planner.environment import TopicInfo
 from odradek.sql.planner.insert_values import InsertRecord, insert_records, writable_source
 from odradek.sql.reads.client_queries import ClientQueries
 from odradek.sql.reads.following import with_weight
+from odradek.sql.reads.fresh_reads import check_position
 from odradek.sql.results import Answer, Rows
 from odradek.sql.running.peers import Peers
 from odradek.sql.running.persistent import PersistentQueries
@@ -44,6 +45,7 @@ from odradek.sql.server.settings import (
     HIDDEN_TOPICS,
     INSERTS_ENABLED,
     OWN_WRITES,
+    OWN_WRITES_POSITION,
     SUBSTITUTION,
     TIME_ZONE,
     SqlSettings,
@@ -139,7 +141,10 @@ class EngineSession:
         self._parts = parts
         self._services = parts.services
         self.permissions = Permissions(parts.services, caller)
+        self.permissions.versions.position = lambda: self.properties.get(OWN_WRITES_POSITION.name, "")
         self.reads = parts.clients
+        # Set while a statement runs whose front end has already waited for the session's writes.
+        self._own_writes_deadline_s: float | None = None
 
     @property
     def catalog(self) -> Catalog:
@@ -147,7 +152,16 @@ class EngineSession:
 
     @property
     def settings(self) -> SqlSettings:
-        return self._services.overridden(tuple(self.properties.items()))
+        return self._settings_with(self.properties)
+
+    def _settings_with(self, properties: dict[str, str]) -> SqlSettings:
+        """A position changes with every commit, so the settings lack it. Their plans and clearances then stay valid."""
+        position = properties.get(OWN_WRITES_POSITION.name)
+        if position:
+            check_position(position, self._services.settings)
+            properties = {name: value for name, value in properties.items() if name != OWN_WRITES_POSITION.name}
+            properties[OWN_WRITES.name] = "true"
+        return self._services.overridden(tuple(properties.items()))
 
     def parse(self, text: str | StatementText, state: State | None = None) -> s.Statement:
         piece = StatementText(text) if isinstance(text, str) else text
@@ -231,9 +245,25 @@ class EngineSession:
         """A session that reads its own writes can use a new table or column in a view."""
         settings = self.settings
         if isinstance(statement, s.CreateView | s.CreatePlainView) and settings[OWN_WRITES]:
-            with as_sql_errors():
-                async with self.interruptible():
-                    await self._parts.clients.fresh.prepare(statement.query, self.permissions, settings, needs_rows=False)
+            await self._await_own_writes(statement.query, settings)
+
+    async def _await_own_writes(self, query: Query, settings: SqlSettings, searched: Sequence[DatabaseSource] = ()) -> float:
+        """Return the loop's time at which the rest of the wait ends."""
+        if self._own_writes_deadline_s is not None:
+            return self._own_writes_deadline_s
+        with as_sql_errors():
+            async with self.interruptible():
+                return await self._parts.clients.fresh.await_sources(query, self.permissions, settings, searched)
+
+    @asynccontextmanager
+    async def after_own_writes(self, query: Query, searched: Sequence[DatabaseSource]) -> AsyncIterator[None]:
+        """Wait before names are resolved in the `searched` sources, which may have new tables. The block does not wait again."""
+        check_login(self.permissions.caller)
+        self._own_writes_deadline_s = await self._await_own_writes(query, self.settings, searched)
+        try:
+            yield
+        finally:
+            self._own_writes_deadline_s = None
 
     def _admit(self, statement: s.Statement) -> None:
         check_login(self.permissions.caller)
@@ -263,11 +293,12 @@ class EngineSession:
         return answer_of(_tag(statement, text), entity)
 
     async def _select(self, statement: s.QueryStatement, settings: SqlSettings) -> Rows:
+        deadline_s = await self._await_own_writes(statement.query, settings) if settings[OWN_WRITES] else None
         rows = await self._parts.clients.select(
             self._query(statement),
             settings,
             self.permissions,
-            await_sources=partial(self._await_sources, statement, settings),
+            await_sources=partial(self._await_sources, statement, settings, deadline_s),
             on_progress=self.on_progress,
             now_us=self.now_us(),
         )
@@ -276,11 +307,11 @@ class EngineSession:
             rows.warnings.append(f"{TIME_ZONE.name} has no effect, because ksqlDB's dialect uses UTC. Set {DIALECT.name} to standard.")
         return rows
 
-    async def _await_sources(self, statement: s.QueryStatement, settings: SqlSettings) -> None:
+    async def _await_sources(self, statement: s.QueryStatement, settings: SqlSettings, own_writes_deadline_s: float | None) -> None:
         allows_incomplete: bool = settings[ALLOW_INCOMPLETE]
-        if settings[OWN_WRITES]:
+        if own_writes_deadline_s is not None:
             async with self.interruptible():
-                await self._parts.clients.fresh.prepare(statement.query, self.permissions, settings)
+                await self._parts.clients.fresh.await_rows(statement.query, self.permissions, settings, own_writes_deadline_s)
         else:
             await self._parts.clients.databases.prepare(statement.query, self.permissions, settings)
         if statement.query.emit is None and not allows_incomplete:
@@ -379,7 +410,7 @@ class EngineSession:
         properties = {key: value for key, value in normalized(self.properties).items() if key != name}
         if value is not None:
             properties[name] = value
-        self._services.overridden(tuple(properties.items()))
+        self._settings_with(properties)
         self.properties = properties
 
     def new_transaction(self) -> Transaction:

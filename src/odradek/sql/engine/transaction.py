@@ -76,8 +76,13 @@ class Transaction:
 
     @property
     def is_empty(self) -> bool:
-        """Whether it has no writes, no definitions and no reads that must be repeatable."""
+        """Whether it has no writes, no definitions and no reads that it has to check for changes."""
         return not (self._topic_ids or self._read_ends or self.definitions.is_pending)
+
+    @property
+    def has_snapshot(self) -> bool:
+        """Whether it keeps a version of followed tables."""
+        return bool(self._permissions.versions.pins)
 
     async def stage(self, records: Sequence[InsertRecord]) -> None:
         """Keep records of one topic for the commit."""
@@ -153,6 +158,7 @@ class Transaction:
 
     def forget_reads(self) -> None:
         self._read_ends.clear()
+        self._permissions.versions.release()
 
     async def commit(self) -> list[str]:
         """Write the records and the definitions, and return warnings. Nothing is dropped before the new rows are stored."""
@@ -274,7 +280,7 @@ class Transaction:
 
     @asynccontextmanager
     async def reading(self, *, is_repeatable: bool) -> AsyncIterator[None]:
-        """Check the query that starts in the block. Old versions of rows are not kept, so a read that could differ fails."""
+        """Check the query that starts in the block. Only followed tables keep old versions, so any other read that could differ fails."""
         repeated: list[str] = []
 
         async def before_read(topic: str) -> None:
@@ -285,10 +291,12 @@ class Transaction:
                 self._read_ends[topic] = await self._ends(topic)
 
         self._permissions.before_read = before_read
+        self._permissions.versions.is_repeatable = is_repeatable
         try:
             yield
         finally:
             self._permissions.before_read = None
+            self._permissions.versions.is_repeatable = False
         for topic in repeated:
             if await self._ends(topic) != self._read_ends[topic]:
                 message = f"could not serialize access: {topic} has changed since this transaction first read it"

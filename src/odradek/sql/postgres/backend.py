@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import re
 import time
-from collections.abc import Awaitable, Callable, Sequence
-from contextlib import AsyncExitStack, suppress
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import replace
 from functools import partial
 from typing import Final, TypeVar, final
@@ -59,6 +59,7 @@ from odradek.sql.postgres.tables import PlainTables
 from odradek.sql.postgres.temporary_views import TemporaryViews
 from odradek.sql.postgres.transactions import Transactions
 from odradek.sql.results import Answer, Rows
+from odradek.sql.server.settings import OWN_WRITES
 from odradek.sql.server.writer import Interruptible
 from odradek.sql.syntax import statements
 from odradek.sql.syntax.expressions import Expression, FunctionCall, Literal
@@ -79,6 +80,7 @@ KEPT_BYTES_MAX: Final = 16 << 20
 
 _QUERIES: Final = (statements.QueryStatement, statements.Print)
 _WITH_ROWS: Final = (*_QUERIES, statements.Show, statements.Describe, statements.Explain)
+_WITH_OWN_WRITES: Final = (statements.QueryStatement, statements.CreateView, statements.CreatePlainView)
 _READ_ONLY: Final = (
     *_WITH_ROWS,
     statements.SetProperty,
@@ -333,7 +335,16 @@ class Backend:
             else self.parameter(prepared, number, b"0" if number in counts else None, is_binary=False)
             for number in range(1, len(prepared.oids) + 1)
         ]
-        columns = await self._columns_of(await self._parsed(command, values))
+        parse = partial(self._parsed, command, values)
+        try:
+            columns = await self._columns_of(await parse())
+        except SqlError:
+            # The database may have just got the table or the column. Describing a valid statement needs no wait.
+            statement = await parse()
+            if not (self._session.settings[OWN_WRITES] and isinstance(statement, _WITH_OWN_WRITES)):
+                raise
+            async with self._session.after_own_writes(statement.query, self._searched_sources(statement)):
+                columns = await self._columns_of(await parse())
         # Release 0.4 described a uuid as text, but its sessions could not search a source.
         has_uuids = not self._search_path.is_default
         for number, parameter in untyped.items():
@@ -508,7 +519,29 @@ class Backend:
             await self._check_targets(command)
         if command.first_word not in ("INSERT", *_QUERY_WORDS) and not transactions.is_in_block:
             await transactions.write_rows()
-        statement = await self._parsed(command, portal.values, portal.prepared.oids)
+        async with self._resolved(partial(self._parsed, command, portal.values, portal.prepared.oids)) as statement:
+            return await self._run_statement(statement, command, portal)
+
+    @asynccontextmanager
+    async def _resolved(self, parse: Callable[[], Awaitable[statements.Statement]]) -> AsyncIterator[statements.Statement]:
+        """A session that reads its own writes waits for them first, because a name can mean a table that its database has just got."""
+        state, statement = self._session.reads.state, await parse()
+        searched = self._searched_sources(statement) if self._session.settings[OWN_WRITES] else []
+        if not searched:
+            yield statement
+            return
+        assert isinstance(statement, _WITH_OWN_WRITES)
+        async with self._session.after_own_writes(statement.query, searched):
+            yield statement if self._session.reads.state is state else await parse()
+
+    def _searched_sources(self, statement: statements.Statement) -> list[DatabaseSource]:
+        if not isinstance(statement, _WITH_OWN_WRITES) or not any(isinstance(node, SourceRef) for node in nodes_of(statement.query)):
+            return []
+        searched = {schema.lower() for schema in self._search_path.schemas}
+        sources = self._session.reads.state.catalog.databases.values()
+        return [source for source in sources if any(source.qualifier(schema).lower() in searched for schema in source.schemas)]
+
+    async def _run_statement(self, statement: statements.Statement, command: EngineCommand, portal: Portal) -> Rows | Answer:
         if isinstance(statement, statements.SetProperty) and "." in statement.name:
             self.settings.set(statement.name, statement.value)
             return Answer(tag="SET")

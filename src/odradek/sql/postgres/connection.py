@@ -155,6 +155,7 @@ class Connection:
             self._lifetime = None
             self._idle.stop()
             self._backend.transactions.rows.discard()
+            self._backend.transactions.rows.forget_reads()
             await self._backend.close_portals(keep_held=False)
 
     async def _serve_messages(self) -> None:

@@ -75,7 +75,8 @@ class Transactions:
     @property
     def allows_plain_reads(self) -> bool:
         """Whether a query needs no check against the transaction."""
-        return self._failure is None and self.rows.is_empty and self._settings.get("transaction_isolation") != "repeatable read"
+        needs_snapshot = self._settings.get("transaction_isolation") == "repeatable read" and not self.rows.has_snapshot
+        return self._failure is None and self.rows.is_empty and not needs_snapshot
 
     def admit(self, command: Command | None) -> None:
         if self._failure is not None and not (isinstance(command, TransactionCommand) and command.tag in ("COMMIT", "ROLLBACK")):

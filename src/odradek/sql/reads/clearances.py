@@ -6,11 +6,14 @@ everything that those checks have read is unchanged, which each read compares, a
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Hashable, Sequence
 from typing import Final, NamedTuple, final
 
+from odradek.sql.catalog.databases import DatabaseSource
 from odradek.sql.catalog.model import Source
 from odradek.sql.copies.table_snapshot import TableSnapshot
+from odradek.sql.followed.session_versions import SessionVersions
 from odradek.sql.reads.database_reads import DatabaseReads
 from odradek.sql.reads.local_table import LocalTable
 from odradek.sql.reads.plans import ReadPlan
@@ -30,8 +33,8 @@ class Clearance(NamedTuple):
     evidence: object
     warnings: Sequence[str]
     stores: dict[str, LocalTable]
-    # The captured tables. A copy may be in the middle of a repair until it has reached these offsets.
-    copies: Sequence[tuple[Source, Sequence[int]]]
+    # The followed tables of each source.
+    followed: Sequence[tuple[DatabaseSource, Sequence[Source]]]
 
 
 _WITHOUT_SOURCES: Final = Clearance((), (), {}, ())
@@ -61,14 +64,20 @@ class Clearances:
         evidence = self._evidence(names, permissions.caller if clearance.warnings else None)
         return clearance if evidence == clearance.evidence else None
 
-    def tables_of(self, clearance: Clearance) -> dict[str, LocalTable | TableSnapshot] | None:
-        """Return None unless each copy was current a moment ago."""
+    def tables_of(self, clearance: Clearance, session: SessionVersions) -> dict[str, LocalTable | TableSnapshot] | None:
+        """Return None unless each source has a version for the session in which its tables have no fault. Raises SqlError."""
         tables: dict[str, LocalTable | TableSnapshot] = {**clearance.stores}
-        for source, ready_offsets in clearance.copies:
-            snapshot = self._services.table_copies.for_lookup(source)
-            if snapshot is None or any(snapshot.offsets.get(partition, 0) < offset for partition, offset in enumerate(ready_offsets)):
+        for database, sources in clearance.followed:
+            follower, pin = self._services.followers.of(database), session.pins.get(database.id)
+            version = follower.recent(sources) if pin is None else pin.version
+            if version is None:
                 return None
-            tables[source.name] = snapshot
+            for source in sources:
+                state = version.tables.get(source.name)
+                if state is None or state.snapshot.source is not source or not (version.has(source.name, None) and state.is_faultless):
+                    return None
+                tables[source.name] = state.snapshot
+            session.keep(follower, version)
         return tables
 
     async def checked(self, rows: Rows, check: ReadCheck, plan: ReadPlan, settings: SqlSettings, permissions: Permissions) -> Rows:
@@ -76,7 +85,9 @@ class Clearances:
         self.forget_outdated()
         clearances, names, caller = self._clearances, plan.names, permissions.caller
         is_current = all(self._state.catalog.sources.get(source.name) is source for source in plan.sources)
-        needs_latest = settings[OWN_WRITES] or settings[CATCH_UP_MS] > 0
+        # A version has the session's writes before the read starts. A view has them only after the waits of an ordinary read.
+        has_views = any(source.upstream is None for source in plan.sources)
+        needs_latest = (settings[OWN_WRITES] and has_views) or settings[CATCH_UP_MS] > 0
         if needs_latest or not (names and is_current and plan.is_light) or self.find(names, settings, permissions) is not None:
             return await check.attach(rows)
         key, evidence, renewed = _key(names, settings, permissions), self._evidence(names, caller), None
@@ -95,7 +106,9 @@ class Clearances:
 
     async def _new_clearance(self, plan: ReadPlan, warnings: Sequence[str], caller: Caller) -> Clearance | None:
         """A captured table is cleared only if all its columns can be read."""
-        stores, copies = {}, []
+        stores = {}
+        followed: defaultdict[str, list[Source]] = defaultdict(list)
+        databases = self._services.state.catalog.databases
         for source in plan.sources:
             if source.upstream is None:
                 table = await self._tables.local(source)
@@ -106,11 +119,9 @@ class Clearances:
                 watch = self._databases.watch([source.name], caller, None)
                 if watch is None or await watch.findings(is_push=False):
                     return None
-                ready_offsets = self._databases.readiness(self._databases.lineage(source.name).inputs).get(source.name)
-                if ready_offsets is None:
-                    return None
-                copies.append((source, ready_offsets))
-        return Clearance(self._evidence(plan.names, caller if warnings else None), warnings, stores, copies)
+                followed[source.upstream.database].append(source)
+        by_source = [(databases[name], sources) for name, sources in followed.items()]
+        return Clearance(self._evidence(plan.names, caller if warnings else None), warnings, stores, by_source)
 
     def _evidence(self, names: Sequence[str], reader: Caller | None) -> list[object] | None:
         """The text of a warning also depends on what its `reader` may see."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import random
 import time
 from collections import Counter
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import nullcontext, suppress
 from dataclasses import dataclass, replace
 from functools import lru_cache, partial
@@ -26,7 +26,7 @@ from odradek.sql.planner.environment import Facts
 from odradek.sql.planner.preloading import awaited_tables
 from odradek.sql.planner.queries import plan_push
 from odradek.sql.reads.clearances import Clearances
-from odradek.sql.reads.database_reads import DatabaseReads
+from odradek.sql.reads.database_reads import DatabaseReads, TableWatch
 from odradek.sql.reads.declared_source import StateScan
 from odradek.sql.reads.following import Follower
 from odradek.sql.reads.fresh_reads import FreshReads
@@ -42,6 +42,7 @@ from odradek.sql.reads.row_plans import Result
 from odradek.sql.reads.row_runs import NotSmall
 from odradek.sql.reads.running import QueryContext, explain_query, run_query
 from odradek.sql.reads.small_reads import SmallReads, run_at_hand
+from odradek.sql.reads.statement_tables import StatementTables
 from odradek.sql.reads.tables import Tables
 from odradek.sql.reads.view_snapshots import ViewSnapshots
 from odradek.sql.results import Rows
@@ -58,6 +59,7 @@ from odradek.sql.server.settings import (
     ARITHMETIC,
     COLLATIONS,
     DEFAULT_COLLATION,
+    OWN_WRITES,
     PULL_ENABLED,
     PULL_LIMITS,
     PULL_MAX,
@@ -95,6 +97,7 @@ class _Statement:
     # Its plan, and the state in which that was made.
     planned: Planned | None = None
     state: State | None = None
+    followed: StatementTables | None = None
 
 
 @final
@@ -113,7 +116,7 @@ class ClientQueries:
         self.databases = DatabaseReads(services, queries, catalogs)
         self.fresh = FreshReads(services, queries, catalogs, self.databases)
         self.clearances = Clearances(services, tables, self.warnings, self.databases)
-        self._small_reads = SmallReads(services, tables)
+        self._small_reads = SmallReads(tables)
         self._cached_functions = lru_cache(_DIALECTS_CACHED)(self._new_functions)
         self.open = OpenQueries(services.settings, services.activity.metrics)
         self._rate = RequestRate(services.settings[PULL_RATE_MAX])
@@ -175,6 +178,7 @@ class ClientQueries:
         plan = statement.planned.plan
         if plan.is_pull and statement.query.limit is not None and not statement.settings[PULL_LIMITS]:
             raise _limit_disabled()
+        statement.reads.versioned.update(source.topic for source in plan.sources if source.upstream is not None)
         for source in plan.sources:
             await statement.reads.read(source.topic)
         return statement.planned
@@ -205,8 +209,13 @@ class ClientQueries:
         for source in plan.sources:
             if not allows(caller, AclOperation.READ, source.topic):
                 return None
+        # A transaction checks its other reads for changes.
+        if permissions.versions.pins and any(source.upstream is None for source in plan.sources):
+            return None
         try:
             check_login(caller)
+            if settings[OWN_WRITES] and not self.fresh.has_own_writes(plan.sources, permissions):
+                return None
             result = None if self._services.commands.is_outdated else self._at_hand(plan, literals, arguments, settings, permissions)
         except SqlError:
             return None
@@ -218,10 +227,12 @@ class ClientQueries:
         """A run that fails is repeated in the ordinary way, which reports the faults of its sources first."""
         assert plan.rows is not None
         clearance = self.clearances.find(plan.names, settings, permissions)
-        tables = None if clearance is None else self.clearances.tables_of(clearance)
-        if clearance is None or tables is None or time.time() >= plan.expires_s:
+        if clearance is None or time.time() >= plan.expires_s:
             return None
         try:
+            tables = self.clearances.tables_of(clearance, permissions.versions)
+            if tables is None:
+                return None
             result = run_at_hand(plan.rows, literals, arguments, tables)
         except (NotSmall, SqlError, StoreError):
             return None
@@ -273,7 +284,7 @@ class ClientQueries:
         on_progress: Callable[[str], None] | None,
         now_us: int,
     ) -> Rows:
-        """`await_sources` waits until the session may read the query's tables and views."""
+        """The caller has waited for the session's own writes. `await_sources` waits until it may read the query's tables and views."""
         statement = self._statement(query, settings, Reads(permissions), now_us)
         if query.emit is not None:
             await await_sources()
@@ -302,8 +313,10 @@ class ClientQueries:
                 return await self.clearances.checked(keep(rows), check, planned.plan, settings, permissions)
         async with self.open.slot(ADHOC_MAX, statement.reads) as keep:
             # The catalog can change while the query waits for its slot.
+            if statement.followed is not None and query.limit != 0:
+                await statement.followed.verify()
             planned, snapshots = await self._plan(statement), ViewSnapshots()
-            context = self._duckdb_context(statement, planned, self._tables.within(snapshots))
+            context = await self._duckdb_context(statement, planned, self._tables.within(snapshots))
             rows = await run_query(query, replace(context, rejects_faults=check.rejects_faults, on_progress=on_progress))
             rows.on_close.append(snapshots.close)
             rows.warnings += planned.plan.warnings
@@ -311,20 +324,45 @@ class ClientQueries:
             return await check.attach(rows)
 
     async def _checked_sources(self, statement: _Statement) -> ReadCheck:
-        query, permissions = statement.query, statement.reads.permissions
-        names = await permissions.thread.run_if(not statement.is_light, partial(_source_names, query, permissions.visible().catalog))
-        check = ReadCheck(self.warnings, self.databases, names, statement.settings, statement.reads, query)
+        names = await self._names(statement)
+        check = ReadCheck(self.warnings, self.databases, names, statement.settings, statement.reads, statement.query)
         check.add(await self._tables.prepare(names, statement.settings))
         await check.before_read()
+        followed = self._new_followed(statement, check.watch, check.add)
+        # Waiting for a table, or failing to, would reveal its state.
+        for topic in followed.topics:
+            await statement.reads.read(topic)
+        if statement.query.limit != 0:
+            await followed.choose()
         return check
+
+    async def _names(self, statement: _Statement) -> list[str]:
+        permissions = statement.reads.permissions
+        find = partial(_source_names, statement.query, permissions.visible().catalog)
+        return await permissions.thread.run_if(not statement.is_light, find)
+
+    def _new_followed(self, statement: _Statement, watch: TableWatch | None, warn: Callable[[Sequence[Finding]], None]) -> StatementTables:
+        statement.followed = StatementTables(self._services, watch, statement.settings, statement.reads.permissions, warn)
+        statement.reads.versioned.update(statement.followed.topics)
+        return statement.followed
+
+    async def _followed(self, statement: _Statement) -> StatementTables:
+        """A statement that is only described or explained has no `ReadCheck`, and chooses its versions only if it reads rows."""
+        if statement.followed is not None:
+            return statement.followed
+        names = await self._names(statement) if self.state.catalog.databases else []
+        watch = self.databases.watch(names, statement.reads.permissions.caller, statement.query)
+        return self._new_followed(statement, watch, lambda _: None)
 
     async def _without_duckdb(self, statement: _Statement, planned: Planned, *, rejects_faults: bool) -> tuple[Route, Rows | None]:
         """Return the route that answers this run, and its rows unless that is DuckDB."""
         plan, settings, thread = planned.plan, statement.settings, statement.reads.permissions.thread
         # A scan shares the user's thread fairly between slow rows.
         if plan.rows is not None and (plan.is_light or plan.scan is None):
+            followed = await self._followed(statement)
+            await followed.choose()
             with suppress(NotSmall):
-                result = await self._small_reads.run(planned, settings, thread, rejects_faults=rejects_faults)
+                result = await self._small_reads.run(planned, followed.states, settings, thread, rejects_faults=rejects_faults)
                 return plan.route, _rows_of(plan, result._replace(warnings=[*result.warnings, *plan.warnings]))
         if plan.scan is None:
             return Route.DUCKDB, None
@@ -414,7 +452,8 @@ class ClientQueries:
         planned = await self._plan(statement)
         if planned.plan.columns is not None:
             return planned.plan.columns
-        async with self.open.slot(PULL_MAX, reads), await run_query(query, self._duckdb_context(statement, planned, self._tables)) as rows:
+        context = await self._duckdb_context(statement, planned, self._tables)
+        async with self.open.slot(PULL_MAX, reads), await run_query(query, context) as rows:
             if settles and query.limit != 0:
                 # The parameters are placeholders, which may cause an error that the real values would not.
                 async with self.open.slot(ADHOC_MAX, reads):
@@ -444,11 +483,12 @@ class ClientQueries:
         if route is not Route.DUCKDB:
             return route, "\n".join([*plan.steps(), *counted])
         async with self.open.slot(ADHOC_MAX, reads):
-            text = await explain_query(query, self._duckdb_context(statement, await self._plan(statement), self._tables), analyze)
+            text = await explain_query(query, await self._duckdb_context(statement, await self._plan(statement), self._tables), analyze)
         reads.check()
         return route, text
 
-    def _duckdb_context(self, statement: _Statement, planned: Planned, tables: Tables) -> QueryContext:
+    async def _duckdb_context(self, statement: _Statement, planned: Planned, tables: Tables) -> QueryContext:
+        followed = await self._followed(statement)
         services, settings, permissions = self._services, statement.settings, statement.reads.permissions
         catalog, functions = permissions.visible().catalog, self.functions(settings)
 
@@ -472,10 +512,9 @@ class ClientQueries:
             column_cache=services.column_cache,
             plans=self.plans,
             planned=None if planned.plan.columns is None else planned,
-            server_formats=services.formats,
             scan_table=scan_table,
             copies=services.copies,
-            table_copies=services.table_copies.copies,
+            followed_table=followed.state_of,
             memory_bytes=settings[ADHOC_BYTES],
             spill_bytes=settings[ADHOC_SPILL_BYTES],
             is_strict=settings[ADHOC_STRICT],

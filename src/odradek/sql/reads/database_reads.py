@@ -1,7 +1,8 @@
 """Lets a query read the tables of a database source only while they equal the database's, directly or through views.
 
-The connector announces a snapshot or a repair in its catalog before it writes the first such event. A query waits for their end, and
-fails if another has started by the time it has read its rows. It also fails if a column that it may use has changed meanwhile.
+The connector announces a snapshot or a repair in its catalog before it writes the first such event. A query waits for their end.
+One that reads a view fails if another has started by the time it has read its rows, or if a column that it may use has changed meanwhile.
+One that reads only tables has a version of them, which no later change affects.
 A fill, which follows an added, dropped or renamed column, concerns only the reads that may use that column.
 """
 
@@ -38,6 +39,8 @@ from odradek.sql.syntax.queries import Query, SourceRef
 from odradek.web.access.caller import Caller
 
 _POLL_S: Final = 0.05
+# For this long after a server's start, a read waits for a source that was last heard of before it. The source is probably starting too.
+RESTART_WAIT_MS: Final = 30_000
 _HIDDEN: Final = "A table that feeds the result differs from its database. The owner of the view can see why."
 _ACTIVITIES: Final = {
     TableStatus.SNAPSHOTTING: "its snapshot has not finished",
@@ -57,6 +60,15 @@ class _Input(NamedTuple):
     used: frozenset[str] | None = None
 
 
+class TableRead(NamedTuple):
+    """A followed table that a statement reads itself, and not only through a view. See `_Input` for `used`."""
+
+    table: Source
+    database: DatabaseSource
+    used: frozenset[str] | None
+    is_ready: bool
+
+
 class _Lineage(NamedTuple):
     """The tables that feed one relation, and for each view on the way that a migration has outdated, its topics and the fault."""
 
@@ -74,6 +86,7 @@ class DatabaseReads:
         self._lineages: dict[str, _Lineage] = {}
         # By a view's topic, the readiness of its tables when it last caught up.
         self._caught_up: dict[str, _Readiness] = {}
+        self._started_ms = wall_clock_ms()
 
     async def prepare(self, query: Query, permissions: Permissions, settings: SqlSettings) -> None:
         """Call this before planning. It declares the latest columns, and waits up to the staleness limit for the tables to be ready."""
@@ -95,13 +108,21 @@ class DatabaseReads:
                 await catalog.declare_tables()
             names = self._declared(written, permissions)
             inputs = self._read_inputs(names, query)
-            is_settling = any(action_of(self.verdicts(table)) is Action.WAIT for table in inputs)
+            is_settling = any(action_of(self.verdicts(table)) is Action.WAIT or self._is_restarting(table) for table in inputs)
             if not is_settling or settings[ALLOW_INCOMPLETE] or self._services.loop.time() > deadline_s:
                 break
             await asyncio.sleep(_POLL_S)
         self._check_declarable(written, permissions)
         for name in () if is_settling else names:
             await self._await_view(name, 0 if settings[ALLOW_INCOMPLETE] else deadline_s)
+
+    def _is_restarting(self, table: _Input) -> bool:
+        if not (self._services.followers.follows_all and 0 <= wall_clock_ms() - self._started_ms < RESTART_WAIT_MS):
+            return False
+        report = self.catalog_of(table).report
+        if report is None or report.has_failed or report.complete_ms is None or report.complete_ms >= self._started_ms:
+            return False
+        return {verdict.subject for verdict in self.verdicts(table) if verdict.action is Action.FAIL} == {Subject.SOURCE}
 
     def inputs(self, query: Query, permissions: Permissions) -> tuple[list[str], list[DatabaseSource]]:
         """The tables, streams and materialized views that a query names, and the database sources that feed it."""
@@ -262,10 +283,22 @@ class TableWatch:
         self._reads, self._names, self._inputs, self._caller = reads, names, inputs, caller
         self._at_start = reads.readiness(self._inputs)
         self._behind = [name for name in names if reads.is_catching_up(name)]
+        # By name, the record of each table in the version that is read.
+        self._in_version: dict[str, CatalogTable] = {}
+
+    def table_reads(self) -> list[TableRead]:
+        tables = (table for table in self._inputs if table.table.name in self._names)
+        return [TableRead(table.table, table.database, table.used, self._at_start[table.table.name] is not None) for table in tables]
+
+    def note_version(self, name: str, described: CatalogTable | None) -> None:
+        """A table that also feeds a view of this read still has to stay ready."""
+        feeds_view = any(table.table.name == name != read for read in self._names for table in self._reads.lineage(read).inputs)
+        if described is not None and not feeds_view:
+            self._in_version[name] = described
 
     async def findings(self, *, is_push: bool) -> list[Finding]:
         """A push query continues through a repair, whose changes it receives. Raises ClientError."""
-        read_directly = [table for table in self._inputs if table.table.name in self._names]
+        read_directly = [table for table in self._inputs if table.table.name in self._names and table.table.name not in self._in_version]
         for catalog in {self._reads.catalog_of(table) for table in read_directly}:
             await catalog.catch_up()
         # A view notices this itself.
@@ -295,6 +328,9 @@ class TableWatch:
                 yield topics, f"{name} cannot be read: {upstream.problem}. Replace or drop the views that use it.", False
             elif problem := self._reads.catalog_of(table).problem:
                 yield topics, f"The state of {name} is unknown: {problem}.", False
+            elif name in self._in_version:
+                if _uses_any(table, _changed_columns(table, self._in_version[name])):
+                    yield topics, f"The columns of {name} have changed during this query. Run the query again.", True
             elif verdicts or described is None:
                 yield from ((topics, verdict.text, verdict.action is Action.WAIT) for verdict in verdicts)
             elif table in recreated:

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import AsyncIterator, Callable, Iterator, Sequence
-from contextlib import suppress
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Sequence
 from itertools import islice
 from typing import Any, Final, NamedTuple, TypeAlias, final
 
@@ -18,17 +17,14 @@ from odradek.sql.adhoc.run import Batch, Run, in_batches, picker, size_of_all
 from odradek.sql.adhoc.sources import ColumnBatch, Scan
 from odradek.sql.adhoc.stream_columns import stream_decoding
 from odradek.sql.adhoc.topics import Ranges, Topics, location
-from odradek.sql.adhoc.transaction_ends import TransactionEnds
 from odradek.sql.adhoc.unreadable_records import UnreadableRecords
 from odradek.sql.catalog import model
-from odradek.sql.copies.column_copy import UnstorableValue
 from odradek.sql.copies.space import CopySpace
-from odradek.sql.copies.table_copies import TableCopies
 from odradek.sql.copies.table_layout import ALL_KEYS, TableLayout
 from odradek.sql.copies.table_snapshot import Progress, TableSnapshot
 from odradek.sql.copies.table_writer import TableWriter
-from odradek.sql.copies.topic_follower import CATCH_UPS_MAX, TopicAccess, log_starts
 from odradek.sql.errors import FormatError
+from odradek.sql.followed.versions import TableState
 from odradek.sql.formats.codecs import Formats
 from odradek.sql.functions.values import hashable
 from odradek.sql.rows.source_rows import key_reader, query_columns, record_reader, source_columns
@@ -36,10 +32,14 @@ from odradek.sql.types.sql_types import Row
 
 # The memory of one entry in a dictionary.
 _ENTRY_BYTES: Final = 64
+# Each pass over the appended records is shorter than the previous one, but a busy topic always has new records.
+CATCH_UPS_MAX: Final = 3
 _TABLE_HINT: Final = "A materialized view, or a table that CREATE TABLE AS or CREATE SOURCE TABLE made, is read from its state instead."
 
 # The timestamp of a record, and its row or None for a tombstone.
 _Version: TypeAlias = tuple[int, Row | None]
+# Returns the rows of a database source's table in the statement's version, or None if they have to be read from its topic.
+FollowedTable: TypeAlias = Callable[[model.Source], Coroutine[Any, Any, TableState | None]]
 
 
 class StateScan(NamedTuple):
@@ -48,13 +48,6 @@ class StateScan(NamedTuple):
     open: Callable[[], AsyncIterator[Batch | pa.RecordBatch] | None] = lambda: None
     index_label: str | None = None
     index_ranges: Sequence[tuple[bytes, bytes]] | None = None
-
-
-class CopyAccess(NamedTuple):
-    """How a query reads a table of a database source. All users share its copy, so `formats` are the server's."""
-
-    copies: TableCopies
-    formats: Formats
 
 
 @final
@@ -71,12 +64,10 @@ class DeclaredSource:
         bridge: LoopBridge,
         run: Run,
         copies: CopySpace,
-        ends: TransactionEnds | None = None,
-        shared: CopyAccess | None = None,
+        followed: FollowedTable | None = None,
     ) -> None:
-        self._shared = shared
+        self._followed = followed
         self._copies = copies
-        self._ends = ends
         self.columns = query_columns(source)
         self.primary_key = source.schema.keys if source.needs_every_key and source.view is None else ()
         self._source = source
@@ -91,8 +82,8 @@ class DeclaredSource:
         if source.kind == "TABLE":
             if (scan := self._from_state(used, bounds)) is not None:
                 return scan
-            if self._shared is not None:
-                return self._from_copy(used, bounds, self._shared)
+            if self._followed is not None:
+                return self._from_copy(used, bounds, self._followed)
             # A later record may replace one that lies within the bounds, even from another partition, so a table cannot skip any.
             bounds = Bounds()
         elif source.timestamp is not None:
@@ -135,18 +126,18 @@ class DeclaredSource:
         name = self._source.name
         return Scan(f"read the view {name} by {scan.index_label}" if scan.index_label else f"scan the state of table {name}", produce)
 
-    def _from_copy(self, used: Sequence[int], bounds: Bounds, shared: CopyAccess) -> Scan:
+    def _from_copy(self, used: Sequence[int], bounds: Bounds, followed: FollowedTable) -> Scan:
         source, by_key = self._source, self._scan_state(bounds)
-        ranges = self._topics.ranges(source.topic, Bounds())
         names = [self.columns[index].name for index in used]
         key_ranges = ALL_KEYS if by_key.index_ranges is None else by_key.index_ranges
 
         def produce() -> Iterator[ColumnBatch]:
-            access = TopicAccess(self._topics, shared.formats, self._run, self._ends)
-            # The shared copy has all columns, and this query may not need the one with such a value.
-            with suppress(UnstorableValue):
-                return shared.copies.of(source).read(source, names, key_ranges, access)
-            return self._captured_rows(ranges, used)
+            state = self._bridge.call(followed(source))
+            if state is None:
+                return self._captured_rows(self._topics.ranges(source.topic, Bounds()), used)
+            state.check_columns(source, names)
+            state.report(names, self._run)
+            return state.snapshot.select(names, key_ranges)
 
         if by_key.index_label:
             return Scan(f"read the table {source.name} by {by_key.index_label}", produce)
@@ -206,14 +197,11 @@ class DeclaredSource:
         """Like `_latest_rows`, for a Debezium table. Its copy belongs to this scan."""
         source, names = self._source, [self.columns[index].name for index in used]
         partition_count = self._topics.partition_count(source.topic)
-        starts = log_starts(ranges)
+        starts = {partition.partition: offsets.first for partition, offsets in ranges.items()}
         empty = TableSnapshot(TableLayout(source, names), [], Progress(offsets=starts, record_ends=starts))
         writer = TableWriter(empty, self._copies.store, self._formats, partition_count)
-        scan = self._table_records(ranges)
-        if self._ends is not None and partition_count == 1:
-            scan = self._ends.completed(scan)
         unreadable = UnreadableRecords(source.name, self._run)
-        for records in scan:
+        for records in self._table_records(ranges):
             writer.apply(records, unreadable)
         rows = writer.commit()
         unreadable.finish()

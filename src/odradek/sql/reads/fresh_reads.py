@@ -1,35 +1,47 @@
-"""Read your own writes: makes a query wait until its tables and views have everything that their databases have committed."""
+"""Read your own writes: makes a query wait until its tables and views have everything that their databases have committed.
+
+A *barrier* has the source confirm that its topics have every commit so far. A client that gives its commit's position needs none, unless
+the follower does not soon see that position: the database's log may have advanced without a change to any followed table.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import secrets
-from collections.abc import Sequence
-from contextlib import suppress
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager, suppress
 from typing import Final, final
 
 from odradek.changes.channels import REQUEST_KEY, barrier_topic
 from odradek.client import Producer
 from odradek.client.errors import ClientError
 from odradek.client.history.source_groups.barrier import READING, await_barrier
+from odradek.sql.binder.names import matching
 from odradek.sql.catalog.databases import DatabaseSource
+from odradek.sql.catalog.model import Source
 from odradek.sql.errors import SqlError
 from odradek.sql.faults import INCOMPLETE
+from odradek.sql.followed.positions import parse_position
+from odradek.sql.followed.session_versions import SessionVersions
+from odradek.sql.followed.source_follower import SourceFollower
 from odradek.sql.reads.database_reads import DatabaseReads
 from odradek.sql.running.persistent import PersistentQueries
 from odradek.sql.server.cluster import Cluster
 from odradek.sql.server.errors import Unavailable
 from odradek.sql.server.permissions import Permissions
 from odradek.sql.server.services import Services
-from odradek.sql.server.settings import OWN_WRITES, OWN_WRITES_TIMEOUT_MS, SqlSettings
+from odradek.sql.server.settings import DENIED_OVERRIDES, OWN_WRITES, OWN_WRITES_POSITION, OWN_WRITES_TIMEOUT_MS, SqlSettings
 from odradek.sql.sources.source_catalogs import SourceCatalog, SourceCatalogs
-from odradek.sql.syntax.queries import Query
+from odradek.sql.syntax.parameters import nodes_of
+from odradek.sql.syntax.queries import CommonTable, Query, SourceRef
 
 # A source that has restarted may never respond to an earlier request.
 _RESEND_S: Final = 5.0
 # The clients of a barrier close after this time without a reader.
 _IDLE_S: Final = 60.0
 _TOKEN_RANDOM_BYTES: Final = 12
+# How long a query waits for a given position before it requests a barrier.
+POSITION_WAIT_S: Final = 0.25
 
 
 @final
@@ -120,31 +132,63 @@ class FreshReads:
         if tasks:
             await asyncio.wait(tasks)
 
-    async def prepare(self, query: Query, permissions: Permissions, settings: SqlSettings, *, needs_rows: bool = True) -> None:
-        """Call this in place of `DatabaseReads.prepare`. A definition needs only the latest columns. Raises SqlError and ClientError."""
-        timeout_s = settings[OWN_WRITES_TIMEOUT_MS] / 1_000
-        cause = "the permissions of its topics could not be checked"
-        remedy = "Run the query again."
-        try:
-            async with asyncio.timeout(timeout_s):
-                names, databases = self._databases.inputs(query, permissions)
-                await self._authorize(names, permissions)
-                cause = "a source has not confirmed that it has published all commits of its database"
-                remedy = "It may be stopped, disconnected or behind. Its owner sees that in SHOW SOURCES."
-                for database in databases:
-                    await self._barrier(database).wait()
-                    await self._catalogs.of(database).catch_up()
-                    await self._catalogs.of(database).declare_tables()
-                if not needs_rows:
-                    return
-                cause = "a table is being read from its database in full"
-                await self._databases.prepare(query, permissions, settings)
-                cause = "a view has not processed the changes yet"
-                remedy = "SHOW VIEWS has its progress."
-                await self._catch_up(self._databases.inputs(query, permissions)[0])
-        except TimeoutError:
-            message = f"The query cannot include the latest writes within {timeout_s:g} s: {cause}."
-            raise _incomplete(message, f"{remedy} To wait longer, raise {OWN_WRITES_TIMEOUT_MS.name}.") from None
+    def has_own_writes(self, sources: Sequence[Source], permissions: Permissions) -> bool:
+        """Whether a read of these sources need not wait, because they have reached the session's position. Raises SqlError."""
+        if not sources:
+            return True
+        names = {None if source.upstream is None else source.upstream.database for source in sources}
+        if len(names) > 1 or None in names:
+            return False
+        return _has_position(self._services.followers.of_table(sources[0], self._services.state.catalog), permissions.versions)
+
+    async def await_sources(
+        self, query: Query, permissions: Permissions, settings: SqlSettings, searched: Sequence[DatabaseSource] = ()
+    ) -> float:
+        """Wait for the topics, the definitions and the versions of a query's sources, and of the `searched` ones.
+
+        Return the loop's time at which `await_rows` times out. Raises SqlError and ClientError.
+        """
+        deadline_s = self._services.loop.time() + settings[OWN_WRITES_TIMEOUT_MS] / 1_000
+        async with _limited(deadline_s, settings, "the permissions of its topics could not be checked", "Run the query again."):
+            names, databases = self._databases.inputs(query, permissions)
+            await self._authorize(names, permissions)
+        databases = list({database.name: database for database in (*databases, *searched) if not database.is_dropping}.values())
+        sources = self._services.state.catalog.sources
+        upstreams = [sources[name].upstream for name in names if name in sources]
+        # A position belongs to one source, and shows neither that the source has noticed a new table nor that a view's topics have it.
+        uses_position = bool(permissions.versions.position()) and len(databases) == 1 and None not in upstreams
+        uses_position = uses_position and not _has_unknown_name(query, permissions)
+        for database in databases:
+            follower = self._services.followers.of(database)
+            cause = "a source has not confirmed that it has published all commits of its database"
+            async with _limited(
+                deadline_s, settings, cause, "It may be stopped, disconnected or behind. Its owner sees that in SHOW SOURCES."
+            ):
+                if uses_position and await _reaches_position(follower, permissions.versions):
+                    continue
+                await self._pass_barrier(database)
+            if any(upstream is not None and upstream.database == database.name for upstream in upstreams):
+                async with _limited(deadline_s, settings, "its tables have not reached the source's last commit", "Run the query again."):
+                    await follower.await_topics()
+                permissions.versions.confirmed[follower.id] = permissions.versions.position()
+        return deadline_s
+
+    async def _pass_barrier(self, database: DatabaseSource) -> None:
+        await self._barrier(database).wait()
+        catalog = self._catalogs.of(database)
+        # Otherwise the confirmation was itself a record of the catalog.
+        if catalog.is_of_earlier_release:
+            await catalog.catch_up()
+        await catalog.declare_tables()
+
+    async def await_rows(self, query: Query, permissions: Permissions, settings: SqlSettings, deadline_s: float) -> None:
+        """Call this after `await_sources`, in place of `DatabaseReads.prepare`. Raises SqlError and ClientError."""
+        async with _limited(
+            deadline_s, settings, "a table is being read from its database in full", "Its owner sees that in SHOW SOURCES."
+        ):
+            await self._databases.prepare(query, permissions, settings)
+        async with _limited(deadline_s, settings, "a view has not processed the changes yet", "SHOW VIEWS has its progress."):
+            await self._catch_up(self._databases.inputs(query, permissions)[0])
 
     def _barrier(self, database: DatabaseSource) -> _Barrier:
         prefix, catalog = database.topic_prefix, self._catalogs.of(database)
@@ -172,6 +216,47 @@ class FreshReads:
             if runner is None or deployment.is_paused or not runner.is_active:
                 message = "The query cannot include the latest writes, because a view or a query that feeds it is paused or has failed."
                 raise _incomplete(message, f"Its owner sees that in SHOW QUERIES. To read it as it is, set {OWN_WRITES.name} to false.")
+
+
+def check_position(text: str, server_settings: SqlSettings) -> None:
+    """Raises SqlError unless a session may use this position."""
+    if OWN_WRITES_POSITION.name in server_settings[DENIED_OVERRIDES]:
+        server_settings.with_overrides({OWN_WRITES_POSITION.name: text})
+    if parse_position(text) is None:
+        hint = "Use the result of pg_current_wal_lsn() in PostgreSQL, @@last_gtid in MariaDB, or @@gtid_executed in MySQL."
+        raise SqlError(f"Invalid property: {OWN_WRITES_POSITION.name} is neither an LSN nor a GTID.", hint=hint)
+
+
+def _has_position(follower: SourceFollower, session: SessionVersions) -> bool:
+    text = session.position()
+    position = parse_position(text)
+    return position is not None and (session.confirmed.get(follower.id) == text or follower.has_reached(position))
+
+
+async def _reaches_position(follower: SourceFollower, session: SessionVersions) -> bool:
+    position = parse_position(session.position())
+    if position is not None and not _has_position(follower, session):
+        with suppress(TimeoutError):
+            async with asyncio.timeout(POSITION_WAIT_S):
+                await follower.await_position(position)
+    return _has_position(follower, session)
+
+
+def _has_unknown_name(query: Query, permissions: Permissions) -> bool:
+    catalog, nodes = permissions.visible().catalog, list(nodes_of(query))
+    written = {node.full_name for node in nodes if isinstance(node, SourceRef)}
+    written -= {node.name for node in nodes if isinstance(node, CommonTable)}
+    return not all(catalog.noun(name) or matching(name, [*catalog.sources, *catalog.plain_views]) for name in written)
+
+
+@asynccontextmanager
+async def _limited(deadline_s: float, settings: SqlSettings, cause: str, remedy: str) -> AsyncIterator[None]:
+    try:
+        async with asyncio.timeout_at(deadline_s):
+            yield
+    except TimeoutError:
+        message = f"The query cannot include the latest writes within {settings[OWN_WRITES_TIMEOUT_MS] / 1_000:g} s: {cause}."
+        raise _incomplete(message, f"{remedy} To wait longer, raise {OWN_WRITES_TIMEOUT_MS.name}.") from None
 
 
 def _incomplete(message: str, hint: str) -> SqlError:

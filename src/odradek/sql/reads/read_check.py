@@ -41,7 +41,7 @@ class ReadCheck:
         self._found: list[Finding] = []
         # After `attach`, the warnings that any read of these sources would get now. None if there is a fault, or this read had to wait.
         self.lasting_warnings: list[str] | None = None
-        self._tables = databases.watch(sources, self._caller, query)
+        self.watch = databases.watch(sources, self._caller, query)
 
     def add(self, findings: Sequence[Finding]) -> None:
         self._found += findings
@@ -82,7 +82,7 @@ class ReadCheck:
         raise error
 
     async def _current(self, *, is_push: bool = False) -> list[Finding]:
-        faults = [] if self._tables is None else await self._tables.findings(is_push=is_push)
+        faults = [] if self.watch is None else await self.watch.findings(is_push=is_push)
         faults += await self._warnings.faults(self._sources, self._caller) if self.rejects_faults else []
         return faults + await self._warnings.of_origins(self._sources, self._reads.topics, self._caller)
 

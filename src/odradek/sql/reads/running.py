@@ -27,17 +27,15 @@ from odradek.sql.adhoc.sources import Source, UnknownSource
 from odradek.sql.adhoc.topic_access import TopicGuard, find_topic
 from odradek.sql.adhoc.topic_source import TopicSource
 from odradek.sql.adhoc.topics import Topics
-from odradek.sql.adhoc.transaction_ends import TransactionEnds
 from odradek.sql.binder.names import UnknownName, matching
 from odradek.sql.catalog.catalog import Catalog
 from odradek.sql.catalog.references import expand_views
 from odradek.sql.copies.space import CopySpace
-from odradek.sql.copies.table_copies import TableCopies
 from odradek.sql.duck.storage import rows_of
 from odradek.sql.errors import LimitExceeded, SqlError, nearest
 from odradek.sql.formats.codecs import Formats
 from odradek.sql.functions.registry import Functions
-from odradek.sql.reads.declared_source import CopyAccess, DeclaredSource, StateScan
+from odradek.sql.reads.declared_source import DeclaredSource, FollowedTable, StateScan
 from odradek.sql.reads.planning import for_duckdb, translate
 from odradek.sql.reads.plans import PlanCache, Planned
 from odradek.sql.results import Rows
@@ -69,12 +67,11 @@ class QueryContext:
     user: str | None = None
     column_cache: ColumnCache | None = None
     plans: PlanCache = field(default_factory=PlanCache)
-    # For metadata that the user need not be allowed to read.
-    server_formats: Formats | None = None
     guard: TopicGuard = field(default_factory=TopicGuard)
     scan_table: Callable[[str, Bounds], StateScan] = lambda name, bounds: StateScan()
     copies: CopySpace = field(default_factory=CopySpace)
-    table_copies: TableCopies | None = None
+    # Without it, a followed table is read from its topic.
+    followed_table: FollowedTable | None = None
     memory_bytes: int = MEMORY_BYTES_DEFAULT
     spill_bytes: int = SPILL_BYTES_DEFAULT
     is_strict: bool = False
@@ -302,13 +299,7 @@ class _RunningQuery:
                 raise UnknownSource(f"{name} does not exist.", reference.position, hint)
             name = similar[0]
         self._bridge.call(context.guard.read(declared[name].topic))
-        source, ends, shared = declared[name], None, None
-        if source.upstream is not None:
-            # It follows the topics beyond the offsets that the query has fixed.
-            topics = Topics(context.admin, self._bridge, self._run)
-            formats = context.server_formats or context.formats
-            ends = TransactionEnds(source, topics, formats, self._run)
-            shared = None if context.table_copies is None else CopyAccess(context.table_copies, formats)
-        return DeclaredSource(
-            source, partial(context.scan_table, name), self._topics, context.formats, self._bridge, self._run, context.copies, ends, shared
-        )
+        source = declared[name]
+        followed = None if source.upstream is None else context.followed_table
+        scan_state = partial(context.scan_table, name)
+        return DeclaredSource(source, scan_state, self._topics, context.formats, self._bridge, self._run, context.copies, followed)

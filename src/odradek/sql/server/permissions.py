@@ -14,6 +14,7 @@ from odradek.security.sentences import action, who
 from odradek.sql.adhoc.topic_access import TopicGuard, infer_stream
 from odradek.sql.catalog.model import Source
 from odradek.sql.errors import SqlError
+from odradek.sql.followed.session_versions import SessionVersions
 from odradek.sql.formats.codecs import Formats
 from odradek.sql.planner.environment import Environment, Offsets, TopicInfo
 from odradek.sql.server.cluster import as_sql_errors
@@ -61,6 +62,7 @@ class Permissions(TopicGuard):
         # A transaction sets this while one of its queries starts.
         self.before_read: Callable[[str], Awaitable[None]] | None = None
         self.draft: Draft | None = None
+        self.versions = SessionVersions()
         self._services = services
 
     def visible(self, state: State | None = None) -> State:
@@ -159,6 +161,8 @@ class Reads(TopicGuard):
     def __init__(self, permissions: Permissions) -> None:
         self.permissions = permissions
         self.topics: set[str] = set()
+        # The topics of the followed tables. A transaction keeps their version, so it need not check them.
+        self.versioned: set[str] = set()
 
     def offers_topic(self, topic: str) -> bool:
         return self.permissions.offers_topic(topic)
@@ -166,7 +170,7 @@ class Reads(TopicGuard):
     async def read(self, topic: str) -> None:
         if topic not in self.topics:
             await self.permissions.read(topic)
-            if self.permissions.before_read is not None:
+            if self.permissions.before_read is not None and topic not in self.versioned:
                 await self.permissions.before_read(topic)
             self.topics.add(topic)
 

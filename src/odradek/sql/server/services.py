@@ -15,6 +15,7 @@ from odradek.client import ConsumerRecord
 from odradek.sql.adhoc.column_cache import ColumnCache
 from odradek.sql.copies.space import CopySpace
 from odradek.sql.errors import SqlError
+from odradek.sql.followed.followers import Followers
 from odradek.sql.formats.codecs import Formats
 from odradek.sql.formats.registry import HttpRegistry
 from odradek.sql.functions.registry import Functions
@@ -22,7 +23,6 @@ from odradek.sql.planner.environment import VIEW_PLAN, Environment, ViewHealth
 from odradek.sql.server.activity import Activity
 from odradek.sql.server.cluster import Cluster, as_sql_errors
 from odradek.sql.server.command_log import CommandLog
-from odradek.sql.server.copy_keeper import CopyKeeper
 from odradek.sql.server.errors import Unavailable
 from odradek.sql.server.failure_marks import failure_mark
 from odradek.sql.server.owner_registry import OwnerRegistry
@@ -35,6 +35,7 @@ from odradek.sql.server.settings import (
     COPIES_BYTES,
     COPIES_SPILL_BYTES,
     FUNCTIONS_FOLDER,
+    OWN_WRITES_POSITION,
     OWNER,
     REGISTRY_URL,
     SqlSettings,
@@ -64,8 +65,9 @@ class Services:
         self, settings: SqlSettings, access: Access, on_change: Callable[[], None], on_written: Callable[[Outcome], Awaitable[None]]
     ) -> None:
         """Call this in the event loop. Raises SettingError."""
-        if settings[OWNER]:
-            raise SettingError(f"{OWNER.name} is a property of a session: remove it from the server's settings, and use SET")
+        for setting in (OWNER, OWN_WRITES_POSITION):
+            if settings[setting]:
+                raise SettingError(f"{setting.name} is a property of a session: remove it from the server's settings, and use SET")
         self.settings = settings
         self.access = access
         self.activity = Activity()
@@ -76,7 +78,7 @@ class Services:
         self.column_cache = ColumnCache(settings[ADHOC_CACHE_BYTES])
         self.plans = PlanArchive(self.cluster)
         self.copies = CopySpace(settings[COPIES_BYTES], settings[COPIES_SPILL_BYTES])
-        self.table_copies = CopyKeeper(self)
+        self.followers = Followers()
         self.processing_log = ProcessingLog(self.cluster)
         self.secret_topics = SecretTopics(self.cluster, self.processing_log.topic)
         try:

@@ -126,6 +126,11 @@ OWN_WRITES = boolean(
     "ksql.query.read.your.writes", False, "Whether a query waits until it includes everything that its sources' databases have committed."
 )
 OWN_WRITES_TIMEOUT_MS = long("ksql.query.read.your.writes.timeout.ms", 30_000, "How long that wait may take before it fails.", minimum=1)
+OWN_WRITES_POSITION = string(
+    "ksql.query.read.your.writes.position",
+    "",
+    "The LSN or GTID of a commit. A query waits only until it includes that commit. A server cannot set it.",
+)
 ADHOC_STRICT = boolean("ksql.query.adhoc.strict", False, "Whether an unreadable record or field fails an ad hoc query.")
 ALLOW_INCOMPLETE = boolean(
     ALLOW_INCOMPLETE_SETTING, False, "Whether the standard dialect returns a result that is known to be wrong, with a warning."
@@ -212,6 +217,7 @@ OVERRIDABLE: Final = frozenset(
     for one in (
         *(TABLE_SCANS, STREAM_PULLS, STANDBY_READS, PULL_TIMEOUT_MS, CATCH_UP_MS, ASSERT_TOPIC_MS, ASSERT_SCHEMA_MS, SUBSTITUTION),
         *(RANGE_SCANS, PULL_LIMITS, ADHOC_STRICT, ALLOW_INCOMPLETE, OWNER, OWN_WRITES, OWN_WRITES_TIMEOUT_MS, DEFAULT_COLLATION),
+        OWN_WRITES_POSITION,
         *PLANNING,
         *(one for one in _UNSUPPORTED if one.name.startswith("ksql.") and one.effect is REFUSED),
     )

@@ -4,15 +4,16 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import threading
 from collections.abc import Mapping
-from concurrent.futures import ThreadPoolExecutor
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 from odradek.base.errors import OdradekError
 from odradek.client import TopicPartition
 from odradek.client.consumer.newest_records import newest_records
 from odradek.sql.catalog.model import Source
+from odradek.sql.copies.block_files import DamagedCopy
+from odradek.sql.copies.table_layout import ALL_KEYS, captured_names
+from odradek.sql.copies.table_snapshot import TableSnapshot
 from odradek.sql.errors import SqlError
 from odradek.sql.rows.source_rows import source_columns
 from odradek.sql.server.services import Services
@@ -22,9 +23,6 @@ from odradek.sql.views.exchange import View
 from odradek.sql.views.plan import ReadStep, TransactionLog
 from odradek.sql.views.sources import with_wide_decimals
 from odradek.sql.views.transactions.sequencer import CLOCK_SKEW_MS
-
-if TYPE_CHECKING:
-    from odradek.sql.copies.table_snapshot import TableSnapshot
 
 log = logging.getLogger("odradek.sql")
 
@@ -133,19 +131,15 @@ class ViewStarts:
             request.contents = table_contents(snapshot, request)
 
     async def _snapshot(self, table: Source) -> TableSnapshot:
-        """This has its own thread, because it can wait for minutes. Raises SqlError and ClientError."""
-        is_abandoned = threading.Event()
-
-        def check() -> None:
-            if is_abandoned.is_set():
-                raise SqlError("The view has stopped.")
-
-        executor = ThreadPoolExecutor(1, "sql view start")
+        """This can wait for minutes. Raises SqlError."""
+        follower = self._services.followers.of_table(table, self._services.state.catalog)
+        state = await follower.unordered(table.name)
         try:
-            snapshot = await self._services.loop.run_in_executor(executor, self._services.table_copies.snapshot, table, check)
-        finally:
-            is_abandoned.set()
-            executor.shutdown(wait=False)
-        if snapshot is None:
+            await asyncio.to_thread(state.snapshot.verify, ALL_KEYS, lambda: None)
+        except DamagedCopy as error:
+            follower.report_damage(table.name, state, error.message)
+            state = await follower.unordered(table.name)
+        snapshot = state.snapshot
+        if state.may_lack_records or not snapshot.layout.serves(table, captured_names(table)):
             raise SqlError("the copy lacks records that it cannot read or store")
         return snapshot

@@ -34,10 +34,15 @@ async def chosen_offsets(bootstrap, complete_ms, copy_offset):
     plan = replace(plan_of("SELECT id, x FROM a"), transactions=TransactionLog("log", JSON, {"a": "public.a"}, 39_000))
     table = replace(plan.steps[0].source.definition, upstream=Upstream("SHOP", "public.a"))
     catalog = SimpleNamespace(sources={"A": table}, databases={"SHOP": SimpleNamespace(name="SHOP", transaction_topic="log")})
-    copies = SimpleNamespace(snapshot=lambda *_: copy_offset and SimpleNamespace(offsets={0: copy_offset}))
+    snapshot = SimpleNamespace(offsets={0: copy_offset}, verify=lambda *_: None, layout=SimpleNamespace(serves=lambda *_: True))
+
+    async def unordered(_):
+        return SimpleNamespace(snapshot=snapshot, may_lack_records=copy_offset is None)
+
+    followers = SimpleNamespace(of_table=lambda *_: SimpleNamespace(unordered=unordered))
     cluster, view = Cluster(SqlSettings({"bootstrap.servers": bootstrap})), SimpleNamespace(plan=plan, start=BulkStart())
     services = SimpleNamespace(
-        cluster=cluster, state=SimpleNamespace(catalog=catalog), table_copies=copies, loop=asyncio.get_running_loop()
+        cluster=cluster, state=SimpleNamespace(catalog=catalog), followers=followers, loop=asyncio.get_running_loop()
     )
     async with Admin(bootstrap) as cluster.admin:
         await ViewStarts(services, SimpleNamespace(complete_ms=lambda _: complete_ms), "v", view, has_local_tasks=True).choose_offsets()

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import Any, Final, NamedTuple
+
+from odradek.changes.transactions import transaction_id
 
 # The input that these items are addressed to. Boundaries name the result step, and events their table step.
 SEQUENCED: Final = -1
@@ -64,3 +67,14 @@ class Commit(NamedTuple):
     counts: dict[int, int]
     is_unsettled: bool
     gap_ms: int | None
+
+
+def place_in_transaction(event: Mapping[str, Any]) -> tuple[str, int, int, int]:
+    """The fields of an `Event` from `transaction` to `source_ms`, for a decoded change event with transaction metadata."""
+    source, block = event.get("source") or {}, event["transaction"]
+    return transaction_id(block["id"]), int(source.get("lsn") or 0), int(block["total_order"]), int(source.get("ts_ms") or 0)
+
+
+def event_counts(end: Mapping[str, Any]) -> dict[str, int]:
+    """By collection, for a decoded END record."""
+    return {counted["data_collection"]: int(counted["event_count"]) for counted in end["data_collections"] or ()}

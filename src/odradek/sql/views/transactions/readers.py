@@ -69,8 +69,7 @@ class EventReader(ChangeTableReader):
                     f"the topic {record.topic} has an event of {collection}, but the view counts those of {self._collection}; "
                     "give each table its own topic, and create the view again"
                 )
-            lsn, source_ms = int(source.get("lsn") or 0), int(source.get("ts_ms") or 0)
-            return items.CHANGE, transaction_id(block["id"]), lsn, int(block["total_order"]), source_ms
+            return items.CHANGE, *items.place_in_transaction(event)
         except (AttributeError, KeyError, TypeError, ValueError) as error:
             raise FormatError(f"The event has invalid transaction metadata: {error!r}") from None
 
@@ -144,7 +143,7 @@ class BoundaryReader:
                 self._offset_metadata[_SKIPPED_UNTIL] = source_ms if is_history else source_ms - 1
             elif 0 < source_ms <= self._offset_metadata.get(_SKIPPED_UNTIL, 0):
                 return Boundary(record.offset, record.timestamp_ms, items.UNRECOGNIZABLE, source_ms, {}, True)
-            listed = {one["data_collection"]: int(one["event_count"]) for one in value["data_collections"] or ()}
+            listed = items.event_counts(value)
             counts = {step: 0 if is_history else listed[name] for step, name in self._collections.items() if name in listed}
         marks = (header.value.decode() for header in record.headers if header.key == UNSETTLED_HEADER and header.value)
         is_held = any(is_unsettled(text.strip('"'), self._log.collections) for text in marks)

@@ -12,14 +12,14 @@ Every event is passed on, in the order of its partition, so the final tables are
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from typing import Any, Final, NamedTuple, final
+from typing import Any, Final, NamedTuple, Protocol, final
 
 import msgspec
 
 from odradek.sql.views.encoding import pack, typed_decoder
 from odradek.sql.views.operators.change_table import VERSIONS_KEY
 from odradek.sql.views.plan import TransactionLog
-from odradek.sql.views.state import TaskSection, ViewState
+from odradek.sql.views.state import Section, TaskSection
 from odradek.sql.views.transactions.arrivals import Arrivals, ArrivalState, Lane
 from odradek.sql.views.transactions.fence import Fence
 from odradek.sql.views.transactions.items import FILLED, UNRECOGNIZABLE, Commit, Event
@@ -32,6 +32,12 @@ _BYTES_PER_EVENT: Final = 256
 _NO_FENCE: Final = -2
 # With LogAppendTime, the timestamps of two topics come from different clocks.
 CLOCK_SKEW_MS: Final = 1_000
+
+
+class Sections(Protocol):
+    """A view's state, or memory."""
+
+    def section(self, step: int, purpose: int) -> Section: ...
 
 
 class Batch(NamedTuple):
@@ -66,7 +72,7 @@ def _first_state(log: TransactionLog) -> _State:
 
 @final
 class Sequencer:
-    def __init__(self, state: ViewState, topics: Mapping[int, str], log: TransactionLog, request_fence: Callable[[Fence], object]) -> None:
+    def __init__(self, state: Sections, topics: Mapping[int, str], log: TransactionLog, request_fence: Callable[[Fence], object]) -> None:
         """`topics` has the topic of each table step."""
         self._topics, self._request_fence = topics, request_fence
         self._saved = state.section(0, TaskSection.SEQUENCER)
@@ -101,6 +107,11 @@ class Sequencer:
     def is_behind(self) -> bool:
         """Whether the last point lacks more than the transactions whose END records are still queued or to come."""
         return not self.is_exact or self._state.point_number != self._state.number
+
+    def held_steps(self) -> set[int]:
+        """The table steps with an event that has arrived, but was in no batch yet."""
+        queued = {step for step, lanes in self.arrivals.lanes.items() for lane in lanes.values() if lane.queue.first is not None}
+        return queued.union(step for step, key, _ in self._state.taken if key != VERSIONS_KEY)
 
     def set_loading(self, *, is_loading: bool) -> None:
         """There is no point during a load. Its rows can be newer than the queued events, so only a later fence proves one."""

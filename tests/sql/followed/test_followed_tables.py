@@ -14,9 +14,10 @@ from odradek.changes.catalog import CatalogColumn, CatalogProgress, SourcePhase,
 from odradek.changes.missing_values import MissingValue
 from odradek.client import Admin
 from odradek.client.blocking import Producer
-from odradek.sql.copies import block_files, table_copy
+from odradek.sql.copies import block_files
+from odradek.sql.followed import source_follower, stored_table, table_set
 from odradek.sql.formats.registry import MemoryRegistry
-from odradek.sql.server import copy_keeper, services
+from odradek.sql.server import services
 from odradek.sql.server.cluster import Cluster
 from odradek.sql.server.settings import OWN_WRITES
 from tests.access.cluster import acl, secured_cluster
@@ -67,9 +68,10 @@ def platform(tmp_path_factory):
         patch.setattr(scripted_connect, "Admin", lambda _: Admin(settings=client))
         patch.setattr(services, "HttpRegistry", lambda *_: registry)
         patch.setattr(Cluster, "ask_registry", nothing)
-        patch.setattr(table_copy, "CHECKPOINT_INTERVAL_MS", 0)
-        for name, value in {"POLL_S": 0.1, "LAG_MS_MAX": 0, "LOOKUP_AGE_MS_MAX": 30_000}.items():
-            patch.setattr(copy_keeper, name, value)
+        patch.setattr(stored_table, "CHECKPOINT_INTERVAL_MS", 0)
+        patch.setattr(table_set, "LAG_MS_MAX", 0)
+        patch.setattr(source_follower, "IDLE_POLL_S", 0.2)
+        patch.setattr(source_follower, "RECENT_MS", 30_000)
         with scripted_connect.scripted_connect(cluster.bootstrap) as worker, Producer(settings=client) as producer:
             platform = Platform(cluster, folder / "sql", worker, producer, registry)
             with platform.running:
@@ -116,7 +118,8 @@ class Shop:
 
     @property
     def build_count(self):
-        return self.platform.engine.services.table_copies.copies.opened[self.orders.upper()].build_count
+        followers = self.platform.engine.services.followers._followers
+        return followers[self.name.upper()].tables[self.orders.upper()].stored.build_count
 
     def compact_until_gone(self, key):
         self.platform.cluster.admin.alter_topic_settings([self.table.topic], {"segment.ms": 1, "min.cleanable.dirty.ratio": 0}).all()
@@ -186,8 +189,8 @@ def test_lookups_equal_ad_hoc_queries_and_follow_the_table(platform, shop):
 
 
 def test_lookup_catches_up_for_own_writes_and_after_a_repair(platform, shop, monkeypatch):
-    monkeypatch.setattr(platform.engine.services.table_copies, "_ends", nothing)
-    monkeypatch.setattr(platform.engine.client_queries.fresh, "prepare", nothing)
+    monkeypatch.setattr(source_follower, "ACTIVE_POLL_S", 2)
+    monkeypatch.setattr(platform.engine.client_queries.fresh, "_pass_barrier", nothing)
     with platform.service.postgres("admin") as writer:
         writer.execute(f"SET '{OWN_WRITES.name}' = 'true'")
         for email in "abcd":
@@ -196,7 +199,7 @@ def test_lookup_catches_up_for_own_writes_and_after_a_repair(platform, shop, mon
             assert shop.rows("email", "WHERE id = 7", writer) == [(email,)]
     shop.write([7], email="repaired")
     platform.worker.publish(shop.name, replace(shop.table, ready_offsets=(ROW_COUNT + 5,)))
-    # This clears the table for lookups again, without reading its copy.
+    # This must not clear the table for lookups in the earlier version.
     assert shop.rows("email", "LIMIT 0") == []
     assert shop.rows("email", "WHERE id = 7") == [("repaired",)]
 
@@ -232,7 +235,7 @@ def test_erased_row_and_dropped_source_leave_no_file(platform, shop):
 def test_copy_leaves_the_last_disk_space_and_continues_when_there_is_more(shop, monkeypatch, caplog):
     assert shop.rows("count(*)") == [(300,)]
     with monkeypatch.context() as patch:
-        patch.setattr(table_copy, "FILE_BYTES_MIN", 0)
+        patch.setattr(stored_table, "FILE_BYTES_MIN", 0)
         patch.setattr(block_files, "RESERVED_BYTES", 1 << 62)
         patch.setattr(block_files, "RESERVED_FRACTION", 1)
         shop.write([1_000])

@@ -1,0 +1,86 @@
+"""Fetches the newest records of some tables and of their transaction topic, and gives them to a `CommitOrder`.
+
+It keeps the fetched batches until the tables have applied them. So a record is fetched once, and compaction cannot remove it in between.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict, deque
+from collections.abc import Mapping, Sequence
+from itertools import chain
+from typing import Final, final
+
+from odradek.base.identifiers import TopicPartition
+from odradek.changes.transactions import ALL_TOPICS, is_unsettled
+from odradek.client.consumer.partition_reader import ReadBatches
+from odradek.sql.adhoc.raw_records import records_of
+from odradek.sql.catalog.model import Source
+from odradek.sql.followed.commit_order import CommitOrder, Offsets
+from odradek.sql.followed.source_topics import has_gaps, next_offset_of
+from odradek.sql.followed.transaction_records import Boundaries, EventOrigins
+from odradek.sql.formats.codecs import Formats
+from odradek.sql.formats.spec import FormatSpec
+
+KEPT_BYTES_MAX: Final = 32 << 20
+
+
+@final
+class OrderedReader:
+    """One thread at a time may use it. `tables` is by name. See `CommitOrder` for the other arguments."""
+
+    def __init__(
+        self, tables: Mapping[str, Source], starts: Offsets, boundaries: TopicPartition, horizon_ms: int, formats: Formats
+    ) -> None:
+        self.tables = tables
+        self.order = CommitOrder(starts, boundaries, horizon_ms)
+        self.kept: defaultdict[TopicPartition, deque[ReadBatches]] = defaultdict(deque)
+        self._formats = formats
+        self._by_topic = {table.topic: table for table in tables.values()}
+        self._origins: dict[str, EventOrigins] = {}
+        self._steps = {table.upstream.collection: self.order.steps[table.topic] for table in tables.values() if table.upstream}
+        self._boundaries: Boundaries | None = None
+
+    def add(self, reads: Sequence[ReadBatches]) -> None:
+        """Decode the fetches, and advance the order. Raises the errors of a registry that is unavailable."""
+        for read in reads:
+            if read.partition.topic in self._by_topic:
+                self._add_events(read)
+            else:
+                self._add_boundaries(read)
+        self.order.advance()
+        if sum(len(read.fetched.batches) for kept in self.kept.values() for read in kept) > KEPT_BYTES_MAX:
+            self.kept.clear()
+
+    def _add_events(self, read: ReadBatches) -> None:
+        topic = read.partition.topic
+        if topic not in self._origins:
+            self._origins[topic] = EventOrigins(self._by_topic[topic], self._formats)
+        events = self._origins[topic].events(chain.from_iterable(records_of(read)))
+        self.order.add_events(read.partition, events, next_offset_of(read), has_gaps=has_gaps(read))
+        self.kept[read.partition].append(read)
+
+    def _add_boundaries(self, read: ReadBatches) -> None:
+        if self._boundaries is None:
+            name = next((table.value_format.name for table in self.tables.values()), "AVRO")
+            self._boundaries = Boundaries(read.partition.topic, FormatSpec(name), self._formats)
+        boundaries, position = self._boundaries.read(chain.from_iterable(records_of(read)), self._steps)
+        self.order.add_boundaries(boundaries, next_offset_of(read), position)
+
+    def unsettled_tables(self, horizon_ms: int) -> set[str]:
+        """The tables that an END record after the horizon lists as unsettled.
+
+        A source that cannot write a row ends its transaction without it, and changes the catalog only then. If it has too many
+        unsettled tables to list them, the catalog has to suffice, or those tables would hold back all others.
+        """
+        if self._boundaries is None:
+            return set()
+        texts = {text: time_ms for text, time_ms in self._boundaries.unsettled_ms.items() if time_ms > horizon_ms and text != ALL_TOPICS}
+        self._boundaries.unsettled_ms = texts
+        return {table.name for text in texts for table in self.tables.values() if is_unsettled(text, [table.topic])}
+
+    def forget_applied(self, cut: Offsets) -> None:
+        for partition, kept in list(self.kept.items()):
+            while kept and next_offset_of(kept[0]) <= cut[partition]:
+                kept.popleft()
+            if not kept:
+                del self.kept[partition]

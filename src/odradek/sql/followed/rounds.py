@@ -1,0 +1,341 @@
+"""One round of a follower: it lists the end offsets, orders the new records, and publishes the tables at the latest commit.
+
+The tables whose columns now change only through transactions, and whose copies are nearly current, are the *members* of the order.
+A new order starts whenever the members change, a backlog can be skipped, or the old one waits for records that will never come.
+The catalog is read after the end offsets. A source changes it before it writes the first event of a repair, so it is never too old.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from typing import Final, Protocol, final
+
+from odradek.base.identifiers import TopicPartition
+from odradek.changes.catalog import Catalog, CatalogTable
+from odradek.changes.readability import SourceReport
+from odradek.sql.catalog.model import Source
+from odradek.sql.followed.commit_order import TRANSACTIONS_MAX, CommitOrder, Mark
+from odradek.sql.followed.ordered_reader import OrderedReader
+from odradek.sql.followed.positions import parse_position
+from odradek.sql.followed.source_topics import Listing, SourceTopics
+from odradek.sql.followed.table_set import FollowedTable, TableSet
+from odradek.sql.followed.versions import Version
+from odradek.sql.formats.codecs import Formats
+from odradek.sql.views.transactions.sequencer import CLOCK_SKEW_MS
+
+# A table with a longer backlog is loaded before it becomes a member.
+JOINING_OFFSETS_MAX: Final = 50_000
+# Ordering costs several times as much for each record as a load. With more unread ones, a later horizon is considered.
+BACKLOG_OFFSETS: Final = 10_000
+# Without readers, more records than this are not ordered at all.
+UNREAD_OFFSETS_MAX: Final = 2_000
+# An order that has made no progress for this long is *stalled*.
+STALL_MS: Final = 1_000
+# The topic of a table that is being read is compared with its copy at this interval.
+INSPECTION_INTERVAL_MS: Final = 5_000
+_UNREAD_INSPECTION_INTERVAL_MS: Final = 60_000
+_DESCRIPTION_INTERVAL_MS: Final = 1_900
+# For this long after a listing, an unchanged transaction topic stands for all topics.
+_LISTING_AGE_MS_MAX: Final = 1_000
+# For a source that has not reported its progress. Only readers who accept incomplete results get that far.
+_ASSUMED_DELAY_MS: Final = 60_000
+# How long one round may write checkpoints, with and without readers.
+_CHECKPOINTS_S: Final = 0.02
+_UNREAD_CHECKPOINTS_S: Final = 1.0
+
+
+class PublishedCatalog(Protocol):
+    """What a source's connector has published."""
+
+    published: Catalog
+
+    @property
+    def is_listed(self) -> bool: ...
+
+    @property
+    def report(self) -> SourceReport | None: ...
+
+    async def catch_up(self) -> None: ...
+
+
+@dataclass(slots=True)
+class Requests:
+    """What readers need from a round. The sets have the names of tables."""
+
+    # Whether any reader is waiting, and whether one has read recently.
+    is_urgent: bool = False
+    is_active: bool = False
+    awaited: set[str] = field(default_factory=set)
+    inspected: set[str] = field(default_factory=set)
+    # These have to reach their end offsets even if those are within a transaction.
+    unordered: set[str] = field(default_factory=set)
+
+
+@final
+class Rounds:
+    """`covered` is the latest mark whose transactions `version` includes."""
+
+    def __init__(
+        self,
+        transaction_topic: str,
+        topics: SourceTopics,
+        tables: TableSet,
+        formats: Callable[[], Formats],
+        now_ms: Callable[[], int],
+    ) -> None:
+        self.version: Version | None = None
+        self.covered: Mark | None = None
+        # Whether the next round can make progress without a new record.
+        self.has_more = False
+        self._boundaries = TopicPartition(transaction_topic, 0)
+        self._topics = topics
+        self._set = tables
+        self._formats = formats
+        self._now_ms = now_ms
+        self._reader: OrderedReader | None = None
+        self._listing = Listing({}, 0)
+        # The end offsets before which the catalog was last read.
+        self._cataloged_ends: Mapping[TopicPartition, int] = {}
+        self._has_news = False
+        self._described_ms = 0
+        # The order's `waiting_since`, when it got that value, and the order's newest timestamp then.
+        self._stall: tuple[int, int, int] | None = None
+
+    @property
+    def order(self) -> CommitOrder | None:
+        return None if self._reader is None else self._reader.order
+
+    @property
+    def is_stalled(self) -> bool:
+        return self._stall is not None and not self.has_more and self._now_ms() - self._stall[1] >= STALL_MS
+
+    def is_member(self, table: FollowedTable) -> bool:
+        return self._reader is not None and table.source.name in self._reader.tables
+
+    def reset(self) -> None:
+        """Call this after a round has failed. The version stays."""
+        self._reader = self._stall = None
+        self._described_ms = 0
+        self.has_more = False
+
+    async def run(self, requests: Requests, published: PublishedCatalog) -> None:
+        """Raises SqlError, ClientError, TimeoutError, and the errors of a registry that is unavailable."""
+        mark, tables = self._mark(published), self._set.tables
+        was_unfinished, self.has_more = self.has_more, False
+        await self._describe(requests.inspected, mark.time_ms)
+        listing = await self._list(requests, mark.time_ms)
+        due = self._set.due(listing)
+        if requests.is_active or requests.is_urgent or due or was_unfinished or self._is_idle(listing):
+            if listing.ends != self._cataloged_ends:
+                await published.catch_up()
+                self._cataloged_ends = listing.ends
+            catalog = dict(published.published.tables) if published.is_listed else {}
+            await self._set.inspect(self._to_inspect(requests, due, mark.time_ms), listing, self._formats())
+            self._withdraw_discarded()
+            await self._choose_order(catalog, listing, mark, is_active=requests.is_active)
+            if self._reader is not None:
+                await self._read(self._reader, listing, mark)
+                await self._publish(self._reader, catalog, listing, mark)
+            await self._reach_ends([tables[name] for name in requests.unordered if name in tables], listing)
+            self._load_others(requests, due, catalog, listing)
+        self._withdraw_discarded()
+
+    async def tidy(self, *, is_active: bool) -> None:
+        """Do what no reader waits for."""
+        await self._set.remove_dropped()
+        await self._set.save_checkpoints(_CHECKPOINTS_S if is_active else _UNREAD_CHECKPOINTS_S)
+        self._withdraw_discarded()
+
+    def _mark(self, catalog: PublishedCatalog) -> Mark:
+        now_ms, report, progress = self._now_ms(), catalog.report, catalog.published.progress
+        # The worker's clock may be ahead.
+        complete_ms = None if report is None or report.complete_ms is None else min(report.complete_ms, now_ms)
+        position = None if progress is None else parse_position(progress.position)
+        return Mark(self._set.round_number, now_ms, complete_ms, position or {})
+
+    def _all_topics(self) -> list[str]:
+        return [self._boundaries.topic, *(table.source.topic for table in self._set.tables.values())]
+
+    async def _describe(self, inspected: set[str], now_ms: int) -> None:
+        topics = self._all_topics()
+        if 0 <= now_ms - self._described_ms < _DESCRIPTION_INTERVAL_MS:
+            named = {table.source.topic for name, table in self._set.tables.items() if name in inspected}
+            topics = [topic for topic in topics if topic in named or not self._topics.is_described(topic)]
+        else:
+            self._described_ms = now_ms
+        if topics and await self._topics.describe(topics):
+            self._set.note_topics()
+            self._has_news = True
+        self._topics.check_readable(self._boundaries.topic)
+
+    async def _list(self, requests: Requests, now_ms: int) -> Listing:
+        previous, order = self._listing, self.order
+        is_quiet = order is not None and order.waiting_since is None and not (self._has_news or requests.is_urgent)
+        if is_quiet and 0 <= now_ms - previous.time_ms < _LISTING_AGE_MS_MAX:
+            ends = await self._topics.ends([self._boundaries.topic])
+            if ends.get(self._boundaries) == previous.ends.get(self._boundaries):
+                return previous
+        self._listing = Listing(await self._topics.ends(self._all_topics()), now_ms)
+        self._has_news = self._listing.ends != previous.ends
+        return self._listing
+
+    def _is_idle(self, listing: Listing) -> bool:
+        """Whether a round would only renew the version's mark."""
+        return self.order is not None and not self.order.unread(listing.ends)
+
+    def _to_inspect(self, requests: Requests, due: list[FollowedTable], now_ms: int) -> list[FollowedTable]:
+        chosen = []
+        for name, table in self._set.tables.items():
+            age_ms = abs(now_ms - table.inspected_ms)
+            is_read = now_ms - table.read_ms < 2 * INSPECTION_INTERVAL_MS
+            is_outdated = age_ms > INSPECTION_INTERVAL_MS if is_read else age_ms > _UNREAD_INSPECTION_INTERVAL_MS and table in due
+            table.needs_inspection |= is_outdated or name in requests.inspected
+            may_open = table.failure is None and (requests.is_active or self._reader is not None)
+            if table.needs_inspection and not table.is_loading and (may_open or name in requests.inspected or table in due):
+                chosen.append(table)
+        return chosen
+
+    def _is_in_commit_order(self, table: FollowedTable, catalog: Mapping[str, CatalogTable]) -> bool:
+        """During a fill, that is true of the other columns."""
+        source = table.source
+        described = None if source.upstream is None else catalog.get(source.upstream.collection)
+        if described is None or described.offsets_for(()) is None:
+            return False
+        topic_id = self._topics.topic_id(source.topic)
+        return not (topic_id and described.topic_id) or topic_id == described.topic_id
+
+    async def _choose_order(self, catalog: Mapping[str, CatalogTable], listing: Listing, mark: Mark, *, is_active: bool) -> None:
+        reader, tables = self._reader, self._set.tables
+        members = {} if reader is None else reader.tables
+        # Those that can stay members, and those that can join a new order.
+        staying: dict[str, Source] = {}
+        joining: dict[str, Source] = {}
+        for name, table in tables.items():
+            ends = self._set.ends_of(table, listing)
+            if table.log is None or not ends or not self._is_in_commit_order(table, catalog):
+                continue
+            if table.lag(ends) <= JOINING_OFFSETS_MAX:
+                joining[name] = table.source
+            if name in joining or name in members:
+                staying[name] = table.source
+        horizon_ms = _horizon_ms(mark)
+        if reader is not None and (staying != members or self._has_to_restart(reader, listing, horizon_ms)):
+            reader = self._reader = None
+        unread_count = None if reader is None else _count(reader.order.offsets, listing)
+        if unread_count is not None and unread_count <= (BACKLOG_OFFSETS if is_active else UNREAD_OFFSETS_MAX):
+            return
+        if await self._topics.describe(self._all_topics()):
+            # A new order would not notice that the events of an unknown partition are missing.
+            self._set.note_topics()
+            self._reader, self.has_more = None, True
+            return
+        starts = await self._topics.offsets_after([table.topic for table in joining.values()], horizon_ms, listing)
+        # An END record can be slightly older than its events.
+        earlier = await self._topics.offsets_after([self._boundaries.topic], horizon_ms - CLOCK_SKEW_MS, listing)
+        starts[self._boundaries] = earlier.get(self._boundaries, 0)
+        if not is_active and _count(starts, listing) > UNREAD_OFFSETS_MAX:
+            self._reader = None
+        elif unread_count is None or not is_active or unread_count - _count(starts, listing) > BACKLOG_OFFSETS // 2:
+            self._reader, self._stall = OrderedReader(joining, starts, self._boundaries, horizon_ms, self._formats()), None
+
+    def _has_to_restart(self, reader: OrderedReader, listing: Listing, horizon_ms: int) -> bool:
+        order = reader.order
+        if order.transaction_count > TRANSACTIONS_MAX or (order.gap_ms is not None and horizon_ms >= order.gap_ms):
+            return True
+        if any(listing.ends.get(partition, 0) < offset for partition, offset in order.offsets.items()):
+            return True
+        # Kafka has all that the source will write of the transactions before the horizon.
+        is_waiting_in_vain = self._stall is not None and horizon_ms > self._stall[2] and not order.needs_listing
+        return is_waiting_in_vain and self.is_stalled
+
+    async def _read(self, reader: OrderedReader, listing: Listing, mark: Mark) -> None:
+        order = reader.order
+        order.expect(listing.ends, mark)
+        unread = order.unread(listing.ends)
+        if unread:
+            topics = {partition.topic for partition in unread}
+            await self._set.check_histories([table for table in self._members(reader) if table.source.topic in topics], listing)
+            reads = await self._topics.fetch(unread)
+            await self._set.in_thread(lambda _: reader.add(reads))
+        else:
+            order.advance()
+        self.has_more |= bool(order.unread(listing.ends)) or order.needs_listing
+        waiting_since = order.waiting_since
+        if waiting_since is None:
+            self._stall = None
+        elif self._stall is None or self._stall[0] != waiting_since:
+            self._stall = waiting_since, self._now_ms(), order.newest_ms
+
+    def _members(self, reader: OrderedReader) -> list[FollowedTable]:
+        """Those that have neither failed nor been discarded since the order has started."""
+        tables = (self._set.tables[name] for name in reader.tables)
+        return [table for table in tables if table.log is not None]
+
+    async def _publish(self, reader: OrderedReader, catalog: Mapping[str, CatalogTable], listing: Listing, mark: Mark) -> None:
+        order = reader.order
+        cut = order.cut
+        if cut is None:
+            return
+        targets = {}
+        for table in self._members(reader):
+            assert table.latest is not None, "a member is open"
+            offsets = table.latest.snapshot.offsets
+            until = {partition: max(offset, cut[TopicPartition(table.source.topic, partition)]) for partition, offset in offsets.items()}
+            if until != offsets:
+                targets[table], table.due_ms = until, None
+        has_gaps = await self._set.advance(targets, listing, reader.kept)
+        reader.forget_applied(cut)
+        if has_gaps:
+            self._doubt(order)
+            return
+        states = {table.source.name: table.latest for table in self._members(reader) if table.latest is not None}
+        for name in reader.unsettled_tables(_horizon_ms(mark)):
+            states.pop(name, None)
+        if self.version is None or self.version.tables != states or self.version.catalog != catalog:
+            self.version = Version(states, catalog)
+        self.covered = order.covered or self.covered
+
+    def _doubt(self, order: CommitOrder) -> None:
+        order.doubt()
+        self.has_more = True
+
+    async def _reach_ends(self, tables: list[FollowedTable], listing: Listing) -> None:
+        reader = self._reader
+        for table in tables:
+            ends = self._set.ends_of(table, listing)
+            if reader is not None and table in self._members(reader) and table.lag(ends) and not self.has_more:
+                await self._set.advance({table: ends}, listing, {})
+                self._doubt(reader.order)
+            if table.log is not None and not table.lag(ends):
+                table.reached_round = self._set.round_number
+
+    def _load_others(self, requests: Requests, due: list[FollowedTable], catalog: Mapping[str, CatalogTable], listing: Listing) -> None:
+        if self._reader is None and self.has_more:
+            return
+        members = {} if self._reader is None else self._reader.tables
+        others = {name: table for name, table in self._set.tables.items() if name not in members}
+        wanted = [table for name, table in others.items() if name in requests.awaited]
+        # A transaction may read any of these next.
+        ready = [table for table in others.values() if requests.is_active and self._is_in_commit_order(table, catalog)]
+        self._set.start_loads(wanted, [*ready, *(table for table in due if table.source.name in others)], listing)
+
+    def _withdraw_discarded(self) -> None:
+        discarded = set(self._set.discarded)
+        if not discarded:
+            return
+        self._set.discarded -= discarded
+        if self._reader is not None and not discarded.isdisjoint(self._reader.tables):
+            self._reader, self.has_more = None, True
+        if self.version is not None and not discarded.isdisjoint(self.version.tables):
+            self.version = Version(
+                {name: state for name, state in self.version.tables.items() if name not in discarded}, self.version.catalog
+            )
+
+
+def _horizon_ms(mark: Mark) -> int:
+    return (mark.complete_ms or mark.time_ms - _ASSUMED_DELAY_MS) - CLOCK_SKEW_MS
+
+
+def _count(offsets: Mapping[TopicPartition, int], listing: Listing) -> int:
+    return sum(max(listing.ends.get(partition, 0) - offset, 0) for partition, offset in offsets.items())

@@ -1,0 +1,122 @@
+"""The requests of one follower to Kafka. Each covers all the partitions that it needs, so their number does not grow with the tables."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from typing import Final, NamedTuple, final
+
+from odradek.base.error_codes import ErrorCode
+from odradek.base.identifiers import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, ZERO_UUID, TopicPartition
+from odradek.client.admin.admin_client import AdminClient
+from odradek.client.admin.core.offset_calls import ListOffsets
+from odradek.client.connection.core.cluster import TopicDescription
+from odradek.client.connection.requester import Deadline
+from odradek.client.consumer.core.fetch_calls import FetchBatches, IsolationLevel, RememberedLeaders
+from odradek.client.consumer.core.reading_plan import OffsetRange
+from odradek.client.consumer.partition_reader import ReadBatches
+from odradek.client.errors import BrokerError
+from odradek.client.history.checking import check_positions
+from odradek.client.history.core.divergence import LogDiverged
+from odradek.client.history.core.position import LogPosition
+from odradek.records.batch import iterate_batches
+from odradek.sql.adhoc.topics import TIMEOUT_S
+
+# A fetch is decompressed as a whole, and change events can expand 15 times.
+FETCH_BYTES: Final = 512 << 10
+
+
+class Listing(NamedTuple):
+    """The last stable offsets of a source's partitions, which were requested at `time_ms`."""
+
+    ends: Mapping[TopicPartition, int]
+    time_ms: int
+
+
+@final
+class SourceTopics:
+    """The methods raise ClientError. A partition that was deleted or may not be read is missing from their results."""
+
+    def __init__(self, admin: AdminClient) -> None:
+        self.admin = admin
+        self._described: dict[str, TopicDescription] = {}
+        self._partitions: dict[str, list[TopicPartition]] = {}
+        self._leaders = RememberedLeaders()
+
+    async def describe(self, topics: Collection[str]) -> bool:
+        """Return whether one of them is new, or has another id or number of partitions."""
+        has_changed = False
+        for name, topic in (await self.admin.describe_topics(sorted(topics))).topics.items():
+            known, self._described[name] = self._described.get(name), topic
+            if known is None or (known.topic_id, len(known.partitions)) != (topic.topic_id, len(topic.partitions)):
+                self._partitions[name] = [TopicPartition(name, index) for index in sorted(topic.partitions)]
+                has_changed = True
+        return has_changed
+
+    def is_described(self, topic: str) -> bool:
+        """Whether it existed at the last `describe`."""
+        return bool(self._partitions.get(topic))
+
+    def check_readable(self, topic: str) -> None:
+        """A topic that does not exist yet counts as empty."""
+        described = self._described.get(topic)
+        if described is not None and described.error_code not in (ErrorCode.NONE, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION):
+            raise BrokerError(described.error_code, f"topic {topic}")
+
+    def partitions(self, topic: str) -> list[TopicPartition]:
+        """Those at the last `describe`."""
+        return self._partitions.get(topic, [])
+
+    def topic_id(self, topic: str) -> str:
+        """In hexadecimal. It is empty for a missing topic, and before Kafka 2.8."""
+        described = self._described.get(topic)
+        return "" if described is None or described.topic_id == ZERO_UUID else described.topic_id.hex()
+
+    async def ends(self, topics: Collection[str]) -> dict[TopicPartition, int]:
+        return await self._offsets(topics, LATEST_TIMESTAMP)
+
+    async def starts(self, topics: Collection[str]) -> dict[TopicPartition, int]:
+        return await self._offsets(topics, EARLIEST_TIMESTAMP)
+
+    async def offsets_after(self, topics: Collection[str], time_ms: int, listing: Listing) -> dict[TopicPartition, int]:
+        """The first offsets with a later timestamp, or else the listed ends."""
+        found = await self._offsets(topics, max(time_ms + 1, 0))
+        offsets = {}
+        for partition in (partition for topic in topics for partition in self.partitions(topic)):
+            end, offset = listing.ends.get(partition, 0), found.get(partition, -1)
+            offsets[partition] = end if offset < 0 else min(offset, end)
+        return offsets
+
+    async def _offsets(self, topics: Collection[str], timestamp_ms: int) -> dict[TopicPartition, int]:
+        partitions = [partition for topic in topics for partition in self.partitions(topic)]
+        if not partitions:
+            return {}
+        call = ListOffsets(timestamp_ms, isolation_level=IsolationLevel.READ_COMMITTED)
+        return (await self.admin.requester.ask(call, partitions, Deadline.after(TIMEOUT_S))).done
+
+    async def check(self, positions: Mapping[TopicPartition, LogPosition]) -> Mapping[TopicPartition, LogPosition | LogDiverged]:
+        return await check_positions(self.admin.requester, positions, TIMEOUT_S)
+
+    async def fetch(self, wanted: Mapping[TopicPartition, range]) -> list[ReadBatches]:
+        """Return the first records of each range. This also raises for an offset that the log no longer has."""
+        starts = {partition: offsets.start for partition, offsets in wanted.items()}
+        call = FetchBatches(starts, self._leaders, IsolationLevel.READ_COMMITTED, FETCH_BYTES)
+        fetched = (await self.admin.requester.ask(call, list(wanted), Deadline.after(TIMEOUT_S))).all()
+        return [
+            ReadBatches(partition, OffsetRange(offsets.start, offsets.stop), fetched[partition]) for partition, offsets in wanted.items()
+        ]
+
+
+def next_offset_of(read: ReadBatches) -> int:
+    return min(read.fetched.next_offset, read.wanted.until)
+
+
+def has_gaps(read: ReadBatches) -> bool:
+    """Whether compaction has removed any record of the fetched range. Transaction markers and aborted records leave no gap."""
+    expected = read.wanted.first
+    for _, header in iterate_batches(read.fetched.batches):
+        if expected >= read.wanted.until:
+            break
+        if header.base_offset > expected or header.record_count <= header.last_offset_delta:
+            return True
+        expected = header.next_offset()
+    return False
