@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from datetime import UTC, date, datetime, timedelta, timezone, tzinfo
+from functools import lru_cache
 from typing import Final
 
 from odradek.sql.dialect import zone_named
@@ -126,6 +127,7 @@ def date_text(days: int) -> str:
     return as_datetime(days * DAY).date().isoformat()
 
 
+@lru_cache(maxsize=256)
 def offset_text(micros: int, *, with_minutes: bool = False) -> str:
     text = ("-" if micros < 0 else "+") + clock_text(abs(micros)).removesuffix(":00")
     return text if with_minutes else text.removesuffix(":00")
@@ -135,5 +137,7 @@ def timestamp_text(micros: int, zone: tzinfo | None = None, *, is_iso: bool = Fa
     if abs(micros) == INFINITY:
         return "infinity" if micros > 0 else "-infinity"
     local = micros if zone is None else to_local(micros, zone)
-    text = f"{date_text(local // DAY)}{'T' if is_iso else ' '}{clock_text(local % DAY)}"
+    text = as_datetime(local).isoformat("T" if is_iso else " ")
+    if local % SECOND:
+        text = text.rstrip("0")
     return text if zone is None else text + offset_text(local - micros, with_minutes=is_iso)
