@@ -81,3 +81,22 @@ def test_a_limit_needs_a_copy_only_after_a_long_scan(server, sql, monkeypatch):
     for n, is_copied in ((1, False), (1, False), (29, False), (29, True)):
         assert sql.execute(f"SELECT n FROM v WHERE n = {n} LIMIT 1").fetchall() == [(n,)]
         assert bool(server.engine.services.copies.used["memory"]) == is_copied
+
+
+def test_an_index_serves_the_first_rows_of_a_large_view(server):
+    rows = [(number, None if number % 400 == 0 else number * 7 % 600) for number in range(1_200)]
+    with psycopg.connect(host="127.0.0.1", port=server.postgres_port, user="test", dbname="standard", autocommit=True) as client:
+        client.execute("CREATE TABLE scores (id int PRIMARY KEY, n int)")
+        client.execute("INSERT INTO scores VALUES " + ", ".join(map(str, rows)).replace("None", "NULL"))
+        client.execute("CREATE MATERIALIZED VIEW ranked WITH (PARTITIONS = 2) AS SELECT * FROM scores; CREATE INDEX ON ranked (n)")
+        nulls, present = [row for row in rows if row[1] is None], [row for row in rows if row[1] is not None]
+        descending = sorted(present, key=lambda row: (-row[1], row[0]))
+        expected = {
+            "ORDER BY n DESC, id LIMIT 6": nulls + descending[:3],
+            "WHERE id % 2 = 1 ORDER BY n DESC NULLS LAST, id LIMIT 3 OFFSET 2": [row for row in descending if row[0] % 2][2:5],
+            "WHERE id > 100 ORDER BY id LIMIT 2": rows[101:103],
+        }
+        for clauses, first_rows in expected.items():
+            text = f"SELECT * FROM ranked {clauses}"
+            eventually(lambda text=text: "Route: index" in str(client.execute(f"EXPLAIN ANALYZE {text}").fetchall()), True)
+            assert client.execute(text).fetchall() == first_rows

@@ -10,6 +10,7 @@ from odradek.client import Admin
 from odradek.client.admin.admin_client import wall_clock_ms
 from odradek.sql.catalog.catalog import Catalog
 from odradek.sql.copies.block_files import DamagedCopy, FileBudget
+from odradek.sql.copies.index_upkeep import IndexBuilder
 from odradek.sql.copies.table_layout import ALL_KEYS
 from odradek.sql.followed.source_follower import EngineParts, SourceFollower
 from odradek.sql.followed.table_directories import TableDirectories
@@ -22,7 +23,8 @@ class SingleTable:
     def __init__(self, bootstrap, state_directory, declared, formats, mapped_bytes):
         self.budget = FileBudget(mapped_bytes)
         self._declared, self._formats = declared, formats
-        self._directories = TableDirectories(StreamsSettings("copies", {"state.dir": str(state_directory)}), self.budget)
+        settings = StreamsSettings("copies", {"state.dir": str(state_directory)})
+        self._directories = TableDirectories(settings, self.budget, IndexBuilder(Catalog))
         self._definitions = None
         self._loop = asyncio.new_event_loop()
         self._thread = threading.Thread(target=self._loop.run_forever, daemon=True)

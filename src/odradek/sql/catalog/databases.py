@@ -24,6 +24,13 @@ class ColumnDefinition(msgspec.Struct, frozen=True, array_like=True):
     problem: str = ""
 
 
+class IndexDefinition(msgspec.Struct, frozen=True, array_like=True):
+    """An index of the database, with the event fields of its leading plain columns."""
+
+    name: str
+    fields: tuple[str, ...]
+
+
 class TableDefinition(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """What a command stores about a table. `version` identifies the connector's description. With a `problem`, it has no columns."""
 
@@ -38,6 +45,8 @@ class TableDefinition(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=T
     # The schemas and names of the tables that inherit from it.
     children: tuple[tuple[str, str], ...] = ()
     problem: str | None = None
+    # `version` does not depend on them, and a server of an earlier release ignores them.
+    indexes: tuple[IndexDefinition, ...] = ()
 
     @property
     def collection(self) -> str:

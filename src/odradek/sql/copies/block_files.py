@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import os
 import shutil
+import sys
 import tempfile
 import threading
 import weakref
@@ -19,6 +20,7 @@ from typing import Final, final
 
 import pyarrow as pa
 
+from odradek.sql.copies.block_rows import BlockRows
 from odradek.sql.copies.space import NoSpace
 from odradek.sql.errors import SqlError
 from odradek.storage.errors import is_shortage
@@ -27,6 +29,13 @@ CHECKPOINT: Final = "checkpoint"
 # A cache must not take the last space from a broker or a view on the same disk. The smaller reserve applies.
 RESERVED_BYTES: Final = 2 << 30
 RESERVED_FRACTION: Final = 0.05
+# A smaller block of an index stays in memory until the next checkpoint.
+INDEX_FILE_BYTES_MIN: Final = 128 << 10
+# Indexes give way to tables. They stop at this share of the tables' limit, and at this multiple of the reserve.
+_INDEX_LIMIT_RATIO: Final = 0.75
+_INDEX_RESERVE_FACTOR: Final = 2
+_TABLE_SUFFIX: Final = ".arrows"
+_INDEX_SUFFIX: Final = ".index"
 _MAPPINGS_MAX: Final = 4_096
 _CHECKSUM_BYTES: Final = 4
 
@@ -42,23 +51,26 @@ class DamagedCopy(SqlError):
 class FileBudget:
     """The limits that the files of all tables share. Mapped pages count as the process's memory, so only some files stay mapped."""
 
-    def __init__(self, mapped_bytes_max: int, disk_bytes_max: int | None = None) -> None:
+    def __init__(self, mapped_bytes_max: int, disk_bytes_max: int | None = None, index_bytes_max: int = sys.maxsize) -> None:
         self.mapped_bytes_max = mapped_bytes_max
         self.disk_bytes_max = disk_bytes_max
+        self.index_bytes_max = index_bytes_max
         self.mapped_bytes = 0
         self.disk_bytes = 0
+        # The part of `disk_bytes` that belongs to indexes.
+        self.index_bytes = 0
         # The batch and the size of each file. The oldest is first.
-        self._mapped: dict[Path, tuple[pa.RecordBatch, int]] = {}
+        self._mapped: dict[Path, tuple[BlockRows, int]] = {}
         # Freeing a file takes the lock, and can happen in a thread that holds it.
         self._lock = threading.RLock()
 
-    def mapped(self, path: Path) -> pa.RecordBatch | None:
+    def mapped(self, path: Path) -> BlockRows | None:
         return self._mapped.get(path, (None, 0))[0]
 
-    def keep(self, path: Path, batch: pa.RecordBatch, size_bytes: int) -> None:
+    def keep(self, path: Path, rows: BlockRows, size_bytes: int) -> None:
         with self._lock:
             self.unmap(path)
-            self._mapped[path] = batch, size_bytes
+            self._mapped[path] = rows, size_bytes
             self.mapped_bytes += size_bytes
             while self.mapped_bytes > self.mapped_bytes_max or len(self._mapped) > _MAPPINGS_MAX:
                 self.unmap(next(iter(self._mapped)))
@@ -68,9 +80,19 @@ class FileBudget:
             _, size_bytes = self._mapped.pop(path, (None, 0))
             self.mapped_bytes -= size_bytes
 
-    def count_disk(self, size_bytes: int) -> None:
+    def count_disk(self, path: Path, size_bytes: int) -> None:
         with self._lock:
             self.disk_bytes += size_bytes
+            if path.suffix == _INDEX_SUFFIX:
+                self.index_bytes += size_bytes
+
+    def check_index_space(self, size_bytes: int) -> None:
+        """Raises NoSpace unless the indexes may grow by this much."""
+        if self.index_bytes + size_bytes > self.index_bytes_max:
+            limit_mib = self.index_bytes_max / (1 << 20)
+            raise NoSpace(f"The indexes need more than their {limit_mib:g} MiB.", hint="Increase ksql.query.copies.max.index.bytes.")
+        if self.disk_bytes_max is not None and self.disk_bytes + size_bytes > _INDEX_LIMIT_RATIO * self.disk_bytes_max:
+            raise NoSpace("The copies of tables are close to their limit.", hint="Increase or remove ksql.query.copies.max.spill.bytes.")
 
 
 @final
@@ -83,7 +105,7 @@ class BlockFile:
         self.checksum = checksum
         self._budget = directory.budget
         self._verified_state = self._state() if is_new else None
-        self._budget.count_disk(size_bytes)
+        self._budget.count_disk(self.path, size_bytes)
         weakref.finalize(self, directory.release, self.path, size_bytes).atexit = False
 
     @property
@@ -99,13 +121,13 @@ class BlockFile:
                 raise DamagedCopy(self.path, "its checksum is wrong")
             self._verified_state = state
 
-    def read(self) -> pa.RecordBatch:
+    def open(self) -> BlockRows:
         self.verify()
-        batch = self._budget.mapped(self.path)
-        if batch is None:
-            batch = pa.ipc.open_stream(self._map()).read_next_batch()
-            self._budget.keep(self.path, batch, self.size_bytes)
-        return batch
+        rows = self._budget.mapped(self.path)
+        if rows is None:
+            rows = BlockRows(pa.ipc.open_stream(self._map()).read_next_batch())
+            self._budget.keep(self.path, rows, self.size_bytes)
+        return rows
 
     def _state(self) -> tuple[int, int]:
         try:
@@ -126,7 +148,7 @@ class BlockFile:
 
 @final
 class CopyDirectory:
-    """One thread at a time may write. Writes raise NoSpace."""
+    """Any thread may write blocks, and one at a time the checkpoint. Writes raise NoSpace."""
 
     def __init__(self, path: Path, budget: FileBudget) -> None:
         self.path = path
@@ -134,10 +156,15 @@ class CopyDirectory:
         self._listed: Collection[BlockFile] = ()
         self._keeps_files = False
 
-    def write(self, batch: pa.RecordBatch) -> BlockFile:
+    def store_index(self, batch: pa.RecordBatch) -> pa.RecordBatch | BlockFile:
+        return batch if batch.nbytes < INDEX_FILE_BYTES_MIN else self.write(batch, is_index=True)
+
+    def write(self, batch: pa.RecordBatch, *, is_index: bool = False) -> BlockFile:
         with self._writing():
-            self._check_space(batch.nbytes)
-            descriptor, name = tempfile.mkstemp(".arrows", "", self.path)
+            if is_index:
+                self.budget.check_index_space(batch.nbytes)
+            self._check_space(batch.nbytes, _INDEX_RESERVE_FACTOR if is_index else 1)
+            descriptor, name = tempfile.mkstemp(_INDEX_SUFFIX if is_index else _TABLE_SUFFIX, "", self.path)
             path = Path(name)
             checksum = 0
             try:
@@ -151,7 +178,7 @@ class CopyDirectory:
                 raise
         return BlockFile(self, path.name, size_bytes, checksum, is_new=True)
 
-    def _check_space(self, size_bytes: int) -> None:
+    def _check_space(self, size_bytes: int, reserve_factor: int) -> None:
         limit = self.budget.disk_bytes_max
         if limit is not None and self.budget.disk_bytes + size_bytes > limit:
             raise NoSpace(
@@ -159,7 +186,7 @@ class CopyDirectory:
                 hint="Increase or remove ksql.query.copies.max.spill.bytes.",
             )
         usage = shutil.disk_usage(self.path)
-        if usage.free - size_bytes < min(RESERVED_BYTES, RESERVED_FRACTION * usage.total):
+        if usage.free - size_bytes < reserve_factor * min(RESERVED_BYTES, RESERVED_FRACTION * usage.total):
             raise OSError(f"its disk has only {usage.free >> 20:,} MiB left")
 
     @contextmanager
@@ -215,7 +242,7 @@ class CopyDirectory:
 
     def release(self, path: Path, size_bytes: int) -> None:
         self.budget.unmap(path)
-        self.budget.count_disk(-size_bytes)
+        self.budget.count_disk(path, -size_bytes)
         if not self._keeps_files:
             # The next process deletes what remains.
             with suppress(OSError):

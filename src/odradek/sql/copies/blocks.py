@@ -5,7 +5,6 @@ A key is live in at most one block of a table. So blocks need no order, a scan c
 
 from __future__ import annotations
 
-from bisect import bisect_left
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from itertools import pairwise
@@ -19,10 +18,10 @@ import pyarrow.compute as pc
 from odradek.sql.adhoc.avro_cursor import Numbers
 from odradek.sql.copies.arrays import arrow_of, flags_of, key_hashes, numbers_of
 from odradek.sql.copies.block_files import BlockFile
+from odradek.sql.copies.block_rows import KEY, BlockRows, SortedKeys
 
 BLOCK_ROWS: Final = 65_536
 BLOCK_BYTES: Final = 8 << 20
-KEY: Final = "key"
 TIMESTAMP: Final = "timestamp"
 # This column is not in row order. It has the sorted hashes of the keys, each with its row number in the lowest bits.
 _INDEX: Final = "index"
@@ -32,23 +31,6 @@ _SEARCHED_KEYS_MAX: Final = 8
 
 # Returns the batch, if it stays in memory, or its file.
 Store = Callable[[pa.RecordBatch], "pa.RecordBatch | BlockFile"]
-
-
-@final
-class SortedKeys:
-    def __init__(self, array: pa.Array) -> None:
-        self.array = array
-        self.count = len(array)
-        _, offsets, data = array.buffers()
-        self._offsets = memoryview(offsets).cast("i")[array.offset :]
-        self._data = memoryview(data)
-
-    def at(self, row: int) -> bytes:
-        return self._data[self._offsets[row] : self._offsets[row + 1]].tobytes()
-
-    def search(self, key: bytes) -> int:
-        """Return the first row whose key is not smaller."""
-        return bisect_left(range(self.count), key, key=self.at)
 
 
 def following(key: bytes) -> bytes:
@@ -61,7 +43,7 @@ def following(key: bytes) -> bytes:
 class Block:
     """Reading it raises DamagedCopy."""
 
-    content: pa.RecordBatch | BlockFile
+    content: BlockRows | BlockFile
     first: bytes
     last: bytes
     row_count: int
@@ -73,11 +55,14 @@ class Block:
     # One bit for each row, in Arrow's order. None means that all rows are live.
     live_bits: bytes | None = None
 
+    def open(self) -> BlockRows:
+        return self.content.open() if isinstance(self.content, BlockFile) else self.content
+
     def read(self) -> pa.RecordBatch:
-        return self.content.read() if isinstance(self.content, BlockFile) else self.content
+        return self.open().batch
 
     def keys(self) -> SortedKeys:
-        return SortedKeys(self.read().column(KEY))
+        return self.open().keys
 
     def is_live(self, row: int) -> bool:
         return self.live_bits is None or bool(self.live_bits[row >> 3] >> (row & 7) & 1)
@@ -145,6 +130,7 @@ def key_order(changes: pa.RecordBatch) -> Numbers:
 
 def new_blocks(changes: pa.RecordBatch, order: Numbers, level: int, store: Store) -> Iterator[Block]:
     """`order` selects changes with distinct, ascending keys."""
+    has_timestamps = changes.schema.get_field_index(TIMESTAMP) >= 0
     size_bytes = changes.nbytes * len(order) / len(changes)
     count = min(len(order), ceil(max(len(order) / BLOCK_ROWS, size_bytes / BLOCK_BYTES)))
     bounds = [len(order) * number // count for number in range(count)]
@@ -152,13 +138,14 @@ def new_blocks(changes: pa.RecordBatch, order: Numbers, level: int, store: Store
         rows = changes.take(arrow_of(order[start:end]))
         keys = SortedKeys(rows.column(KEY))
         index = np.sort(key_hashes(keys.array) & ~_ROW_BITS | np.arange(len(rows), dtype=np.uint64))
+        stored = store(rows.append_column(_INDEX, arrow_of(index)))
         yield Block(
-            content=store(rows.append_column(_INDEX, arrow_of(index))),
+            content=stored if isinstance(stored, BlockFile) else BlockRows(stored),
             first=keys.at(0),
             last=keys.at(len(rows) - 1),
             row_count=len(rows),
             size_bytes=rows.nbytes,
-            oldest_ms=int(numbers_of(rows.column(TIMESTAMP)).min()),
+            oldest_ms=int(numbers_of(rows.column(TIMESTAMP)).min()) if has_timestamps else 0,
             level=level,
             live_count=len(rows),
         )

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import fields, replace
 from typing import Any, Final
 
@@ -10,8 +11,11 @@ import msgspec
 from odradek import __version__
 from odradek.sql.copies.block_files import BlockFile, CopyDirectory
 from odradek.sql.copies.blocks import Block
-from odradek.sql.copies.table_layout import StoredColumn, key_signature
+from odradek.sql.copies.space import NoSpace
+from odradek.sql.copies.table_index import TableIndex
+from odradek.sql.copies.table_layout import StoredColumn, TableLayout, key_signature
 from odradek.sql.copies.table_snapshot import Progress, TableSnapshot
+from odradek.sql.views.indexes import IndexColumns
 
 # Another release may decode a record differently. Raise the number when the files change between two releases.
 _HEADER: Final = f"odradek {__version__} table copy 1\n".encode()
@@ -35,6 +39,12 @@ class Following(msgspec.Struct, kw_only=True):
     final_offset: int = -1
 
 
+class IndexState(msgspec.Struct):
+    columns: IndexColumns
+    signature: str
+    blocks: list[Any]
+
+
 class CopyState(msgspec.Struct, kw_only=True):
     """A copy without the definition of its table."""
 
@@ -45,6 +55,7 @@ class CopyState(msgspec.Struct, kw_only=True):
     following: Following
     # In a checkpoint, each `Block` is the name, size and checksum of its file, and a map of its other fields.
     blocks: list[Any]
+    indexes: list[IndexState] = []
 
 
 def state_of(snapshot: TableSnapshot, following: Following) -> CopyState:
@@ -55,31 +66,67 @@ def state_of(snapshot: TableSnapshot, following: Following) -> CopyState:
         progress=snapshot.progress,
         following=following,
         blocks=list(snapshot.blocks),
+        indexes=[IndexState(index.columns, index.signature, list(index.blocks)) for index in snapshot.indexes.values()],
     )
 
 
+def snapshot_of(state: CopyState, layout: TableLayout) -> TableSnapshot:
+    """Its writer drops the indexes whose columns differ in this layout."""
+    indexes = {index.columns: TableIndex(index.columns, index.signature, index.blocks) for index in state.indexes}
+    return TableSnapshot(layout, state.blocks, state.progress, indexes)
+
+
 def save(directory: CopyDirectory, snapshot: TableSnapshot, following: Following) -> TableSnapshot:
-    """Return an equal snapshot whose blocks are all in files. Raises NoSpace and DamagedCopy."""
-    files = {block: block.content if isinstance(block.content, BlockFile) else directory.write(block.content) for block in snapshot.blocks}
-    state = state_of(snapshot, following)
-    state.blocks = [
-        (file.path.name, file.size_bytes, file.checksum, {name: getattr(block, name) for name in _BLOCK_FIELDS})
-        for block, file in files.items()
+    """Return an equal snapshot whose blocks are all in files, without the indexes that do not fit. Raises NoSpace and DamagedCopy."""
+    blocks = _in_files(directory, snapshot.blocks, is_index=False)
+    indexes = {}
+    for columns, index in snapshot.indexes.items():
+        try:
+            indexes[columns] = index.with_blocks(_in_files(directory, index.blocks, is_index=True))
+        except NoSpace as error:
+            if snapshot.index_requests is not None:
+                snapshot.index_requests.discard(columns, error)
+    saved = TableSnapshot(snapshot.layout, blocks, snapshot.progress, indexes, snapshot.index_requests)
+    state = state_of(saved, following)
+    files = _files_of(state)
+    for part in _parts_of(state):
+        part.blocks = list(map(_listed, part.blocks))
+    directory.write_checkpoint(_HEADER + msgspec.msgpack.encode(state), files)
+    return saved
+
+
+def _in_files(directory: CopyDirectory, blocks: Sequence[Block], *, is_index: bool) -> list[Block]:
+    return [
+        block if isinstance(block.content, BlockFile) else replace(block, content=directory.write(block.read(), is_index=is_index))
+        for block in blocks
     ]
-    directory.write_checkpoint(_HEADER + msgspec.msgpack.encode(state), list(files.values()))
-    return TableSnapshot(snapshot.layout, [replace(block, content=file) for block, file in files.items()], snapshot.progress)
+
+
+def _parts_of(state: CopyState) -> list[CopyState | IndexState]:
+    return [state, *state.indexes]
+
+
+def _files_of(state: CopyState) -> list[BlockFile]:
+    return [block.content for part in _parts_of(state) for block in part.blocks]
+
+
+def _listed(block: Block) -> tuple[str, int, int, dict[str, Any]]:
+    file = block.content
+    assert isinstance(file, BlockFile)
+    return file.path.name, file.size_bytes, file.checksum, {name: getattr(block, name) for name in _BLOCK_FIELDS}
 
 
 def load(directory: CopyDirectory) -> CopyState | None:
     """Call this once, before any write. It deletes all files that the result does not use. Raises DamagedCopy."""
-    blocks: list[Block] = []
+    files: list[BlockFile] = []
     try:
         data = directory.read_checkpoint()
         if data is None or not data.startswith(_HEADER):
             return None
         state = msgspec.msgpack.decode(data.removeprefix(_HEADER), type=CopyState)
-        blocks += [Block(content=BlockFile(directory, *file), **others) for *file, others in state.blocks]
-        state.blocks = blocks
+        for part in _parts_of(state):
+            part.blocks = [Block(content=BlockFile(directory, *file), **others) for *file, others in part.blocks]
+        files = _files_of(state)
         return state
     finally:
-        directory.adopt([block.content for block in blocks])
+        directory.adopt(files)

@@ -8,13 +8,16 @@ ascending key is rewritten only while its block is small, or when half of that b
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from math import log
 from operator import attrgetter
 from typing import Final, NamedTuple
 
+import pyarrow as pa
+
 from odradek.sql.copies import blocks as block_limits
-from odradek.sql.copies.blocks import Block
+from odradek.sql.copies.arrays import concatenated
+from odradek.sql.copies.blocks import Block, Store, key_order, new_blocks
 
 FAN_IN: Final = 8
 _SMALLEST_CLASS: Final = 3
@@ -23,6 +26,15 @@ _SMALLEST_CLASS: Final = 3
 class Merge(NamedTuple):
     blocks: Sequence[Block]
     level: int
+
+
+def merged(blocks: list[Block], live_rows: Callable[[Block], pa.RecordBatch], store: Store) -> list[Block]:
+    """Return the blocks after all merges that are due."""
+    while (merge := next_merge(blocks)) is not None:
+        rows = concatenated(list(map(live_rows, merge.blocks)))
+        blocks = [block for block in blocks if block not in merge.blocks]
+        blocks += new_blocks(rows, key_order(rows), merge.level, store)
+    return blocks
 
 
 def next_merge(blocks: Sequence[Block]) -> Merge | None:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 from itertools import count
-from typing import Any, Final, NamedTuple, final
+from typing import Final, NamedTuple, final
 
 import numpy as np
 import pyarrow as pa
@@ -16,14 +16,15 @@ import pyarrow.compute as pc
 
 from odradek.sql.catalog.model import Source
 from odradek.sql.copies.arrays import numbers_of, repeated
-from odradek.sql.copies.blocks import KEY, TIMESTAMP
+from odradek.sql.copies.block_rows import HAS_ROW, KEY, BlockRows, Getter, value_getter
+from odradek.sql.copies.blocks import TIMESTAMP
 from odradek.sql.duck.storage import storage_of
 from odradek.sql.functions.java_numbers import EXACT
 from odradek.sql.rows.change_rows import missing_values
 from odradek.sql.rows.source_rows import source_columns
-from odradek.sql.types.sql_types import BYTES, JSONB, NUMERIC, STRING, Row
+from odradek.sql.types.sql_types import BYTES, JSONB, NUMERIC, STRING, Row, SqlType
 from odradek.sql.views.encoding import END, are_plain, normalized, pack
-from odradek.sql.views.indexes import IndexLayout, key_index_columns
+from odradek.sql.views.indexes import IndexLayout, key_index_columns, value_encoder
 
 ALL_KEYS: Final = ((b"", END),)
 POSITION: Final = "position"
@@ -31,7 +32,6 @@ PARTITION: Final = "partition"
 OFFSET: Final = "offset"
 # The number of the change's tag in the table's list of tags.
 TAG: Final = "tag"
-HAS_ROW: Final = "has_row"
 # These columns precede the table's.
 CHANGE_TYPES: Final = {
     KEY: pa.binary(),
@@ -111,12 +111,21 @@ class TableLayout:
             rows = rows.append_column(stored_name, repeated(self.storages[name].array([self.missing_values.get(name)]), len(rows)))
         return rows.select(stored_names)
 
-    def value(self, rows: pa.RecordBatch, row: int, name: str) -> Any:
-        try:
-            array = rows.column(self.stored_names[name])
-        except KeyError:
-            return self.missing_values.get(name)
-        return self.storages[name].load(array[row].as_py())
+    def getters(self, rows: BlockRows, names: Sequence[str]) -> list[Getter]:
+        """Return the functions that read these columns of a block."""
+        known, stored_names = rows.getters, self.stored_names
+        return [known.get(stored_names[name]) or self._new_getter(rows, name) for name in names]
+
+    def _new_getter(self, rows: BlockRows, name: str) -> Getter:
+        stored_name, storage = self.stored_names[name], self.storages.get(name)
+        position = rows.batch.schema.get_field_index(stored_name)
+        if position < 0:
+            missing_value = self.missing_values.get(name)
+            return lambda _: missing_value
+        stored = value_getter(rows.batch.column(position))
+        getter = stored if storage is None or storage.is_plain else lambda row: storage.load(stored(row))
+        rows.getters[stored_name] = getter
+        return getter
 
     def stored_key(self, key: Row | bytes) -> bytes:
         if isinstance(key, bytes):
@@ -134,16 +143,23 @@ class TableLayout:
     def stored_keys(self, columns: Sequence[pa.Array]) -> pa.Array:
         """Like `stored_key`, for the key columns of many rows."""
         pairs = list(zip(self._key_types, columns, strict=True))
-        if not self._is_sort_key_unique or any(array.null_count for array in columns):
+        if not self._is_sort_key_unique:
             keys = zip(*(storage_of(sql_type).values(array) for sql_type, array in pairs), strict=True)
             return pa.array(list(map(self.stored_key, keys)), pa.binary())
-        parts = []
-        for sql_type, array in pairs:
-            if sql_type in (STRING, BYTES):
-                parts += [b"\1", pc.replace_substring(array.cast(pa.binary()), b"\0", b"\0\1"), b"\0\0"]
-            else:
-                parts.append(_ordered_integers(array.cast(pa.int64())))
+        parts = [encoded_values(sql_type, array) for sql_type, array in pairs]
         return parts[0] if len(parts) == 1 else pc.binary_join_element_wise(*parts, b"")
+
+
+def encoded_values(sql_type: SqlType, array: pa.Array) -> pa.Array:
+    """Like `value_encoder`, for a column."""
+    storage = storage_of(sql_type)
+    if sql_type in (STRING, BYTES):
+        encoded = pc.binary_join_element_wise(b"\1", pc.replace_substring(array.cast(pa.binary()), b"\0", b"\0\1"), b"\0\0", b"")
+    elif storage.name in ("BIGINT", "BOOLEAN"):
+        encoded = _ordered_integers(array.cast(pa.int64()))
+    else:
+        return pa.array(list(map(value_encoder(sql_type), storage.values(array))), pa.binary())
+    return pc.if_else(array.is_valid(), encoded, value_encoder(sql_type)(None)) if array.null_count else encoded
 
 
 def _ordered_integers(array: pa.Array) -> pa.Array:

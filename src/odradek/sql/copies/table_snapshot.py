@@ -7,7 +7,7 @@ from collections import Counter
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from functools import cached_property
 from operator import attrgetter, itemgetter
-from typing import Final, NamedTuple, final
+from typing import Final, NamedTuple, Protocol, final
 
 import msgspec
 import numpy as np
@@ -20,13 +20,17 @@ from odradek.sql.adhoc.run import BATCH_ROWS, Run
 from odradek.sql.adhoc.sources import ColumnBatch
 from odradek.sql.copies.arrays import arrow_of, concatenated, numbers_of
 from odradek.sql.copies.block_files import BlockFile
-from odradek.sql.copies.blocks import BLOCK_BYTES, KEY, TIMESTAMP, Block, SortedKeys, following, key_order, ordered_slices
-from odradek.sql.copies.table_layout import HAS_ROW, PARTITION, POSITION, TAG, TableLayout
-from odradek.sql.errors import IncompleteChange
+from odradek.sql.copies.block_rows import HAS_ROW, KEY, BlockRows, Getter
+from odradek.sql.copies.block_search import BlockSearch, Entry, OpenBlocks, Unverified
+from odradek.sql.copies.blocks import BLOCK_BYTES, TIMESTAMP, Block, following, key_order, ordered_slices
+from odradek.sql.copies.table_index import TableIndex
+from odradek.sql.copies.table_layout import PARTITION, POSITION, TAG, TableLayout
+from odradek.sql.errors import IncompleteChange, SqlError
 from odradek.sql.faults import IncompleteResult
 from odradek.sql.formats.codecs import Formats
 from odradek.sql.rows.change_rows import ChangeRows, declared_copy, unfit_text
 from odradek.sql.types.sql_types import Row
+from odradek.sql.views.indexes import IndexColumns
 
 # Ascending, disjoint ranges of stored keys, without their ends.
 KeyRanges = Sequence[tuple[bytes, bytes]]
@@ -69,11 +73,28 @@ class ChangeBatch(NamedTuple):
     keys: pa.Array
 
 
+class IndexRequests(Protocol):
+    """What a reader can ask of a table's writer. See `IndexUpkeep`."""
+
+    def request(self, columns: IndexColumns) -> None: ...
+
+    def discard(self, columns: IndexColumns, error: SqlError) -> None: ...
+
+
 @final
 class TableSnapshot:
     """It is immutable, and keeps its files. Any thread may read it. Reads raise DamagedCopy."""
 
-    def __init__(self, layout: TableLayout, blocks: Sequence[Block], progress: Progress) -> None:
+    def __init__(
+        self,
+        layout: TableLayout,
+        blocks: Sequence[Block],
+        progress: Progress,
+        indexes: Mapping[IndexColumns, TableIndex] | None = None,
+        index_requests: IndexRequests | None = None,
+    ) -> None:
+        self.indexes = indexes or {}
+        self.index_requests = index_requests
         self.layout = layout
         self.blocks = blocks
         self.progress = progress
@@ -82,6 +103,13 @@ class TableSnapshot:
         self.versions = progress.versions
         self.tag_counts = {tag: count for tag, count in progress.tags.items() if count}
         self.row_count = sum(self.tag_counts.values())
+
+    def with_progress(self, progress: Progress) -> TableSnapshot:
+        return TableSnapshot(self.layout, self.blocks, progress, self.indexes, self.index_requests)
+
+    @cached_property
+    def search(self) -> BlockSearch:
+        return BlockSearch(self.blocks)
 
     @cached_property
     def last_event(self) -> ConsumerRecord | None:
@@ -144,8 +172,8 @@ class TableSnapshot:
             ranges = _overlapping(key_ranges, block)
             if not ranges:
                 continue
-            batch = block.read()
-            keys = SortedKeys(batch.column(KEY))
+            opened = block.open()
+            batch, keys = opened.batch, opened.keys
             bounds = [(keys.search(start), keys.search(end)) for start, end in ranges]
             is_small = sum(end - start for start, end in bounds) < BATCH_ROWS
             wanted = [*stored_names, HAS_ROW, KEY] if is_small else [*stored_names, HAS_ROW]
@@ -178,49 +206,22 @@ class TableSnapshot:
 
     def get(self, key: Row, names: Sequence[str], *, may_verify: bool) -> list[Row] | None:
         """Return the row with this key, if any. None means that a file has to be verified first, which is too slow for the event loop."""
-        stored_key = self.layout.stored_key(key)
-        for block in self._largest_first:
-            if block.first <= stored_key <= block.last:
-                if not (may_verify or _was_verified(block)):
-                    return None
-                batch = block.read()
-                keys = SortedKeys(batch.column(0))
-                row = keys.search(stored_key)
-                if keys.at(row) == stored_key and block.is_live(row):
-                    return self._row(batch, row, names)
-        return []
+        try:
+            entry = self.search.find(self.layout.stored_key(key), OpenBlocks(may_verify))
+        except Unverified:
+            return None
+        return [] if entry is None else self.rows_at([entry], names)
 
-    def find(self, key_ranges: KeyRanges, names: Sequence[str], rows_max: int, *, may_verify: bool) -> list[Row] | None:
-        """Like `get`, for the rows in these ranges in key order. None also means more than `rows_max` changes there."""
-        found: list[tuple[bytes, pa.RecordBatch, int]] = []
-        for block in self.blocks:
-            ranges = _overlapping(key_ranges, block)
-            if not ranges:
-                continue
-            if not (may_verify or _was_verified(block)):
-                return None
-            batch = block.read()
-            keys = SortedKeys(batch.column(0))
-            for start, end in ranges:
-                rows = range(keys.search(start), keys.search(end))
-                if len(found) + len(rows) > rows_max:
-                    return None
-                found += [(keys.at(row), batch, row) for row in rows if block.is_live(row)]
-        found.sort(key=itemgetter(0))
-        return [values for _, batch, row in found for values in self._row(batch, row, names)]
-
-    def _row(self, batch: pa.RecordBatch, row: int, names: Sequence[str]) -> list[Row]:
-        if not batch.column(HAS_ROW)[row].as_py():
-            return []
-        return [tuple([self.layout.value(batch, row, name) for name in names])]
-
-    @cached_property
-    def _largest_first(self) -> list[Block]:
-        return sorted(self.blocks, key=attrgetter("level", "live_count"), reverse=True)
-
-
-def _was_verified(block: Block) -> bool:
-    return not isinstance(block.content, BlockFile) or block.content.was_verified
+    def rows_at(self, entries: Sequence[Entry], names: Sequence[str]) -> list[Row]:
+        """Return these columns of the rows that `search` has found."""
+        getters_by_block: dict[BlockRows, list[Getter]] = {}
+        found = []
+        for _, rows, row in entries:
+            getters = getters_by_block.get(rows)
+            if getters is None:
+                getters = getters_by_block[rows] = self.layout.getters(rows, names)
+            found.append(tuple([get(row) for get in getters]))
+        return found
 
 
 def _overlapping(key_ranges: KeyRanges, block: Block) -> KeyRanges:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from itertools import groupby
 from operator import attrgetter
 from typing import Final, final
@@ -19,10 +19,13 @@ from odradek.sql.adhoc.run import picker
 from odradek.sql.adhoc.topics import location
 from odradek.sql.adhoc.unreadable_records import UnreadableRecords
 from odradek.sql.copies.arrays import arrow_of, concatenated, flags_of, key_hashes, numbers_of
-from odradek.sql.copies.blocks import KEY, TIMESTAMP, Block, SortedKeys, Store, key_order, new_blocks
+from odradek.sql.copies.block_rows import KEY, SortedKeys
+from odradek.sql.copies.blocks import TIMESTAMP, Block, Store, key_order, new_blocks
 from odradek.sql.copies.bulk_events import BulkEvents, consumer_records
 from odradek.sql.copies.column_copy import UnstorableValue
-from odradek.sql.copies.merging import next_merge
+from odradek.sql.copies.index_upkeep import IndexUpkeep
+from odradek.sql.copies.merging import merged
+from odradek.sql.copies.table_index import TableIndex, indexed_rows
 from odradek.sql.copies.table_layout import CHANGE_TYPES, OFFSET, PARTITION, POSITION, TAG
 from odradek.sql.copies.table_snapshot import Progress, TableSnapshot
 from odradek.sql.errors import FormatError, SqlError
@@ -30,6 +33,7 @@ from odradek.sql.formats.codecs import Formats
 from odradek.sql.rows.change_rows import ChangeRows
 from odradek.sql.rows.source_rows import source_columns
 from odradek.sql.types.sql_types import Row
+from odradek.sql.views.indexes import IndexColumns
 
 # Each commit searches the blocks that may have its keys, so a load in random key order needs large ones.
 PENDING_BYTES_MAX: Final = 32 << 20
@@ -40,10 +44,14 @@ class TableWriter:
     """The methods raise SqlError, and the errors of a registry that is unavailable.
 
     After an error, `commit` still applies the records before the failed one. If storing them has failed, they are discarded.
+    Without `indexes`, the snapshots have no secondary index.
     """
 
-    def __init__(self, snapshot: TableSnapshot, store: Store, formats: Formats, partition_count: int) -> None:
+    def __init__(
+        self, snapshot: TableSnapshot, store: Store, formats: Formats, partition_count: int, indexes: IndexUpkeep | None = None
+    ) -> None:
         self.snapshot = snapshot
+        self._upkeep = indexes
         # By partition, the number of records in the commits.
         self.record_counts: Counter[int] = Counter()
         self._layout = layout = snapshot.layout
@@ -60,7 +68,7 @@ class TableWriter:
 
     def restart(self, snapshot: TableSnapshot) -> None:
         """Discard what is pending, and continue from a snapshot with the same layout."""
-        self.snapshot = snapshot
+        self.snapshot = snapshot if self._upkeep is None else self._upkeep.attach(snapshot)
         progress, events = snapshot.progress, self._reader.events
         events.versions = Versions(progress.versions)
         events.next_offsets = dict(progress.record_ends)
@@ -156,21 +164,29 @@ class TableWriter:
         self._pending.append(changes)
         self._pending_bytes += changes.nbytes
 
+    @property
+    def has_index_changes(self) -> bool:
+        """Whether `commit` would adopt or drop an index, even without any record."""
+        return self._upkeep is not None and self._upkeep.has_changes(self.snapshot)
+
     def commit(self) -> TableSnapshot:
-        if not self._pending_count and self.offsets == self.snapshot.offsets:
+        if not self._pending_count and self.offsets == self.snapshot.offsets and not self.has_index_changes:
             return self.snapshot
         try:
-            blocks = list(self.snapshot.blocks)
+            blocks, indexes = list(self.snapshot.blocks), self.snapshot.indexes
             tag_counts = np.array([self.snapshot.progress.tags.get(tag, 0) for tag in self._tag_numbers])
             if self._pending:
-                blocks = self._merged(self._with_pending(blocks, tag_counts))
-            self.snapshot = TableSnapshot(self._layout, blocks, self._progress(tag_counts))
+                blocks, indexes = self._with_pending(blocks, tag_counts)
+                blocks = merged(blocks, self._live_rows, self._store)
+            progress = self._progress(tag_counts)
+            indexes = {} if self._upkeep is None else self._upkeep.settled(indexes, self._layout, blocks)
+            self.snapshot = TableSnapshot(self._layout, blocks, progress, indexes, self._upkeep)
             self.record_counts[self._partition] += self._pending_count
         finally:
             self.restart(self.snapshot)
         return self.snapshot
 
-    def _with_pending(self, blocks: list[Block], tag_counts: Numbers) -> list[Block]:
+    def _with_pending(self, blocks: list[Block], tag_counts: Numbers) -> tuple[list[Block], Mapping[IndexColumns, TableIndex]]:
         """This updates `tag_counts`."""
         changes = concatenated(self._pending)
         self._pending = []
@@ -179,6 +195,7 @@ class TableWriter:
         hashes = key_hashes(keys.array)
         tags = numbers_of(changes.column(TAG), np.int32)[latest]
         is_kept = (tags != 0) | self._compares_stamps
+        replaced: list[tuple[pa.RecordBatch, Numbers]] = []
         for number, block in enumerate(blocks):
             found = block.find(keys, hashes)
             if found is None:
@@ -191,16 +208,25 @@ class TableWriter:
                 rows = rows[is_newer]
             tag_counts -= np.bincount(numbers_of(known.column(TAG), np.int32)[rows], minlength=len(tag_counts))
             blocks[number] = block.without(rows)
+            replaced.append((known, rows))
         tag_counts += np.bincount(tags[is_kept], minlength=len(tag_counts))
-        return [*(block for block in blocks if block.live_count), *new_blocks(changes, latest[is_kept], 0, self._store)]
+        blocks = [*(block for block in blocks if block.live_count), *new_blocks(changes, latest[is_kept], 0, self._store)]
+        return blocks, self._updated_indexes(replaced, changes, latest[is_kept])
 
-    def _merged(self, blocks: list[Block]) -> list[Block]:
-        names = self._layout.schema.names
-        while (merge := next_merge(blocks)) is not None:
-            rows = concatenated([block.only_live(self._layout.select(block.read(), names)) for block in merge.blocks])
-            blocks = [block for block in blocks if block not in merge.blocks]
-            blocks += new_blocks(rows, key_order(rows), merge.level, self._store)
-        return blocks
+    def _updated_indexes(
+        self, replaced: Sequence[tuple[pa.RecordBatch, Numbers]], changes: pa.RecordBatch, kept_rows: Numbers
+    ) -> Mapping[IndexColumns, TableIndex]:
+        if self._upkeep is None or not self.snapshot.indexes:
+            return {}
+        names = sorted({name for index in self.snapshot.indexes.values() for name in index.names})
+        added = indexed_rows(self._layout, names, changes, kept_rows)
+        removed = concatenated([indexed_rows(self._layout, names, batch, rows) for batch, rows in replaced] or [added.slice(0, 0)])
+        if len(removed) > 1:
+            removed = removed.take(arrow_of(key_order(removed)))
+        return self._upkeep.updated(self.snapshot, removed, added)
+
+    def _live_rows(self, block: Block) -> pa.RecordBatch:
+        return block.only_live(self._layout.select(block.read(), self._layout.schema.names))
 
     def _progress(self, tag_counts: Numbers) -> Progress:
         events, before = self._reader.events, self.snapshot.progress

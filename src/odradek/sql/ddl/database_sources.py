@@ -166,7 +166,9 @@ def _drop(statement: DropDatabaseSource, catalog: Catalog) -> Command:
     views = [catalog.sources[dependent] for dependent in dependents if dependent in catalog.sources and catalog.sources[dependent].view]
     for query in stopped:
         catalog = catalog.without_query(query.id)
-    for relation in dropped:
+    # A table that is unusable at present has kept its indexes.
+    unusable = {database.table_name(table.schema, table.table) for table in database.tables.values()} - catalog.sources.keys()
+    for relation in dropped | unusable:
         catalog = catalog.without_source(relation)
     for view in views:
         if others := catalog.users_of(view.topic):

@@ -6,6 +6,8 @@ import json
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
+import msgspec
+
 from odradek.changes.source_types import (
     UNKNOWN_ORDER,
     description_id,
@@ -14,7 +16,7 @@ from odradek.changes.source_types import (
     split_database_collation,
     without_descriptions,
 )
-from odradek.sql.catalog.catalog import Catalog, PersistentQuery
+from odradek.sql.catalog.catalog import Catalog, Index, PersistentQuery
 from odradek.sql.catalog.databases import ColumnDefinition, DatabaseSource, SourceChange, TableDefinition
 from odradek.sql.catalog.model import Source, Upstream
 from odradek.sql.catalog.plan import Read
@@ -55,7 +57,7 @@ def with_tables(catalog: Catalog, database: DatabaseSource, tables: Mapping[str,
         old, definition = previous.get(collection), tables.get(collection)
         if definition is None:
             problem = f"the table {collection} was dropped or renamed in the database"
-        elif old and old.upstream and not old.upstream.problem and definition is known.tables.get(collection):
+        elif old and old.upstream and not old.upstream.problem and _declares_same_table(definition, known.tables.get(collection)):
             is_same = old.staleness_limit_ms == database.staleness_limit_ms
             sources[old.name] = old if is_same else replace(old, staleness_limit_ms=database.staleness_limit_ms)
             continue
@@ -71,7 +73,27 @@ def with_tables(catalog: Catalog, database: DatabaseSource, tables: Mapping[str,
         if old and old.upstream and old.name in needed:
             sources[old.name] = replace(old, upstream=replace(old.upstream, problem=problem))
     topics = database.table_topics | {table.topic for table in tables.values()}
-    return replace(catalog, sources=sources).with_database(replace(database, tables=tables, problems=problems, table_topics=topics))
+    database = replace(database, tables=tables, problems=problems, table_topics=topics)
+    return replace(catalog, sources=sources, indexes=_remaining_indexes(catalog, database, known, sources)).with_database(database)
+
+
+def _declares_same_table(new: TableDefinition, old: TableDefinition | None) -> bool:
+    """A new index changes nothing for the table's copy and its views."""
+    return new is old or (old is not None and new.indexes != old.indexes and msgspec.structs.replace(new, indexes=old.indexes) == old)
+
+
+def _remaining_indexes(catalog: Catalog, new: DatabaseSource, old: DatabaseSource, sources: Mapping[str, Source]) -> dict[str, Index]:
+    """An index of CREATE INDEX ends with its table or with one of its columns. It outlasts a time in which the table is unusable."""
+    former_names = {old.table_name(table.schema, table.table) for table in old.tables.values()}
+    names = {new.table_name(table.schema, table.table) for table in new.tables.values()}
+
+    def remains(index: Index) -> bool:
+        table = sources.get(index.view)
+        if table is None:
+            return index.view in names or not (index.view in former_names or index.view in catalog.sources)
+        return table.database != new.name or all(map(table.schema.column, index.columns))
+
+    return {name: index for name, index in catalog.indexes.items() if remains(index)}
 
 
 def _declared(database: DatabaseSource, table: TableDefinition) -> Source:

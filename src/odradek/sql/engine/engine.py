@@ -27,6 +27,7 @@ from odradek.client.services.health import ServiceHealth
 from odradek.security.acl import AclOperation
 from odradek.sql.adhoc.column_cache import EXPIRY_INTERVAL_S
 from odradek.sql.copies.block_files import FileBudget
+from odradek.sql.copies.index_upkeep import IndexBuilder
 from odradek.sql.ddl.commands import COMMAND_STATEMENTS
 from odradek.sql.dialect import Dialect
 from odradek.sql.duck.jobs import close_spare_workers
@@ -45,6 +46,7 @@ from odradek.sql.server.permissions import Permissions
 from odradek.sql.server.services import Services
 from odradek.sql.server.settings import (
     COPIES_BYTES,
+    COPIES_INDEX_BYTES,
     COPIES_SPILL_BYTES,
     LOG_CREATES_STREAM,
     LOG_CREATES_TOPIC,
@@ -156,13 +158,14 @@ class Engine:
         """An embedded engine leaves no files unless it has a state.dir."""
         services, settings = self.services, self.settings
         disk_bytes_max = settings[COPIES_SPILL_BYTES] if COPIES_SPILL_BYTES.name in settings.given else None
-        budget = FileBudget(settings[COPIES_BYTES], disk_bytes_max)
+        budget = FileBudget(settings[COPIES_BYTES], disk_bytes_max, settings[COPIES_INDEX_BYTES])
+        index_builder = IndexBuilder(lambda: services.state.catalog)
         parts = EngineParts(
             admin=services.cluster.admin,
             formats=lambda: services.formats,
             definitions=lambda: None if services.commands.is_outdated else services.state.catalog,
             catalog_of=self.catalogs.of,
-            directories=TableDirectories(StreamsSettings(f"{settings.topic_prefix}table-copies", settings.streams), budget),
+            directories=TableDirectories(StreamsSettings(f"{settings.topic_prefix}table-copies", settings.streams), budget, index_builder),
             now_ms=wall_clock_ms,
             follows_all=is_server,
         )

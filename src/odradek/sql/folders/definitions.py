@@ -9,6 +9,7 @@ from dataclasses import dataclass, field, replace
 from typing import Final, NamedTuple, TypeAlias, TypeVar
 
 from odradek.sql.catalog.references import map_references
+from odradek.sql.ddl.index_commands import default_index_name
 from odradek.sql.ddl.view_query import view_plan_of
 from odradek.sql.dialect import KSQLDB, Dialect
 from odradek.sql.errors import LimitExceeded, SqlError
@@ -98,7 +99,7 @@ class Piece(NamedTuple):
             settings = KSQLDB.settings if self.dialect.is_standard else settings
             statement = s.CreateType(statement.name, statement.type)
         elif isinstance(statement, s.CreateIndex):
-            name = statement.name or f"{statement.view}_{'_'.join(statement.columns)}_IDX".upper()
+            name = statement.name or default_index_name(statement.view, statement.columns)
             statement = replace(statement, name=name, if_not_exists=False)
         return Definition(
             statement, settings, self.file, self.text.line, owner=as_principal(owner) if owner else None, query_state=self.query_state
@@ -236,7 +237,8 @@ def text_of(statement: s.Statement, dialect: Dialect) -> str:
     if isinstance(statement, s.CreateType):
         return f"CREATE TYPE {quoted_if_needed(statement.name)} AS {statement.type.format(quoted_if_needed)};"
     if isinstance(statement, s.CreateIndex):
-        name, view, *columns = map(quoted_if_needed, (statement.name, statement.view, *statement.columns))
+        name, *columns = map(quoted_if_needed, (statement.name, *statement.columns))
+        view = ".".join(map(quoted_if_needed, statement.view.split(".", 1)))
         return f"CREATE {'UNIQUE ' * statement.is_unique}INDEX {name} ON {view} ({', '.join(columns)});"
     if isinstance(statement, s.CreateDatabaseSource):
         return format_statement(statement)

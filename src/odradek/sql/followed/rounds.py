@@ -282,7 +282,7 @@ class Rounds:
             assert table.latest is not None, "a member is open"
             offsets = table.latest.snapshot.offsets
             until = {partition: max(offset, cut[TopicPartition(table.source.topic, partition)]) for partition, offset in offsets.items()}
-            if until != offsets:
+            if until != offsets or (table.log is not None and table.log.writer.has_index_changes):
                 targets[table], table.due_ms = until, None
         has_gaps = await self._set.advance(targets, listing, reader.kept)
         reader.forget_applied(cut)

@@ -21,6 +21,7 @@ from odradek.sql.catalog.model import Source
 from odradek.sql.copies import checkpoints
 from odradek.sql.copies.block_files import BlockFile, CopyDirectory, DamagedCopy
 from odradek.sql.copies.checkpoints import CopyState, Following
+from odradek.sql.copies.index_upkeep import IndexBuilder, IndexUpkeep
 from odradek.sql.copies.table_layout import TableLayout, captured_names, key_signature
 from odradek.sql.copies.table_snapshot import Progress, TableSnapshot
 from odradek.sql.copies.table_writer import TableWriter
@@ -53,7 +54,10 @@ class TopicFacts(NamedTuple):
 class StoredTable:
     """One thread at a time may use it. The methods block, and raise SqlError and ClientError. `log` is None until it is opened."""
 
-    def __init__(self, name: str, directory: CopyDirectory, now_ms: Callable[[], int], on_discard: Callable[[str], None]) -> None:
+    def __init__(
+        self, name: str, directory: CopyDirectory, index_builder: IndexBuilder, now_ms: Callable[[], int], on_discard: Callable[[str], None]
+    ) -> None:
+        self._indexes = IndexUpkeep(index_builder, directory)
         self._on_discard = on_discard
         self.name = name
         self.directory = directory
@@ -105,7 +109,7 @@ class StoredTable:
 
     def _adapt(self, state: CopyState, source: Source) -> None:
         layout = TableLayout(source, captured_names(source), state.columns, state.next_number)
-        adapted = self._log_of(TableSnapshot(layout, state.blocks, state.progress), state.following)
+        adapted = self._log_of(checkpoints.snapshot_of(state, layout), state.following)
         for name, column in layout.stored.items():
             starts = state.progress.field_starts.get(name.upper())
             if column.number < state.next_number or starts is None:
@@ -133,7 +137,7 @@ class StoredTable:
         return self._log_of(empty, state)
 
     def _log_of(self, snapshot: TableSnapshot, state: Following) -> TableLog:
-        writer = TableWriter(snapshot, partial(_stored, self.directory), self._formats, len(state.log_starts))
+        writer = TableWriter(snapshot, partial(_stored, self.directory), self._formats, len(state.log_starts), self._indexes)
         return TableLog(writer, state, self.save_if_due)
 
     def discard(self, reason: str, level: int = logging.INFO) -> None:
@@ -197,6 +201,7 @@ class StoredTable:
         self._state = None
 
     def close(self, *, saves: bool) -> None:
+        self._indexes.close()
         if saves and self._is_loaded:
             # The previous checkpoint stays valid.
             with suppress(SqlError):

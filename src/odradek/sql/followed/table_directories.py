@@ -10,6 +10,7 @@ from collections.abc import Collection
 from typing import Final, final
 
 from odradek.sql.copies.block_files import CopyDirectory, FileBudget
+from odradek.sql.copies.index_upkeep import IndexBuilder
 from odradek.streams.runtime.state_directory import StateDirectory, application_directory
 from odradek.streams.settings import StreamsSettings
 
@@ -20,8 +21,9 @@ _PREFIX: Final = "table-"
 class TableDirectories:
     """Any thread may call the methods. They block, and raise StartRefused if the state directory is unusable."""
 
-    def __init__(self, settings: StreamsSettings, budget: FileBudget) -> None:
+    def __init__(self, settings: StreamsSettings, budget: FileBudget, index_builder: IndexBuilder) -> None:
         self.budget = budget
+        self.index_builder = index_builder
         self._settings = settings
         self._state_directory: StateDirectory | None = None
         self._open_names: set[str] = set()
@@ -58,6 +60,7 @@ class TableDirectories:
                     shutil.rmtree(path, ignore_errors=True)
 
     def release(self) -> None:
+        self.index_builder.close()
         if self._state_directory is not None:
             self._state_directory.release()
 

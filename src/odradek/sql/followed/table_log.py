@@ -23,7 +23,6 @@ from odradek.sql.adhoc.unreadable_records import UnreadableRecords
 from odradek.sql.copies import bulk_events
 from odradek.sql.copies.arrays import concatenated
 from odradek.sql.copies.checkpoints import Following
-from odradek.sql.copies.table_snapshot import TableSnapshot
 from odradek.sql.copies.table_writer import TableWriter
 from odradek.sql.followed.source_topics import FETCH_BYTES, next_offset_of
 
@@ -84,7 +83,7 @@ class TableLog:
         bounds = (offsets, progress.offsets, progress.unreadable_from or offsets)
         starts = {partition: min(bound[partition] for bound in bounds) for partition in progress.offsets}
         rewound = msgspec.structs.replace(progress, offsets=starts, record_ends=starts, unreadable_from=None)
-        self.writer.restart(TableSnapshot(snapshot.layout, snapshot.blocks, rewound))
+        self.writer.restart(snapshot.with_progress(rewound))
         state.complete_offsets = {partition: min(start, state.complete_offsets[partition]) for partition, start in starts.items()}
         state.record_counts = {}
 

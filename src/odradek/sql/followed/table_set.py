@@ -175,7 +175,7 @@ class TableSet:
             directory = self._directories.open(source.name)
             if directory is None:
                 return
-            table.stored = StoredTable(source.name, directory, self._now_ms, self.discarded.add)
+            table.stored = StoredTable(source.name, directory, self._directories.index_builder, self._now_ms, self.discarded.add)
         table.stored.open(source, facts, formats)
 
     async def check_histories(self, tables: Iterable[FollowedTable], listing: Listing) -> None:

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import NamedTuple, final
 
 from odradek.sql.catalog.model import Source
-from odradek.sql.reads.index_reads import IndexPath, IndexRead, choose_path
+from odradek.sql.reads.index_reads import IndexPath, IndexRead, Wanted, choose_paths
 from odradek.sql.reads.known_values import Condition, Known
 from odradek.sql.reads.lookup_keys import KeyPath, choose_keys
 from odradek.sql.syntax.expressions import Comparison
@@ -40,10 +40,22 @@ class Access:
     # The bounds of WINDOWSTART. They only narrow the read, and the filter still applies.
     earliest: Known | None = None
     latest: Known | None = None
+    # The indexes to try, starting with `path`. It is empty for whole keys.
+    index_paths: Sequence[IndexPath] = ()
 
     @property
     def label(self) -> str:
-        return f"read the {'view' if self.source.view else 'table'} {self.source.name} by {self.path.label}"
+        labels = [f"{path.label} up to the limit" if path.is_ordered else path.label for path in self.index_paths] or [self.path.label]
+        return f"read the {'view' if self.source.view else 'table'} {self.source.name} by {', or else by '.join(labels)}"
+
+    @property
+    def is_narrowed(self) -> bool:
+        """Whether a condition narrows the read, and not only a LIMIT."""
+        return isinstance(self.path, KeyPath) or bool(self.path.limited_names)
+
+    @property
+    def is_ordered(self) -> bool:
+        return any(path.is_ordered for path in self.index_paths)
 
     @property
     def is_exact(self) -> bool:
@@ -62,13 +74,19 @@ class Access:
         return KeyRead(keys, (_time(self.earliest, prefix), _time(self.latest, prefix)))
 
 
-def choose_access(table: StoredTable, names: Sequence[str], conditions: Sequence[Condition], *, compares_bytes: bool) -> Access | None:
+def choose_access(
+    table: StoredTable, names: Sequence[str], conditions: Sequence[Condition], wanted: Wanted | None, *, compares_bytes: bool
+) -> Access | None:
     source = table.source
     keys = choose_keys(source.schema.keys, conditions, compares_bytes=compares_bytes)
     if keys is not None and source.window is not None:
         return Access(source, names, keys, _window_start(conditions, ">"), _window_start(conditions, "<"))
-    path = keys or choose_path(table.layouts, conditions)
-    return None if path is None else Access(source, names, path)
+    if keys is not None:
+        return Access(source, names, keys)
+    # A view's column scan already stops at a LIMIT without an order.
+    is_served = wanted is not None and (wanted.keys or source.upstream is not None)
+    paths = choose_paths(table.layouts, conditions, wanted if is_served else None)
+    return Access(source, names, paths[0], index_paths=paths) if paths else None
 
 
 def _window_start(conditions: Sequence[Condition], side: str) -> Known | None:

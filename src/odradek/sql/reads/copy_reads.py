@@ -2,21 +2,70 @@
 
 from __future__ import annotations
 
+from functools import partial
+
+from odradek.sql.copies.block_files import DamagedCopy
+from odradek.sql.copies.block_search import Entry, OpenBlocks, Unverified
+from odradek.sql.copies.table_index import TableIndex, UnusableIndex, stored_key_of
+from odradek.sql.copies.table_layout import ALL_KEYS
 from odradek.sql.copies.table_snapshot import TableSnapshot
+from odradek.sql.errors import SqlError
 from odradek.sql.reads.access_paths import Access, KeyRead
+from odradek.sql.reads.index_order import read_entries
 from odradek.sql.reads.index_reads import IndexRead
-from odradek.sql.reads.row_runs import NotSmall
+from odradek.sql.reads.row_runs import NotSmall, TooSlow
 from odradek.sql.types.sql_types import Row
 
 
 def read_copy(snapshot: TableSnapshot, access: Access, read: KeyRead | IndexRead, rows_max: int, *, may_verify: bool) -> list[Row]:
-    if isinstance(read, IndexRead):
-        parts = [snapshot.find(read.ranges, access.names, rows_max, may_verify=may_verify)]
-    elif len(read.keys) <= rows_max:
-        keys = read.keys if len(read.keys) == 1 else sorted(read.keys, key=snapshot.layout.stored_key)
-        parts = [snapshot.get(key, access.names, may_verify=may_verify) for key in keys]
-    else:
+    """Raises DamagedCopy and NotSmall. Without `may_verify`, it raises TooSlow for a file whose checksum has yet to be verified."""
+    opened = OpenBlocks(may_verify)
+    try:
+        if isinstance(read, KeyRead):
+            entries = _by_keys(snapshot, read, rows_max, opened)
+        elif read.index_columns:
+            entries = _by_index(snapshot, read, rows_max, opened)
+        else:
+            entries = read_entries(partial(snapshot.search.scan, opened), read.ranges, read.first, rows_max)
+    except Unverified:
+        raise TooSlow from None
+    if entries is None:
         raise NotSmall
-    if None in parts:
-        raise NotSmall
-    return [row for part in parts for row in part or ()]
+    return snapshot.rows_at(entries, access.names)
+
+
+def _by_keys(snapshot: TableSnapshot, read: KeyRead, rows_max: int, opened: OpenBlocks) -> list[Entry] | None:
+    if len(read.keys) > rows_max:
+        return None
+    find = snapshot.search.find
+    return [entry for key in sorted(map(snapshot.layout.stored_key, read.keys)) if (entry := find(key, opened)) is not None]
+
+
+def _by_index(snapshot: TableSnapshot, read: IndexRead, rows_max: int, opened: OpenBlocks) -> list[Entry] | None:
+    index = snapshot.indexes.get(read.index_columns)
+    if index is None:
+        if snapshot.index_requests is not None:
+            snapshot.index_requests.request(read.index_columns)
+        # A read may return more rows than it needs, so a small table needs no other route meanwhile.
+        is_small = snapshot.row_count <= rows_max
+        return read_entries(partial(snapshot.search.scan, opened), ALL_KEYS, None, rows_max) if is_small else None
+    try:
+        index_entries = read_entries(partial(index.search.scan, opened), read.ranges, read.first, rows_max)
+    except DamagedCopy as error:
+        _discard(snapshot, index, error)
+        return None
+    if index_entries is None:
+        return None
+    entries, find = [], snapshot.search.find
+    for index_entry in index_entries:
+        entry = find(stored_key_of(index_entry), opened)
+        if entry is None:
+            _discard(snapshot, index, UnusableIndex("The index has an entry without a row."))
+            return None
+        entries.append(entry)
+    return entries
+
+
+def _discard(snapshot: TableSnapshot, index: TableIndex, error: SqlError) -> None:
+    if snapshot.index_requests is not None:
+        snapshot.index_requests.discard(index.columns, error)

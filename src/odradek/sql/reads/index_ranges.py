@@ -11,12 +11,13 @@ from odradek.sql.binder.semantics import semantics_of
 from odradek.sql.catalog.model import RESERVED_NAMES
 from odradek.sql.errors import SqlError
 from odradek.sql.expressions.standard_casts import exact_type, is_implicit
+from odradek.sql.functions.standard.source_values import TEXT_KEY_FUNCTIONS
 from odradek.sql.reads.known_values import Condition, Known
 from odradek.sql.syntax import expressions as e
 from odradek.sql.types import sql_types as t
 from odradek.sql.types.schema import Column
 from odradek.sql.views.encoding import END
-from odradek.sql.views.indexes import value_encoder
+from odradek.sql.views.indexes import IndexedColumn, TextKey, value_encoder
 
 # From the first bytes to before the second.
 Range: TypeAlias = tuple[bytes, bytes]
@@ -25,7 +26,7 @@ Ranges: TypeAlias = list[Range] | None
 
 MIRRORED: Final = {"=": "=", "<": ">", "<=": ">=", ">": "<", ">=": "<="}
 _LOWEST: Final = b"\1"
-_NULL: Final = b"\2"
+NULL: Final = b"\2"
 _INTEGERS: Final = (t.INTEGER, t.BIGINT)
 _UNITS_PER_DAY: Final[dict[t.SqlType, int]] = {t.DATE: 1, t.TIMESTAMP: DAY_MS, t.TIMESTAMP_US: DAY_MS * 1_000}
 _INSTANTS: Final = (*_UNITS_PER_DAY, t.TIMESTAMP_TZ)
@@ -38,6 +39,16 @@ class Limit(NamedTuple):
 
     ranges: Callable[[t.Row], Ranges]
     is_equality: bool
+
+
+def indexed_column(expression: e.Expression, condition: Condition) -> IndexedColumn | None:
+    """Return what an index would have to store in order to have the values of an expression."""
+    match expression:
+        case e.FunctionCall(function, (text, e.Literal(str(source_type)))) if function in TEXT_KEY_FUNCTIONS:
+            name = condition.column_of(text)
+            return None if name is None else IndexedColumn(name, TextKey(function, source_type))
+    name = condition.column_of(expression)
+    return None if name is None else IndexedColumn(name)
 
 
 def all_of(limits: Sequence[Limit]) -> Limit:
@@ -103,14 +114,15 @@ def _between(operator: str, low: bytes, high: bytes, *, is_exact: bool) -> list[
         return [(low, high)]
     if operator[0] == "<":
         return [(_LOWEST, low if operator == "<" and is_exact else high)]
-    return [(high if operator == ">" and is_exact else low, _NULL)]
+    return [(high if operator == ">" and is_exact else low, NULL)]
 
 
 @final
 class ColumnRanges:
-    """What one condition implies for one column."""
+    """What one condition implies for one column, or for its `text_key`."""
 
-    def __init__(self, column: Column, condition: Condition) -> None:
+    def __init__(self, column: Column, condition: Condition, text_key: TextKey | None = None) -> None:
+        self._indexed = IndexedColumn(column.name, text_key)
         self._column = column
         self._condition = condition
         self._encode = value_encoder(column.type)
@@ -136,8 +148,8 @@ class ColumnRanges:
                 return self._listed(values)
             case e.FunctionCall("ANY", (e.Literal("="), operand, array)) if self._is_column(operand):
                 return self._in_array(array)
-            case e.IsNull(operand, negated) if self._is_column(operand):
-                ranges = [(_LOWEST, _NULL) if negated else (_NULL, _NULL + END)]
+            case e.IsNull(operand, negated) if self._condition.column_of(operand) == self._column.name:
+                ranges = [(_LOWEST, NULL) if negated else (NULL, NULL + END)]
                 return Limit(lambda _: ranges, is_equality=not negated)
             case e.Like(operand, pattern, None | "\\") | e.Arithmetic("~~", operand, pattern) if self._is_column(operand):
                 return self._like(pattern) if self._column.type == t.STRING else None
@@ -149,13 +161,17 @@ class ColumnRanges:
         return None
 
     def _is_column(self, expression: e.Expression) -> bool:
-        return self._condition.column_of(expression) == self._column.name
+        return indexed_column(expression, self._condition) == self._indexed
 
     def _of_side(self, side: e.Expression, operator: str, other: e.Expression) -> Limit | None:
         """The binder writes out the cast of a column to the constant's type."""
         if isinstance(side, e.Cast) and self._is_column(side.operand) and _keeps_digits(self._column.type, side.type):
             known = self._known(other)
             return self._compared(operator, other) if known and known.type == side.type else None
+        text_key = self._indexed.text_key
+        if text_key is not None and operator == "=" and self._condition.column_of(side) == self._column.name:
+            # Equal texts have equal keys.
+            return self._compared("=", e.FunctionCall(text_key.function, (other, e.Literal(text_key.source_type, t.STRING))))
         return self._compared(operator, other) if self._is_column(side) else None
 
     def _listed(self, values: Sequence[e.Expression]) -> Limit | None:

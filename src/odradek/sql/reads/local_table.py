@@ -3,14 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import ExitStack
+from operator import itemgetter
 from typing import Any, final
 
 from odradek.sql.copies.view_copy import stored_row
+from odradek.sql.reads.index_order import read_entries
+from odradek.sql.reads.index_reads import IndexRead
 from odradek.sql.running.runner import Running
 from odradek.sql.types.sql_types import Row
 from odradek.streams.backends.snapshots import Snapshots
 from odradek.streams.query.store_follower import StorePartition
-from odradek.streams.stores.indexed import IndexedSpec, IndexedStore, matching_keys
+from odradek.streams.stores.backend import Backend
+from odradek.streams.stores.indexed import IndexedSpec, IndexedStore, has_index, index_entries, matching_keys
 from odradek.streams.stores.key_value import KeyValueStore
 from odradek.streams.topology.copartitioning import store_source
 
@@ -76,17 +81,47 @@ class LocalTable:
                         rows.append(stored_row(self.codec, serialized, stored))
         return rows if partitions else None
 
-    def find(self, index_id: str, ranges: Sequence[tuple[bytes, bytes]], rows_max: int) -> list[Row] | None:
+    def find(self, read: IndexRead, rows_max: int) -> list[Row] | None:
         """Return the rows in an index's ranges, in the order of their keys. None also means too many rows, or an incomplete index."""
+        if read.first is not None:
+            return self._first_rows(read, rows_max)
         partitions = self.partitions()
         found: dict[bytes, bytes] = {}
         for partition in partitions:
             with partition.visible() as backend:
-                keys = matching_keys(backend, index_id, ranges, rows_max - len(found))
+                keys = matching_keys(backend, read.layout.id, read.ranges, rows_max - len(found))
                 if keys is None:
                     return None
                 found |= backend.get_many(keys)
         return [stored_row(self.codec, key, found[key]) for key in sorted(found)] if partitions else None
+
+    def _first_rows(self, read: IndexRead, rows_max: int) -> list[Row] | None:
+        index_id, partitions = read.layout.id, self.partitions()
+        with ExitStack() as stack:
+            backends = [stack.enter_context(partition.visible()) for partition in partitions]
+            if not backends or not all(has_index(backend, index_id) for backend in backends):
+                self._note_missed(index_id, partitions)
+                return None
+
+            def scan(start: bytes, end: bytes, count: int, reverse: bool) -> list[tuple[bytes, bytes, Backend]]:
+                found = [
+                    (*entry, backend) for backend in backends for entry in index_entries(backend, index_id, start, end, count, reverse)
+                ]
+                return sorted(found, key=itemgetter(0), reverse=reverse)[:count]
+
+            entries = read_entries(scan, read.ranges, read.first, rows_max)
+            if entries is None:
+                return None
+            stored: dict[bytes, bytes] = {}
+            for backend in backends:
+                stored |= backend.get_many([key for _, key, owner in entries if owner is backend])
+        return [stored_row(self.codec, key, stored[key]) for _, key, _ in entries]
+
+    def _note_missed(self, index_id: str, partitions: Sequence[StorePartition]) -> None:
+        """The index of the key is built only once a read has needed it."""
+        is_missing = any(index_id not in partition.store.indexes.progress for partition in partitions)
+        if is_missing and isinstance(self.codec.spec, IndexedSpec):
+            self.codec.spec.missed.add(index_id)
 
     def has_many(self, index_id: str, ranges: Sequence[tuple[bytes, bytes]], rows_max: int) -> bool:
         """Whether an index is complete, and has more than this many rows in its ranges."""
@@ -98,9 +133,7 @@ class LocalTable:
         for partition in self.partitions():
             keys = matching_keys(partition.store.synced(), index_id, ranges, rows_max)
             if keys is None:
-                if index_id not in partition.store.indexes.progress and isinstance(self.codec.spec, IndexedSpec):
-                    # The index of the key is built only once a read has needed it.
-                    self.codec.spec.missed.add(index_id)
+                self._note_missed(index_id, [partition])
                 return False
             rows_max -= len(keys)
         return True

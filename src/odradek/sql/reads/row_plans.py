@@ -1,7 +1,8 @@
 """Compiles a bound tree into a *row plan*, which Python runs on a few rows.
 
-It serves a query without a table, and one whose conditions narrow every table by a key or an index. A run never waits, and ends with
-NotSmall if it finds many rows after all. Its rows, warnings and errors are those of DuckDB's route.
+It serves a query without a table, and one whose conditions narrow every table by a key or an index. A LIMIT narrows one table, if an
+index has its order. A run never waits, and ends with NotSmall if it finds many rows after all. Its rows, warnings and errors are those
+of DuckDB's route.
 """
 
 from __future__ import annotations
@@ -25,9 +26,9 @@ from odradek.sql.reads.bound_queries import is_filter_and_projection
 from odradek.sql.reads.query_shapes import Shape
 from odradek.sql.reads.row_aggregates import Groups
 from odradek.sql.reads.row_expressions import Layout, NeedsDuckDb, RowCompiler, converted
-from odradek.sql.reads.row_runs import RowRun
+from odradek.sql.reads.row_runs import Page, RowRun
 from odradek.sql.reads.row_sorting import comparable, groups_of, identity_of, shown_row, sorter
-from odradek.sql.reads.row_sources import Origins, Planned, Rows, Step, joining, plan_scan
+from odradek.sql.reads.row_sources import FirstOnly, Origins, Planned, Rows, Step, joining, plan_scan
 from odradek.sql.reads.row_windows import Window
 from odradek.sql.syntax.expressions import ColumnRef
 from odradek.sql.types.sql_types import STRING, Row, SqlType
@@ -99,12 +100,14 @@ class _Planner:
             case _:
                 assert_never(query)
 
-    def source(self, item: tree.FromItem, layout: Layout, conditions: Sequence[tree.Scalar]) -> Planned:
+    def source(self, item: tree.FromItem, layout: Layout, conditions: Sequence[tree.Scalar], first_only: FirstOnly | None) -> Planned:
         access_count = len(self.accesses)
         try:
             if not isinstance(item.relation, tree.Scan):
                 return Planned(self.query(item.relation, layout, conditions), item.fields)
-            planned = plan_scan(item, conditions, layout, self._tables, self.compiler, self.origins, compares_bytes=self._is_pull)
+            planned = plan_scan(
+                item, conditions, layout, self._tables, self.compiler, self.origins, first_only, compares_bytes=self._is_pull
+            )
         except NeedsDuckDb:
             del self.accesses[access_count:]
             raise
@@ -195,6 +198,9 @@ class _SelectPlanner:
         self._select = select
         self._layout = layout
         self._steps: list[Step] = []
+        self._page = _page_of(select)
+        # The step that reads only the first rows of its table, as its position and its access.
+        self._limited: tuple[int, Access] | None = None
 
     def plan(self, outer: Sequence[tree.Scalar], *, is_outermost: bool) -> Rows:
         select = self._select
@@ -228,7 +234,27 @@ class _SelectPlanner:
                 found = step(run, prefix, found)
             return project(run, found)
 
-        return rows
+        if self._limited is None or self._page is None:
+            return rows
+        page, (position, access) = self._page, self._limited
+        earlier_steps, whole_read, later_steps = steps[:position], steps[position], steps[position + 1 :]
+
+        def first_rows(run: RowRun, prefix: Row) -> list[Row]:
+            def results_of(found: list[Row]) -> list[Row]:
+                for step in later_steps:
+                    found = step(run, prefix, found)
+                return project(run, found)
+
+            found = [prefix]
+            for step in earlier_steps:
+                found = step(run, prefix, found)
+            if len(found) != 1:
+                # The index orders only the matches of each single row.
+                return results_of(whole_read(run, prefix, found))
+            (left,) = found
+            return run.read_first(access, left, page, lambda read_rows: results_of([left + row for row in read_rows]))
+
+        return first_rows
 
     def _add(self, step: Step, results: Sequence[tree.Input | None] = ()) -> None:
         self._steps.append(step)
@@ -256,6 +282,8 @@ class _SelectPlanner:
             is_first, is_padded = len(pending) == len(select.sources), item.join_kind == "LEFT"
             layout = self._layout.extended(source.fields)
             matches = self._compiler.filter(on[item], layout, "ON") if is_padded and on[item] else None
+            if source.access is not None and source.access.is_ordered:
+                self._limited = len(self._steps), source.access
             self._add(joining(source, matches, is_first=is_first, is_padded=is_padded), source.fields)
             pending.remove(item)
             access = source.access if len(select.sources) == 1 else None
@@ -271,17 +299,36 @@ class _SelectPlanner:
     def _next_source(
         self, pending: Sequence[tree.FromItem], conditions: Sequence[tree.Scalar], on: Mapping[tree.FromItem, Sequence[tree.Scalar]]
     ) -> tuple[tree.FromItem, Planned]:
-        """Take the first source that the rows so far narrow. An outer join and a lateral subquery need all sources before them."""
+        """Take the first source that the rows so far narrow, or else the first one that the LIMIT narrows.
+
+        An outer join and a lateral subquery need all sources before them.
+        """
+        select, accesses = self._select, self._planner.accesses
+        by_limit: list[tuple[tree.FromItem, Planned]] = []
         for item in pending:
-            if item is not pending[0] and (item.join_kind == "LEFT" or item.is_lateral):
+            is_padded = item.join_kind == "LEFT"
+            if item is not pending[0] and (is_padded or item.is_lateral):
                 continue
+            can_stop = self._page is not None and self._limited is None and not is_padded
+            first_only = FirstOnly(select.order_by, len(pending) == len(select.sources)) if can_stop else None
             try:
-                return item, self._planner.source(item, self._layout, on[item] if item.join_kind == "LEFT" else conditions)
+                source = self._planner.source(item, self._layout, on[item] if is_padded else conditions, first_only)
             except NeedsDuckDb:
                 # Trying a subquery in each place would take exponential time.
                 if not isinstance(item.relation, tree.Scan):
+                    if by_limit:
+                        break
                     raise
-        raise NeedsDuckDb
+                continue
+            if source.access is None or source.access.is_narrowed:
+                return item, source
+            by_limit.append((item, source))
+            accesses.remove(source.access)
+        if not by_limit:
+            raise NeedsDuckDb
+        item, source = by_limit[0]
+        accesses += filter(None, [source.access])
+        return item, source
 
     def _probe(self, values: Sequence[tree.Scalar]) -> None:
         examine = self._compiler.text_probe(values) if self._planner.probes_text else None
@@ -317,7 +364,10 @@ class _SelectPlanner:
         if isinstance(subquery, tree.AnySubquery):
             value_of = self._any(subquery)
         else:
-            rows = self._planner.query(subquery.query, self._layout, ())
+            query = subquery.query
+            if isinstance(subquery, tree.Exists) and isinstance(query, tree.Select) and query.limit is None:
+                query = replace(query, limit=1)
+            rows = self._planner.query(query, self._layout, ())
             finish = bool if isinstance(subquery, tree.Exists) else _only_value
 
             def value_of(run: RowRun, row: Row) -> Any:
@@ -390,6 +440,13 @@ class _SelectPlanner:
             return finish(run, list(map(shown, groups_of(rows, rows, identity))) if select.distinct else rows)
 
         return results
+
+
+def _page_of(select: tree.Select) -> Page | None:
+    """Return None unless the first rows of a source can determine the result."""
+    if not select.limit or select.grouping or select.having or select.window_calls:
+        return None
+    return Page(select.offset or 0, select.limit)
 
 
 def _has_one_scan(select: tree.Select) -> bool:

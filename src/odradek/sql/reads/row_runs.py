@@ -5,21 +5,29 @@ from __future__ import annotations
 import threading
 import time
 from collections.abc import Callable
-from typing import Final, TypeAlias, final
+from typing import Final, NamedTuple, TypeAlias, final
 
 from odradek.sql.adhoc.run import FAILED_EXPRESSIONS, Run
 from odradek.sql.binder import tree
 from odradek.sql.expressions.text_order import NumericTextWarning
 from odradek.sql.reads.access_paths import Access, KeyRead
-from odradek.sql.reads.index_reads import IndexRead
+from odradek.sql.reads.index_reads import IndexPath, IndexRead
 from odradek.sql.types.sql_types import Row
 
 # What a plan may read from its tables, and produce in joins, table functions and recursions, before it needs another route.
 ROWS_MAX: Final = 1_000
 _CHECK_INTERVAL_S: Final = 0.001
+# If the first rows of an index do not fill a LIMIT, the next attempt reads this many times as many, and at least the minimum.
+_GROWTH: Final = 4
+_REPEATED_ROWS_MIN: Final = 16
 
 # Returns at least the rows of a read. The last argument is the most rows that the run accepts.
 Fetch: TypeAlias = Callable[[Access, KeyRead | IndexRead, int], list[Row]]
+
+
+class Page(NamedTuple):
+    offset: int
+    limit: int
 
 
 class NotSmall(Exception):
@@ -27,7 +35,7 @@ class NotSmall(Exception):
 
 
 class TooSlow(NotSmall):
-    """The run has used up its CPU time."""
+    """The run has used up its CPU time, or has to do something slow."""
 
 
 @final
@@ -65,7 +73,52 @@ class RowRun:
         self._next_check_s = time.monotonic() + _CHECK_INTERVAL_S
 
     def read(self, access: Access, prefix: Row) -> list[Row]:
-        read = access.read(prefix)
+        if len(access.index_paths) <= 1:
+            return self._rows(access, access.read(prefix))
+        rows_left = self.rows_left
+        for path in access.index_paths:
+            self.rows_left = rows_left
+            try:
+                return self._rows(access, path.read(prefix))
+            except TooSlow:
+                raise
+            except NotSmall:
+                continue
+        raise NotSmall
+
+    def read_first(self, access: Access, prefix: Row, page: Page, results_of: Callable[[list[Row]], list[Row]]) -> list[Row]:
+        """Return a query's results from as few of a table's first rows as fill its page. `results_of` applies the later clauses."""
+        spent = self.rows_left, self.failure_count, self.first_failure
+        for path in access.index_paths:
+            try:
+                return self._read_first(access, path, prefix, page, results_of, spent)
+            except TooSlow:
+                raise
+            except NotSmall:
+                continue
+        raise NotSmall
+
+    def _read_first(
+        self,
+        access: Access,
+        path: IndexPath,
+        prefix: Row,
+        page: Page,
+        results_of: Callable[[list[Row]], list[Row]],
+        spent: tuple[int, int, str],
+    ) -> list[Row]:
+        """Each attempt starts from the first row, so the results come from a single read even if a view changes meanwhile."""
+        row_count = page.offset + page.limit
+        while True:
+            self.rows_left, self.failure_count, self.first_failure = spent
+            read = path.read(prefix, row_count if row_count <= self.rows_left else None)
+            rows = self._rows(access, read)
+            results = results_of(rows)
+            if read is None or read.first is None or len(rows) < row_count or len(results) >= page.limit:
+                return results
+            row_count = max(_GROWTH * row_count, len(rows) + 1, _REPEATED_ROWS_MIN)
+
+    def _rows(self, access: Access, read: KeyRead | IndexRead | None) -> list[Row]:
         if read is None:
             raise NotSmall
         rows = self._fetch(access, read, self.rows_left)

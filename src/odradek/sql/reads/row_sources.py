@@ -10,6 +10,8 @@ from odradek.sql.binder import tree
 from odradek.sql.binder.conditions import conjuncts
 from odradek.sql.reads.access_paths import Access, StoredTable, choose_access
 from odradek.sql.reads.bound_queries import stored_columns, table_of
+from odradek.sql.reads.index_ranges import indexed_column
+from odradek.sql.reads.index_reads import OrderKey, Wanted
 from odradek.sql.reads.known_values import Condition
 from odradek.sql.reads.row_expressions import Layout, NeedsDuckDb, RowCompiler
 from odradek.sql.reads.row_runs import RowRun
@@ -28,6 +30,13 @@ class Planned(NamedTuple):
     rows: Rows
     fields: Sequence[tree.Input | None]
     access: Access | None = None
+
+
+class FirstOnly(NamedTuple):
+    """A query needs only its first rows in this order. `is_first_source` is for the source that is read before all others."""
+
+    order_by: Sequence[tree.SortKey]
+    is_first_source: bool
 
 
 @final
@@ -69,6 +78,7 @@ def plan_scan(
     tables: Mapping[str, StoredTable],
     compiler: RowCompiler,
     origins: Origins,
+    first_only: FirstOnly | None,
     *,
     compares_bytes: bool,
 ) -> Planned:
@@ -92,9 +102,13 @@ def plan_scan(
 
         return Condition(scalar.expression, column_of, compiler.prefix_scope(scalar, layout))
 
+    def order_key(key: tree.SortKey) -> OrderKey:
+        return OrderKey(indexed_column(key.value.expression, condition_of(key.value)), key.descending, bool(key.nulls_first))
+
     for condition in conditions:
         compiler.arguments.note_constants(condition.expression)
-    access = choose_access(table, list(used), list(map(condition_of, separate(conditions))), compares_bytes=compares_bytes)
+    wanted = None if first_only is None else Wanted(list(map(order_key, first_only.order_by)), first_only.is_first_source)
+    access = choose_access(table, list(used), list(map(condition_of, separate(conditions))), wanted, compares_bytes=compares_bytes)
     if access is None:
         raise NeedsDuckDb
     return Planned(lambda run, prefix: run.read(access, prefix), [used.get(name) for name in stored], access)

@@ -49,9 +49,11 @@ def run_at_hand(plan: RowPlan, literals: Row, arguments: Row, tables: Mapping[st
             access.source.check_captured(access.names)
             return read_copy(table, access, read, rows_max, may_verify=False)
         if isinstance(read, IndexRead):
-            rows = table.find(read.layout.id, read.ranges, rows_max)
+            rows = table.find(read, rows_max)
+        elif len(read.keys) <= rows_max:
+            rows = table.get(read.keys)
         else:
-            rows = table.get(read.keys) if len(read.keys) <= rows_max else None
+            raise NotSmall
         if rows is None:
             raise NotSmall
         return rows
@@ -101,8 +103,8 @@ class SmallReads:
             rows = None
             if isinstance(read, KeyRead):
                 rows = await tables.lookup(source, read.keys, settings, read.times) if len(read.keys) <= rows_left else None
-            elif (local := await tables.local(source)) is None or not local.has_many(read.layout.id, read.ranges, rows_left):
-                rows = await tables.find(source, settings, read)
+            else:
+                rows = await tables.find_few(source, settings, read, rows_left)
             if rows is None or len(rows) > rows_left:
                 raise NotSmall
             rows_left -= len(rows)
@@ -138,7 +140,7 @@ class _Rounds:
     async def attempt(self, thread: UserThread) -> Result | None:
         """Return None if reads are missing."""
         if self._is_light:
-            with suppress(NotSmall if self._copies else TooSlow):
+            with suppress(TooSlow):
                 return self._attempt(RowRun(partial(self._fetch, may_verify=False), _LOOP_CPU_S_MAX))
         return await thread.run(lambda: self._attempt(RowRun(partial(self._fetch, may_verify=True), _THREAD_CPU_S_MAX)))
 

@@ -214,6 +214,17 @@ class Tables:
                 return _rows(running, entries)
         return []
 
+    async def find_few(self, source: Source, settings: SqlSettings, index: IndexRead, rows_max: int) -> list[Row] | None:
+        """Like `find`, but None also means more than `rows_max` rows. Only a single read of local stores can stop at a LIMIT."""
+        table = await self.local(source)
+        if table is not None and index.first is not None and self._snapshots is None:
+            rows = table.find(index, rows_max)
+            if rows is not None:
+                return rows
+        if table is not None and table.has_many(index.layout.id, index.ranges, rows_max):
+            return None
+        return await self.find(source, settings, index) if index.is_narrowed else None
+
     async def find(self, source: Source, settings: SqlSettings, index: IndexRead) -> list[Row] | None:
         """Return at least the rows in an index's ranges, or None if that takes more than one page."""
 

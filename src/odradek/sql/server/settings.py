@@ -101,6 +101,9 @@ COPIES_BYTES = long(
 COPIES_SPILL_BYTES = long(
     "ksql.query.copies.max.spill.bytes", 8 << 30, "Their disk space. The default does not apply to captured tables.", minimum=0
 )
+COPIES_INDEX_BYTES = long(
+    "ksql.query.copies.max.index.bytes", 32 << 30, "The disk space for the indexes of followed tables; 0 disables them.", minimum=0
+)
 LOG_TOPIC = optional_string("ksql.logging.processing.topic.name", "The processing log; by default SERVICE_ID + ksql_processing_log.")
 LOG_CREATES_TOPIC = boolean("ksql.logging.processing.topic.auto.create", True, "Whether a server creates that topic.")
 LOG_PARTITIONS = integer("ksql.logging.processing.topic.partitions", 1, "Its partition count.", minimum=1)

@@ -47,6 +47,8 @@ DATABASE_RECORD_VERSION: Final = 7
 # The version of PUBLISH COLUMNS, of a command that names a source's schema, and of a view's replacement that follows the new types
 # of its inputs. An older server could apply none of them.
 SOURCE_NAMES_RECORD_VERSION: Final = 8
+# The version of an index on a table of a source. An older server could not parse the statement.
+TABLE_INDEX_RECORD_VERSION: Final = 9
 TERMINATE_CLUSTER: Final = "TERMINATE CLUSTER;"
 TERMINATE_CLUSTER_ID: Final = "cluster/TerminateCluster/terminate"
 _CONTROL_MESSAGES: Final = {
@@ -155,7 +157,7 @@ def decode_record(data: bytes | None) -> CommandRecord:
         record = msgspec.json.decode(data or b"", type=CommandRecord)
     except msgspec.DecodeError as error:
         raise SqlError(f"it is not a command of Odradek ({error}); if ksqlDB uses this topic, choose another ksql.service.id") from None
-    if not RECORD_VERSION <= record.odradek_version <= SOURCE_NAMES_RECORD_VERSION:
+    if not RECORD_VERSION <= record.odradek_version <= TABLE_INDEX_RECORD_VERSION:
         raise SqlError(f"it has the format {record.odradek_version}; upgrade this server")
     return record
 

@@ -49,6 +49,7 @@ from odradek.sql.server.state import (
     RECORD_VERSION,
     SOURCE_NAMES_RECORD_VERSION,
     STORED_PLAN_RECORD_VERSION,
+    TABLE_INDEX_RECORD_VERSION,
     TERMINATE_CLUSTER,
     TRANSFER_RECORD_VERSION,
     VIEW_RECORD_VERSION,
@@ -61,7 +62,7 @@ from odradek.sql.server.state import (
     replay,
 )
 from odradek.sql.syntax.formatting import format_statement
-from odradek.sql.syntax.statements import ControlQuery, CreateDatabaseSource, Statement, TransferOwner
+from odradek.sql.syntax.statements import ControlQuery, CreateDatabaseSource, CreateIndex, Statement, TransferOwner
 
 if TYPE_CHECKING:
     from odradek.sql.server.services import Services
@@ -124,6 +125,8 @@ def plan_change(state: State, change: Change, number: int, environment: Environm
         version = DATABASE_RECORD_VERSION
     if isinstance(change.statement, CreateDatabaseSource) and change.statement.scope.approved_columns:
         version = SOURCE_NAMES_RECORD_VERSION
+    if isinstance(change.statement, CreateIndex) and "." in change.statement.view:
+        version = TABLE_INDEX_RECORD_VERSION
     record = CommandRecord(
         odradek_version=version,
         id=change.id,

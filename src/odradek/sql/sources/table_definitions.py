@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 import re
 from collections.abc import Iterator, Mapping
+from itertools import takewhile
 from typing import Final
 
 import msgspec
@@ -16,7 +17,7 @@ from odradek.serde.errors import SerdeError
 from odradek.serde.formats.codec import open_codec
 from odradek.serde.registered_schema import Schema
 from odradek.sql.catalog.catalog import Catalog
-from odradek.sql.catalog.databases import ColumnDefinition, DatabaseSource, SourceChange, TableDefinition
+from odradek.sql.catalog.databases import ColumnDefinition, DatabaseSource, IndexDefinition, SourceChange, TableDefinition
 from odradek.sql.collations.known import id_of
 from odradek.sql.ddl.database_tables import unused_former_tables
 from odradek.sql.ddl.schema_names import has_freed_name, new_qualifiers
@@ -28,6 +29,8 @@ from odradek.sql.types.sql_types import STRING, DecimalType, SqlType, StructType
 # A command must fit in a record of 1 MiB.
 _COMMAND_BYTES_MAX: Final = 512 << 10
 _VERSION_LENGTH: Final = 16
+# The methods that serve comparisons of whole values.
+_INDEX_METHODS: Final = ("btree", "hash", "brin")
 _DECIMAL: Final = re.compile(r"(?:numeric|decimal)\((?P<precision>[1-9][0-9]*), ?(?P<scale>[0-9]+)\)[ a-z]*", re.IGNORECASE)
 
 
@@ -63,9 +66,10 @@ def next_change(
     size_bytes = 0
     for collection, table in sorted(current.items()):
         known = database.tables.get(collection)
-        if known is not None and known.version == versions[collection]:
+        indexes = _indexes(table)
+        if known is not None and known.version == versions[collection] and known.indexes == indexes:
             continue
-        definition = _definition(table, versions[collection], described)
+        definition = msgspec.structs.replace(_definition(table, versions[collection], described), indexes=indexes)
         size_bytes += len(msgspec.json.encode(definition))
         if changed and size_bytes > _COMMAND_BYTES_MAX:
             break
@@ -92,6 +96,18 @@ def _definition(table: CatalogTable, version: str, described: Mapping[str, Catal
     return msgspec.structs.replace(
         bare, columns=columns, missing_values=missing_values, source_types=table.source_types, children=tuple(children)
     )
+
+
+def _indexes(table: CatalogTable) -> tuple[IndexDefinition, ...]:
+    """A copy's index has all rows, and serves every direction and collation, so only the columns matter."""
+    fields = {column.name: column.field for column in table.columns if column.field}
+    indexes = []
+    for index in table.indexes:
+        names = takewhile(fields.__contains__, (column.name for column in index.columns))
+        indexed_fields = tuple(fields[name] for name in names)
+        if index.method in _INDEX_METHODS and indexed_fields and indexed_fields != table.key:
+            indexes.append(IndexDefinition(index.name, indexed_fields))
+    return tuple(indexes)
 
 
 def _row_types(value_schema: str) -> dict[str, SqlType]:

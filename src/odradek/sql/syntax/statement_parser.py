@@ -193,13 +193,18 @@ class StatementParser:
         if_not_exists = cursor.accept("IF", "NOT", "EXISTS")
         name = "" if cursor.at("ON") else cursor.name()
         cursor.expect("ON")
-        view = self._source_name()
+        view = self._followed_table_name() if cursor.peek(1).key == "." else self._source_name()
         if cursor.accept("USING"):
             cursor.one_of("BTREE", "HASH")
         columns = cursor.enclosed(self._index_column)
         if cursor.at("WHERE") or cursor.at("INCLUDE"):
             raise cursor.unexpected("An index covers all rows and returns all columns of its view. Remove this clause.")
         return ast.CreateIndex(name, view, columns, is_unique, if_not_exists)
+
+    def _followed_table_name(self) -> str:
+        schema = self._cursor.name()
+        self._cursor.expect(".")
+        return f"{schema}.{self._cursor.name()}"
 
     def _index_column(self) -> str:
         cursor = self._cursor

@@ -1,17 +1,38 @@
-"""The layout of a view's indexes in its `rows` store. An index is known there by the positions of its columns in a stored row."""
+"""The bytes of the indexes of views and followed tables. A view's `rows` store knows an index by the positions of its columns in a row."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from functools import lru_cache
 from itertools import takewhile
-from typing import Any, final
+from typing import Any, Final, NamedTuple, TypeAlias, final
 
 from odradek.sql.types.schema import Schema
-from odradek.sql.types.sql_types import DOUBLE, NUMERIC, Row, SqlType
+from odradek.sql.types.sql_types import BYTES, DOUBLE, NUMERIC, STRING, DecimalType, Row, SqlType
 from odradek.sql.views.encoding import order_encoder, row_decoder
 from odradek.sql.views.plan import ROW_ID
 from odradek.sql.views.relations import SortKey, Variable
+
+_PRESENT: Final = 1
+_NAN: Final = 2
+
+
+class TextKey(NamedTuple):
+    """The call by which a bound query compares text as its source does, such as SOURCE_SORT_KEY with a collation."""
+
+    function: str
+    source_type: str
+
+
+class IndexedColumn(NamedTuple):
+    """With a `text_key`, the index has the results of that call instead of the column's values."""
+
+    name: str
+    text_key: TextKey | None = None
+
+
+# They identify a secondary index of a followed table.
+IndexColumns: TypeAlias = tuple[IndexedColumn, ...]
 
 
 def is_indexable(sql_type: SqlType) -> bool:
@@ -33,9 +54,27 @@ def value_encoder(sql_type: SqlType) -> Callable[[Any], bytes]:
     return lambda value: encode((value,))
 
 
+def value_end(sql_type: SqlType, data: bytes, start: int) -> int:
+    """Return where the bytes of `value_encoder` that begin at `start` end."""
+    if data[start] != _PRESENT:
+        return start + 1
+    if sql_type in (STRING, BYTES):
+        return data.index(b"\0\0", start + 1) + 2
+    if sql_type in (DOUBLE, NUMERIC):
+        return start + (2 if data[start + 1] == _NAN else 10)
+    if isinstance(sql_type, DecimalType):
+        # The length of a negative number is inverted.
+        biased_length = int.from_bytes(data[start + 1 : start + 3])
+        return start + 3 + max(biased_length - 0x8000, 0x7FFF - biased_length)
+    return start + 9
+
+
 @final
 class IndexLayout:
-    def __init__(self, schema: Schema, names: Sequence[str]) -> None:
+    """For a followed table, `own_count` is the number of columns that define the index. Those of the key follow them."""
+
+    def __init__(self, schema: Schema, names: Sequence[str], own_count: int = 0) -> None:
+        self.own_count = own_count
         stored = (*schema.keys, *schema.values)
         positions = list(map([one.name for one in stored].index, names))
         self.id = ",".join(map(str, positions))

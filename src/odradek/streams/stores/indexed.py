@@ -63,12 +63,23 @@ class IndexedStore(KeyValueStore[Any, Any]):
 
 def matching_keys(backend: Backend, index: str, ranges: Sequence[tuple[bytes, bytes]], count_max: int | None = None) -> list[bytes] | None:
     """Return the sorted keys whose sort keys are in these ascending, disjoint ranges, or None if the caller has to scan."""
-    if _progress(backend).get(index, FIRST_KEY) is not None:
+    if not has_index(backend, index):
         return None
     prefix = _prefix(index)
     count_max = MATCHES_MAX if count_max is None else count_max
     found = backend.scan_many([(prefix + start, prefix + end) for start, end in ranges], count_max + 1)
     return sorted([key for _, key in found]) if len(found) <= count_max else None
+
+
+def has_index(backend: Backend, index: str) -> bool:
+    """Whether its build is complete."""
+    return _progress(backend).get(index, FIRST_KEY) is None
+
+
+def index_entries(backend: Backend, index: str, start: bytes, end: bytes, count: int, reverse: bool) -> list[tuple[bytes, bytes]]:
+    """Like `Backend.scan`, for a complete index. An entry starts with its sort key, and has the store's key as its value."""
+    prefix = _prefix(index)
+    return [(entry[len(prefix) :], key) for entry, key in backend.scan(prefix + start, prefix + end, count, reverse)]
 
 
 def _progress(backend: Backend) -> dict[str, bytes | None]:

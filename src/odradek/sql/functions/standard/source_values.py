@@ -19,6 +19,8 @@ from odradek.sql.syntax.expressions import COLLATE_C, COLLATE_DEFAULT
 
 # Every dialect has the functions with this prefix.
 PREFIX: Final = "SOURCE_"
+# An index can store their results.
+TEXT_KEY_FUNCTIONS: Final = (f"{PREFIX}SORT_KEY", f"{PREFIX}EQUALITY_KEY")
 _CACHED_MAX: Final = 1_024
 # Between these two, Java and PostgreSQL print a real with the same digits.
 _SMALLEST_NORMAL_REAL: Final = 2**-126
@@ -43,6 +45,11 @@ def _converted(purpose: str, value: str, type_text: str) -> str:
 def _sort_key(value: str, type_text: str) -> str:
     """The letter keeps a key from being taken for a number or a time."""
     return "k" + _converted("sort_key", value, type_text)
+
+
+def text_key_function(name: str, type_text: str) -> Convert:
+    """Return one of TEXT_KEY_FUNCTIONS for a type. It raises ValueError."""
+    return partial(_sort_key if name == f"{PREFIX}SORT_KEY" else partial(_converted, "equality_key"), type_text=type_text)
 
 
 def _ranked(value: str, type_text: str) -> str:

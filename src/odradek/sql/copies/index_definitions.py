@@ -1,0 +1,28 @@
+"""The indexes that a followed table may have: those of its database, and those of CREATE INDEX."""
+
+from __future__ import annotations
+
+from itertools import takewhile
+
+from odradek.sql.catalog.catalog import Catalog
+from odradek.sql.catalog.model import Source
+from odradek.sql.copies.table_layout import captured_names
+from odradek.sql.views.indexes import is_indexable, key_index_columns
+
+
+def index_definitions(source: Source, catalog: Catalog) -> dict[tuple[str, ...], str]:
+    """Map the columns of each index to its name. An index ends before a column that it cannot have. The key serves its own prefixes."""
+    assert source.upstream is not None
+    database = catalog.databases.get(source.upstream.database)
+    table = None if database is None else database.tables.get(source.upstream.collection)
+    candidates = [(index.name, [field.upper() for field in index.fields]) for index in (table.indexes if table else ())]
+    candidates += [(index.name, list(index.columns)) for index in catalog.indexes_of(source.name)]
+    captured = captured_names(source)
+    usable = {column.name for column in source.schema.columns if column.name in captured and is_indexable(column.type)}
+    key = key_index_columns(source.schema)
+    definitions: dict[tuple[str, ...], str] = {}
+    for name, listed in candidates:
+        columns = tuple(dict.fromkeys(takewhile(usable.__contains__, listed)))
+        if columns != key[: len(columns)]:
+            definitions.setdefault(columns, name)
+    return definitions
