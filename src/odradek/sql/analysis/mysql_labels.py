@@ -1,15 +1,16 @@
 """Finds where a query of MySQL tables compares its own labels with another result than MySQL would.
 
-A *label* is text that comes only from the query's constants, such as the results of a CASE. MySQL gives it the collation of the client's
-connection, which a source cannot know, and which usually ignores case and accents. Here it compares by code point. All labels are in the
-query's text, so they are tried in both orders, and only a real difference gets a warning.
+A *label* is text that comes only from the query's constants, such as the results of a CASE, or from those and numbers. MySQL gives it the
+collation of the client's connection, which a source cannot know, and which usually ignores case and accents. Here it compares by code
+point. All labels are in the query's text, so they are tried in both orders, and only a real difference gets a warning.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+import re
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from itertools import pairwise, product
+from itertools import islice, pairwise, product
 from typing import Final, TypeAlias, final
 
 from odradek.changes.source_types import parse_source_type
@@ -20,6 +21,7 @@ from odradek.sql.functions.registry import Functions
 from odradek.sql.functions.source.mysql_collations import collation_named
 from odradek.sql.syntax import expressions as e
 from odradek.sql.syntax import queries as q
+from odradek.sql.syntax.parameters import nodes_of
 from odradek.sql.types.sql_types import STRING
 
 # The possible values of an expression. It is empty for NULL, and None if they are not all labels.
@@ -33,20 +35,27 @@ _ORDERING_OPERATORS: Final = ("<", "<=", ">", ">=")
 _EXTREMES: Final = ("MIN", "MAX", "LEAST", "GREATEST")
 _CHOICES: Final = ("COALESCE", "IFNULL", "ANY_VALUE", *_EXTREMES)
 _SHOWN_CHARACTERS_MAX: Final = 40
+JOINED_LABELS_MAX: Final = 1_000
+# The second also matches a decimal, a date or a time.
+_NUMBER_PATTERNS: Final = (re.compile(r"[0-9]+"), re.compile(r"[0-9][0-9.: -]*[0-9]"))
 
 
 @final
 class LabelCheck:
     """Checks one query, whose plain views are expanded. `compares_labels` is whether other constants could change the `warnings`."""
 
-    def __init__(self, query: q.Query, sources: Iterable[Source], functions: Functions) -> None:
+    def __init__(self, query: q.Query, sources: Collection[Source], functions: Functions) -> None:
         self.warnings: list[str] = []
         self.compares_labels = False
-        if not keeps_collations(functions.settings) or not any(map(_has_mysql_types, sources)):
+        if not keeps_collations(functions.settings) or not any(map(_is_of_mysql, sources)):
             return
         collation = collation_named(_USUAL_COLLATION)
         assert collation is not None, "this collation is built in"
         self._collation = collation
+        columns = [column for source in sources for column in source.schema.columns]
+        self._number_columns = {column.name for column in columns} - {column.name for column in columns if column.type == STRING}
+        texts = [node.value for node in nodes_of(query) if isinstance(node, e.Literal) and isinstance(node.value, str)]
+        self._numbers = sorted({"0", *(number for text in texts for pattern in _NUMBER_PATTERNS for number in pattern.findall(text))})
         self._query(query, {}, {})
 
     # Queries
@@ -79,7 +88,7 @@ class LabelCheck:
         for item in select.items:
             if isinstance(item, q.SelectExpression):
                 own_name = item.expression.name if isinstance(item.expression, e.ColumnRef) else None
-                columns.append((item.alias or own_name, _labels_of(item.expression, scope)))
+                columns.append((item.alias or own_name, self._labels_of(item.expression, scope)))
                 clauses.append(item.expression)
             else:
                 columns += inputs
@@ -88,7 +97,7 @@ class LabelCheck:
             for node in e.walk(clause):
                 self._check_expression(node, ctes, scope)
         for key in (*select.group_by, *select.distinct_on):
-            self._compare([_key_labels(key, columns, scope)], is_ordering=False)
+            self._compare([self._key_labels(key, columns, scope)], is_ordering=False)
         self._check_result(select, columns, scope)
         return columns
 
@@ -101,7 +110,7 @@ class LabelCheck:
 
     def _check_result(self, query: q.Query, columns: _Columns, scope: _Scope) -> None:
         for key in query.order_by:
-            self._compare([_key_labels(key.expression, columns, scope)], is_ordering=True)
+            self._compare([self._key_labels(key.expression, columns, scope)], is_ordering=True)
         if query.distinct:
             for _, labels in columns:
                 self._compare([labels], is_ordering=False)
@@ -110,7 +119,7 @@ class LabelCheck:
 
     def _check_expression(self, node: e.Expression, ctes: Mapping[str, _Columns], scope: _Scope) -> None:
         def compare(operands: Iterable[e.Expression], *, is_ordering: bool = False) -> None:
-            self._compare([_labels_of(operand, scope) for operand in operands], is_ordering=is_ordering)
+            self._compare([self._labels_of(operand, scope) for operand in operands], is_ordering=is_ordering)
 
         match node:
             case e.Comparison(operator):
@@ -127,14 +136,65 @@ class LabelCheck:
                 for key in node.partition_by:
                     compare([key])
             case e.Like(operand, pattern, escape):
-                self._match(_labels_of(operand, scope), _labels_of(pattern, scope), escape)
+                self._match(self._labels_of(operand, scope), self._labels_of(pattern, scope), escape)
             case e.Arithmetic("~~" | "!~~", operand, pattern):
-                self._match(_labels_of(operand, scope), _labels_of(pattern, scope), "\\")
+                self._match(self._labels_of(operand, scope), self._labels_of(pattern, scope), "\\")
             case q.InSubquery():
                 selected = [labels for _, labels in self._query(node.query, ctes, scope)]
-                self._compare([_labels_of(node.operand, scope), *selected], is_ordering=False)
+                self._compare([self._labels_of(node.operand, scope), *selected], is_ordering=False)
             case q.ScalarSubquery() | q.Exists():
                 self._query(node.query, ctes, scope)
+
+    def _labels_of(self, node: e.Expression | None, scope: _Scope) -> _Labels:
+        match node:
+            case None | e.Literal(None):
+                return frozenset()
+            case e.Literal(str(text), sql_type) if sql_type == STRING:
+                return frozenset([text])
+            case e.Cast(operand, sql_type) if sql_type == STRING:
+                return self._labels_of(operand, scope)
+            case e.ColumnRef(name, alias):
+                return scope.get((alias, name))
+            case e.Case(_, whens, default):
+                return _union(self._labels_of(result, scope) for result in (default, *(when.result for when in whens)))
+            case e.FunctionCall() | q.AnalyticCall() if node.name in _CHOICES:
+                return _union(self._labels_of(argument, scope) for argument in node.arguments)
+            case e.FunctionCall("CONCAT") | e.Arithmetic("||"):
+                return self._joined(list(e.children(node)), frozenset([""]), scope)
+            case e.FunctionCall("CONCAT_WS", (separator, *parts)):
+                return self._joined(parts, self._labels_of(separator, scope), scope)
+        return None
+
+    def _joined(self, parts: Sequence[e.Expression], separators: _Labels, scope: _Scope) -> _Labels:
+        """Labels with numbers between them, such as `concat('INV-', id)`. Only the numbers in the query's constants can matter."""
+        choices = []
+        for part in parts:
+            labels = self._labels_of(part, scope)
+            if labels is None and not self._is_number(part):
+                return None
+            choices.append(self._numbers if labels is None else sorted(labels) or [""])
+        if separators is None:
+            return None
+        joined = (separator.join(texts) for separator in sorted(separators) for texts in product(*choices))
+        return frozenset(islice(joined, JOINED_LABELS_MAX))
+
+    def _is_number(self, node: e.Expression) -> bool:
+        """Whether it is computed without text columns and letters. A date counts too."""
+        for part in e.walk(node):
+            if isinstance(part, q.ScalarSubquery) or (isinstance(part, e.ColumnRef) and part.name not in self._number_columns):
+                return False
+            if isinstance(part, e.Literal) and isinstance(part.value, str) and any(map(str.isalpha, part.value)):
+                return False
+        return True
+
+    def _key_labels(self, key: e.Expression, columns: _Columns, scope: _Scope) -> _Labels:
+        """A key of ORDER BY or GROUP BY can also be the number or the name of a result column."""
+        match key:
+            case e.Literal(int(number)) if 0 < number <= len(columns):
+                return columns[number - 1][1]
+            case e.ColumnRef(name, None):
+                return dict(columns).get(name, self._labels_of(key, scope))
+        return self._labels_of(key, scope)
 
     def _compare(self, operands: Sequence[_Labels], *, is_ordering: bool) -> None:
         labels = _union(operands)
@@ -166,7 +226,9 @@ class LabelCheck:
         ]
 
 
-def _has_mysql_types(source: Source) -> bool:
+def _is_of_mysql(source: Source) -> bool:
+    if source.upstream is not None and source.upstream.is_mysql:
+        return True
     return any(column.source_type and parse_source_type(column.source_type).is_mysql for column in source.schema.columns)
 
 
@@ -185,30 +247,3 @@ def _union(alternatives: Iterable[_Labels]) -> _Labels:
             return None
         union |= labels
     return frozenset(union)
-
-
-def _labels_of(node: e.Expression | None, scope: _Scope) -> _Labels:
-    match node:
-        case None | e.Literal(None):
-            return frozenset()
-        case e.Literal(str(text), sql_type) if sql_type == STRING:
-            return frozenset([text])
-        case e.Cast(operand, sql_type) if sql_type == STRING:
-            return _labels_of(operand, scope)
-        case e.ColumnRef(name, alias):
-            return scope.get((alias, name))
-        case e.Case(_, whens, default):
-            return _union(_labels_of(result, scope) for result in (default, *(when.result for when in whens)))
-        case e.FunctionCall() | q.AnalyticCall() if node.name in _CHOICES:
-            return _union(_labels_of(argument, scope) for argument in node.arguments)
-    return None
-
-
-def _key_labels(key: e.Expression, columns: _Columns, scope: _Scope) -> _Labels:
-    """A key of ORDER BY or GROUP BY can also be the number or the name of a result column."""
-    match key:
-        case e.Literal(int(number)) if 0 < number <= len(columns):
-            return columns[number - 1][1]
-        case e.ColumnRef(name, None):
-            return dict(columns).get(name, _labels_of(key, scope))
-    return _labels_of(key, scope)

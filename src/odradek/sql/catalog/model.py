@@ -62,6 +62,7 @@ class Upstream:
     children: tuple[str, ...] = ()
     # Each column that the events lack, with the reason.
     missing_columns: tuple[tuple[str, str], ...] = ()
+    is_mysql: bool = False
 
 
 @dataclass(frozen=True)

@@ -8,6 +8,7 @@ from dataclasses import replace
 
 import msgspec
 
+from odradek.changes.database_url import POSTGRESQL
 from odradek.changes.source_types import (
     UNKNOWN_ORDER,
     description_id,
@@ -116,7 +117,9 @@ def _declared(database: DatabaseSource, table: TableDefinition) -> Source:
         is_read_only=True,
         staleness_limit_ms=database.staleness_limit_ms,
         has_source_order=True,
-        upstream=Upstream(database.name, table.collection, children=children, missing_columns=missing),
+        upstream=Upstream(
+            database.name, table.collection, children=children, missing_columns=missing, is_mysql=database.url.kind != POSTGRESQL
+        ),
     )
     return described_source(with_source_types(source, table.source_types), database.collation_ids)
 
