@@ -32,6 +32,7 @@ class UntypedParameter(ObservedText):
     """Stands for a parameter while its statement is described."""
 
     is_uuid = False
+    is_address = False
 
 
 def postgres_type(sql_type: SqlType) -> SqlType:

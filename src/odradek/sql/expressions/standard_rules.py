@@ -147,7 +147,7 @@ class StandardRules:
                 raise SqlError("A row value is supported only in comparisons, in COUNT, and in functions that convert it to JSON.")
             case ast.COLLATE_IN, _:
                 raise SqlError("This collation is supported only in ad hoc queries and views.", hint='Use COLLATE "C".')
-            case ast.UNKNOWN_CAST, (_, ast.Literal(str(message)), ast.Literal(str(advice))):
+            case ast.UNKNOWN_CAST, (_, ast.Literal(str(message)), ast.Literal(str(advice)), _):
                 raise SqlError(message, hint=advice or None)
             case ast.SOURCE_CAST, _:
                 hint = "Use double precision or text."

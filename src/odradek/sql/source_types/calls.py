@@ -159,7 +159,7 @@ def _of_text_or_numbers(node: Call, rule: Rule | None, values: Sequence[Value], 
         casts.require_plain_text(values)
         nodes = [value.node for value in values]
     if node.name == "UUID_TEXT":
-        casts.mark_as_uuid(nodes[0])
+        casts.mark_parameter(nodes[0], SourceType("uuid"))
         return Value(_with_arguments(node, nodes), SourceType("uuid"))
     is_constant = isinstance(node, FunctionCall) and node.name != "STRING_AGG" and all(value.is_constant for value in values)
     # A cast to varchar(n) is a call of LEFT.

@@ -153,8 +153,7 @@ def constant_of(value: Value, kind: SourceType) -> Expression:
 def converted_text(value: Value, kind: SourceType, convert: Convert) -> Expression:
     """Apply the equality key of a type. A literal stays one, so that it can still select a key of a table."""
     literal = _literal_in(value.node)
-    if kind.name == "uuid":
-        mark_as_uuid(value.node)
+    mark_parameter(value.node, kind)
     if literal is None or value.is_array or isinstance(literal.value, UntypedParameter):
         return call("EQUALITY_KEY", as_array(value).node if value.is_array else value.node, kind)
     try:
@@ -166,12 +165,13 @@ def converted_text(value: Value, kind: SourceType, convert: Convert) -> Expressi
     return replace(value.node, operand=changed) if isinstance(value.node, Cast) else changed
 
 
-def mark_as_uuid(node: Expression) -> None:
-    """If the node is a parameter, a driver can then pass its own UUID objects."""
+def mark_parameter(node: Expression, kind: SourceType) -> None:
+    """If the node is a parameter, a driver can then pass its own objects for UUIDs and addresses."""
     while isinstance(node, Cast):
         node = node.operand
     if isinstance(node, Literal) and isinstance(node.value, UntypedParameter):
-        node.value.is_uuid = True
+        node.value.is_uuid |= kind.name == "uuid"
+        node.value.is_address |= kind.name in ("inet", "cidr")
 
 
 def _literal_in(node: Expression) -> Literal | None:

@@ -81,8 +81,8 @@ class SourceTyper:
             node = self._with_item_casts(node)
         values = list(map(self.value, children(node)))
         if isinstance(node, ast.Comparison | ast.InList):
-            has_enum = any(name_of(value) == "enum" for value in values)
-            values = [_without_unknown_cast(value, has_enum=has_enum) for value in values]
+            names = set(map(name_of, values))
+            values = [_without_unknown_cast(value, names) for value in values]
         result = self._function(node, values) if isinstance(node, FunctionCall) else self._operator(node, values)
         return self._completed(result, values, is_predicate=isinstance(node, _PREDICATES))
 
@@ -363,11 +363,11 @@ def is_binder_function(node: Expression, functions: Functions) -> bool:
     return functions.kind(node.name) is None or functions.get(node.name).path == "internal"
 
 
-def _without_unknown_cast(value: Value, *, has_enum: bool) -> Value:
-    """Beside an enum, the type is taken to be that enum, because a source does not publish its name."""
+def _without_unknown_cast(value: Value, operand_types: set[str]) -> Value:
+    """Accept a cast to another operand's type, such as `inet`. Any name is taken to be that of an enum, because the binder lacks those."""
     match value.node:
-        case FunctionCall(ast.UNKNOWN_CAST, (constant, Literal(str(message)), Literal(str(hint)))):
-            if not has_enum:
+        case FunctionCall(ast.UNKNOWN_CAST, (constant, Literal(str(message)), Literal(str(hint)), Literal(str(name)))):
+            if operand_types.isdisjoint(("enum", name)):
                 raise SqlError(message, value.node.position, hint or None)
             return Value(constant, sql_type=STRING, is_constant=True, has_columns=False)
     return value

@@ -15,10 +15,11 @@ from odradek.sql.syntax.expression_parser import ExpressionParser
 from odradek.sql.syntax.expressions import Expression, FunctionCall
 from odradek.sql.syntax.queries import Duration, Query
 from odradek.sql.syntax.query_forms import RECORD_FUNCTIONS, records_of, with_ties
+from odradek.sql.syntax.row_counts import row_count
 from odradek.sql.syntax.row_forms import as_filter
 from odradek.sql.syntax.standard_parser import PAIR_FUNCTIONS, SET_FUNCTIONS, StandardParser
 from odradek.sql.syntax.standard_types import at_narrow_type
-from odradek.sql.types.sql_types import INTEGER, Primitive, SqlType
+from odradek.sql.types.sql_types import INTEGER, SqlType
 
 MAX_JOINS: Final = 32
 MAX_QUERY_NESTING: Final = 16
@@ -151,22 +152,19 @@ class QueryParser:
 
     def _count(self, clause: str) -> int | None:
         cursor = self._cursor
-        if not cursor.accept(clause) or (cursor.is_standard and cursor.accept("NULL")):
+        if not cursor.accept(clause):
             return None
         position = cursor.position
         count = self._standard_count(clause) if cursor.is_standard else cursor.integer(clause)
-        if count < 0:
+        if count is not None and count < 0:
             raise SqlError(f"Queries don't support negative integers in the {clause} clause.", position)
         cursor.accept("ROW" if cursor.at("ROW") else "ROWS")
         return count
 
-    def _standard_count(self, clause: str) -> int:
+    def _standard_count(self, clause: str) -> int | None:
         if clause in ("FIRST", "NEXT") and self._cursor.peek().key in ("ROW", "ROWS"):
             return 1
-        match node := self.expressions.value():
-            case expressions.Literal(int(count)) | expressions.Cast(expressions.Literal(int(count)), Primitive("INTEGER" | "BIGINT")):
-                return int(count)
-        raise SqlError(f"{clause} needs an integer literal.", node.position)
+        return row_count(self.expressions.value(), clause)
 
     def _select(self) -> ast.Select:
         cursor = self._cursor
@@ -174,7 +172,11 @@ class QueryParser:
         cursor.expect("SELECT")
         distinct = not cursor.accept("ALL") and cursor.accept("DISTINCT")
         distinct_on = cursor.enclosed(self.expressions.expression) if distinct and cursor.accept("ON") else ()
-        items = cursor.separated(self._select_item)
+        items = (
+            (ast.SelectExpression(expressions.Literal(1, INTEGER)),)
+            if self._lacks_items_in_exists()
+            else cursor.separated(self._select_item)
+        )
         source = self._relation() if cursor.accept("FROM") else None
         window = self._window() if cursor.at("WINDOW") and cursor.peek(2).key != "AS" else None
         where = as_filter(self.expressions.expression()) if cursor.accept("WHERE") else None
@@ -194,6 +196,10 @@ class QueryParser:
             grouping_sets=grouping_sets,
             position=position,
         )
+
+    def _lacks_items_in_exists(self) -> bool:
+        cursor = self._cursor
+        return cursor.is_standard and cursor.at("FROM") and [cursor.peek(back).key for back in (-3, -2)] == ["EXISTS", "("]
 
     def _named_window(self) -> tuple[str, ast.Over]:
         name = self._cursor.name()
@@ -231,7 +237,8 @@ class QueryParser:
 
     def _at_clause(self, ahead: int) -> bool:
         first, second = self._cursor.peek(ahead), self._cursor.peek(ahead + 1)
-        return (first.key, second.key) in _CLAUSE_STARTS or (first.key == "OFFSET" and second.kind == "integer")
+        starts_count = second.kind == "integer" or (self._cursor.is_standard and second.key in ("NULL", "CAST", "("))
+        return (first.key, second.key) in _CLAUSE_STARTS or (first.key == "OFFSET" and starts_count)
 
     def _accept_keys(self, word: str) -> bool:
         cursor = self._cursor

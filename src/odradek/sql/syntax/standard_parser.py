@@ -180,7 +180,13 @@ class StandardParser(ExpressionParser):
         if cursor.peek().key not in ("ANY", "SOME", "ALL") or cursor.peek(1).key != "(":
             return None
         is_all = cursor.take().key == "ALL"
-        if not isinstance(right := self._primary(), ScalarSubquery):
+        right = self._primary()
+        items = right.items if isinstance(right, ast.ArrayConstructor) else ()
+        has_unknown_cast = any(isinstance(item, FunctionCall) and item.name == ast.UNKNOWN_CAST for item in items)
+        if has_unknown_cast and sign in (("<>", "!=") if is_all else ("=",)):
+            # A view's definition has this form of IN. The binder accepts such casts only directly beside their column.
+            return ast.Not(ast.InList(left, items)) if is_all else ast.InList(left, items)
+        if not isinstance(right, ScalarSubquery):
             return FunctionCall("ALL" if is_all else "ANY", (Literal(sign, t.STRING), left, right))
         if sign not in NEGATED:
             raise cursor.error("ANY and ALL with a subquery need a comparison operator")
@@ -261,6 +267,8 @@ class StandardParser(ExpressionParser):
         cursor, position = self._cursor, self._cursor.position
         if operand is not None and cursor.accept("CITEXT"):
             return self._source_cast(operand, "citext", "citext" + "[]" * cursor.accept("[", "]"))
+        if operand is not None and self._is_path_argument():
+            return operand
         start, written = cursor.index, type_name(cursor)
         # Without a length, `char` is `char(1)`, except before a string.
         is_one_character = operand is not None and cursor.peek(-1).key in ("CHAR", "CHARACTER")
@@ -295,14 +303,29 @@ class StandardParser(ExpressionParser):
         label, is_kept = self._label(operand)
         return self._labelled(result, label if is_kept else name, is_kept=is_kept)
 
+    def _is_path_argument(self) -> bool:
+        """Accept the type `jsonpath` at the end of a call of a path function, which takes the path as text."""
+        cursor = self._cursor
+        if not cursor.at("JSONPATH", ")"):
+            return False
+        depth = 0
+        for back in range(1, cursor.index):
+            key = cursor.peek(-back).key
+            depth += (key == ")") - (key == "(")
+            if depth < 0 and cursor.peek(-back - 1).key != "CAST":
+                return cursor.peek(-back - 1).key.startswith("JSONB_PATH_") and cursor.accept("JSONPATH")
+            depth = max(depth, 0)
+        return False
+
     def _unknown_cast(self, operand: Expression | None, error: UnknownType) -> Expression:
-        """ORMs cast a constant to the enum of a column. The binder knows whether there is one, and otherwise raises the error."""
+        """ORMs cast a constant to the type of a column, such as an enum. The binder knows that type, and otherwise raises the error."""
         constant = operand.operand if isinstance(operand, ast.Cast) and operand.type == t.STRING else operand
         if not isinstance(constant, Literal | ast.Parameter):
             raise error
         if self._cursor.accept("."):
             self._cursor.name()
-        arguments = (constant, Literal(error.message, t.STRING), Literal(error.hint or "", t.STRING))
+        name = self._cursor.peek(-1).key.lower()
+        arguments = (constant, *(Literal(text, t.STRING) for text in (error.message, error.hint or "", name)))
         return FunctionCall(ast.UNKNOWN_CAST, arguments, position=error.position)
 
     def _source_cast(self, operand: Expression, name: str, source_type: str) -> Expression:

@@ -16,6 +16,7 @@ from odradek.sql.functions.standard import (  # noqa: F401
     degrees,
     json_changes,
     json_members,
+    json_paths,
     library,
     number_templates,
     patterns,
