@@ -99,6 +99,8 @@ class ColumnStructure(msgspec.Struct, frozen=True, omit_defaults=True):
     dimensions: int = 0
     is_required: bool = False
     default: str | None = None
+    # It omits needless parentheses, and is empty if there are none.
+    pretty_default: str = ""
     identity: str = ""
     generated: str = ""
     sequence: OwnedSequence | None = None

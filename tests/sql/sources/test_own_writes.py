@@ -72,9 +72,9 @@ def platform(tmp_path_factory):
                 f"https://localhost:{ports['sql']}", user=(user, PASSWORD), tls_ca=certificate, settings=settings, dialect=dialect
             )
 
-        def postgres_port(user, settings):
+        def postgres_port(user, settings, database="standard"):
             options = " ".join(f"-c {name}={value}" for name, value in settings.items())
-            address = {"host": "localhost", "port": ports["postgres"], "dbname": "standard"}
+            address = {"host": "localhost", "port": ports["postgres"], "dbname": database}
             return psycopg.connect(**address, user=user, password=PASSWORD, options=options, autocommit=True)
 
         urls = {
@@ -165,6 +165,28 @@ def test_new_table_is_read_immediately(platform):
         assert list(sql.execute("SELECT id FROM shop.later")) == [(7,)]
         platform.databases["shop"].execute("ALTER TABLE later ADD COLUMN note text DEFAULT 'new'")
         assert list(sql.execute("SELECT * FROM shop.later")) == [(7, "new")]
+
+
+def test_catalog_of_a_source_shows_only_what_the_user_may_read(platform):
+    platform.databases["shop"].execute("""
+        CREATE TYPE secret_kind AS ENUM ('a'); CREATE SCHEMA secret; CREATE TABLE secret.parents (id int PRIMARY KEY, kind secret_kind);
+        CREATE TABLE kids (id int PRIMARY KEY, parent int REFERENCES secret.parents); CREATE VIEW kid_ids AS SELECT id FROM kids;
+        CREATE VIEW secret_pairs AS SELECT kind FROM kids, secret.parents; CREATE VIEW secret_constant AS SELECT 1""")
+    succeeds("user create kid --password-stdin")
+    succeeds("acl create --user kid --read app-shop.public.kids --yes")
+    listing = """
+        SELECT relname FROM pg_class UNION ALL SELECT nspname FROM pg_namespace UNION ALL SELECT typname FROM pg_type
+        UNION ALL SELECT pg_get_constraintdef(oid) FROM pg_constraint"""
+    with platform.postgres_port("app", WAITING, "shop") as owner:
+        shown = {name for (name,) in owner.execute(listing)}
+        assert shown >= {"secret", "secret_kind", "secret_pairs", "secret_constant", "FOREIGN KEY (parent) REFERENCES secret.parents(id)"}
+    with platform.postgres_port("kid", {}, "shop") as kid:
+        shown = {name for (name,) in kid.execute(listing)}
+        assert shown >= {"kids", "kid_ids"}
+        assert [name for name in shown if "secret" in name or "parents" in name or "counts" in name] == []
+        assert kid.execute("TABLE kid_ids").fetchall() == []
+        with pytest.raises(psycopg.errors.UndefinedTable):
+            kid.execute("TABLE secret_pairs")
 
 
 def test_input_without_a_barrier_is_an_error(platform):

@@ -46,7 +46,7 @@ def _reductions(table: CatalogTable) -> Iterator[CatalogTable]:
 def _without_texts(structure: Structure) -> Structure:
     return replace(
         structure,
-        columns=tuple(replace(column, default=None, generated="", comment=None) for column in structure.columns),
+        columns=tuple(replace(column, default=None, pretty_default="", generated="", comment=None) for column in structure.columns),
         constraints=tuple(replace(key, comment=None) for key in structure.constraints if key.kind != ConstraintKind.CHECK),
         comment=None,
         omission="comments, defaults and check constraints",

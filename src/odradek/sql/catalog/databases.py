@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
+from functools import cached_property
 
 import msgspec
 
@@ -12,6 +13,7 @@ from odradek.changes.channels import barrier_topic, default_transaction_topic
 from odradek.changes.database_url import DatabaseUrl
 from odradek.changes.source_config import WHOLE_DATABASE, SourceScope, followed_schemas, source_config
 from odradek.sql.syntax.cursor import stored_name
+from odradek.sql.types.sql_types import unfolded
 
 
 class ColumnDefinition(msgspec.Struct, frozen=True, array_like=True):
@@ -129,7 +131,7 @@ class DatabaseSource:
         schemas = followed_schemas(self.url, self.scope)
         return not schemas or schema in schemas
 
-    @property
+    @cached_property
     def schemas(self) -> set[str]:
         """The database's schemas that have a SQL name."""
         return {self.url.default_schema, *self.qualifiers, *(table.schema for table in self.tables.values())}
@@ -145,3 +147,16 @@ class DatabaseSource:
 
     def may_have_table(self, name: str) -> bool:
         return "." in name and name.upper().startswith((f"{self.name}.", f"{self.name}_"))
+
+    @cached_property
+    def tables_by_schema(self) -> Mapping[str, set[str]]:
+        """See `by_schema`. Every statement of a session with a search path needs it."""
+        return {unfolded(self.name): set()} | self.by_schema((table.schema, table.table) for table in self.tables.values())
+
+    def by_schema(self, relations: Iterable[tuple[str, str]]) -> dict[str, set[str]]:
+        """Group the upper-case names of the database's relations by the SQL name of their schema."""
+        found: dict[str, set[str]] = {}
+        for schema, name in relations:
+            qualifier, _, stored = self.table_name(schema, name).partition(".")
+            found.setdefault(unfolded(qualifier), set()).add(stored.upper())
+        return found

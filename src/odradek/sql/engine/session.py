@@ -56,7 +56,7 @@ from odradek.sql.server.visibility import visible_types
 from odradek.sql.server.writer import TRIAL_NUMBERS, Change, Interruptible, Writer, check_writable, plan_change
 from odradek.sql.sources.database_sources import DatabaseSources
 from odradek.sql.sources.database_status import DatabaseStatus
-from odradek.sql.sources.source_catalogs import SourceCatalogs
+from odradek.sql.sources.source_catalogs import SourceCatalog, SourceCatalogs
 from odradek.sql.syntax import statements as s
 from odradek.sql.syntax.formatting import format_statement
 from odradek.sql.syntax.parser import parse_statement
@@ -191,6 +191,10 @@ class EngineSession:
             names = filter(self.permissions.sees_topic, await self._services.cluster.topic_names())
             deleted = self.permissions.draft.deleted_topics if self.permissions.draft else ()
             return [name for name in names if name not in deleted and not self.settings.matches(HIDDEN_TOPICS, name)]
+
+    def source_catalog(self, name: str) -> SourceCatalog | None:
+        """None if the source is gone."""
+        return self._parts.catalogs.named(name)
 
     async def source_time_zone(self, source: DatabaseSource) -> str | None:
         """The time zone of a source's database, or None if its connector has not reported one."""

@@ -10,7 +10,6 @@ from dataclasses import replace
 from functools import partial
 from typing import Final, TypeVar, final
 
-from odradek.sql.catalog.databases import DatabaseSource
 from odradek.sql.ddl.table_types import check_insertable
 from odradek.sql.engine.session import EngineSession
 from odradek.sql.engine.transaction import UncommittedRows
@@ -36,11 +35,14 @@ from odradek.sql.postgres.commands import (
     TransactionCommand,
 )
 from odradek.sql.postgres.copy_in import CopyLoader
+from odradek.sql.postgres.declared_types import DeclaredTypes
 from odradek.sql.postgres.definitions import SessionDefinitions
 from odradek.sql.postgres.differences import difference_notices
+from odradek.sql.postgres.home_source import HomeSource
 from odradek.sql.postgres.messages import PostgresError
 from odradek.sql.postgres.parameter_values import (
     BIGINT_OID,
+    INET_OID_BY_TEXT_OID,
     TEXT_OID,
     UNSPECIFIED,
     cast_oids,
@@ -55,6 +57,8 @@ from odradek.sql.postgres.prepare_statements import Execute, Prepare
 from odradek.sql.postgres.result_values import postgres_type
 from odradek.sql.postgres.search_path import SearchPath, collation_of, source_named
 from odradek.sql.postgres.settings import REPORTED, STANDARD_DATABASE, Settings
+from odradek.sql.postgres.source_relations import shown_schemas
+from odradek.sql.postgres.source_views import SourceViews
 from odradek.sql.postgres.tables import PlainTables
 from odradek.sql.postgres.temporary_views import TemporaryViews
 from odradek.sql.postgres.transactions import Transactions
@@ -62,7 +66,7 @@ from odradek.sql.results import Answer, Rows
 from odradek.sql.server.settings import OWN_WRITES
 from odradek.sql.server.writer import Interruptible
 from odradek.sql.syntax import statements
-from odradek.sql.syntax.expressions import Expression, FunctionCall, Literal
+from odradek.sql.syntax.expressions import Cast, Expression, FunctionCall, Literal
 from odradek.sql.syntax.parameters import StatementT, bind, nodes_of, with_fixed_calls, with_fixed_clock
 from odradek.sql.syntax.parser import StatementText, split_statements
 from odradek.sql.syntax.queries import Query, SourceRef
@@ -111,21 +115,26 @@ class Backend:
         self._send = send
         self._definitions = SessionDefinitions(session, self.transactions)
         self._tables = PlainTables(session, self.transactions, self._definitions, self.warn)
-        self._temporary = TemporaryViews(session)
+        self._temporary = TemporaryViews(session, self._engine_columns)
         self._reported: dict[str, str] = {}
         # The source that the connection's database names.
-        self._home: DatabaseSource | None = None
+        self._home: HomeSource | None = None
+        self._source_views: SourceViews | None = None
+        self._declared_types: DeclaredTypes | None = None
         session.now_us = self.transactions.start_us
 
     async def apply_startup(self, parameters: dict[str, str]) -> None:
         """Apply the startup message. Its parameters take precedence over what the database's name implies."""
         is_standard = self._identity.database.lower() == STANDARD_DATABASE
-        self._home = None if is_standard else source_named(self._session, self._identity.database)
-        if self._home is None:
+        source = None if is_standard else source_named(self._session, self._identity.database)
+        if source is None:
             self.settings.start(parameters, is_standard=is_standard)
-        else:
-            zone = await self._session.source_time_zone(self._home)
-            self.settings.start_in_source(parameters, zone, collation_of(self._session, self._home))
+            return
+        self._home = HomeSource(self._session, source)
+        self._source_views = SourceViews(self._session, self._home)
+        self._declared_types = DeclaredTypes(self._session, self._home, self._source_views)
+        zone = await self._session.source_time_zone(source)
+        self.settings.start_in_source(parameters, zone, collation_of(self._session, source))
 
     @property
     def _search_path(self) -> SearchPath:
@@ -160,7 +169,14 @@ class Backend:
         """Everything that binding a statement without variables depends on, other than the user's ACLs."""
         state = self._session.reads.state
         # Equal ids spare the comparison of two catalogs, and the state keeps its id from being used again.
-        return id(state), state, self._session.settings, self.settings.without_modes, tuple(self._temporary.views)
+        described = None if self._home is None else self._home.version
+        return id(state), state, described, self._session.settings, self.settings.without_modes, tuple(self._temporary.views)
+
+    def result_columns(self, query: Query, columns: Sequence[Column]) -> tuple[Column, ...]:
+        """The columns of a query as the client sees them."""
+        if self._declared_types is None or not self.settings.dialect.is_standard:
+            return tuple(columns)
+        return self._declared_types.applied(query, columns)
 
     def repeatable_query(self, text: str, values: Sequence[Expression], oids: Sequence[int]) -> Query | None:
         """Return the query of a short text, unless it needs a notice, or depends on the session beyond `binding_context`."""
@@ -172,7 +188,9 @@ class Backend:
             return None
         if not self.settings.dialect.is_standard and difference_notices(statement, self._session.catalog.sources, text):
             return None
-        # The literals of a temporary view have positions in another text.
+        # The literals of a view have positions in another text.
+        if self._source_views is not None and self._source_views.used_by(statement):
+            return None
         return None if any(name.upper() in text.upper() for name in self._temporary.views) else statement.query
 
     # Prepared statements and portals
@@ -276,7 +294,11 @@ class Backend:
         """Parse a statement, and bind its parameters unless `values` is None."""
         text = self._text_of(command).text
         for number, start, end in reversed(commands.count_parameters(text)):
-            count = 0 if values is None else _count(values[number - 1] if 1 <= number <= len(values) else None, number)
+            if values is None:
+                count = "0" if commands.is_whole_count(text, start, end) else "NULL"
+            else:
+                value = values[number - 1] if 1 <= number <= len(values) else None
+                count = _count(value, number, allows_null=self.settings.dialect.is_standard)
             text = f"{text[:start]} {count:<{max(0, end - start - 1)}}{text[end:]}"
         piece = command.text._replace(text=text)
         statement = self._search_path.resolve(self._session.parse(piece), piece, command.qualified, self._temporary.views)
@@ -297,7 +319,7 @@ class Backend:
             case FunctionCall("CURRENT_SETTING", (Literal(str(name)),)):
                 return self.settings.get(name), STRING
             case FunctionCall(name, ()):
-                results = self._identity.function_results(self._search_path.schemas)
+                results = self._identity.function_results(shown_schemas(self._search_path))
                 if (key := name.lower()) in results:
                     return results[key], INTEGER if isinstance(results[key], int) else STRING
         return None
@@ -327,12 +349,11 @@ class Backend:
 
     async def _describe_standard(self, prepared: Prepared, command: EngineCommand) -> Sequence[Column] | None:
         """The binder also chooses the types of untyped parameters. A client needs them only if it describes the statement."""
-        counts = {number for number, _, _ in commands.count_parameters(prepared.text)}
-        untyped = {number: UntypedParameter(f"${number}") for number in prepared.inferred - counts}
+        places = commands.count_parameters(prepared.text)
+        counts = {number: b"0" if commands.is_whole_count(prepared.text, start, end) else None for number, start, end in places}
+        untyped = {number: UntypedParameter(f"${number}") for number in prepared.inferred - counts.keys()}
         values = [
-            Literal(untyped[number], STRING)
-            if number in untyped
-            else self.parameter(prepared, number, b"0" if number in counts else None, is_binary=False)
+            Literal(untyped[number], STRING) if number in untyped else self.parameter(prepared, number, counts.get(number), is_binary=False)
             for number in range(1, len(prepared.oids) + 1)
         ]
         parse = partial(self._parsed, command, values)
@@ -349,23 +370,33 @@ class Backend:
         has_uuids = not self._search_path.is_default
         for number, parameter in untyped.items():
             prepared.oids[number - 1] = postgres_type(parameter.inferred or STRING, is_uuid=parameter.is_uuid and has_uuids).oid
+            if parameter.is_address and self._home is not None:
+                prepared.oids[number - 1] = INET_OID_BY_TEXT_OID.get(prepared.oids[number - 1], prepared.oids[number - 1])
         return columns
 
     async def _columns_of(self, statement: statements.Statement) -> Sequence[Column] | None:
         await self._definitions.before_read(statement)
-        return await self._session.columns_of(statement)
+        columns = await self._engine_columns(statement)
+        if columns is not None and isinstance(statement, statements.QueryStatement):
+            return self.result_columns(statement.query, columns)
+        return columns
+
+    async def _engine_columns(self, statement: statements.Statement) -> Sequence[Column] | None:
+        return await self._with_source_views(statement, self._session.columns_of)
+
+    async def _with_source_views(self, statement: statements.Statement, run: Callable[[statements.Statement], Awaitable[T]]) -> T:
+        return await (run(statement) if self._source_views is None else self._source_views.run(statement, run))
 
     async def _query_catalog(
         self, query: CatalogQuery, values: Sequence[Expression], *, only_describes: bool = False
     ) -> tuple[Answer, list[SetSetting]]:
-        schemas = self._search_path.schemas
         return await query_catalog(
             query.text,
             values,
             self._session,
             self._identity,
             self.settings.values,
-            schemas,
+            self._search_path,
             self._temporary.views,
             only_describes=only_describes,
         )
@@ -587,8 +618,10 @@ class Backend:
         is_repeatable = self.settings.get("transaction_isolation") == "repeatable read"
         async with AsyncExitStack() as on_failure:
             async with self.transactions.rows.reading(is_repeatable=is_repeatable):
-                if isinstance(result := await self._session.execute(statement), Rows):
+                if isinstance(result := await self._with_source_views(statement, self._session.execute), Rows):
                     on_failure.push_async_callback(result.close)
+            if self._home is not None and isinstance(result, Rows) and isinstance(statement, statements.QueryStatement):
+                result.columns = self.result_columns(statement.query, result.columns)
             on_failure.pop_all()
         return result if isinstance(statement, _WITH_ROWS) or isinstance(result, Rows) else replace(result, columns=(), rows=[])
 
@@ -599,6 +632,8 @@ class Backend:
 
     async def _change(self, statement: statements.Statement) -> Answer:
         self.transactions.check_writable()
+        if self._source_views is not None:
+            self._source_views.check_unused(statement)
         if isinstance(statement, statements.InsertValues):
             await self._definitions.before_insert(statement.name)
             check_insertable(self._session.catalog.sources.get(statement.name))
@@ -681,14 +716,18 @@ def _size(prepared: Prepared) -> int:
     return len(prepared.text) + 8 * len(prepared.oids)
 
 
-def _count(value: Expression | None, number: int) -> int:
+def _count(value: Expression | None, number: int, *, allows_null: bool) -> str:
+    """The text that replaces a parameter of LIMIT, OFFSET or FETCH."""
+    value = value.operand if isinstance(value, Cast) else value
+    if allows_null and isinstance(value, Literal) and value.value is None:
+        return "NULL"
     if (
         not isinstance(value, Literal)
         or value.type not in (INTEGER, BIGINT, STRING)
         or not re.fullmatch(r"-?[0-9]{1,19}", str(value.value))
     ):
         raise PostgresError(messages.INVALID_VALUE, f"LIMIT and OFFSET need an integer, but parameter ${number} is not one")
-    return int(str(value.value))
+    return str(int(str(value.value)))
 
 
 def _is_snapshot(statement: statements.Statement) -> bool:

@@ -34,17 +34,31 @@ from odradek.sql.postgres.catalog_activity import (
 )
 from odradek.sql.postgres.catalog_dialect import CatalogTranslation
 from odradek.sql.postgres.catalog_functions import CatalogFunctions, Identity
-from odradek.sql.postgres.catalog_parsing import function_name, parse_catalog_query, required_relations, table_name, uncast, unsupported
-from odradek.sql.postgres.catalog_relations import list_relations, source_schemas
-from odradek.sql.postgres.catalog_tables import TABLE_NAMES, VECTOR_COLUMNS, catalog_rows, table_statement
+from odradek.sql.postgres.catalog_parsing import (
+    constant_words,
+    function_name,
+    json_columns,
+    named_schemas,
+    parse_catalog_query,
+    required_relations,
+    table_name,
+    uncast,
+    unsupported,
+)
+from odradek.sql.postgres.catalog_relations import Listing, Mentions
+from odradek.sql.postgres.catalog_rows import catalog_rows
+from odradek.sql.postgres.catalog_tables import TABLE_NAMES, VECTOR_COLUMNS, CatalogRow, named_row, table_setup
 from odradek.sql.postgres.commands import SetSetting, name_of
 from odradek.sql.postgres.messages import LIMIT_EXCEEDED, PostgresError
+from odradek.sql.postgres.result_values import DeclaredColumn, DeclaredType
+from odradek.sql.postgres.search_path import SearchPath
 from odradek.sql.postgres.temporary_views import TemporaryView
+from odradek.sql.postgres.text_to_binary import int2_vector
 from odradek.sql.results import Answer
 from odradek.sql.syntax.expressions import Expression
 from odradek.sql.syntax.tokens import scan
 from odradek.sql.types.schema import Column
-from odradek.sql.types.sql_types import BIGINT, BOOLEAN, DOUBLE, INTEGER, INTERVAL, STRING, TIMESTAMP_TZ, ArrayType, Row, SqlType
+from odradek.sql.types.sql_types import BIGINT, BOOLEAN, DOUBLE, INTEGER, INTERVAL, JSON, STRING, TIMESTAMP_TZ, ArrayType, Row, SqlType
 
 # This includes the start of a DuckDB process.
 TIME_S_MAX: Final = 30
@@ -54,8 +68,13 @@ RESULT_BYTES_MAX: Final = 32 << 20
 
 _RELATION_WORD: Final = re.compile(
     r"pg_(class|attribute|tables|(mat)?views|index(es)?|constraint|depend|get_\w+def|my_temp_schema)|information_schema|(to_)?regclass"
+    r"|pg_(am|attrdef|collation|description|inherits|opclass|sequence|get_serial_sequence)|(col|obj)_description"
 )
 _ZONED_WORD: Final = re.compile(r"now|(current_|local)(date|time|timestamp)|timestamptz|to_timestamp|zone")
+# SQLAlchemy looks up the items of this result column by number. Other arrays of numbers are text, as `_column_type` explains.
+_NUMBER_ARRAYS: Final = ("elements_opclass",)
+_CHAR: Final = DeclaredType(oid=18, size=1, modifier=-1)
+_INT2_VECTOR: Final = DeclaredType(oid=22, size=-1, modifier=-1, binary=int2_vector)
 _THREADS: Final = ThreadPoolExecutor(CONCURRENT_MAX, "odradek sql catalog")
 
 
@@ -65,7 +84,7 @@ async def query_catalog(
     session: EngineSession,
     identity: Identity,
     settings: Mapping[str, str],
-    schemas: Sequence[str],
+    path: SearchPath,
     temporary: Mapping[str, TemporaryView],
     *,
     only_describes: bool,
@@ -85,14 +104,19 @@ async def query_catalog(
             warnings.append("This query uses the catalog, so its expressions follow DuckDB's rules. Compute values in a separate query.")
         signals = take_signals(tree)
         needs_relations = any(map(_RELATION_WORD.fullmatch, words))
-        relations = await list_relations(session, temporary, words, required_relations(tree), warnings) if needs_relations else []
-        tables = catalog_rows(relations, identity.user, identity.database, settings, source_schemas(session.catalog))
+        listing = Listing(
+            session, temporary, Mentions(needs_relations, words, constant_words(tree), required_relations(tree), named_schemas(tree))
+        )
+        objects = await listing.objects(path)
+        warnings += listing.warnings
+        wanted = set(map(table_name, tree.find_all(exp.Table)))
+        tables = await loop.run_in_executor(_THREADS, catalog_rows, objects, identity.user, identity.database, settings, wanted)
         if reads_activity:
             sessions = list_sessions(session, identity.user, identity.database)
-            tables[ACTIVITY_TABLE] = await loop.run_in_executor(_THREADS, activity_rows, sessions)
-        columns, rows = await loop.run_in_executor(
-            _THREADS, _run, tree, tables, CatalogFunctions(tables, relations, identity, schemas), is_abandoned.is_set
-        )
+            activity = await loop.run_in_executor(_THREADS, activity_rows, sessions)
+            tables[ACTIVITY_TABLE] = [named_row(ACTIVITY_TABLE, row) for row in activity]
+        functions = CatalogFunctions(objects, identity, settings)
+        columns, rows = await loop.run_in_executor(_THREADS, _run, tree, tables, functions, is_abandoned.is_set)
     except (JobFailed, SqlglotError, RecursionError, ValueError) as error:
         raise unsupported(str(error).partition("\n")[0]) from None
     finally:
@@ -134,11 +158,22 @@ def _take_assignments(tree: exp.Query) -> list[SetSetting]:
 
 
 def _run(
-    tree: exp.Query, tables: Mapping[str, Sequence[Row]], functions: CatalogFunctions, is_abandoned: Callable[[], bool]
+    tree: exp.Query, tables: Mapping[str, Sequence[CatalogRow]], functions: CatalogFunctions, is_abandoned: Callable[[], bool]
 ) -> tuple[tuple[Column, ...], list[Row]]:
-    translation = CatalogTranslation(tree, functions, {name for name, rows in tables.items() if not rows})
-    setup = [table_statement(name, tables[name]) for name in translation.tables]
-    job = Job(query=translation.text, setup=setup, callbacks=functions.callbacks, memory_bytes=MEMORY_BYTES_MIN, spill_bytes=0)
+    documents = json_columns(tree)
+    # asyncpg recognizes a range type only if its alias of `typtype` has the type "char".
+    type_kinds = {alias.alias for alias in tree.find_all(exp.Alias) if (alias.this.name, alias.alias) == ("typtype", "kind")}
+    constraint_kinds = {str(row["contype"]) for row in tables.get("pg_constraint", ())}
+    translation = CatalogTranslation(tree, functions, {name for name, rows in tables.items() if not rows}, constraint_kinds)
+    setups = [table_setup(name, tables[name]) for name in translation.tables]
+    job = Job(
+        query=translation.text,
+        setup=[statement for statement, _ in setups],
+        inputs=[rows for _, inputs in setups for rows in inputs],
+        callbacks=functions.callbacks,
+        memory_bytes=MEMORY_BYTES_MIN,
+        spill_bytes=0,
+    )
     deadline_s = time.monotonic() + TIME_S_MAX
 
     def check() -> None:
@@ -153,9 +188,10 @@ def _run(
                 raise PostgresError(LIMIT_EXCEEDED, f"a catalog query may return {ROWS_MAX:,} rows and {RESULT_BYTES_MAX >> 20} MiB")
     result = pa.concat_tables(parts)
     column_type = _activity_column_type if ACTIVITY_TABLE in translation.tables else _column_type
-    columns = tuple(
-        Column(field.name, STRING if field.name in VECTOR_COLUMNS else column_type(field.type), label=field.name) for field in result.schema
-    )
+    special = dict.fromkeys(VECTOR_COLUMNS, STRING) | dict.fromkeys(documents, JSON) | dict.fromkeys(_NUMBER_ARRAYS, ArrayType(BIGINT))
+    columns = tuple(Column(field.name, special.get(field.name) or column_type(field.type), label=field.name) for field in result.schema)
+    declared = dict.fromkeys(type_kinds, _CHAR) | dict.fromkeys(("indkey", "indoption"), _INT2_VECTOR)
+    columns = tuple(DeclaredColumn.of(one, declared[one.name]) if one.name in declared and one.type == STRING else one for one in columns)
     values = [[_converted(one, column.type) for one in array.to_pylist()] for array, column in zip(result.columns, columns, strict=True)]
     return columns, list(zip(*values, strict=True))
 

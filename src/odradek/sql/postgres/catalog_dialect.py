@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from typing import Any, Final, final
 
 from sqlglot import ErrorLevel, exp
@@ -14,7 +15,8 @@ from odradek.sql.postgres.parameter_values import text_items
 _ALIAS_TYPES: Final = ("regclass", "regtype", "regnamespace")
 _TYPES: Final = {"oid": "BIGINT", **dict.fromkeys(("name", "char", "regproc", *_ALIAS_TYPES), "TEXT")}
 _SAME_IN_DUCKDB: Final = ("unnest", "generate_subscripts", "cardinality", "octet_length")
-_NAME_FUNCTIONS: Final = ("format", "quote_ident", "concat")
+_RESULT_COLUMNS: Final = {"pg_get_keywords": "word", "pg_partition_ancestors": "relid"}
+_NAME_FUNCTIONS: Final = ("format", "quote_ident", "concat", "pg_get_serial_sequence")
 
 
 def _call(name: str, *arguments: Any) -> exp.Anonymous:
@@ -29,14 +31,14 @@ def _now() -> exp.Anonymous:
 class CatalogTranslation:
     """`text` is the query in DuckDB's syntax, and `tables` has the catalog tables that it reads. Raises PostgresError."""
 
-    def __init__(self, tree: exp.Query, functions: CatalogFunctions, empty_tables: set[str]) -> None:
+    def __init__(self, tree: exp.Query, functions: CatalogFunctions, empty_tables: set[str], constraint_kinds: Collection[str]) -> None:
         self.tables: set[str] = set()
         self._functions = functions
         self._ctes = {cte.alias for cte in tree.find_all(exp.CTE)}
         root = exp.Paren(this=tree)
         # Queries about triggers and foreign keys use many functions that DuckDB lacks, but they have no rows to apply them to.
         for select in list(root.find_all(exp.Select)):
-            if is_always_empty(select, empty_tables - self._ctes):
+            if is_always_empty(select, empty_tables - self._ctes, constraint_kinds):
                 select.replace(_without_rows(select))
         for cast in root.find_all(exp.Cast):
             cast.meta["type"], cast.meta["is_from_name"] = _type_name(cast.to), _is_name(cast.this)
@@ -70,6 +72,8 @@ class CatalogTranslation:
                 return self._function(f"to_{node.meta['type']}" if node.meta["is_from_name"] else f"{node.meta['type']}_name", [node.this])
             case exp.Cast() if node.meta["type"] == "regproc" and node.this.is_string:
                 return exp.Literal.string(node.this.name.removeprefix("pg_catalog."))
+            case exp.Cast() if _is_vector(node.this) and node.to.is_type(*exp.DataType.TEXT_TYPES):
+                return _call("array_to_string", node.this, exp.Literal.string(" "))
             case exp.Cast() if node.to.is_type("array"):
                 node.set("this", _array(node.this))
             case exp.DataType() if _type_name(node) in _TYPES:
@@ -93,11 +97,20 @@ class CatalogTranslation:
     def _table_function(self, table: Any) -> exp.Subquery:
         """Select the function in a subquery, where it cannot be one of DuckDB's table functions."""
         call, name = table.this, function_name(table.this)
-        if table.args.get("ordinality") or table.args.get("joins"):
+        has_ordinality = table.args.get("ordinality")
+        if table.args.get("joins") or (has_ordinality and name != "unnest"):
             raise unsupported(f"this use of {name} in FROM")
-        value = self._function(name, call.expressions) if isinstance(call, exp.Anonymous) else call
-        column = "word" if name == "pg_get_keywords" else table.alias or name
-        select = exp.select(exp.alias_(value, column, quoted=True))
+        if name == "unnest":
+            # Several arrays become several columns.
+            arrays = list(map(_array, call.expressions))
+            values = [_call(name, array) for array in arrays]
+        else:
+            values = [self._function(name, call.expressions) if isinstance(call, exp.Anonymous) else call]
+        column = _RESULT_COLUMNS.get(name) or table.alias or name
+        select = exp.select(*(exp.alias_(value, column, quoted=True) for value in values))
+        if has_ordinality:
+            length = _call("greatest", *(_call("len", array.copy()) for array in arrays))
+            select = select.select(exp.alias_(_call("unnest", _call("generate_series", exp.convert(1), length)), "ordinality", quoted=True))
         return exp.Subquery(this=select, alias=table.args.get("alias") or exp.TableAlias(this=exp.to_identifier(name)))
 
     def _function(self, name: str, arguments: list[Any]) -> Any:
@@ -118,8 +131,10 @@ class CatalogTranslation:
                 return _now()
             case "age", [_, _]:
                 return _call(name, *arguments)
-            case "pg_get_keywords", []:
-                return _call("unnest", self._functions.call(name, []))
+            case ("pg_get_keywords", []) | ("pg_partition_ancestors", [_]):
+                return _call("unnest", self._functions.call(name, arguments))
+            case "json_build_object", _:
+                return _call("json_object", *arguments)
         return _call(name, *arguments) if name in _SAME_IN_DUCKDB else self._functions.call(name, arguments)
 
 

@@ -5,34 +5,37 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
+from functools import cached_property
 from typing import Any, Final, final
 
 import pyarrow as pa
 from sqlglot import exp
 
+from odradek.changes.catalog import CatalogIndex
 from odradek.sql.duck.jobs import Callback
 from odradek.sql.duck.storage import rows_of, storage_of
+from odradek.sql.postgres.catalog_objects import TEMPORARY_SCHEMA_OID, CatalogObjects, Key, Relation, quoted, schema_oid
 from odradek.sql.postgres.catalog_parsing import unsupported
-from odradek.sql.postgres.catalog_tables import SYSTEM_RELATIONS, TEMPORARY_SCHEMA_OID, TYPES, Relation, quoted
+from odradek.sql.postgres.catalog_rows import collation_oid, domain_keys
+from odradek.sql.postgres.catalog_tables import SYSTEM_RELATIONS
 from odradek.sql.postgres.commands import name_of
 from odradek.sql.postgres.settings import SERVER_VERSION
 from odradek.sql.syntax.formatting import string_literal
 from odradek.sql.syntax.tokens import RESERVED, scan
-from odradek.sql.types.sql_types import BIGINT, BOOLEAN, STRING, ArrayType, Row, SqlType
+from odradek.sql.types.sql_types import BIGINT, BOOLEAN, STRING, ArrayType, SqlType
 
 ARGUMENT_LENGTH_MAX: Final = 16 << 10
 
 _ALWAYS_TRUE: Final = (
-    *(f"pg_{kind}_is_visible" for kind in ("type", "collation", "function")),
+    "pg_function_is_visible",
     *(f"has_{kind}_privilege" for kind in ("table", "schema", "column", "any_column", "database", "tablespace")),
 )
 # These describe objects or properties that do not exist here.
 _ALWAYS_NULL: Final = (
-    *("pg_get_expr", "pg_get_serial_sequence", "pg_get_partkeydef"),
+    "pg_get_partkeydef",
     *("pg_table_size", "pg_relation_size", "pg_total_relation_size", "pg_size_pretty", "shobj_description", "pg_advisory_unlock_all"),
     *("pg_database_size", "pg_tablespace_size", "pg_tablespace_location"),
 )
-_TYPE_NAMES: Final = {one.oid: one.sql_name for one in TYPES} | {one.array_oid: f"{one.sql_name}[]" for one in TYPES}
 
 
 @final
@@ -57,76 +60,154 @@ class Identity:
 
 @final
 class CatalogFunctions:
-    def __init__(
-        self, rows: Mapping[str, Sequence[Row]], relations: Sequence[Relation], identity: Identity, schemas: Sequence[str]
-    ) -> None:
-        settings = {row[0]: row[1] for row in rows["pg_settings"]}
+    def __init__(self, objects: CatalogObjects, identity: Identity, settings: Mapping[str, str]) -> None:
+        self._objects, path = objects, objects.path
         self.callbacks: list[Callback] = []
         self._constants: dict[str, object] = {
             **dict.fromkeys(_ALWAYS_TRUE, True),
             **dict.fromkeys(_ALWAYS_NULL),
-            **identity.function_results(schemas),
+            **identity.function_results(path),
             "pg_blocking_pids": [],
             "pg_encoding_to_char": "UTF8",
             "pg_get_keywords": sorted(word.lower() for word in RESERVED),
             "pg_is_in_recovery": False,
             "pg_is_other_temp_schema": False,
-            "pg_my_temp_schema": TEMPORARY_SCHEMA_OID if any(one.schema == "pg_temp" for one in relations) else 0,
+            "pg_my_temp_schema": TEMPORARY_SCHEMA_OID if "pg_temp" in objects.schemas else 0,
         }
-        comments = {(str(oid), str(number)): text for oid, number, text in rows["pg_description"]}
-        views = {key: one.definition for one in relations for key in (one.name, str(one.oid))}
-        self._indexes = {str(index.oid): index for one in relations for index in one.indexes}
-        self._index_statements = {str(index[0]): row[3] for index, row in zip(rows["pg_index"], rows["pg_indexes"], strict=True)}
-        qualified = _outside_search_path(relations, schemas)
-        qualified |= {index.oid: f"{one.schema}.{index.name}" for one in relations if one.oid in qualified for index in one.indexes}
-        if not qualified:
-            self._constants["pg_table_is_visible"] = True
         # Each takes its arguments as text. A NULL first argument gives NULL.
         self._computed: dict[str, tuple[SqlType, Callable[..., Any]]] = {
             "current_setting": (STRING, lambda name, *_: settings.get(name.lower())),
             "current_schemas": (
                 ArrayType(STRING),
-                lambda with_implicit: ["pg_catalog"] * (with_implicit == "true" and "pg_catalog" not in schemas) + list(schemas),
+                lambda with_implicit: ["pg_catalog"] * (with_implicit == "true" and "pg_catalog" not in path) + list(path),
             ),
             "format": (STRING, _format),
-            "format_type": (STRING, _format_type),
-            "obj_description": (STRING, lambda oid, *_: comments.get((oid, "0"))),
-            "col_description": (STRING, lambda oid, number: comments.get((oid, number))),
-            "pg_get_viewdef": (STRING, lambda view, *_: views.get(view)),
+            "format_type": (STRING, lambda oid, modifier: objects.type_name(int(oid), int(modifier or -1))),
+            "obj_description": (STRING, self._object_comment),
+            "col_description": (STRING, self._column_comment),
+            "pg_get_expr": (STRING, lambda text, _, is_pretty: self._pretty_defaults.get(text, text) if is_pretty == "true" else text),
+            "pg_get_viewdef": (STRING, self._view_definition),
             "pg_get_indexdef": (STRING, self._index_definition),
             "pg_get_constraintdef": (STRING, self._constraint_definition),
-            "pg_table_is_visible": (BOOLEAN, lambda oid: int(oid) not in qualified),
+            "pg_get_serial_sequence": (STRING, self._serial_sequence),
+            "pg_table_is_visible": (BOOLEAN, lambda oid: objects.is_visible(int(oid))),
+            "pg_type_is_visible": (BOOLEAN, lambda oid: objects.is_searched(objects.types[int(oid)].schema)),
+            "pg_collation_is_visible": (BOOLEAN, self._is_collation_visible),
+            "pg_partition_ancestors": (ArrayType(BIGINT), lambda oid: [int(oid)] if self._is_partitioned(oid) else []),
             "quote_ident": (STRING, quoted),
-            "parse_ident": (ArrayType(STRING), lambda text: [name_of(one) for one in scan(text) if one.kind in ("word", "quoted")]),
+            "parse_ident": (ArrayType(STRING), _name_parts),
+            "to_regclass": (BIGINT, self._class_oid),
+            "regclass_name": (STRING, self._class_name),
+            "to_regtype": (BIGINT, self._type_oid),
+            "regtype_name": (STRING, lambda text: objects.type_name(self._type_oid(text) or 0)),
+            "to_regnamespace": (BIGINT, self._schema_oid),
+            "regnamespace_name": (
+                STRING,
+                lambda text: next((name for name in objects.schemas if schema_oid(name) == self._schema_oid(text)), None),
+            ),
         }
-        full_names = {f"{relation.schema}.{relation.name}": relation.oid for relation in relations}
-        full_names |= _names_in_source(relations, identity.database.lower())
-        self._add_alias_type("regclass", SYSTEM_RELATIONS | {row[0]: row[1] for row in rows["pg_class"]} | qualified, full_names)
-        self._add_alias_type("regtype", _TYPE_NAMES, {one.name: one.oid for one in TYPES})
-        self._add_alias_type("regnamespace", {row[0]: row[1] for row in rows["pg_namespace"]}, {})
 
-    def _index_definition(self, oid: str, position: str = "0", *_: str) -> str | None:
-        if (index := self._indexes.get(oid)) is None:
+    @cached_property
+    def _class_oids(self) -> dict[str, int]:
+        objects = self._objects
+        oids = {name: oid for oid, name in SYSTEM_RELATIONS.items()}
+        oids |= {f"{schema}.{name}": oid for oid, (schema, name) in objects.class_names.items()}
+        return oids | {alias: relation.oid for relation in objects.relations for alias in relation.aliases} | objects.visible_oids
+
+    def _class_oid(self, text: str) -> int | None:
+        name = text.replace('"', "").removeprefix("pg_catalog.")
+        return int(text) if text.isdigit() else self._class_oids.get(name) or self._class_oids.get(name.removeprefix("public."))
+
+    def _class_name(self, text: str) -> str | None:
+        oid = self._class_oid(text) or 0
+        return self._objects.class_name(oid) if oid in self._objects.class_names else SYSTEM_RELATIONS.get(oid)
+
+    def _relation(self, text: str) -> Relation | None:
+        return self._objects.by_oid.get(self._class_oid(text) or 0)
+
+    def _is_partitioned(self, text: str) -> bool:
+        relation = self._relation(text)
+        return relation is not None and relation.kind == "p"
+
+    def _type_oid(self, text: str) -> int | None:
+        if text.isdigit():
+            return int(text)
+        name = text.replace('"', "")
+        for oid, described in self._objects.types.items():
+            own_names = (described.name, described.sql_name.replace('"', "")) if self._objects.is_searched(described.schema) else ()
+            if name in (*own_names, *(f"{described.schema}.{own}" for own in (described.name, described.sql_name))):
+                return oid
+        return None
+
+    def _schema_oid(self, text: str) -> int | None:
+        name = text.replace('"', "")
+        return int(text) if text.isdigit() else schema_oid(name) if name in self._objects.schemas else None
+
+    def _is_collation_visible(self, oid: str) -> bool:
+        return all(
+            self._objects.is_searched(collation[0]) for collation in self._objects.collations if collation_oid(collation) == int(oid)
+        )
+
+    @cached_property
+    def _indexes(self) -> dict[int, tuple[Relation, CatalogIndex]]:
+        return {index.oid: (relation, index.described) for relation in self._objects.relations for index in relation.indexes}
+
+    @cached_property
+    def _keys(self) -> dict[int, Key]:
+        keys = {key.oid: key for relation in self._objects.relations for key in relation.keys}
+        return keys | {key.oid: key for described in self._objects.types.values() for key in domain_keys(described)}
+
+    @cached_property
+    def _pretty_defaults(self) -> dict[str | None, str]:
+        columns = (column for relation in self._objects.relations for column in relation.columns)
+        return {column.default: column.pretty_default for column in columns if column.pretty_default}
+
+    def _object_comment(self, oid: str, catalog: str | None = None) -> str | None:
+        if catalog == "pg_constraint":
+            return self._keys[int(oid)].described.comment if int(oid) in self._keys else None
+        relation = self._relation(oid) if catalog in (None, "pg_class") else None
+        return None if relation is None else relation.comment
+
+    def _column_comment(self, oid: str, number: str | None) -> str | None:
+        relation = self._relation(oid)
+        if relation is None or not 1 <= int(number or 0) <= len(relation.columns):
             return None
-        return dict(enumerate([self._index_statements[oid], *map(quoted, index.columns)])).get(int(position))
+        return relation.columns[int(number or 0) - 1].comment
 
-    def _constraint_definition(self, oid: str, *_: str) -> str | None:
-        index = self._indexes.get(oid)
-        return None if index is None else f"PRIMARY KEY ({', '.join(map(quoted, index.columns))})"
+    def _view_definition(self, view: str, is_pretty: str | None = "false") -> str | None:
+        relation = self._relation(view)
+        if relation is None:
+            return None
+        return relation.definition if is_pretty == "false" else relation.pretty_definition or relation.definition
 
-    def _add_alias_type(self, kind: str, names: Mapping[int, str], aliases: dict[str, int]) -> None:
-        oids = {name: oid for oid, name in names.items()} | aliases
+    def _index_definition(self, oid: str, position: str = "0", is_pretty: str | None = "false") -> str | None:
+        if int(oid) not in self._indexes:
+            return None
+        relation, index = self._indexes[int(oid)]
+        if position == "0":
+            return self._objects.index_statement(relation, index, is_pretty=is_pretty == "true")
+        parts = []
+        for column in index.columns:
+            expression = column.pretty_expression if is_pretty == "true" else ""
+            parts.append(expression or column.expression or quoted(column.name))
+        return dict(enumerate([*parts, *map(quoted, index.included)], 1)).get(int(position))
 
-        def to_oid(text: str) -> int | None:
-            name = text.replace('"', "").removeprefix("pg_catalog.")
-            return int(text) if text.isdigit() else oids.get(name) or oids.get(name.removeprefix("public."))
+    def _constraint_definition(self, oid: str, is_pretty: str | None = "false") -> str | None:
+        key = self._keys.get(int(oid))
+        return None if key is None else self._objects.key_definition(key, is_pretty=is_pretty == "true")
 
-        self._computed |= {f"to_{kind}": (BIGINT, to_oid), f"{kind}_name": (STRING, lambda oid: names.get(to_oid(oid) or 0))}
+    def _serial_sequence(self, table: str, column: str | None) -> str | None:
+        relation = self._relation(table)
+        if relation is None or column is None or column not in relation.sequences:
+            return None
+        return ".".join(map(quoted, self._objects.class_names[relation.sequences[column]]))
 
     def call(self, name: str, arguments: Sequence[Any]) -> Any:
         """Return the expression that replaces a call. Raises PostgresError for an unknown function."""
         if name in self._constants:
             return exp.convert(self._constants[name])
+        if name == "pg_get_expr" and len(arguments) == 2:
+            return exp.cast(arguments[0], "TEXT", copy=False)
         if name not in self._computed or not arguments:
             raise unsupported(f"no such function: {name}")
         result, function = self._computed[name]
@@ -146,24 +227,8 @@ class CatalogFunctions:
         return exp.Anonymous(this=self.callbacks[-1].name, expressions=[exp.cast(one, "TEXT", copy=False) for one in arguments])
 
 
-def _outside_search_path(relations: Sequence[Relation], schemas: Sequence[str]) -> dict[int, str]:
-    """The full names, by OID, of the relations that their names alone do not mean."""
-    visible: dict[str, int] = {}
-    for schema in ("pg_temp", *schemas):
-        visible = {relation.name: relation.oid for relation in relations if relation.schema == schema} | visible
-    return {relation.oid: f"{relation.schema}.{relation.name}" for relation in relations if visible.get(relation.name) != relation.oid}
-
-
-def _names_in_source(relations: Sequence[Relation], source: str) -> dict[str, int]:
-    """The OIDs of a source's tables, by the full names that they have in its database."""
-    names = {}
-    for relation in relations:
-        if relation.schema == source:
-            names[f"public.{relation.name}"] = relation.oid
-        elif relation.schema.startswith(f"{source}_"):
-            schema = relation.schema.removeprefix(f"{source}_")
-            names[f"{schema}.{relation.name}"] = relation.oid
-    return names
+def _name_parts(text: str) -> list[str]:
+    return [name_of(token) for token in scan(text) if token.kind in ("word", "quoted")]
 
 
 def _format(template: str, *values: str | None) -> str:
@@ -174,8 +239,3 @@ def _format(template: str, *values: str | None) -> str:
         "%L": lambda value: "NULL" if value is None else string_literal(value),
     }
     return re.sub("%.", lambda found: "%" if found[0] == "%%" else styles[found[0]](remaining.pop(0)), template)
-
-
-def _format_type(oid: str, modifier: str | None) -> str | None:
-    name, digits = _TYPE_NAMES.get(int(oid)), int(modifier or 0) - 4
-    return f"numeric({digits >> 16},{digits & 0xFFFF})" if name == "numeric" and digits > 0 else name

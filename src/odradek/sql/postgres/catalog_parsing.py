@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+import re
+from collections.abc import Collection, Iterator, Sequence
 from typing import Any, Final
 
 import sqlglot
@@ -21,6 +22,10 @@ BRACKET_NESTING_MAX: Final = 4
 TOKENS_MAX: Final = 50_000
 
 _WITHOUT_PARENTHESES: Final = frozenset(["current_schema", "current_user", "session_user", "current_catalog", "current_role", "user"])
+_SCHEMA_COLUMN: Final = re.compile(r"nspname|schem")
+_WORD: Final = re.compile(r"[\w-]+")
+# The name of a topic can have dots.
+_DOTTED_WORD: Final = re.compile(r"[\w.-]+")
 _NAME_COLUMNS: Final = ("table_name", "tablename", "relname", "oid", "attrelid")
 # The parser treats a function with this prefix as unknown, and so leaves its name and its arguments as they are.
 OWN_PREFIX: Final = "own_"
@@ -117,14 +122,14 @@ def table_name(table: exp.Table) -> str:
     return ".".join(part.name for part in table.parts)
 
 
-def is_always_empty(node: Any, empty_tables: set[str]) -> bool:
-    """Return whether a relation has no rows because it needs a row of an empty table, or a constraint that cannot exist here."""
+def is_always_empty(node: Any, empty_tables: set[str], constraint_kinds: Collection[str]) -> bool:
+    """Return whether a relation has no rows because it needs a row of an empty table, or a kind of constraint that does not exist."""
     if isinstance(node, exp.Table):
         return table_name(node) in empty_tables and not node.args.get("joins")
     if isinstance(node, exp.Subquery):
-        return is_always_empty(node.this, empty_tables)
+        return is_always_empty(node.this, empty_tables, constraint_kinds)
     if isinstance(node, exp.SetOperation):
-        return is_always_empty(node.left, empty_tables) and is_always_empty(node.right, empty_tables)
+        return all(is_always_empty(part, empty_tables, constraint_kinds) for part in (node.left, node.right))
     if not isinstance(node, exp.Select) or not node.args.get("from_"):
         return False
     joins = node.args.get("joins") or []
@@ -132,9 +137,52 @@ def is_always_empty(node: Any, empty_tables: set[str]) -> bool:
     if aggregates or node.find(exp.Rollup, exp.Cube, exp.GroupingSets) or any(join.side in ("RIGHT", "FULL") for join in joins):
         return False
     kinds = set(_required(node.args["where"].this, ("contype",))) if node.args.get("where") else set()
-    if kinds and "p" not in kinds:
+    # The placeholder of a parameter is no kind. Its statement is described with the real types of its columns.
+    if kinds and all(map(str.isalpha, kinds)) and kinds.isdisjoint(constraint_kinds):
         return True
-    return any(is_always_empty(one.this, empty_tables) for one in (node.args["from_"], *(join for join in joins if not join.side)))
+    required = (node.args["from_"], *(join for join in joins if not join.side))
+    return any(is_always_empty(one.this, empty_tables, constraint_kinds) for one in required)
+
+
+def constant_words(tree: Any) -> set[str]:
+    """The constants of a query, and the names within them, such as those of a pattern, an array or a qualified name."""
+    texts = {literal.name for literal in tree.find_all(exp.Literal)}
+    plain = {text.replace("\\", "") for text in texts}
+    return texts | plain | {word for text in plain for pattern in (_WORD, _DOTTED_WORD) for word in pattern.findall(text)}
+
+
+def named_schemas(tree: exp.Query) -> set[str]:
+    """The lower-case words of the constants with which a query selects schemas."""
+    words: set[str] = set()
+    for node in tree.find_all(exp.EQ, exp.In, exp.Like, exp.ILike, exp.RegexpLike, exp.RegexpILike, exp.Cast, exp.Anonymous):
+        if isinstance(node, exp.Cast):
+            selects_schema = node.to.sql(dialect="postgres").lower() == "regnamespace"
+        elif isinstance(node, exp.Anonymous):
+            selects_schema = function_name(node) == "to_regnamespace"
+        else:
+            operands = (node.this, node.args.get("expression"))
+            columns = (
+                column for operand in operands if operand and not operand.find(exp.Select) for column in operand.find_all(exp.Column)
+            )
+            selects_schema = any(_SCHEMA_COLUMN.search(column.name) for column in columns)
+        if selects_schema:
+            words |= constant_words(node)
+    return set(map(str.lower, words))
+
+
+def json_columns(tree: exp.Query) -> set[str]:
+    """The result columns whose type is `json`. DuckDB returns them as text."""
+    return {item.alias_or_name for item in tree.selects if _is_json(item)}
+
+
+def _is_json(node: Any) -> bool:
+    if isinstance(node, exp.Alias | exp.Paren | exp.Subquery):
+        return _is_json(node.this)
+    if isinstance(node, exp.Select):
+        return _is_json(node.selects[0])
+    if isinstance(node, exp.Case):
+        return any(_is_json(result) for result in (node.args.get("default"), *(branch.args["true"] for branch in node.args["ifs"])))
+    return isinstance(node, exp.Anonymous) and function_name(node) == "json_build_object"
 
 
 def required_relations(tree: exp.Query) -> set[str]:

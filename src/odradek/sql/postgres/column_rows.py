@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import struct
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from typing import Any, Final
@@ -16,7 +15,7 @@ from odradek.sql.dialect import Dialect
 from odradek.sql.duck.storage import rows_of, storage_of
 from odradek.sql.postgres.messages import data_row
 from odradek.sql.postgres.portal import each_format, values_encoder
-from odradek.sql.postgres.result_values import encoder, is_sent_as_uuid
+from odradek.sql.postgres.result_values import ENCODING_ERRORS, column_encoder, special_encoder
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import BIGINT, BOOLEAN, DOUBLE, INTEGER, STRING, SqlType
 
@@ -39,7 +38,7 @@ def data_rows(table: pa.Table, columns: Sequence[Column], dialect: Dialect, form
         fields = []
         if len(batch) >= _ROWS_MIN and columns:
             # For a value that is out of range, the encoder of rows raises the client's error.
-            with suppress(OverflowError, struct.error, pa.ArrowInvalid):
+            with suppress(*ENCODING_ERRORS, pa.ArrowInvalid):
                 described = zip(batch.columns, columns, are_binary, strict=True)
                 fields = [_encoded(array, column, dialect, is_binary=is_binary) for array, column, is_binary in described]
         if fields:
@@ -50,16 +49,16 @@ def data_rows(table: pa.Table, columns: Sequence[Column], dialect: Dialect, form
 
 
 def _encoded(array: pa.Array, column: Column, dialect: Dialect, *, is_binary: bool) -> pa.Array:
-    sql_type, is_uuid = column.type, is_sent_as_uuid(column, dialect)
+    sql_type = column.type
     storage = storage_of(sql_type)
-    if array.type == storage.arrow and not (is_uuid and is_binary):
+    if array.type == storage.arrow and special_encoder(column, dialect, is_binary=is_binary) is None:
         if sql_type == STRING or (sql_type in (INTEGER, BIGINT) and not is_binary):
             return array.cast(pa.string()).cast(pa.binary())
         if sql_type in _NETWORK_TYPES and is_binary:
             arrow_type, network_type = _NETWORK_TYPES[sql_type]
             numbers = array.cast(arrow_type).fill_null(0).to_numpy()
             return pc.if_else(array.is_valid(), _packed(numbers, network_type), None)
-    encode = encoder(sql_type, dialect, is_binary=is_binary, is_uuid=is_uuid)
+    encode = column_encoder(column, dialect, is_binary=is_binary)
 
     def each_value(values: pa.Array) -> pa.Array:
         return pa.array([None if value is None else encode(value) for value in storage.values(values)], pa.binary())

@@ -61,6 +61,8 @@ _UNSUPPORTED: Final = {
     **dict.fromkeys(("GRANT", "REVOKE"), "Permissions are Kafka ACLs. Use `odradek acl`."),
     "COMMENT ON": "In dbt, turn persist_docs off.",
 }
+_COUNT_STARTS: Final = ("(", "CAST", "LEAST", "GREATEST", "COALESCE")
+_COUNT_SYMBOLS: Final = (")", "+", "-", "*", "/", "%", "::", "NULL")
 _ESCAPE: Final = re.compile(r"\\(u[0-9a-fA-F]{4}|U[0-9a-fA-F]{8}|x[0-9a-fA-F]{1,2}|[0-7]{1,3}|.)", re.DOTALL)
 _ESCAPED: Final = {"b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t"}
 
@@ -463,13 +465,39 @@ def parameter_count(text: str) -> int:
 
 
 def count_parameters(text: str) -> list[tuple[int, int, int]]:
-    """Find the parameters of LIMIT and OFFSET, where the grammar needs a number. Return each one's number, start and end."""
+    """Find the parameters in LIMIT, OFFSET and FETCH, where the grammar needs constants. Return each one's number, start and end."""
     if "$" not in text:
         return []
     tokens = [token for token in scan(text) if token.kind != "comment"]
     found = []
     for index, token in enumerate(tokens):
-        if token.kind == "parameter" and tokens[index - 1].key in ("LIMIT", "OFFSET"):
+        before = tokens[index - 1].key
+        if (token.key in ("LIMIT", "OFFSET") and before != ".") or (token.key in ("FIRST", "NEXT") and before == "FETCH"):
+            found += _parameters_of_count(tokens, index + 1)
+    return found
+
+
+def is_whole_count(text: str, start: int, end: int) -> bool:
+    """Whether 0 can stand for one of the `count_parameters` until it has a value. In arithmetic, only NULL cannot cause an error."""
+    follows_keyword = text[:start].rstrip().upper().endswith(("LIMIT", "OFFSET", "FIRST", "NEXT"))
+    return follows_keyword and not text[end:].lstrip().startswith(("+", "-", "*", "/", "%"))
+
+
+def _parameters_of_count(tokens: Sequence[Token], start: int) -> list[tuple[int, int, int]]:
+    """Those of the constant expression at `start`. A column named `offset` is not followed by one."""
+    first = tokens[start]
+    if first.kind not in ("parameter", "integer") and first.key not in _COUNT_STARTS:
+        return []
+    found, depth = [], 0
+    for index in range(start, len(tokens)):
+        token = tokens[index]
+        depth += (token.key == "(") - (token.key == ")")
+        is_type = tokens[index - 1].key == "::" or (depth > 0 and "AS" in (token.key, tokens[index - 1].key))
+        is_part = token.kind in ("parameter", "integer") or token.key in (*_COUNT_STARTS, *_COUNT_SYMBOLS) or is_type
+        if depth < 0 or not (is_part or (depth > 0 and token.key == ",")):
+            break
+        if token.kind == "parameter":
+            # ksqlDB's dialect has no cast here.
             last = tokens[index + 2] if tokens[index + 1].key == "::" else token
             found.append((int(token.text[1:]), token.start, last.start + len(last.text)))
     return found

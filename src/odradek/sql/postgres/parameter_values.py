@@ -15,6 +15,7 @@ from odradek.sql.dialect import Dialect
 from odradek.sql.functions.standard import intervals, text_forms, timestamps
 from odradek.sql.postgres.messages import INVALID_TEXT, NOT_SUPPORTED, Body, PostgresError
 from odradek.sql.postgres.result_values import DAY_MS, EPOCH, EPOCH_DAYS, EPOCH_MICROS, SCALAR_TYPES, UUID, postgres_type
+from odradek.sql.postgres.text_to_binary import address_text
 from odradek.sql.syntax import expressions as ast
 from odradek.sql.syntax.parameters import nodes_of
 from odradek.sql.syntax.queries import SelectExpression
@@ -25,6 +26,10 @@ from odradek.sql.types.sql_types import ArrayType, DecimalType, SqlType
 UNSPECIFIED: Final = (0, 705)
 TEXT_OID: Final = SCALAR_TYPES["STRING"].oid
 BIGINT_OID: Final = SCALAR_TYPES["BIGINT"].oid
+INET_OID_BY_TEXT_OID: Final = {TEXT_OID: 869, SCALAR_TYPES["STRING"].array_oid: 1041}
+# The types inet and cidr, and their arrays.
+_ADDRESS_OIDS: Final = (869, 650)
+_ADDRESS_ARRAY_OIDS: Final = (1041, 651)
 _INT2_OID: Final = 21
 _FLOAT4_OID: Final = 700
 # Besides our own types: char, name, int2, oid, json, float4, bpchar, varchar, timestamptz and uuid, and the arrays of some.
@@ -76,6 +81,8 @@ def decode_parameter(data: bytes | None, oid: int, *, is_binary: bool, number: i
 
 def standard_parameter(data: bytes | None, oid: int, dialect: Dialect, *, is_binary: bool, is_typed: bool, number: int) -> ast.Expression:
     """Return the literal that a client could have written instead, with a cast if the client chose the type. Raises PostgresError."""
+    if dialect.has_uuids and _ITEM_OID_BY_OID.get(oid, oid) not in _STANDARD_TYPE_BY_OID:
+        return _source_parameter(data, oid, is_binary=is_binary, number=number)
     sql_type = _standard_type(oid)
     # An inferred type is a guess, which only the client's binary encoding makes binding.
     is_unknown = not is_typed and (oid in _INEXACT_OIDS or (data is not None and not is_binary))
@@ -90,6 +97,24 @@ def standard_parameter(data: bytes | None, oid: int, dialect: Dialect, *, is_bin
         return ast.Literal(text_forms.parser(sql_type, dialect.zone, date_order=dialect.date_order)(text), sql_type)
     except INVALID_VALUE_ERRORS as error:
         raise PostgresError(INVALID_TEXT, f"parameter ${number} is not a valid {text_forms.type_name(sql_type)} value: {error}") from None
+
+
+def _source_parameter(data: bytes | None, oid: int, *, is_binary: bool, number: int) -> ast.Expression:
+    """A value of a type that only the source has, such as an enum, is like a quoted literal: it takes the type of the other operand."""
+    if data is None:
+        return ast.Literal(None, None)
+    if is_binary and oid not in (*_ADDRESS_OIDS, *_ADDRESS_ARRAY_OIDS):
+        raise PostgresError(NOT_SUPPORTED, f"parameter ${number} has the type with OID {oid}, which is supported only in the text format")
+    try:
+        if not is_binary:
+            text = data.decode()
+        elif oid in _ADDRESS_OIDS:
+            text = address_text(data)
+        else:
+            text = "{" + ",".join("NULL" if item is None else address_text(item) for item in _binary_items(data)) + "}"
+    except INVALID_VALUE_ERRORS:
+        raise PostgresError(INVALID_TEXT, f"parameter ${number} is not a valid value of the type with OID {oid}") from None
+    return ast.Literal(text, sql_types.STRING)
 
 
 def _standard_binary(data: bytes, oid: int) -> Any:
@@ -176,7 +201,7 @@ def inferred_oids(statement: Statement, column_types: Mapping[str, SqlType]) -> 
 def cast_oids(text: str) -> dict[int, int]:
     """Map the parameters of a catalog query to the types of their casts, as in `$1::oid[]`."""
     known = {name: (one.oid, one.array_oid) for one in SCALAR_TYPES.values() for name in (one.name, one.sql_name)}
-    known |= {"oid": (26, 1028), "int": known["int4"], "name": known["text"]}
+    known |= {"oid": (26, 1028), "int": known["int4"], "name": known["text"]} | dict.fromkeys(("int2", "smallint"), (_INT2_OID, 1005))
     casts = re.findall(r"\$([0-9]{1,5})::(\w+)(\[)?", text.lower())
     return {int(number): known[name][bool(bracket)] for number, name, bracket in casts if name in known}
 

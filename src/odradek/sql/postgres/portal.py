@@ -2,17 +2,16 @@
 
 from __future__ import annotations
 
-import struct
 from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final, final
 
-from odradek.sql.dialect import Dialect
+from odradek.sql.dialect import KSQLDB, Dialect
 from odradek.sql.postgres import messages
-from odradek.sql.postgres.commands import Command
+from odradek.sql.postgres.commands import CatalogQuery, Command
 from odradek.sql.postgres.messages import DATA_EXCEPTION, LIMIT_EXCEEDED, NOT_SUPPORTED, PROTOCOL_VIOLATION, PostgresError
-from odradek.sql.postgres.result_values import column_name, encoder, is_sent_as_uuid, postgres_type, type_modifier
+from odradek.sql.postgres.result_values import ENCODING_ERRORS, column_encoder, column_name, result_type
 from odradek.sql.results import Rows
 from odradek.sql.syntax.expressions import Expression, Literal
 from odradek.sql.types.schema import Column
@@ -82,21 +81,24 @@ def row_description(columns: Sequence[Column] | None, dialect: Dialect, formats:
         raise PostgresError(LIMIT_EXCEEDED, f"a result can have at most {COLUMNS_MAX} columns")
     fields = []
     for column, is_binary in zip(columns, each_format(formats, len(columns)), strict=True):
-        mapped = postgres_type(column.type, is_uuid=is_sent_as_uuid(column, dialect))
-        fields.append((column_name(column, dialect), mapped.oid, mapped.size, type_modifier(column.type), is_binary))
+        mapped = result_type(column, dialect)
+        fields.append((column_name(column, dialect), mapped.oid, mapped.size, mapped.modifier, is_binary))
     return messages.row_description(fields)
 
 
 def check_as_described(portal: Portal, columns: Sequence[Column]) -> None:
     """Fail if the client would misread the rows. The columns of a topic are inferred again for each execution."""
     described = portal.prepared.described
+    if isinstance(portal.prepared.command, CatalogQuery) and portal.rows is not None and portal.rows.complete == []:
+        # Such a query may have been answered without computing its types.
+        return
     # A column that only a NULL parameter fills is a STRING, whatever the parameter's type.
     has_null = any(isinstance(value, Literal) and value.value is None for value in portal.values)
     if described and (
         [one.name for one in described] != [one.name for one in columns]
         or any(
             (is_binary or old.type in _LENIENT_IN_TEXT or new.type == BYTES)
-            and postgres_type(old.type) != postgres_type(new.type)
+            and result_type(old, KSQLDB).oid != result_type(new, KSQLDB).oid
             and not (has_null and new.type == STRING)
             for old, new, is_binary in zip(described, columns, each_format(portal.formats, len(columns)), strict=True)
         )
@@ -106,14 +108,14 @@ def check_as_described(portal: Portal, columns: Sequence[Column]) -> None:
 
 def values_encoder(columns: Sequence[Column], dialect: Dialect, formats: Sequence[bool]) -> Callable[[Row], list[bytes | None]]:
     encoders = [
-        encoder(column.type, dialect, is_binary=is_binary, is_uuid=is_sent_as_uuid(column, dialect))
+        column_encoder(column, dialect, is_binary=is_binary)
         for column, is_binary in zip(columns, each_format(formats, len(columns)), strict=True)
     ]
 
     def encode(row: Row) -> list[bytes | None]:
         try:
             return [None if value is None else encode_value(value) for encode_value, value in zip(encoders, row, strict=True)]
-        except (OverflowError, struct.error):
+        except ENCODING_ERRORS:
             raise _out_of_range(columns, encoders, row) from None
 
     return encode
@@ -125,7 +127,7 @@ def _out_of_range(columns: Sequence[Column], encoders: Sequence[Callable[[Any], 
         try:
             if value is not None:
                 encode_value(value)
-        except (OverflowError, struct.error):
+        except ENCODING_ERRORS:
             names.append(column.name)
     hint = "Cast it to STRING. For a year outside 1 to 9999, omit the row, or list the column in its source's TEXT COLUMNS."
     return PostgresError(DATA_EXCEPTION, f"a value is out of range for its PostgreSQL type, in {', '.join(names)}", hint=hint)

@@ -11,6 +11,7 @@ import json
 import math
 import struct
 from collections.abc import Callable
+from dataclasses import dataclass, field
 from decimal import Decimal
 from typing import Any, Final, NamedTuple
 
@@ -25,6 +26,7 @@ from odradek.sql.types.sql_types import ArrayType, DecimalType, MapType, SqlType
 
 Encoder = Callable[[Any], bytes]
 
+ENCODING_ERRORS: Final = (ArithmeticError, ValueError, struct.error)
 DAY_MS: Final = 86_400_000
 # PostgreSQL counts binary dates and timestamps from 2000-01-01.
 EPOCH_DAYS: Final = 10_957
@@ -39,6 +41,27 @@ class PostgresType(NamedTuple):
     array_oid: int
     size: int
     category: str
+
+
+class DeclaredType(NamedTuple):
+    """The type in a RowDescription. An encoder is None if it is that of the column's SQL type."""
+
+    oid: int
+    size: int
+    modifier: int
+    binary: Encoder | None = None
+    text: Encoder | None = None
+
+
+@dataclass(frozen=True)
+class DeclaredColumn(Column):
+    """A result column that has its type in a source's database."""
+
+    declared: DeclaredType = field(kw_only=True, compare=False, repr=False)
+
+    @classmethod
+    def of(cls, column: Column, declared: DeclaredType) -> DeclaredColumn:
+        return cls(column.name, column.type, column.part, label=column.label, source_type=column.source_type, declared=declared)
 
 
 JSON: Final = PostgresType("json", "json", 114, 199, -1, "U")
@@ -75,6 +98,25 @@ def is_sent_as_uuid(column: Column, dialect: Dialect) -> bool:
     if not dialect.has_uuids or column.source_type is None:
         return False
     return split_database_collation(column.source_type)[0] in ("uuid", "uuid[]")
+
+
+def result_type(column: Column, dialect: Dialect) -> DeclaredType:
+    if isinstance(column, DeclaredColumn):
+        return column.declared
+    mapped = postgres_type(column.type, is_uuid=is_sent_as_uuid(column, dialect))
+    return DeclaredType(mapped.oid, mapped.size, type_modifier(column.type))
+
+
+def special_encoder(column: Column, dialect: Dialect, *, is_binary: bool) -> Encoder | None:
+    """None if the column's values are encoded as those of its SQL type."""
+    if isinstance(column, DeclaredColumn):
+        return column.declared.binary if is_binary else column.declared.text
+    return encoder(column.type, dialect, is_binary=True, is_uuid=True) if is_binary and is_sent_as_uuid(column, dialect) else None
+
+
+def column_encoder(column: Column, dialect: Dialect, *, is_binary: bool) -> Encoder:
+    """The encoder raises one of ENCODING_ERRORS for a value that the column's type cannot hold."""
+    return special_encoder(column, dialect, is_binary=is_binary) or encoder(column.type, dialect, is_binary=is_binary)
 
 
 def type_modifier(sql_type: SqlType) -> int:
@@ -125,7 +167,7 @@ def _as_json(value: Any, sql_type: SqlType) -> Any:
     if isinstance(sql_type, MapType):
         return {_as_json(key, sql_type.key): _as_json(item, sql_type.value) for key, item in value.items()}
     if isinstance(sql_type, StructType):
-        return {unfolded(field.name): _as_json(value[field.name], field.type) for field in sql_type.fields}
+        return {unfolded(part.name): _as_json(value[part.name], part.type) for part in sql_type.fields}
     if isinstance(value, bytes):
         return base64.b64encode(value).decode()
     if isinstance(value, Decimal):

@@ -202,7 +202,7 @@ class ReusedPlans:
         value_map = ValueMap(values, query, planned, now_us)
         if not planned.plan.variables.issuperset(value_map.clock_indexes):
             return None
-        columns, formats = planned.plan.columns or (), exchange.result_formats
+        columns, formats = self._backend.result_columns(query, planned.plan.columns or ()), exchange.result_formats
         statement = Prepared(text.decode(), EngineCommand(StatementText(text.decode()), frozenset()))
         return _Plan(
             read=planned.plan,

@@ -20,6 +20,7 @@ from odradek.sql.engine.session import EngineSession
 from odradek.sql.errors import Position
 from odradek.sql.postgres import messages
 from odradek.sql.postgres.commands import Occurrence, name_occurrences, stored_name
+from odradek.sql.postgres.home_source import HomeSource
 from odradek.sql.postgres.messages import PostgresError
 from odradek.sql.syntax import statements
 from odradek.sql.syntax.queries import SourceRef
@@ -54,10 +55,12 @@ def collation_of(session: EngineSession, source: DatabaseSource) -> str:
 class SearchPath:
     """The path of one statement. `home` is the source that the connection's database names. The methods raise PostgresError."""
 
-    def __init__(self, session: EngineSession, setting: str, user: str, home: DatabaseSource | None) -> None:
+    def __init__(self, session: EngineSession, setting: str, user: str, home: HomeSource | None) -> None:
         self._session = session
-        self._home = home
+        self.home = home
+        self._home = None if home is None else home.database
         names = [name.strip(" \"'") for name in setting.split(",")]
+        self.written_schemas = {name.lower() for name in names}
         self._names = [(user if name == "$user" else name).lower() for name in names]
 
     @property
@@ -75,23 +78,27 @@ class SearchPath:
         return [schema for schema in self.schemas if schema != "pg_catalog"]
 
     @cached_property
-    def _source_tables(self) -> dict[str, set[str]]:
-        """The tables of each schema. Those that cannot be read count too, so that their names never mean another table."""
-        found: dict[str, set[str]] = {}
-        for name, source in self._session.reads.state.catalog.databases.items():
-            if source_named(self._session, name) is None:
-                continue
-            found.setdefault(unfolded(name), set())
-            for table in source.tables.values():
-                schema, _, table_name = source.table_name(table.schema, table.table).partition(".")
-                found.setdefault(unfolded(schema), set()).add(table_name.upper())
+    def _source_tables(self) -> dict[str, list[Collection[str]]]:
+        """The tables and views of each schema. Those that cannot be read count too, so that their names never mean another table."""
+        databases = self._session.reads.state.catalog.databases
+        parts = [source.tables_by_schema for name, source in databases.items() if source_named(self._session, name) is not None]
+        if self.home is not None:
+            parts.append(self.home.views_by_schema)
+        found: dict[str, list[Collection[str]]] = {}
+        for part in parts:
+            for schema, names in part.items():
+                found.setdefault(schema, []).append(names)
         return found
+
+    @cached_property
+    def _home_schemas(self) -> set[str]:
+        return set() if self.home is None else self.home.schemas
 
     def _meanings(self, name: str) -> list[str]:
         """The schemas that a lower-case name can mean."""
         wanted = [name]
         if self._home is not None:
-            schemas = [schema for schema in self._home.schemas if schema.lower().replace(".", "_") == name.replace(".", "_")]
+            schemas = [schema for schema in self._home_schemas if schema.lower().replace(".", "_") == name.replace(".", "_")]
             own = [self._home.url.default_schema] if name == PUBLIC else sorted(schemas, key=lambda schema: (schema != name, schema))
             wanted = [*(self._home.qualifier(schema).lower() for schema in own), name]
         found = []
@@ -103,7 +110,7 @@ class SearchPath:
         for schema in searched:
             if schema == PUBLIC and self._session.catalog.noun(name) is not None:
                 return schema
-            if name.upper() in self._source_tables.get(schema, ()):
+            if any(name.upper() in names for names in self._source_tables.get(schema, ())):
                 return schema
         if not searched:
             hint = "The search_path lacks public."
@@ -120,7 +127,7 @@ class SearchPath:
         matches = [full_name] if full_name in sources else matching(full_name, sources)
         if all(sources[match].database == self._home.name for match in matches):
             return
-        if schema.lower() in {self._home.qualifier(own).lower() for own in self._home.schemas}:
+        if schema.lower() in {self._home.qualifier(own).lower() for own in self._home_schemas}:
             message = f"{unfolded(schema)}.{unfolded(name)} is not a table of the source {unfolded(self._home.name)}"
             hint = "Two sources share the name of this schema. Drop one of them, and create it under another name."
             raise PostgresError(messages.UNKNOWN_TABLE, message, hint=hint)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 from typing import NamedTuple, final
 
@@ -28,10 +28,10 @@ class TemporaryView(NamedTuple):
 
 @final
 class TemporaryViews:
-    def __init__(self, session: EngineSession) -> None:
+    def __init__(self, session: EngineSession, columns_of: Callable[[Statement], Awaitable[Sequence[Column] | None]]) -> None:
         # A view follows those that it reads.
         self.views: dict[str, TemporaryView] = {}
-        self._session = session
+        self._session, self._columns_of = session, columns_of
 
     async def run(self, piece: StatementText, resolve: Callable[[Statement], Statement]) -> Answer | None:
         """Return None unless the statement creates or drops a temporary view. `resolve` applies the search path."""
@@ -60,8 +60,8 @@ class TemporaryViews:
         statement = await self._session.permissions.thread.parse(piece.text, resolve, await self._session.parsed(piece))
         if not isinstance(statement, QueryStatement) or statement.query.emit:
             raise PostgresError(NOT_SUPPORTED, "a temporary view needs a SELECT without EMIT")
-        columns = await self._session.columns_of(self.expanded(statement))
-        self.views[name] = TemporaryView(piece.text, statement.query, columns or (), self._used(statement))
+        columns = await self._columns_of(self.expanded(statement))
+        self.views[name] = TemporaryView(piece.text, statement.query, tuple(columns or ()), self._used(statement))
 
     def _used(self, statement: Statement) -> set[str]:
         names = {node.full_name for node in nodes_of(statement) if isinstance(node, SourceRef)} & self.views.keys()

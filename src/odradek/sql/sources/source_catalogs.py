@@ -81,6 +81,11 @@ class SourceCatalog:
         return self._is_open.is_set() and self.published.source is not None
 
     @property
+    def record_count(self) -> int:
+        """It grows with each change of `published`, other than of its progress."""
+        return self._record_count
+
+    @property
     def time_zone(self) -> str | None:
         """The time zone in which the database's sessions start, once the connector has reported it."""
         source = self.published.source

@@ -22,7 +22,8 @@ COLUMNS: Final = f"""
     SELECT attrelid::bigint AS id, attnum AS number, attname::text AS name, atttypid::bigint AS type_oid, atttypmod AS modifier,
         CASE WHEN atttypmod >= 0 THEN format_type(atttypid, atttypmod) ELSE '' END AS declaration, attndims AS dimensions,
         attnotnull AS is_required, attidentity::text AS identity, attgenerated::text AS generated,
-        pg_get_expr(adbin, adrelid) AS default_text, CASE WHEN attgenerated <> '' THEN adbin::text END AS tree,
+        pg_get_expr(adbin, adrelid) AS default_text, pg_get_expr(adbin, adrelid, true) AS pretty_default,
+        CASE WHEN attgenerated <> '' THEN adbin::text END AS tree,
         n.nspname::text AS collation_schema, collname::text AS collation_name,
         {_COMMENT.format("attrelid", "pg_class", "attnum")} AS comment
     FROM pg_attribute LEFT JOIN pg_attrdef ON adrelid = attrelid AND adnum = attnum

@@ -187,6 +187,7 @@ class _RelationReader:
                 dimensions=column.dimensions,
                 is_required=column.is_required,
                 default=column.default_text if has_default else None,
+                pretty_default=_if_other(column.pretty_default, column.default_text) if has_default else "",
                 identity=column.identity,
                 generated=column.generated if has_default else "",
                 sequence=owned.get(column.number),

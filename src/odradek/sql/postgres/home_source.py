@@ -1,0 +1,105 @@
+"""The *home* source of a connection: the one that its database names.
+
+The session's names, catalog and result types all come from what the source's connector has published. That description is not part of the
+command log, so it can be slightly newer than the declared tables. Columns are therefore matched by name.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+from typing import NamedTuple, final
+
+from odradek.changes.catalog import Catalog, CatalogTable, CatalogView
+from odradek.sql.catalog.databases import DatabaseSource
+from odradek.sql.catalog.model import Source
+from odradek.sql.engine.session import EngineSession
+from odradek.sql.server.cluster import as_sql_errors
+from odradek.sql.server.settings import OWN_WRITES
+from odradek.sql.server.visibility import reads_all
+from odradek.sql.syntax.queries import AllColumns, Select, SourceRef
+
+
+class _Views(NamedTuple):
+    version: object
+    by_name: Mapping[str, Sequence[CatalogView]]
+    by_schema: Mapping[str, set[str]]
+    schemas: set[str]
+
+
+@final
+class HomeSource:
+    """After DROP SOURCE, it has no tables and no views."""
+
+    def __init__(self, session: EngineSession, database: DatabaseSource) -> None:
+        self._session, self._initial = session, database
+        self._views = _Views(None, {}, {}, set())
+
+    @property
+    def database(self) -> DatabaseSource:
+        return self._session.reads.state.catalog.databases.get(self._initial.name, self._initial)
+
+    @property
+    def published(self) -> Catalog:
+        catalog = self._session.source_catalog(self._initial.name)
+        return Catalog() if catalog is None else catalog.published
+
+    @property
+    def version(self) -> object:
+        """It changes with `published`, apart from the source's progress."""
+        catalog = self._session.source_catalog(self._initial.name)
+        return None if catalog is None else (catalog.id, catalog.record_count)
+
+    async def catch_up(self) -> None:
+        """Call this before a catalog query. A session that reads its own writes also sees its own migrations. Raises SqlError."""
+        session, catalog = self._session, self._session.source_catalog(self._initial.name)
+        if catalog is None:
+            return
+        with as_sql_errors():
+            if session.settings[OWN_WRITES]:
+                any_table = Select((AllColumns(),), SourceRef("", schema=self._initial.name))
+                await session.reads.fresh.prepare(any_table, session.permissions, session.settings, needs_rows=False)
+            elif not catalog.is_listed:
+                await catalog.catch_up()
+                await catalog.declare_tables()
+
+    def described(self, table: Source) -> CatalogTable | None:
+        """None for anything but a table of this source."""
+        if table.upstream is None or table.upstream.database != self._initial.name:
+            return None
+        return self.published.tables.get(table.upstream.collection)
+
+    @property
+    def views(self) -> Mapping[str, Sequence[CatalogView]]:
+        """By the upper-case name that a table of that name would have. It includes those that the user may not see."""
+        return self._current_views().by_name
+
+    @property
+    def views_by_schema(self) -> Mapping[str, set[str]]:
+        return self._current_views().by_schema
+
+    @property
+    def schemas(self) -> set[str]:
+        """The database's names for them."""
+        return self.database.schemas | self._current_views().schemas
+
+    def _current_views(self) -> _Views:
+        database = self.database
+        version = self.version, database.qualifiers
+        if version != self._views.version:
+            published = self.published.views.values()
+            by_name = defaultdict(list)
+            for view in published:
+                by_name[database.table_name(view.schema, view.name).upper()].append(view)
+            by_schema = database.by_schema((view.schema, view.name) for view in published)
+            self._views = _Views(version, dict(by_name), by_schema, {view.schema for view in published})
+        return self._views
+
+    def sees(self, view: CatalogView) -> bool:
+        """A view grants nothing, so it is visible to those who may read its tables, and to the source's owner."""
+        if self._initial.name in self._session.catalog.databases:
+            return True
+        tables = self.database.tables
+        if view.reads_others or not view.tables or not all(collection in tables for collection in view.tables):
+            return False
+        return reads_all(self._session.permissions.caller, (tables[collection].topic for collection in view.tables))
