@@ -29,6 +29,28 @@ ROWS = """INSERT INTO customers VALUES (1, 'DE'), (2, NULL), (3, 'FR');
     INSERT INTO orders SELECT n, 1 + n % 3, 1.25, '1999-01-02 03:04:05' FROM generate_series(1, 6) n"""
 CHANGES = """DELETE FROM orders WHERE customer = 2; UPDATE orders SET id = 9, amount = 7 WHERE id = 3;
     UPDATE customers SET country = 'DE' WHERE id = 3"""
+# It reads its own write from the replica, and then undoes that write.
+APPLICATION = """
+import django
+from django.db import models, transaction
+
+django.setup()
+
+class Order(models.Model):
+    status = models.TextField()
+
+    class Meta:
+        app_label, db_table = "shop", "orders"
+
+Order.objects.filter(id=1).update(status="refunded")
+order = Order.objects.get(id=1)
+print(order._state.db, order.status)
+with transaction.atomic():
+    order.status = "paid"
+    order.save()
+    order = Order.objects.get(id=1)
+    print(order._state.db, order.status)
+"""
 
 pytestmark = [pytest.mark.timeout(600), pytest.mark.skipif(missing_reason("postgresql") is not None, reason="PostgreSQL is not installed")]
 
@@ -65,6 +87,16 @@ def follow_page(pipeline, page):
         pipeline.follow_transcript(block)
 
 
+def check_replica_guide(pipeline):
+    with_sqlalchemy, settings, router = map(pipeline.localized, code_blocks("read-replica.md", "python"))
+    files = {"reflect.py": with_sqlalchemy, "settings.py": settings, "routers.py": router, "application.py": APPLICATION}
+    for name, text in files.items():
+        (pipeline.directory / name).write_text(text)
+
+    assert pipeline.run("python reflect.py").strip() == "('paris', Decimal('42.10'))"
+    assert pipeline.run("DJANGO_SETTINGS_MODULE=settings python application.py").split() == ["replica", "refunded", "default", "paid"]
+
+
 def test_guide_prints_what_the_page_shows(pipeline):
     *steps, drop_source = code_blocks("database.md", "console")
     pipeline.run(f"psql -h 127.0.0.1 -p {DATABASE} -U postgres -f orders.sql")
@@ -72,6 +104,7 @@ def test_guide_prints_what_the_page_shows(pipeline):
         for block in steps:
             pipeline.follow_transcript(block)
         # These guides use the same source and view.
+        check_replica_guide(pipeline)
         follow_page(pipeline, "lag.md")
         follow_page(pipeline, "cdc.md")
         pipeline.follow_transcript(drop_source)
