@@ -287,6 +287,12 @@ def test_open_session_follows_migrations(platform):
         outcomes(urls.original, "CREATE OR REPLACE VIEW later.v AS SELECT id + 1 AS id FROM t")
         eventually(lambda: outcome(connection, "TABLE later.v"), [(2,)])
 
+        connection.execute("SET ksql.query.read.your.writes = true; SET ksql.query.read.your.writes.timeout.ms = 200000")
+        outcomes(urls.original, "CREATE VIEW fresh AS SELECT name FROM t")
+        assert outcome(connection, "TABLE fresh") == [("a",)]
+        outcomes(urls.original, "DROP INDEX by_name")
+        assert outcome(connection, kinds) == [("events", "p")]
+
 
 @pytest.mark.skipif(missing_reason("mariadb") is not None, reason="MariaDB is not installed")
 def test_mysql_source_shows_its_keys_and_warns_of_computed_text(platform):

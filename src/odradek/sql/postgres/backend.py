@@ -10,6 +10,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Final, TypeVar, final
 
+from odradek.sql.catalog.databases import DatabaseSource
 from odradek.sql.ddl.table_types import check_insertable
 from odradek.sql.engine.session import EngineSession
 from odradek.sql.engine.transaction import UncommittedRows
@@ -167,10 +168,7 @@ class Backend:
 
     def binding_context(self) -> object:
         """Everything that binding a statement without variables depends on, other than the user's ACLs."""
-        state = self._session.reads.state
-        # Equal ids spare the comparison of two catalogs, and the state keeps its id from being used again.
-        described = None if self._home is None else self._home.version
-        return id(state), state, described, self._session.settings, self.settings.without_modes, tuple(self._temporary.views)
+        return self._names_version(), self._session.settings, self.settings.without_modes, tuple(self._temporary.views)
 
     def result_columns(self, query: Query, columns: Sequence[Column]) -> tuple[Column, ...]:
         """The columns of a query as the client sees them."""
@@ -556,14 +554,20 @@ class Backend:
     @asynccontextmanager
     async def _resolved(self, parse: Callable[[], Awaitable[statements.Statement]]) -> AsyncIterator[statements.Statement]:
         """A session that reads its own writes waits for them first, because a name can mean a table that its database has just got."""
-        state, statement = self._session.reads.state, await parse()
+        names_version, statement = self._names_version(), await parse()
         searched = self._searched_sources(statement) if self._session.settings[OWN_WRITES] else []
         if not searched:
             yield statement
             return
         assert isinstance(statement, _WITH_OWN_WRITES)
         async with self._session.after_own_writes(statement.query, searched):
-            yield statement if self._session.reads.state is state else await parse()
+            yield statement if self._names_version() == names_version else await parse()
+
+    def _names_version(self) -> object:
+        """It changes with the relations that a name can mean."""
+        state = self._session.reads.state
+        # Equal ids spare the comparison of two catalogs, and the state keeps its id from being used again.
+        return id(state), state, None if self._home is None else self._home.version
 
     def _searched_sources(self, statement: statements.Statement) -> list[DatabaseSource]:
         if not isinstance(statement, _WITH_OWN_WRITES) or not any(isinstance(node, SourceRef) for node in nodes_of(statement.query)):

@@ -17,7 +17,7 @@ from odradek.sql.engine.session import EngineSession
 from odradek.sql.server.cluster import as_sql_errors
 from odradek.sql.server.settings import OWN_WRITES
 from odradek.sql.server.visibility import reads_all
-from odradek.sql.syntax.queries import AllColumns, Select, SourceRef
+from odradek.sql.syntax.queries import Select
 
 
 class _Views(NamedTuple):
@@ -57,8 +57,8 @@ class HomeSource:
             return
         with as_sql_errors():
             if session.settings[OWN_WRITES]:
-                any_table = Select((AllColumns(),), SourceRef("", schema=self._initial.name))
-                await session.reads.fresh.prepare(any_table, session.permissions, session.settings, needs_rows=False)
+                async with session.after_own_writes(Select((), None), [self.database]):
+                    pass
             elif not catalog.is_listed:
                 await catalog.catch_up()
                 await catalog.declare_tables()
