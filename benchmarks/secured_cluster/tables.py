@@ -15,7 +15,7 @@ from benchmarks.secured_cluster.verdicts import Capacity, Cost, Doubt, capacity_
 
 ODRADEK_NAME: Final = "Odradek"
 PRODUCT_NAMES: Final = (ODRADEK_NAME, KAFKA_NAME)
-MARK_BY_DOUBT: Final = {Doubt.WARMING: "†", Doubt.BUSY: "‡", Doubt.MISSED_RATE: "§", Doubt.CLEANER_BEHIND: "¶"}
+MARK_BY_DOUBT: Final = {Doubt.WARMING: "†", Doubt.BUSY: "‡", Doubt.MISSED_RATE: "§", Doubt.CLEANER_BEHIND: "¶", Doubt.OVERLOADED: "‖"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -135,7 +135,9 @@ def _figures(load: Load, measurement: Measurement) -> list[Figure]:
     cost, capacity = _cost(measurement), _capacity(load, measurement)
     if cost is None:
         return [Figure()] * 3
-    figures = [Figure(figure_text(time_us), time_us, cost.doubts) for time_us in (cost.cpu_us, cost.busiest_thread_us)]
+    is_overloaded = capacity is not None and (capacity.step is None or capacity.step.rate < load.rate)
+    doubts = cost.doubts | {Doubt.OVERLOADED} if is_overloaded else cost.doubts
+    figures = [Figure(figure_text(time_us), time_us, doubts) for time_us in (cost.cpu_us, cost.busiest_thread_us)]
     return [*figures, Figure() if capacity is None else _rate_figure(capacity)]
 
 

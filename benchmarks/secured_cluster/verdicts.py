@@ -31,6 +31,7 @@ class Doubt(StrEnum):
     WARMING = "JVM still warming"
     BUSY = "busy machine"
     MISSED_RATE = "rate missed"
+    OVERLOADED = "p99 was missed even at the fixed rate"
     CLEANER_BEHIND = "cleaner behind, so the cost is too low"
 
 

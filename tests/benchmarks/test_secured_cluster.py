@@ -214,6 +214,12 @@ def test_cost_is_marked_when_the_cleaner_was_behind(results, tmp_path):
     assert line_with("(`compaction`)", tables.performance_section(read_results(tmp_path / "results.json")))[1] == "15.0¶ / 30.0"
 
 
+def test_cost_is_marked_when_the_fixed_rate_exceeds_the_highest_one(results):
+    results.measurements["Apache Kafka"]["commits"] = searched(cluster_that_sustains(100))
+
+    assert line_with("(`commits`)", tables.performance_section(results))[1] == "2,000 / 4,000‖"
+
+
 def test_rate_has_no_ratio_when_the_generator_was_the_limit(results):
     results.measurements["Odradek"]["commits"] = searched(cluster_that_sustains(2_500, generator_cores=1.4))
 
