@@ -25,8 +25,8 @@ from odradek.changes.readability import (
 )
 from odradek.changes.source_state import MARKS_MAX, Mark, SourceState, TableFacts
 from odradek.client.admin.core.offset_calls import Committed
-from odradek.client.history.source_groups.heartbeats import Heartbeat, report_of_earlier_release
-from odradek.client.history.source_groups.status import status_report
+from odradek.client.history.source_groups.offsets import Heartbeat, status_record
+from odradek.client.history.source_groups.reader import latest_report
 
 NOW_MS = 1_800_000_000_000
 
@@ -108,8 +108,8 @@ def test_only_a_later_heartbeat_of_release_0_4_overrides_the_catalog():
     for entry in (CatalogSource("app", "mysql", "app.transaction"), CatalogProgress(SourcePhase.STREAMING, 50, "1:4", 10)):
         catalog.apply(*catalog_record(entry))
     heartbeats = [Heartbeat("app", 40), Heartbeat("app", 60, complete_ms=10), Heartbeat("app", 60)]
-    reports = [report_of_earlier_release(source_report(catalog), [heartbeat]) for heartbeat in heartbeats]
-    assert reports == [None, None, SourceReport("app", 60, 60)]
+    reports = [latest_report(catalog, [heartbeat]) for heartbeat in heartbeats]
+    assert reports == [source_report(catalog), source_report(catalog), SourceReport("app", 60, 60)]
 
 
 @pytest.mark.parametrize(
@@ -122,7 +122,7 @@ def test_only_a_later_heartbeat_of_release_0_4_overrides_the_catalog():
     ],
 )
 def test_the_text_of_a_status_counts_only_if_release_0_4_has_written_it(offset, reason, condition):
-    assert status_report("app.t", Committed(offset, None, reason)).condition is condition
+    assert report_for_events(status_record("app.t", Committed(offset, None, reason)), includes_routine=False).condition is condition
 
 
 @pytest.mark.parametrize(

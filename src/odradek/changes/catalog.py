@@ -106,7 +106,7 @@ class CatalogTable(msgspec.Struct, frozen=True, omit_defaults=True):
     name: str
     topic: str
     status: TableStatus
-    # Why it is not ready.
+    # Why it is not ready. Only in memory, a ready table of a source without repairs can have one: why its topic may differ.
     problem: str = ""
     columns: tuple[CatalogColumn, ...] = ()
     # The fields of the record key: those of the primary key, or only ROW_KEY.

@@ -1,13 +1,12 @@
 """Everything that passes between a CDC source and its readers outside of the catalog, and why it cannot be a catalog record.
 
-None of it reports the state of a source or a table. For a source with a catalog, only `odradek.changes.catalog` does that.
+None of it reports the state of a source or a table. Every task reports that only as the records of `odradek.changes.catalog`, and
+readers decide only from those. Where no catalog topic can carry them, `odradek.client.history.source_groups` translates them.
 
 - **Headers and the transaction topic are data.** Each describes one event or transaction, and a reader needs it on reaching that event,
   which can be days later. The catalog is compacted to the present state, and Kafka does not order two topics.
 - **A barrier request is a command.** A reader with Write on the catalog could mark any table as ready. The response is in the catalog.
 - **Connect's REST API manages the connector**, also while no task runs to write a record. No read of a table or a view calls it.
-
-`odradek.client.history.source_groups` adapts the sources without a catalog, and release 0.4.
 """
 
 from __future__ import annotations
@@ -32,6 +31,8 @@ RESELECTED_HEADER: Final = "__odradek.reselected"
 # The value of a barrier request is a random ASCII token, which the source repeats in `CatalogProgress.confirmed`.
 REQUEST_KEY: Final = b"request"
 TOKEN_BYTES_MAX: Final = 32
+# The response to requests without a token. Its value is the offset of the last one that it covers, in decimal digits.
+RESPONSE_KEY: Final = b"reached"
 
 
 def barrier_topic(prefix: str) -> str:

@@ -172,7 +172,7 @@ def report_for_events(table: CatalogTable, *, includes_routine: bool) -> TableRe
     """For a reader that knows only the events. Catching up after a restart and a fill are *routine*: no row is missing meanwhile."""
     is_routine = table.status is TableStatus.CATCHING_UP or (table.status is TableStatus.REPAIRING and bool(table.filling))
     condition = Condition.EQUAL if is_routine and not includes_routine else table_condition(table)
-    if table.status is TableStatus.DROPPED:
+    if table.status is TableStatus.DROPPED or (table.status is TableStatus.READY and table.problem):
         condition = Condition.DOUBTFUL
     if condition is not Condition.EQUAL:
         return TableReport(table.topic, condition, difference_warning(table.topic, table.problem.rstrip(".;")))

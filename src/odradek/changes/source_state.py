@@ -149,3 +149,11 @@ def with_ready_offsets(previous: CatalogTable | None, table: CatalogTable, ends:
         filled_offsets={name: offsets for name, offsets in filled.items() if name in current},
         base_offsets=previous.offsets_for(()),
     )
+
+
+def migration_reason(connector: str) -> str:
+    return f"the connector {connector} has no events for a migration or replacement of that table"
+
+
+def missing_table_reason(connector: str) -> str:
+    return f"the connector {connector} no longer captures that table, which was dropped, renamed or excluded"

@@ -17,6 +17,8 @@ from contextlib import suppress
 from functools import lru_cache
 from typing import Final, NamedTuple
 
+import msgspec
+
 from odradek.changes.column_types import connect_name
 from odradek.changes.envelopes import field_type
 from odradek.values.model import Type
@@ -43,6 +45,12 @@ ICU_SUFFIX: Final = "-x-icu"
 # An ORDER that no source describes.
 UNKNOWN_ORDER: Final = "unknown"
 _CACHED_MAX: Final = 1_024
+
+
+class SourceTable(msgspec.Struct, frozen=True):
+    """`types` has the columns whose events hide how they compare or print, such as `char(5)`. None if they exceed a size limit."""
+
+    types: dict[str, str] | None = None
 
 
 class SourceType(NamedTuple):

@@ -9,7 +9,7 @@ import pytest
 from odradek.changes.channels import REQUEST_KEY, barrier_topic
 from odradek.client import Admin, blocking
 from odradek.client.admin.admin_client import wall_clock_ms
-from odradek.client.history.source_groups.heartbeats import heartbeat_group, read_heartbeats
+from odradek.client.history.source_groups.offsets import heartbeat_group, read_heartbeats
 from odradek.client.history.source_watch import SourceWatch
 from odradek.connect.connectors.mysql_changes.source import MySqlChanges
 from odradek.connect.connectors.postgres_changes.source import PostgresChanges

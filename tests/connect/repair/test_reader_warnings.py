@@ -11,12 +11,13 @@ import pytest
 from psycopg.errors import UndefinedTable
 
 import odradek.sql
+from odradek.changes.source_state import migration_reason, missing_table_reason
 from odradek.client import Admin, TopicPartition, blocking
 from odradek.client.consumer.partition_reader import PartitionReader
 from odradek.client.history import table_watch
-from odradek.client.history.source_groups import heartbeats as source_heartbeats
-from odradek.client.history.source_groups.status import migration_reason, missing_table_reason, read_reasons
-from odradek.connect.repair import reader_warnings
+from odradek.client.history.source_groups import offsets as source_heartbeats
+from odradek.client.history.source_groups import writer
+from odradek.client.history.source_groups.offsets import read_reasons
 from odradek.connect.repair.job import TableJob
 from odradek.iceberg.topic_writer import TopicKeeping
 from odradek.tables.catalog import catalog_properties
@@ -46,7 +47,7 @@ def hold_repairs(monkeypatch):
         await repair(job)
 
     monkeypatch.setattr(TableJob, "repair", held_repair)
-    monkeypatch.setattr(reader_warnings, "LONG_REPAIR_S", 0.0)
+    monkeypatch.setattr(writer, "LONG_REPAIR_S", 0.0)
     return released.set
 
 

@@ -12,8 +12,7 @@ import sqlalchemy
 import odradek.sql
 from odradek.changes.readability import Condition, Reader, TableReport, decide
 from odradek.client import Admin
-from odradek.client.history.source_groups.heartbeats import Heartbeat, write_heartbeat
-from odradek.client.history.source_groups.status import failure_reason, write_reason
+from odradek.client.history.source_groups.offsets import Heartbeat, write_heartbeat, write_reason
 from odradek.sql.errors import SqlError
 from odradek.sql.faults import INCOMPLETE
 from odradek.sql.sources import source_health
@@ -175,7 +174,7 @@ def test_silent_source_warns_and_fails_only_after_a_limit(kafka, server, sql, mo
     for query in queries:
         assert "the connector app has been stopped or disconnected" in read(sql, query)[1]
 
-    administer(kafka, lambda admin: write_reason(admin, "app.orders", failure_reason("app"), Condition.DOUBTFUL))
+    administer(kafka, lambda admin: write_reason(admin, "app.orders", "the connector app has failed", Condition.DOUBTFUL))
     assert "the connector app has failed" in read(sql, queries[0])[1]
     administer(kafka, lambda admin: write_reason(admin, "app.orders", "it is being repaired"))
     assert "it is being repaired" in str(failure(sql, queries[0]))

@@ -9,7 +9,7 @@ from urllib.parse import urlsplit
 
 from odradek.changes.catalog import ROW_KEY, CatalogColumn, CatalogSource, CatalogTable, TableStatus, catalog_record
 from odradek.client import Admin, NewTopic, blocking
-from odradek.client.history.source_groups.heartbeats import Heartbeat, write_heartbeat
+from odradek.client.history.source_groups.offsets import Heartbeat, write_heartbeat
 
 FAR_FUTURE_MS = 1 << 45
 

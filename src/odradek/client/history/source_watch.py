@@ -1,18 +1,22 @@
 """Finds out what CDC sources report about their topics, for the readers that know only a topic and its events.
 
-Those are sinks, Iceberg tables, Streams applications and the tables that a user has declared in SQL. A catalog that lists the topic is
-their only source of reports. Otherwise, and while a worker of release 0.4 runs the source, `source_groups` adapts its groups.
+Those are sinks, Iceberg tables, Streams applications and the tables that a user has declared in SQL. This module assembles the reports
+from the catalog that lists the topic, if there is one, and from the adapter `source_groups`.
 """
 
 from __future__ import annotations
 
 import math
+from collections.abc import Collection
 from typing import Final, final
 
+from odradek.changes.catalog import Catalog
 from odradek.changes.readability import Reader, SourceReport, TableReport, decide, report_for_events
+from odradek.changes.source_types import SourceTable
+from odradek.changes.transactions import is_unsettled
 from odradek.client.admin.admin_client import AdminClient, wall_clock_ms
-from odradek.client.history.source_groups.reports import GroupReports
-from odradek.client.history.source_groups.tables import SourceTable, read_source_table
+from odradek.client.history.source_groups.offsets import read_reasons, read_source_table
+from odradek.client.history.source_groups.reader import GroupReader
 from odradek.client.history.table_record import TableRecord
 
 _TIMEOUT_S: Final = 5.0
@@ -27,32 +31,30 @@ class SourceReports:
 
     def __init__(self, admin: AdminClient, *, timeout_s: float, denied_retry_s: float) -> None:
         self._admin, self._timeout_s, self._denied_retry_s = admin, timeout_s, denied_retry_s
-        self._groups = GroupReports(admin, timeout_s=timeout_s, denied_retry_s=denied_retry_s)
+        self._groups = GroupReader(admin, timeout_s=timeout_s, denied_retry_s=denied_retry_s)
         self._records: dict[str, TableRecord] = {}
 
     async def refresh(self, topic: str, age_s_max: float = 0.0, *, is_table: bool = True, follows_progress: bool = True) -> None:
         """A result younger than `age_s_max` is kept."""
         record = self._record(topic)
         await record.refresh(age_s_max)
-        described, source = record.table, record.source
-        if is_table and (described is None or source is None):
-            await self._groups.refresh_table(topic, age_s_max)
-        is_quiet = described is None or source is None or bool(decide(TableReport(topic), source, _READER, wall_clock_ms()))
-        if follows_progress and is_quiet:
-            await self._groups.refresh_source(topic, age_s_max)
+        if is_table:
+            await self._groups.refresh_table(topic, record.catalog, age_s_max)
+        if follows_progress:
+            await self._groups.refresh_source(topic, record.catalog, age_s_max)
+
+    async def refresh_source(self, topic: str, published: Catalog) -> None:
+        """For a caller that follows the catalog itself, and passes it to `source`."""
+        await self._groups.refresh_source(topic, published, 0.0)
 
     def table(self, topic: str, *, includes_routine: bool = False) -> TableReport:
         """See `report_for_events`."""
         record = self._record(topic)
-        if record.table is None or (record.source is None and not includes_routine):
-            return self._groups.table(topic)
-        return report_for_events(record.table, includes_routine=includes_routine)
+        table = self._groups.table(topic, record.catalog) or record.table
+        return TableReport(topic) if table is None else report_for_events(table, includes_routine=includes_routine)
 
-    def source(self, topic: str) -> SourceReport | None:
-        record = self._record(topic)
-        if record.table is None:
-            return self._groups.source(topic)
-        return self._groups.source_of_earlier_release(topic, record.source) or record.source
+    def source(self, topic: str, published: Catalog | None = None) -> SourceReport | None:
+        return self._groups.source(topic, published or self._record(topic).catalog)
 
     def _record(self, topic: str) -> TableRecord:
         if topic not in self._records:
@@ -88,3 +90,9 @@ async def describe_source_table(admin: AdminClient, topic: str) -> SourceTable |
     if record.table is not None and record.table.columns:
         return SourceTable(record.table.source_types)
     return await read_source_table(admin, topic)
+
+
+async def has_unsettled_topic(admin: AdminClient, transaction_topic: str, topics: Collection[str]) -> bool:
+    """For a caller without the source's catalog: whether one of the topics gets a snapshot or a repair. Raises ClientError."""
+    reasons = await read_reasons(admin, [transaction_topic])
+    return is_unsettled(reasons.get(transaction_topic, ""), topics)

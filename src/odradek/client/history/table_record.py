@@ -13,7 +13,6 @@ from typing import Final, final
 from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import EARLIEST_TIMESTAMP, ZERO_UUID, TopicPartition
 from odradek.changes.catalog import Catalog, CatalogTable, catalog_topic
-from odradek.changes.readability import SourceReport, source_report
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.consumer.core.fetched_part import FetchedPart
 from odradek.client.consumer.core.reading_plan import OffsetRange, ReadingPlan
@@ -46,8 +45,9 @@ class TableRecord:
         return next((table for table in self._catalog.tables.values() if table.topic == self._topic), None)
 
     @property
-    def source(self) -> SourceReport | None:
-        return source_report(self._catalog)
+    def catalog(self) -> Catalog | None:
+        """None unless it lists the topic."""
+        return None if self.table is None else self._catalog
 
     async def refresh(self, age_s_max: float = 0.0) -> None:
         """A result younger than `age_s_max` is kept."""

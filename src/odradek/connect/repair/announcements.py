@@ -7,12 +7,12 @@ from __future__ import annotations
 
 import logging
 import time
-from collections.abc import Collection, Mapping
+from collections.abc import Awaitable, Callable, Collection, Mapping
 from contextlib import suppress
 from typing import Any, Final, NamedTuple, final
 
+from odradek.changes.catalog import CatalogColumn, CatalogTable, TableStatus
 from odradek.client.errors import ClientError
-from odradek.client.history.source_groups.tables import SourceTable
 from odradek.connect.connectors.cdc.capture import Capture
 from odradek.connect.connectors.cdc.envelope import ChangeEvents
 from odradek.connect.connectors.cdc.incremental import UnreadableTable
@@ -27,7 +27,6 @@ from odradek.connect.tasks.conversion import SourceOutlet
 
 log = logging.getLogger("odradek.connect")
 
-REFRESH_S: Final = 3_600.0
 RETRY_S: Final = 30.0
 _ZEROS: Final[Mapping[str, Any]] = {
     "boolean": False, "float32": 0.0, "float64": 0.0, "string": "", "bytes": b"\0", "array": [], "map": {},
@@ -45,16 +44,17 @@ class Announced(NamedTuple):
 
 @final
 class Announcements:
-    def __init__(self, capture: Capture, topics: Topics, outlet: SourceOutlet) -> None:
+    def __init__(self, capture: Capture, topics: Topics, outlet: SourceOutlet, on_described: Callable[[], Awaitable[None]]) -> None:
+        self._on_described = on_described
+        # By table.
+        self.described: dict[str, CatalogTable] = {}
         self._capture, self._topics, self._outlet = capture, topics, outlet
         self._versions: dict[str, str] = {}
-        self._retry_s = self._refresh_s = 0.0
+        self._retry_s = 0.0
 
     async def update(self, tables: Collection[Announced]) -> None:
         """Needs the turn."""
         now_s = time.monotonic()
-        if now_s >= self._refresh_s:
-            self._versions, self._refresh_s = {}, now_s + REFRESH_S
         changed = [table for table in tables if self._versions.get(table.topic) != table.version]
         if not changed or now_s < self._retry_s:
             return
@@ -68,21 +68,14 @@ class Announcements:
         self._retry_s = 0.0
         self._versions |= {table.topic: table.version for table in changed}
 
-    async def withdraw(self, topics: Collection[str]) -> None:
-        """The source no longer repairs these topics. Their descriptions expire if this fails."""
-        with suppress(ClientError):
-            await self._topics.describe_tables(dict.fromkeys(topics))
-
     async def _announce(self, tables: Collection[Announced]) -> None:
         builders = await self._capture.in_thread(lambda: self._builders(tables))
-        descriptions = {topic: SourceTable(builder.source_types()) for topic, builder in builders.items()}
-        try:
-            # A table can be declared as soon as it has a schema, so its description comes first.
-            await self._topics.describe_tables(descriptions)
-        finally:
-            for table in tables:
-                if table.topic in builders:
-                    await self._register_if_empty(table.info, builders[table.topic])
+        usable = [table for table in tables if table.topic in builders]
+        self.described = self.described | {str(table.table): _description(table, builders[table.topic]) for table in usable}
+        # A table can be declared as soon as it has a schema, so its description comes first.
+        await self._on_described()
+        for table in usable:
+            await self._register_if_empty(table.info, builders[table.topic])
 
     def _builders(self, tables: Collection[Announced]) -> dict[str, ChangeEvents]:
         builders = {}
@@ -103,6 +96,18 @@ class Announcements:
         )
         with suppress(DataError):
             self._outlet.write(record)
+
+
+def _description(announced: Announced, builder: ChangeEvents) -> CatalogTable:
+    return CatalogTable(
+        announced.table.schema,
+        announced.table.name,
+        announced.topic,
+        TableStatus.READY,
+        columns=tuple(CatalogColumn(name, field, "") for name, field in builder.field_names.items()),
+        source_types=builder.source_types(),
+        topic_id=announced.info.topic_id.hex(),
+    )
 
 
 def _example(schema: Schema) -> Any:

@@ -6,9 +6,8 @@ import asyncio
 import logging
 from typing import Final, NamedTuple, final
 
-from odradek.changes.channels import REQUEST_KEY, TOKEN_BYTES_MAX, barrier_topic
+from odradek.changes.channels import REQUEST_KEY, RESPONSE_KEY, TOKEN_BYTES_MAX, barrier_topic
 from odradek.client.errors import ClientError
-from odradek.client.history.source_groups.barrier import RESPONSE_KEY
 from odradek.connect.repair.job import Parts
 from odradek.connect.repair.progress import Progress
 from odradek.connect.repair.state import OWN_TOPIC, partition_of

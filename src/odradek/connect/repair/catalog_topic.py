@@ -95,7 +95,7 @@ class CatalogTopic:
             self._source = replace(self._source, time_zone=self._published.source.time_zone)
         if not self._capture.starts_with_snapshot:
             self.snapshot_rows = {table.topic: table.rows for table in self._published.tables.values()}
-        await self._progress.use_catalog(self._published.progress)
+        await self._progress.use_catalog(self._published)
         await self.publish(may_become_ready=False)
 
     async def publish(self, *, may_become_ready: bool) -> bool:
@@ -156,7 +156,7 @@ class CatalogTopic:
             return list(tables)
         await self._parts.output.flush()
         # Without a heartbeat, a reader of release 0.4 could not notice that the source has stopped.
-        await self._progress.heartbeats.write_if_due(await self._parts.topics.admin())
+        await self._progress.report_progress()
         ends = await self._parts.topics.ends(*ready.values())
         offsets = {name: tuple(ends[partition] for partition in topic.partitions) for name, topic in ready.items()}
         published = self._published.tables

@@ -45,8 +45,6 @@ class Drift:
             if stored["topic"]:
                 self._tables[name] = Definition(stored["topic"], stored["facts"], stored["mark"], stored["is_acknowledged"])
         self.marked = {name: table for name, table in self._tables.items() if table.mark}
-        # The topics for which this run may have a warning to publish or to withdraw.
-        self.reported_topics = {table.topic for table in self.marked.values()}
         self.problem = ""
         self._is_enabled = False
         self._version: object = None
@@ -163,5 +161,4 @@ class Drift:
             self._tables[name] = table
         if table.mark:
             self.marked[name] = table
-            self.reported_topics.add(table.topic)
         await self._parts.output.advance(partition_of(DEFINITION, name), table._asdict())

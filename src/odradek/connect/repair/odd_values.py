@@ -18,7 +18,7 @@ from odradek.connect.connectors.cdc.envelope import OddRow
 from odradek.connect.core.source_offsets import Fields
 from odradek.connect.data.record import ConnectHeader, ConnectRecord
 from odradek.connect.data.schema import STRING
-from odradek.connect.repair.state import Phase, TableState, digests, entries, partition_of
+from odradek.connect.repair.state import digests, entries, partition_of
 from odradek.connect.repair.turns import Output
 from odradek.connect.repair.watch import Watch
 from odradek.connect.tasks.source_writing import Row
@@ -64,11 +64,6 @@ class OddValues:
             "List it in the source's TEXT COLUMNS, or change those values in the "
             f"database. With more than {ROWS_MAX} such rows, then request a repair with POST /connectors/NAME/tables/repair"
         )
-
-    def blocked_states(self) -> dict[str, TableState]:
-        """How the tables with odd values appear to a reader without the catalog, which cannot tell columns apart."""
-        states = self._watch.states
-        return {name: TableState(states[name].topic, Phase.WAITING, problem=text) for name in self._tables if (text := self.problem(name))}
 
     def note(self, records: Sequence[ConnectRecord]) -> None:
         """Call it and then `store` before the records are sent."""

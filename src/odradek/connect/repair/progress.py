@@ -10,11 +10,13 @@ import asyncio
 import logging
 import time
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
-from typing import Final, final
+from typing import Final, Protocol, final
 
-from odradek.changes.catalog import CatalogProgress, catalog_record, catalog_topic
+from msgspec.structs import replace
+
+from odradek.changes.catalog import Catalog, CatalogProgress, CatalogSource, CatalogTable, SourcePhase, catalog_record, catalog_topic
 from odradek.changes.source_state import MARKS_MAX, Mark, SourceState
 from odradek.client.admin.admin_client import wall_clock_ms
 from odradek.client.errors import ClientError
@@ -23,8 +25,7 @@ from odradek.connect.connectors.cdc.capture import Capture, LogPosition
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.error_redaction import error_redactor
 from odradek.connect.plugin.errors import ConnectError, RetriableError
-from odradek.connect.repair.heartbeats import Heartbeats
-from odradek.connect.tasks.host import Host, TaskPlan
+from odradek.connect.tasks.host import TaskPlan
 from odradek.connect.tasks.source_task import SourceTask
 from odradek.connect.tasks.source_writing import SourceWriting, close_within
 
@@ -42,27 +43,50 @@ _CLOSE_TIMEOUT_MS: Final = 1_000
 _WRITING: Final = {"acks": "all", "linger.ms": "0", "allow.auto.create.topics": "false"}
 
 
+class Reporter(Protocol):
+    """Takes a task's catalog records to the readers that do not get them from a catalog topic. It handles its own failures."""
+
+    @property
+    def problem(self) -> str:
+        """Why those readers cannot be warned."""
+
+    async def report_tables(self, source: CatalogSource, progress: CatalogProgress, tables: Collection[CatalogTable]) -> None:
+        """A change must be reported before the events that it describes. The same `tables` object means the same records."""
+
+    async def report_progress(self, source: CatalogSource, progress: CatalogProgress, used_topics: Collection[str]) -> None: ...
+
+    async def withdraw(self, topics: Collection[str]) -> None:
+        """The source no longer describes the tables of these topics."""
+
+
 @final
 class Progress:
     """`before_send`, `after_send` and `sample` need the turn. A failure does not stop the capture, but its readers find it stale."""
 
-    def __init__(self, plan: TaskPlan, host: Host, task: SourceTask, writing: SourceWriting, capture: Capture) -> None:
+    def __init__(
+        self, plan: TaskPlan, task: SourceTask, writing: SourceWriting, capture: Capture, source: CatalogSource, reporter: Reporter
+    ) -> None:
         self.state = SourceState(wall_clock_ms())
-        self.heartbeats = Heartbeats(plan, host, task, capture, self.state)
+        # The records of the catalog topic, if the source has one.
+        self.published = Catalog()
+        self.reporter, self._source = reporter, source
+        self._has_no_log = plan.config.get("snapshot.mode", "").lower() == "initial_only"
         self._plan, self._task, self._writing, self._capture = plan, task, writing, capture
         self._redacted = error_redactor(plan.connector, plan.config, plan.providers)
-        # The marks that the stream has passed, each with a function that reports whether Kafka has the records before it.
-        self._undelivered: deque[tuple[Mark, Callable[[], bool]]] = deque()
+        # The position and the time of each mark that the stream has passed, and whether Kafka has the records before it.
+        self._undelivered: deque[tuple[str, int, Callable[[], bool]]] = deque()
         self._sample_due_s = 0.0
+        self._is_after_snapshot = False
         self._snapshot_check_due_s = time.monotonic() + SNAPSHOT_CHECK_INTERVAL_S
         self._producer: Producer | None = None
         self._written: CatalogProgress | None = None
         self._publishing = asyncio.Lock()
         self._has_warned = False
-        self._background = [asyncio.create_task(self.heartbeats.run()), asyncio.create_task(self._keep_publishing())]
+        self._background = [asyncio.create_task(self._keep_reporting()), asyncio.create_task(self._keep_publishing())]
 
-    async def use_catalog(self, previous: CatalogProgress | None) -> None:
+    async def use_catalog(self, published: Catalog) -> None:
         """Call this once the catalog topic exists and the connector may write to it. Raises ClientError."""
+        self.published, previous = published, published.progress
         if previous is not None and previous.complete_ms is not None and not self._capture.starts_with_snapshot:
             self.state.on_delivered(previous.position, previous.complete_ms)
         self._producer = Producer(settings=self._plan.client.producer({}) | _WRITING)
@@ -102,7 +126,12 @@ class Progress:
 
     async def after_send(self, *, is_idle: bool) -> None:
         capture = self._capture
-        if capture.is_snapshotting or capture.stream_position() is None:
+        if capture.is_snapshotting:
+            self._sample_due_s, self._is_after_snapshot = 0.0, True
+            return
+        if self._has_no_log and not self._undelivered:
+            self._undelivered.append(("", wall_clock_ms(), self._writing.receipt()))
+        if capture.stream_position() is None:
             return
         self._pass_marks()
         if time.monotonic() >= self._sample_due_s:
@@ -119,12 +148,14 @@ class Progress:
         interval_s = CATALOG_SAMPLE_INTERVAL_S if capture.settings.table_catalog else SAMPLE_INTERVAL_S
         self._sample_due_s = time.monotonic() + interval_s
         # PostgreSQL's log on disk can end within a record, which the server sends only after the next flush.
-        needs_flush = is_idle and self.state.has_marks and capture.settings.topic_repair
+        # A snapshot can have seen a commit that is not on disk yet.
+        needs_flush = capture.settings.topic_repair and (self._is_after_snapshot or (is_idle and self.state.has_marks))
         try:
             # The polls report an outage.
             with suppress(RetriableError):
                 self.state.on_sampled(await self.sample(capture.commit_end if needs_flush else capture.durable_end))
                 self.state.on_setback("")
+                self._is_after_snapshot = False
         except ConnectError as error:
             self._sample_due_s = time.monotonic() + FAILURE_RETRY_S
             self.state.on_setback(f"the end of the database's log cannot be queried: {self._redacted(str(error))}")
@@ -135,7 +166,25 @@ class Progress:
             return
         mark = self.state.on_streamed(self._capture.connection_count, position)
         if mark is not None and len(self._undelivered) < MARKS_MAX:
-            self._undelivered.append((mark, self._writing.receipt()))
+            self._undelivered.append((self._capture.position_text(mark.position), mark.time_ms, self._writing.receipt()))
+
+    async def report_tables(self, tables: Collection[CatalogTable]) -> None:
+        """It needs the turn."""
+        self._update_state()
+        progress = self.state.progress
+        if progress.phase is SourcePhase.STARTING and self._capture.starts_with_snapshot:
+            progress = replace(progress, phase=SourcePhase.SNAPSHOTTING)
+        await self.reporter.report_tables(self._source, progress, tables)
+
+    async def report_progress(self) -> None:
+        if self._task.polled_ms is not None:
+            self._update_state()
+            await self.reporter.report_progress(self._source, self.state.progress, {*self._plan.used_topics, *self._task.topics})
+
+    async def _keep_reporting(self) -> None:
+        while True:
+            await asyncio.sleep(_CHECK_S)
+            await self.report_progress()
 
     async def publish(self) -> None:
         """On return, the catalog has the recent progress, unless Kafka has failed."""
@@ -148,11 +197,11 @@ class Progress:
         if self._task.polled_ms is not None:
             self.state.on_polled(self._task.polled_ms, is_snapshotting=self._capture.is_snapshotting)
         while self._undelivered:
-            mark, is_delivered = self._undelivered[0]
+            position, time_ms, is_delivered = self._undelivered[0]
             if not is_delivered():
                 return
             self._undelivered.popleft()
-            self.state.on_delivered(self._capture.position_text(mark.position), mark.time_ms)
+            self.state.on_delivered(position, time_ms)
 
     async def _keep_publishing(self) -> None:
         while True:

@@ -11,6 +11,7 @@ from collections.abc import Coroutine, Sequence
 from functools import partial
 from typing import Any, Final, final
 
+from odradek.changes.catalog import CatalogTable
 from odradek.client.errors import ClientError
 from odradek.connect.connectors.cdc.capture import STOP_REASON, Capture
 from odradek.connect.connectors.cdc.incremental import UnreadableTable
@@ -19,8 +20,10 @@ from odradek.connect.data.errors import DataError
 from odradek.connect.data.losses import Loss, count_loss
 from odradek.connect.data.record import ConnectHeader, ConnectRecord
 from odradek.connect.data.schema import STRING
+from odradek.connect.error_redaction import error_redactor
 from odradek.connect.plugin.connector import RETAINED
 from odradek.connect.plugin.errors import ConnectError, RetriableError, ToleranceExceeded
+from odradek.connect.repair.announcements import Announcements
 from odradek.connect.repair.cataloging import Cataloging
 from odradek.connect.repair.default_fills import DefaultFillJob, DefaultFills, KeylessDefaultFillJob
 from odradek.connect.repair.drift import Drift
@@ -33,7 +36,6 @@ from odradek.connect.repair.narrow_jobs import FillJob, RangeJob
 from odradek.connect.repair.odd_values import NotingOutput, OddValues
 from odradek.connect.repair.progress import Progress
 from odradek.connect.repair.range_filter import ScopeUnusable
-from odradek.connect.repair.reader_warnings import ReaderWarnings
 from odradek.connect.repair.requirements import comparison_problems, record_format, repair_problems, unwraps
 from odradek.connect.repair.row_keys import RowKeys
 from odradek.connect.repair.scope import DEFAULTS, Scope
@@ -47,11 +49,11 @@ from odradek.connect.repair.state import (
     REPAIR,
     Comparison,
     TableRequest,
-    TableState,
     entries,
     partition_of,
 )
 from odradek.connect.repair.stored_events import ORIGIN_HEADER
+from odradek.connect.repair.table_records import repaired_tables, unrepaired_tables
 from odradek.connect.repair.topics import Topics
 from odradek.connect.repair.turns import Output, Turns
 from odradek.connect.repair.unsettled_topics import UnsettledTopics
@@ -91,7 +93,9 @@ class Repairs:
     ) -> None:
         self._plan, self._capture, self._host, self._output = plan, capture, host, output
         self._turns, topics = Turns(capture), Topics(plan.client, creation, host)
-        self._watch = Watch(capture, topics, outlet, output, offsets, record_format(capture.settings, plan.config, plan.defaults))
+        self._announcements = Announcements(capture, topics, outlet, self._report_tables)
+        formats = record_format(capture.settings, plan.config, plan.defaults)
+        self._watch = Watch(capture, topics, outlet, output, offsets, formats, self._announcements)
         self._odd_values, self._exclusions = OddValues(capture, self._watch, output, offsets), KnownExclusions(capture, output, offsets)
         job_output = NotingOutput(output, self._odd_values) if capture.settings.table_catalog else output
         self._parts = Parts(capture, self._turns, self._watch, topics, outlet, job_output, host, unwraps(plan.config))
@@ -99,10 +103,9 @@ class Repairs:
         if capture.settings.topic_repair:
             outlet.follow_migrations()
             capture.control.can_suspend = True
-        self._warnings = ReaderWarnings(plan, host, reports_missing=not capture.settings.table_catalog)
         self._truncates = SkippedTruncates(self._parts)
         self._drift = Drift(self._parts, offsets)
-        self._unsettled = UnsettledTopics(plan, self._parts) if capture.settings.provide_transaction_metadata else None
+        self._unsettled = UnsettledTopics(self._parts) if capture.settings.provide_transaction_metadata else None
         self._snapshots = FirstSnapshots(self._parts, progress, self.record_bytes_max)
         self._cataloging = (
             Cataloging(plan, self._parts, self._odd_values, progress, self._snapshots) if capture.settings.table_catalog else None
@@ -113,8 +116,10 @@ class Repairs:
         partial_rows = capture.partial_rows
         self._earlier_rows = None if partial_rows is None else EarlierRows(self._parts, partial_rows, self._odd_values, progress.state)
         self._size_limits = SizeLimits(plan.client, has_catalog=capture.settings.table_catalog)
-        # The warnings of an earlier configuration with the setting must end.
-        self._has_old_warnings = not capture.settings.topic_repair and any(one.definition for one in self._watch.states.values())
+        self._redacted = error_redactor(plan.connector, plan.config, plan.providers)
+        # The catalog records of the tables, and what they were derived from.
+        self._tables: list[CatalogTable] = []
+        self._tables_origin: object = None
         self._requests: dict[str, TableRequest] = {}
         self._answered = {action: one["id"] for action, one in entries(offsets, ANSWER).items() if one["state"] == "done"}
         self._compared = {name: one["id"] for name, one in entries(offsets, COMPARISON).items()}
@@ -135,12 +140,14 @@ class Repairs:
         # The worker's settings may have changed since validation.
         if self._capture.settings.topic_repair and (problem := self._problem(REPAIR)):
             raise ConnectError(f"topic.repair=true cannot be used: {problem}")
-        if self._has_old_warnings:
-            await self._warnings.update({name: TableState(one.topic) for name, one in self._watch.states.items()})
-            self._warnings.problem = ""
+        if not self._capture.settings.topic_repair:
+            await self._progress.reporter.withdraw(
+                [state.topic for state in self._watch.states.values() if state.topic and state.definition]
+            )
         if self._unsettled:
-            # A view can be created as soon as the watch has created the topics of its tables.
-            await self._unsettled.publish()
+            await self._unsettled.start()
+        # A view can be created as soon as the watch has created the topics of its tables.
+        await self._report_tables()
         # The first check replaces the outlines, from which the guard can have started.
         await self._exclusions.store()
         await self._watch.start()
@@ -177,7 +184,7 @@ class Repairs:
             return True
         return (
             capture.news.needs_attention
-            or bool(self._unsettled and self._unsettled.is_due)
+            or bool(self._unsettled and (capture.is_snapshotting or self._unsettled.is_due))
             or capture.control.has_job
             or self._adds_origins
             or time.monotonic() >= self._requests_due_s
@@ -209,7 +216,20 @@ class Repairs:
         if self._adds_origins:
             _add_origins(records)
         if self._unsettled:
-            await self._unsettled.before_send(records)
+            self._unsettled.before_send(records)
+        await self._report_tables()
+
+    async def _report_tables(self) -> None:
+        watch, described, published = self._watch, self._announcements.described, self._progress.published.tables
+        marks = {name: (table.topic, table.mark) for name, table in self._drift.marked.items()}
+        origin = watch.revision, described, marks, list(published.values())
+        if origin != self._tables_origin:
+            if self._capture.settings.topic_repair:
+                tables = {**repaired_tables(watch.states, described, self._redacted), **published}
+            else:
+                tables = unrepaired_tables(self._plan.id.connector, watch.states, marks)
+            self._tables, self._tables_origin = list(tables.values()), origin
+        await self._progress.report_tables(self._tables)
 
     async def _complete_row_keys(self, records: Sequence[ConnectRecord]) -> None:
         for topic in self._row_keys.complete(records):
@@ -291,8 +311,7 @@ class Repairs:
                 # That repair may be hours away.
                 await self._watch.update(name, reason=f"a row could not be published: {problem}")
             del self._retry_s[name]
-        if self._unsettled:
-            await self._unsettled.publish()
+        await self._report_tables()
 
     async def after_send(self, *, is_idle: bool) -> bool:
         await self._progress.after_send(is_idle=is_idle)
@@ -316,14 +335,9 @@ class Repairs:
             await self._interrupt_default_fill()
         if self._job is None and self._capture.connection_count and (work := self._next_job()):
             self._job_name, self._job, self._capture.control.has_job = work[0], asyncio.create_task(work[1]), True
+        await self._report_tables()
         if is_due or was_active != self._capture.control.has_job:
-            if self._capture.settings.topic_repair:
-                await self._warnings.update(self._watch.states | self._odd_values.blocked_states())
-            elif self._truncates.has_marked or self._drift.reported_topics:
-                await self._warnings.update_unrepaired(self._watch.states, self._drift)
             self._report()
-        if self._unsettled:
-            await self._unsettled.after_send()
         return self._capture.control.is_hurried
 
     async def _read_requests(self) -> None:
@@ -486,9 +500,10 @@ class Repairs:
             else:
                 lines.append(f"the topic of {name} may differ from it, because the table was migrated or replaced: {remedy}")
         lines += [self._drift.problem, self._progress.state.progress.setback]
-        if (
-            notice := "\n".join(filter(None, [*self._capture.warnings, self._watch.problem, *lines, self._warnings.problem]))
-        ) != self._notice:
+        if problem := self._progress.reporter.problem:
+            lines.append(f"readers cannot be warned when a topic differs from its table: {problem}")
+        notice = "\n".join(filter(None, [*self._capture.warnings, self._watch.problem, *lines]))
+        if notice != self._notice:
             self._notice = notice
             self._host.on_notice(notice or None)
 

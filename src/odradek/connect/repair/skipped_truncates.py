@@ -26,8 +26,6 @@ class SkippedTruncates:
     def __init__(self, parts: Parts) -> None:
         self._parts = parts
         self._watch = parts.watch
-        # Whether this run may have a warning to publish or to withdraw.
-        self.has_marked = bool(self.tables())
         self._during_comparison: set[str] = set()
         self._check_due_s = 0.0
 
@@ -61,7 +59,6 @@ class SkippedTruncates:
     async def _mark(self, name: str, **changes: str | bool) -> None:
         await self._watch.update(name, has_skipped_truncate=True, **changes)
         self._during_comparison.add(name)
-        self.has_marked = True
 
     def _topic_of(self, table: Table) -> str:
         return self._parts.outlet.routed(table_topic(self._parts.capture.settings, table))

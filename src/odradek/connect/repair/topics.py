@@ -16,7 +16,6 @@ from odradek.client.admin.admin import Admin
 from odradek.client.consumer.consumer import Consumer
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
 from odradek.client.errors import BrokerError, OperationTimedOut
-from odradek.client.history.source_groups.tables import SourceTable, write_source_tables
 from odradek.connect.client_settings import ClientSettings
 from odradek.connect.tasks.host import Host
 from odradek.connect.tasks.topic_creation import CLEANUP_POLICY, COMPACT, TopicCreation
@@ -122,11 +121,6 @@ class Topics:
         except BrokerError as error:
             problem = str(error)
         return problem
-
-    async def describe_tables(self, tables: Mapping[str, SourceTable | None]) -> None:
-        """Publish the descriptions for those topics that the connector may write to."""
-        permitted = {name: table for name, table in tables.items() if not await self._host.topic_problem(AclOperation.WRITE, name)}
-        await write_source_tables(await self.admin(), permitted)
 
     @asynccontextmanager
     async def reader(self, starts: Offsets) -> AsyncIterator[Consumer]:

@@ -57,6 +57,7 @@ class Watch:
         output: Output,
         offsets: Sequence[tuple[Fields, Fields]],
         formats: RecordFormat,
+        announcements: Announcements,
     ) -> None:
         self._capture, self._topics, self._outlet, self._output, self._formats = capture, topics, outlet, output, formats
         self._is_automatic = capture.settings.topic_repair
@@ -87,7 +88,7 @@ class Watch:
         # The tables without a primary key whose topics were exact, outside the repair's ranges, when their changes were first withheld.
         self.recountable: set[str] = set()
         self._checked = asyncio.Event()
-        self._announcements = Announcements(capture, topics, outlet)
+        self._announcements = announcements
 
     async def start(self) -> None:
         """The first check precedes the initial snapshot, so that it reveals DDL during the snapshot."""
@@ -95,8 +96,6 @@ class Watch:
             await self._check((), is_snapshot_next=self._capture.starts_with_snapshot)
             if self._reads_while_streaming:
                 await self._plan_first_snapshots()
-        elif repaired := [state.topic for state in self.states.values() if state.topic and state.definition]:
-            await self._announcements.withdraw(repaired)
         for name, state in () if self._is_automatic else self.states.items():
             if not state.is_pending:
                 await self.update(name, definition="")  # so that turning the setting on again repairs the table

@@ -9,10 +9,14 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
+from odradek.changes.catalog import CatalogProgress, CatalogSource, SourcePhase
 from odradek.client import Admin
+from odradek.client.admin.admin_client import wall_clock_ms
 from odradek.client.errors import Fenced
 from odradek.client.history.fencing import is_fenced_by_restore
+from odradek.client.history.source_groups.writer import GroupWriter
 from odradek.connect.connectors.cdc.record_format import CdcSource
+from odradek.connect.connectors.cdc.transactions import transaction_topic
 from odradek.connect.core.connector_settings import SinkSettings, SourceSettings
 from odradek.connect.core.error_handling import ErrorRules
 from odradek.connect.core.override_policy import check_overrides
@@ -24,9 +28,10 @@ from odradek.connect.plugin.connector import SinkConnector, SourceConnector
 from odradek.connect.plugin.errors import PreviousTaskActive
 from odradek.connect.plugin.settings import settings_from
 from odradek.connect.repair.progress import Progress
-from odradek.connect.repair.reader_warnings import ReaderWarnings
+from odradek.connect.repair.state import TABLE, TableState, entries
+from odradek.connect.repair.table_records import repaired_tables
 from odradek.connect.store.own_offsets import OwnOffsets
-from odradek.connect.tasks.conversion import intake_of, outlet_of
+from odradek.connect.tasks.conversion import SourceOutlet, intake_of, outlet_of
 from odradek.connect.tasks.dead_letters import DeadLetters
 from odradek.connect.tasks.exact_writing import ExactWriting
 from odradek.connect.tasks.handover import Handover
@@ -111,36 +116,61 @@ async def _run_source(
         writing = RepeatingWriting(plan, errors, host, defaults)
     outlet = outlet_of(plan.config, plan.defaults)
     source = SourceTask(plan, outlet, errors, creation, writing, host, signals)
+    instance = connector(own_settings, source)
+    try:
+        if isinstance(instance, CdcSource):
+            instance.confirm_offsets = partial(handover.confirm_offsets, plan, host)
+            async with Admin(settings=plan.client.admin()) as admin:
+                groups = GroupWriter(admin, str(plan.id), partial(host.topic_problem, AclOperation.WRITE))
+                await _run_cdc_source(plan, instance, source, outlet, creation, writing, host, signals, groups)
+        else:
+            await source.run(instance, lambda *_: None)
+    finally:
+        if own_host is not None:
+            await own_host.leave(list(source.stored.values()))
+
+
+async def _run_cdc_source(
+    plan: TaskPlan,
+    instance: CdcSource[Any],
+    task: SourceTask,
+    outlet: SourceOutlet,
+    creation: TopicCreation,
+    writing: SourceWriting,
+    host: Host,
+    signals: Signals,
+    groups: GroupWriter,
+) -> None:
     progress: Progress | None = None
     has_failed = False
 
-    def companion_of(opened: SourceConnector[Any], offsets: Places) -> Companion | None:
+    def companion_of(_: SourceConnector[Any], offsets: Places) -> Companion:
         nonlocal progress
-        if not isinstance(opened, CdcSource):
-            return None
         from odradek.connect.repair.repairs import Repairs
 
-        progress = Progress(plan, host, source, writing, opened.capture)
-        return Repairs(plan, opened.capture, outlet, creation, host, source, offsets, progress)
+        settings = instance.capture.settings
+        transactions = outlet.routed(transaction_topic(settings)) if settings.provide_transaction_metadata else ""
+        source = CatalogSource(plan.id.connector, settings.database_kind, transactions)
+        progress = Progress(plan, task, writing, instance.capture, source, groups)
+        return Repairs(plan, instance.capture, outlet, creation, host, task, offsets, progress)
 
-    instance = connector(own_settings, source)
-    if isinstance(instance, CdcSource):
-        instance.confirm_offsets = partial(handover.confirm_offsets, plan, host)
     try:
-        await source.run(instance, companion_of)
+        await task.run(instance, companion_of)
     except PreviousTaskActive:
         # The readers of the topics are served by that task.
         raise
     except Exception:
         has_failed = not signals.stop.is_set()
-        if isinstance(instance, CdcSource) and instance.settings.topic_repair and has_failed:
-            await ReaderWarnings(plan, host).on_failed([*plan.offsets, *source.stored.values()])
+        if instance.settings.topic_repair and has_failed:
+            # The task may have failed before it had a state. An error can quote another table's data, so the records get none.
+            stored = entries([*plan.offsets, *task.stored.values()], TABLE)
+            tables = repaired_tables({name: TableState.of(fields) for name, fields in stored.items()}, {}, lambda problem: "")
+            source = CatalogSource(plan.id.connector, instance.settings.database_kind, transaction_topic="")
+            await groups.report_tables(source, CatalogProgress(SourcePhase.FAILED, wall_clock_ms()), list(tables.values()))
         raise
     finally:
         if progress is not None:
             await progress.close(has_failed=has_failed)
-        if own_host is not None:
-            await own_host.leave(list(source.stored.values()))
 
 
 def _confirmation(plan: TaskPlan, host: Host) -> Callable[[], Awaitable[None]] | None:

@@ -16,12 +16,12 @@ from odradek.changes.envelopes import JsonParts, row_type
 from odradek.changes.source_types import (
     DATABASE_COLLATION,
     GEOMETRIES,
+    SourceTable,
     parse_source_type,
     split_database_collation,
     types_in_events,
     with_database_collation,
 )
-from odradek.client.history.source_groups.tables import SourceTable
 from odradek.sql.catalog.model import Source
 from odradek.sql.planner.environment import Facts
 from odradek.sql.types.schema import Column, Schema

@@ -8,8 +8,8 @@ from functools import cache
 from types import MappingProxyType
 from typing import Any, Final, NamedTuple, TypeAlias
 
+from odradek.changes.source_types import SourceTable
 from odradek.client import ConsumerRecord, TopicPartition
-from odradek.client.history.source_groups.tables import SourceTable
 from odradek.sql.catalog.model import Source
 from odradek.sql.dialect import COLLATIONS_SETTING, Dialect
 from odradek.sql.errors import SqlError

@@ -15,7 +15,7 @@ from typing import Final, final
 from odradek.changes.channels import REQUEST_KEY, barrier_topic
 from odradek.client import Producer
 from odradek.client.errors import ClientError
-from odradek.client.history.source_groups.barrier import READING, await_barrier
+from odradek.client.history.source_barrier import READING, await_barrier
 from odradek.sql.binder.names import matching
 from odradek.sql.catalog.databases import DatabaseSource
 from odradek.sql.catalog.model import Source

@@ -11,11 +11,11 @@ from typing import Any, Final, Self, final
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import OdradekError
 from odradek.base.identifiers import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, ZERO_UUID
+from odradek.changes.source_types import SourceTable
 from odradek.client import Admin, AdminClient, BrokerError, ClientError, Consumer, ConsumerRecord, NewTopic, Producer, TopicPartition
 from odradek.client.history.completeness import TableTopic
 from odradek.client.history.core.completeness import Cause
 from odradek.client.history.core.divergence import LogDiverged
-from odradek.client.history.source_groups.tables import SourceTable
 from odradek.client.history.source_watch import describe_source_table
 from odradek.client.services.state_topics import REPLICAS_WANTED
 from odradek.serde.registered_schema import Refusal

@@ -22,7 +22,7 @@ from odradek.changes.catalog import PROGRESS_KEY, Catalog, CatalogTable
 from odradek.changes.readability import SourceReport, source_report
 from odradek.client import ClientError, ConsumerRecord, TopicPartition
 from odradek.client.admin.admin_client import wall_clock_ms
-from odradek.client.history.source_groups.reports import GroupReports
+from odradek.client.history.source_watch import SourceReports
 from odradek.client.services.state_topics import StateTopics
 from odradek.sql.catalog.databases import DatabaseSource, SourceChange
 from odradek.sql.server.command_log import is_fenced
@@ -42,8 +42,6 @@ _FENCED_DELAY_S: Final = 0.05
 # A read from local state must not wait long for the brokers.
 LOOKUP_S_MAX: Final = 2.0
 DENIED_RETRY_S: Final = 300.0
-# After this silence, a worker of release 0.4 may have taken over the source, so its heartbeats are looked up at the interval.
-_SILENCE_MS: Final = 5_000
 _HEARTBEAT_POLL_S: Final = 2.0
 _READING: Final[dict[str, object]] = {"isolation.level": "read_committed", "allow.auto.create.topics": "false"}
 
@@ -63,7 +61,7 @@ class SourceCatalog:
         self._services = services
         self._name, self._topic = database.name, database.catalog_topic
         self._reader: StateTopics | None = None
-        self._groups = GroupReports(services.cluster.admin, timeout_s=LOOKUP_S_MAX, denied_retry_s=DENIED_RETRY_S)
+        self._reports = SourceReports(services.cluster.admin, timeout_s=LOOKUP_S_MAX, denied_retry_s=DENIED_RETRY_S)
         self._has_topic = asyncio.Event()
         self._is_open = asyncio.Event()
         self._is_due = asyncio.Event()
@@ -94,8 +92,7 @@ class SourceCatalog:
     @property
     def report(self) -> SourceReport | None:
         """How far the source has come. It ages while the catalog cannot be read."""
-        of_catalog = source_report(self.published)
-        return self._groups.source_of_earlier_release(self._topic, of_catalog) or of_catalog
+        return self._reports.source(self._topic, self.published)
 
     @property
     def is_of_earlier_release(self) -> bool:
@@ -110,16 +107,11 @@ class SourceCatalog:
         with suppress(ClientError, TimeoutError):
             async with asyncio.timeout(LOOKUP_S_MAX):
                 await self.catch_up()
-        await self._read_heartbeats()
-
-    async def _read_heartbeats(self) -> None:
-        progress = self.published.progress
-        if progress is None or wall_clock_ms() - progress.polled_ms > _SILENCE_MS:
-            await self._groups.refresh_source(self._topic)
+        await self._reports.refresh_source(self._topic, self.published)
 
     async def _keep_reading_heartbeats(self) -> None:
         while True:
-            await self._read_heartbeats()
+            await self._reports.refresh_source(self._topic, self.published)
             await asyncio.sleep(_HEARTBEAT_POLL_S)
 
     @contextmanager

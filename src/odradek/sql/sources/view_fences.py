@@ -9,7 +9,7 @@ from typing import Final, final
 from odradek.base.backoff import Backoff
 from odradek.changes.readability import is_in_commit_order
 from odradek.client import ClientError, TopicPartition
-from odradek.client.history.source_groups.status import has_unsettled_topic
+from odradek.client.history.source_watch import has_unsettled_topic
 from odradek.sql.server.cluster import Cluster
 from odradek.sql.sources.source_catalogs import SourceCatalogs
 from odradek.sql.views.exchange import TOPIC

@@ -1,5 +1,5 @@
-"""The adapter for what CDC sources report as the offsets of three groups, rather than in a catalog topic.
+"""The adapter between a CDC source's catalog and the consumer groups through which earlier releases report the same state.
 
-Connectors without `table.catalog` have only these groups. The others write them too, for the readers of release 0.4.
-`barrier` has the response to a barrier request as that release sends and expects it.
+`writer` derives the groups from the catalog's records, and `reader` presents them as such records. They serve the readers of release 0.4,
+the readers that may not read a catalog topic, and the connectors that have none. Only assembly code imports this package.
 """

@@ -230,10 +230,6 @@ class Capture(ABC):
         """Report the tables whose rows the last poll has changed through foreign keys or DDL, without events. It follows `shapes`."""
         return
 
-    def snapshot_end(self) -> LogPosition:
-        """A position after the commits that a finished snapshot has seen."""
-        return self.log_end()
-
     @abstractmethod
     def has_passed(self, position: LogPosition) -> bool:
         """Whether the polls have returned every change before the position, and no part of an unfinished transaction."""

@@ -202,10 +202,6 @@ class PostgresCapture(Capture):
     def log_end(self) -> LogPosition:
         return (int(self._replication.run(_LOG_END)[0][0]),)
 
-    def snapshot_end(self) -> LogPosition:
-        """Other connectors see the message that `log_end` writes, so only a source with repairs uses it."""
-        return self.log_end() if self.settings.topic_repair else self.durable_end()
-
     def durable_end(self) -> LogPosition:
         return (int(self._replication.run(_FLUSHED_END)[0][0]),)
 
