@@ -9,7 +9,7 @@ import pytest
 from odradek.changes.channels import RESELECTED_HEADER
 from odradek.connect.connectors.postgres_changes.current_rows import CurrentRows
 from odradek.connect.connectors.postgres_changes.wal_stream import WalStream
-from odradek.connect.repair import earlier_rows, latest_values
+from odradek.connect.repair import earlier_rows, stored_values
 from odradek.connect.repair.cataloging import Cataloging
 from odradek.connect.tasks.source_task import SourceTask
 from tests.connect.catalog.test_table_catalog import registry as registry
@@ -43,7 +43,7 @@ def published_rows(shop, table):
 def test_every_event_is_a_row_that_existed_and_needs_no_query(shop, monkeypatch, is_small):
     if is_small:
         monkeypatch.setattr(earlier_rows, "RECENT_BYTES_MAX", 0)
-        monkeypatch.setattr(latest_values, "FILE_BYTES_MAX", 0)
+        monkeypatch.setattr(stored_values, "FILE_BYTES_MAX", 0)
     monkeypatch.delattr(CurrentRows, "find")
     monkeypatch.delattr(CurrentRows, "find_all")
     table = create_pages(shop, ", digest text GENERATED ALWAYS AS (md5(body || visits::text)) STORED")

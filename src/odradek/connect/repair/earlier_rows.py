@@ -27,8 +27,8 @@ from odradek.connect.data.errors import DataError
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.plugin.errors import RetriableError
 from odradek.connect.repair.job import Parts
-from odradek.connect.repair.latest_values import LatestValues
 from odradek.connect.repair.odd_values import OddValues
+from odradek.connect.repair.stored_values import StoredValues
 from odradek.security.acl import AclOperation
 from odradek.serde.errors import SerdeError
 
@@ -54,7 +54,7 @@ class _Doubt(NamedTuple):
 
 @final
 class _TableRows:
-    def __init__(self, stored: LatestValues) -> None:
+    def __init__(self, stored: StoredValues) -> None:
         self.stored = stored
         # The events after those in `stored`, by key. None if some were not kept.
         self.recent: dict[str, Event | None] | None = None
@@ -238,7 +238,7 @@ class EarlierRows:
         self._versions[name] = topic.version
         may_repeat = self._source.may_be_overtaken(first) and not self._watch.states[name].is_pending
         history_ms = first.record.value["source"]["ts_ms"] - _CLOCK_SKEW_MS if may_repeat else None
-        self._tables[name] = _TableRows(LatestValues(self._parts.topics, topic, history_ms))
+        self._tables[name] = _TableRows(StoredValues(self._parts.topics, topic, history_ms))
         return self._tables[name]
 
     def _remember(self, name: str, records: Sequence[ConnectRecord]) -> None:

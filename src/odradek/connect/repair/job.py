@@ -23,6 +23,7 @@ from odradek.base.identifiers import TopicPartition
 from odradek.changes.channels import REPAIR_HEADER
 from odradek.client.consumer.consumer import Consumer
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
+from odradek.client.history.latest_records import LatestRecords
 from odradek.client.producer.core.partitioner import partition_of_key
 from odradek.connect.connectors.cdc.capture import Capture
 from odradek.connect.connectors.cdc.envelope import ChangeEvents
@@ -33,7 +34,7 @@ from odradek.connect.data.record import ConnectHeader, ConnectRecord
 from odradek.connect.data.schema import STRING
 from odradek.connect.plugin.errors import ConnectError
 from odradek.connect.repair.chunk_size import ChunkSize
-from odradek.connect.repair.key_index import KeyIndex, key_id
+from odradek.connect.repair.key_differences import CACHE_KIB, KeyDifferences, key_id
 from odradek.connect.repair.state import TABLE, Comparison, Phase, TableState, partition_of
 from odradek.connect.repair.stored_events import DELETE_MARK, ORIGIN_HEADER, StoredEvents
 from odradek.connect.repair.topics import Offsets, TopicInfo, Topics, next_records
@@ -173,9 +174,10 @@ class TableJob:
         return is_due
 
     @asynccontextmanager
-    async def _scanned(self, on_progress: Callable[[int], Awaitable[None]]) -> AsyncIterator[tuple[KeyIndex, Consumer]]:
+    async def _scanned(self, on_progress: Callable[[int], Awaitable[None]]) -> AsyncIterator[tuple[KeyDifferences, Consumer]]:
         """The differences, and the consumer that reads the later records."""
-        with closing(KeyIndex()) as index:
+        with closing(LatestRecords(cache_kib=CACHE_KIB)) as records:
+            index = KeyDifferences(records)
             await self._scan_table(index, on_progress)
             async with self._turns.caught_up():
                 ends = await self._flushed_ends()
@@ -210,7 +212,7 @@ class TableJob:
             await asyncio.sleep(_RETRY_S)
         return found
 
-    async def _scan_table(self, index: KeyIndex, on_progress: Callable[[int], Awaitable[None]]) -> None:
+    async def _scan_table(self, index: KeyDifferences, on_progress: Callable[[int], Awaitable[None]]) -> None:
         progress = self._scan_start()
         while True:
             window, progress = await self._read(progress, is_held=False)
@@ -239,7 +241,7 @@ class TableJob:
     def _content(self, key: bytes, value: bytes | None, headers: Sequence[Header]) -> tuple[int | None, str]:
         return self._events.digest(value, headers), self._events.label(key, headers)
 
-    async def _scan_topic(self, index: KeyIndex, consumer: Consumer, ends: Offsets) -> None:
+    async def _scan_topic(self, index: KeyDifferences, consumer: Consumer, ends: Offsets) -> None:
         marks = {one.partition: offset for one, offset in self._marks.items()}
         while records := await next_records(consumer, ends):
             old, changed = [], []
@@ -248,14 +250,14 @@ class TableJob:
                     continue
                 if one.offset < marks[one.partition]:
                     plain = None if one.value is None or not self._covers(one) else _PRESENT, ""
-                    content = self._content(key, one.value, one.headers) if self._has_values else plain
-                    old.append((key_id(one.partition, key), one.partition, one.offset, *content))
+                    digest, label = self._content(key, one.value, one.headers) if self._has_values else plain
+                    old.append((key_id(one.partition, key), 0, one.offset, one.partition, label, digest))
                 elif DELETE_MARK not in one.headers:
                     changed.append(key_id(one.partition, key))
-            index.add_records(old)
+            index.records.append(old)
             index.add_changed(changed)
 
-    async def _delete_extra_keys(self, index: KeyIndex, tail: Consumer) -> None:
+    async def _delete_extra_keys(self, index: KeyDifferences, tail: Consumer) -> None:
         """The records are read a second time, because storing their values could take as much space as the topic."""
         self._foreign = 0
         for number, start, end in index.extra_ranges():
@@ -267,7 +269,7 @@ class TableJob:
                         async with self._turns.caught_up(has_queried=False):
                             await self._delete(index, tail, records)
 
-    async def _delete(self, index: KeyIndex, tail: Consumer, records: Sequence[ConsumerRecord]) -> None:
+    async def _delete(self, index: KeyDifferences, tail: Consumer, records: Sequence[ConsumerRecord]) -> None:
         source, state = self._capture.source(self._shape.table), self._watch.states[self._name]
         # The stream may have written one of the keys again.
         await self._scan_topic(index, tail, await self._flushed_ends())

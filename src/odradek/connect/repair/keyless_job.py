@@ -24,7 +24,7 @@ from odradek.connect.connectors.cdc.incremental import UnreadableTable
 from odradek.connect.data.record import ConnectHeader, ConnectRecord
 from odradek.connect.data.schema import STRING
 from odradek.connect.repair.job import Parts, TableJob
-from odradek.connect.repair.key_index import KeyIndex
+from odradek.connect.repair.key_differences import KeyDifferences
 from odradek.connect.repair.odd_values import OddValues
 from odradek.connect.repair.published_rows import CountsUnknown, PublishedRows
 from odradek.connect.repair.range_filter import RangeFilter
@@ -167,7 +167,7 @@ class KeylessJob(TableJob):
                 async with self._turns.take():
                     await self._store_scan(row_count)
 
-    async def _scan_table(self, index: KeyIndex, on_progress: Callable[[int], Awaitable[None]]) -> None:
+    async def _scan_table(self, index: KeyDifferences, on_progress: Callable[[int], Awaitable[None]]) -> None:
         for keys in self._counts.keys(BATCH_ROWS):
             entries = [self._entry(self._record(key, None, self._source), is_first=False) for key in keys]
             index.add_rows([(*entry[:3], key) for entry, key in zip(entries, keys, strict=True)])

@@ -11,14 +11,13 @@ from typing import Any, Final, final
 from odradek.changes.catalog import ROW_KEY
 from odradek.changes.order import log_position
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
-from odradek.connect.repair.key_index import KeyIndex, key_id
+from odradek.client.history.latest_records import LatestRecords
 from odradek.connect.repair.range_filter import RangeFilter
 from odradek.connect.repair.row_keys import RowCounts
 from odradek.connect.repair.stored_events import StoredEvents
 from odradek.connect.repair.topics import TopicInfo, Topics, next_records
 
 _BATCH_ROWS: Final = 4_096
-_PRESENT: Final = 1
 
 
 class CountsUnknown(Exception):
@@ -37,25 +36,26 @@ class PublishedRows:
         """The table's changes must be withheld. Raises CountsUnknown."""
         ends = await self._topics.ends(self._topic)
         tails = {partition.partition: deque[ConsumerRecord](maxlen=2) for partition in ends}
-        with closing(KeyIndex()) as index:
+        with closing(LatestRecords()) as latest:
             async with self._topics.reader(dict.fromkeys(ends, 0)) as consumer:
                 while records := await next_records(consumer, ends):
-                    index.add_records([self._entry(record, omitted) for record in records])
+                    latest.append([self._entry(record, omitted) for record in records])
                     for record in records:
                         tails[record.partition].append(record)
             self._last_events = [self._last_event(tails[partition.partition], end) for partition, end in ends.items() if end]
-            await asyncio.to_thread(index.match)
-            for keys in index.extra_labels(_BATCH_ROWS):
+            await asyncio.to_thread(latest.compact)
+            for keys in latest.values(_BATCH_ROWS):
                 if not all(keys):
                     raise CountsUnknown
                 counts.add_published(keys)
                 await asyncio.sleep(0)
 
-    def _entry(self, record: ConsumerRecord, omitted: RangeFilter) -> tuple[bytes, int, int, int | None, str]:
-        identity = key_id(record.partition, record.key or b""), record.partition, record.offset
+    def _entry(self, record: ConsumerRecord, omitted: RangeFilter) -> tuple[bytes, int, int, int, str, str | None]:
+        """Its value is the row key. The bytes of the record keys sort nearly like those, which makes counting them fast."""
+        identity = (record.key or b"") + record.partition.to_bytes(4), 0, record.offset, record.partition, ""
         if record.key is None or record.value is None or (omitted.fields and omitted.includes(self._events.row(record))):
-            return *identity, None, ""
-        return *identity, _PRESENT, self._events.key_values(record.key, record.headers).get(ROW_KEY, "")
+            return *identity, None
+        return *identity, self._events.key_values(record.key, record.headers).get(ROW_KEY, "")
 
     def _last_event(self, tail: Sequence[ConsumerRecord], end: int) -> Mapping[str, Any]:
         """Compaction may have removed it. A transaction marker takes one offset, and a delete with its tombstone takes two."""

@@ -16,6 +16,7 @@ from odradek.base.identifiers import LATEST_TIMESTAMP
 from odradek.changes.order import PARTITION, supersedes
 from odradek.client import Consumer, ConsumerRecord, TopicPartition
 from odradek.client.history.consumer_history import ConsumerHistory
+from odradek.client.history.latest_records import LatestRecords
 from odradek.sql.adhoc.run import picker
 from odradek.sql.binder import tree
 from odradek.sql.binder.semantics import semantics_of
@@ -36,7 +37,6 @@ from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import Row
 
 BATCH_ROWS: Final = 500
-_PAGE_BYTES: Final = 4096
 
 
 class OpenTopic(NamedTuple):
@@ -68,7 +68,7 @@ class FollowedRows:
         self._source = source
         self._report = report
         self._problems: set[str] = set()
-        self._database: sqlite3.Connection
+        self._latest: LatestRecords
         select = for_binder(select, source, functions)
         bound = bind_query(select, lambda _: ksqldb_table(source), functions, is_three_valued=True).query
         assert isinstance(bound, tree.Select)
@@ -94,21 +94,16 @@ class FollowedRows:
     def storage(self, bytes_max: int) -> Iterator[sqlite3.Connection]:
         """Keep the rows during the block. The caller can add its own tables to the database, within the same limit."""
         try:
-            with closing(sqlite3.connect("")) as self._database:
-                self._database.executescript(
-                    f"PRAGMA page_size={_PAGE_BYTES}; PRAGMA max_page_count={bytes_max // _PAGE_BYTES + 1}; PRAGMA journal_mode=OFF;"
-                    "CREATE TABLE sent (key TEXT PRIMARY KEY, time_ms INTEGER, position INTEGER, partition INTEGER, tag TEXT, row BLOB)"
-                )
-                yield self._database
+            with closing(LatestRecords(bytes_max=bytes_max)) as self._latest:
+                yield self._latest.database
         except sqlite3.OperationalError as error:
             message = f"The state of the push query cannot be stored: {error}. Its limit is {bytes_max} bytes ({PUSH_STATE_BYTES.name})."
             raise LimitExceeded(message, hint=f"Select fewer rows, or consume the topic {self._source.topic}.") from error
 
     def pages(self) -> Iterator[list[Row]]:
         """The current rows."""
-        cursor = self._database.execute("SELECT row FROM sent WHERE row IS NOT NULL")
-        while found := cursor.fetchmany(BATCH_ROWS):
-            yield [pickle.loads(data) for (data,) in found]
+        for page in self._latest.values(BATCH_ROWS):
+            yield list(map(pickle.loads, page))
 
     @property
     def last_event(self) -> Any:
@@ -135,10 +130,10 @@ class FollowedRows:
     def store(self, change: ChangeRow) -> tuple[Row | None, Row | None]:
         """Return the result row of the change's key before and after it. Both are None if a later change has replaced it already."""
         _, new, stamp, tag = change
-        database, key, partition = self._database, repr(change[0]), stamp[PARTITION]
-        old = database.execute("SELECT time_ms, position, partition, tag, row FROM sent WHERE key = ?", [key]).fetchone()
+        key, partition = repr(change[0]), stamp[PARTITION]
+        old = self._latest.get(key)
         if self._captured is not None:
-            if old is not None and not supersedes(stamp, old):
+            if old is not None and not supersedes(stamp, old[:3]):
                 return None, None
             self._tag_counts[tag] += bool(tag)
             if old is not None:
@@ -147,12 +142,10 @@ class FollowedRows:
             self.warn_once("A key is in several partitions, so its changes may be out of order", key)
         # A Debezium table also keeps the keys that the reader does not have, for their stamps and tags.
         if new is None and self._captured is None:
-            database.execute("DELETE FROM sent WHERE key = ?", [key])
+            self._latest.remove(key)
         else:
-            database.execute(
-                "REPLACE INTO sent VALUES (?, ?, ?, ?, ?, ?)", [key, *stamp[:3], tag, None if new is None else pickle.dumps(new)]
-            )
-        return old and old[-1] and pickle.loads(old[-1]), new
+            self._latest.put(key, (*stamp[:3], tag, None if new is None else pickle.dumps(new)))
+        return None if old is None or old[-1] is None else pickle.loads(old[-1]), new
 
     def differences(self) -> list[Finding]:
         """Why the rows of a Debezium table may differ from its database's, after the whole topic was read."""
@@ -161,10 +154,10 @@ class FollowedRows:
         return [Finding(text, INCOMPLETE) for text in self._captured.warnings(+self._tag_counts, self._count_until)]
 
     def _count_until(self, version_id: str, time_ms: int) -> int:
-        query = "SELECT COUNT(*) FROM sent WHERE tag LIKE ? AND time_ms <= ?"
+        query = "SELECT COUNT(*) FROM latest WHERE tag LIKE ? AND time_ms <= ?"
         # A warning appears once, so an outdated count does no harm.
         if (version_id, time_ms) not in self._counts_until:
-            self._counts_until[version_id, time_ms] = self._database.execute(query, [f"{version_id or '_'}%", time_ms]).fetchone()[0]
+            self._counts_until[version_id, time_ms] = self._latest.database.execute(query, [f"{version_id or '_'}%", time_ms]).fetchone()[0]
         return self._counts_until[version_id, time_ms]
 
     def warn_once(self, what: str, detail: str, sqlstate: str | None = INCOMPLETE) -> None:

@@ -1,30 +1,23 @@
-"""Matches the rows of a table with the last record of each key in its topic, on disk. Every call blocks.
-
-A key is identified by its partition and its bytes, as in compaction. Entries are only appended and then sorted once, because random
-inserts would be slow beyond the cache. SQLite unlinks its temporary files when it creates them, so a kill leaves none.
-"""
+"""Matches the rows of a table with the latest record of each key in its topic. Every call blocks."""
 
 from __future__ import annotations
 
 import json
-import sqlite3
-import threading
 from collections.abc import Iterable, Iterator
 from hashlib import blake2b
 from typing import Final, final
 
+from odradek.client.history.latest_records import LatestRecords
 from odradek.connect.repair.state import Comparison
 
 CACHE_KIB: Final = 8 << 10
 LISTED_KEYS_MAX: Final = 1_000
 LISTED_CHARACTERS_MAX: Final = 100_000
-_TABLES: Final = f"""
-    PRAGMA temp_store = FILE; PRAGMA journal_mode = OFF; PRAGMA synchronous = OFF; PRAGMA cache_size = -{CACHE_KIB};
-    CREATE TABLE entries (id, part, position, in_table, in_topic, label);
-    CREATE TABLE changed (id PRIMARY KEY) WITHOUT ROWID"""
-# With max(), SQLite takes the plain columns from the entry that has the maximum.
+_TABLES: Final = "CREATE TABLE rows (id, part, digest, label); CREATE TABLE changed (id PRIMARY KEY) WITHOUT ROWID"
 _MATCH: Final = """
     CREATE TABLE differences AS
+    WITH entries (id, part, position, in_table, in_topic, label) AS (
+        SELECT id, part, -1, digest, NULL, label FROM rows UNION ALL SELECT key, partition, position, NULL, value, tag FROM latest)
     SELECT id, part, last, label, CASE WHEN in_topic IS NULL THEN 'missing' WHEN wanted IS NULL THEN 'extra' ELSE 'different' END AS kind
     FROM (SELECT id, part, max(position) AS last, in_topic, avg(in_table) AS wanted, label FROM entries GROUP BY id)
     WHERE in_topic IS NOT wanted AND id NOT IN changed;
@@ -32,40 +25,31 @@ _MATCH: Final = """
 
 
 def key_id(partition: int, key: bytes) -> bytes:
+    """A key is identified by its partition and its bytes, as in compaction."""
     return blake2b(partition.to_bytes(4) + key, digest_size=16).digest()
 
 
 @final
-class KeyIndex:
-    """A digest stands for a row's content, and must be exact as a float. A label is a key's text for the user."""
+class KeyDifferences:
+    """The caller appends the topic's `records`, with their offsets. An entry's value is a digest, and its tag a label.
 
-    def __init__(self) -> None:
-        self._database = sqlite3.connect("", check_same_thread=False)
+    A digest stands for a row's content, and must be exact as a float. A delete has none. A label is a key's text for the user.
+    """
+
+    def __init__(self, records: LatestRecords) -> None:
+        self.records, self._database = records, records.database
         self._database.executescript(_TABLES)
-        self._matching = threading.Lock()
-
-    def close(self) -> None:
-        """It ends a `match` in another thread."""
-        while not self._matching.acquire(timeout=0.01):
-            self._database.interrupt()
-        self._database.close()
-        self._matching.release()
 
     def add_rows(self, rows: Iterable[tuple[bytes, int, int | None, str]]) -> None:
         """The ID, partition, digest and label of each."""
-        self._database.executemany("INSERT INTO entries VALUES (?, ?, -1, ?, NULL, ?)", rows)
-
-    def add_records(self, records: Iterable[tuple[bytes, int, int, int | None, str]]) -> None:
-        """The ID, partition, offset, digest and label of each. A delete has no digest."""
-        self._database.executemany("INSERT INTO entries VALUES (?, ?, ?, NULL, ?, ?)", records)
+        self._database.executemany("INSERT INTO rows VALUES (?, ?, ?, ?)", rows)
 
     def add_changed(self, ids: Iterable[bytes]) -> None:
         """Exclude keys that the stream has written since the scan started. It also applies after `match`."""
         self._database.executemany("INSERT OR IGNORE INTO changed VALUES (?)", zip(ids))
 
     def match(self) -> None:
-        with self._matching:
-            self._database.executescript(_MATCH)
+        self.records.compact(then=_MATCH)
 
     def extra_ranges(self) -> list[tuple[int, int, int]]:
         """The partitions that have keys which the table lacks, each with the range of those records."""
@@ -77,14 +61,8 @@ class KeyIndex:
 
     def missing_labels(self, count: int) -> Iterator[list[str]]:
         """The labels of the rows that the topic lacks, in batches."""
-        sql = "SELECT label FROM entries WHERE position < 0 AND id IN (SELECT id FROM differences WHERE kind = 'missing')"
+        sql = "SELECT label FROM rows WHERE id IN (SELECT id FROM differences WHERE kind = 'missing')"
         cursor = self._database.execute(sql)
-        while rows := cursor.fetchmany(count):
-            yield [label for (label,) in rows]
-
-    def extra_labels(self, count: int) -> Iterator[list[str]]:
-        """The labels of the keys that only the topic has, in batches and in order."""
-        cursor = self._database.execute("SELECT label FROM differences WHERE kind = 'extra' ORDER BY label")
         while rows := cursor.fetchmany(count):
             yield [label for (label,) in rows]
 
