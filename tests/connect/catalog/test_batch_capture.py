@@ -6,7 +6,7 @@ from random import Random
 import pytest
 
 from odradek.connect.connectors.postgres_changes.wal_records import WalRecords
-from odradek.connect.repair import first_snapshots
+from odradek.connect.repair import chunk_rows
 from odradek.connect.tasks.batch_conversion import BatchConversion
 from odradek.connect.tasks.conversion import SourceOutlet
 from tests.connect.catalog.every_type import POSTGRES_SETUP, generated_tables
@@ -17,6 +17,7 @@ from tests.connect.connectors.test_cdc_recovery import both
 from tests.connect.connectors.test_cdc_recovery import server as server
 from tests.connect.connectors.test_cdc_recovery import servers as servers
 from tests.sampling import random_seed
+from tests.support.polling import wait_until
 
 pytestmark = [pytest.mark.timeout(240)]
 
@@ -40,7 +41,7 @@ def general(shop, worker):
 def pairs(monkeypatch):
     """Each record of a batch with what the general path writes for it. The source of `general` gets no batches or shortcuts."""
     found, outlets = {"snapshot": [], "stream": []}, {}
-    create, of_records, convert_chunk = SourceOutlet.__init__, BatchConversion.of_records, first_snapshots.convert_chunk
+    create, of_records, convert_chunk = SourceOutlet.__init__, BatchConversion.of_records, chunk_rows.convert_chunk
 
     def create_outlet(outlet, connector, worker):
         create(outlet, connector, worker)
@@ -61,16 +62,18 @@ def pairs(monkeypatch):
         found["stream"] += [(row[:2], written(batches, record)) for row, record in zip(rows, records, strict=True)]
         return rows
 
-    def compare_chunk(batches, chunk, source, bytes_max):
-        rows, unusual = convert_chunk(batches, chunk, source, bytes_max)
-        expected = dict(written(batches, record) for record in convert_chunk(None, chunk, source, bytes_max)[1])
+    def compare_chunk(batches, chunk, source, bytes_max, marks):
+        rows, unusual = convert_chunk(batches, chunk, source, bytes_max, marks)
+        if batches is None:
+            return rows, unusual
+        expected = dict(written(batches, record) for record in convert_chunk(None, chunk, source, bytes_max, marks)[1])
         found["snapshot"] += [(value, expected.get(key)) for key, value, *_ in rows]
         return rows, unusual
 
     monkeypatch.setattr(SourceOutlet, "__init__", create_outlet)
     monkeypatch.setattr(WalRecords, "_note_routine", note_routine)
     monkeypatch.setattr(BatchConversion, "of_records", compare_records)
-    monkeypatch.setattr(first_snapshots, "convert_chunk", compare_chunk)
+    monkeypatch.setattr(chunk_rows, "convert_chunk", compare_chunk)
     return found
 
 
@@ -109,6 +112,10 @@ def test_batches_have_the_bytes_of_the_general_path(shop, general, pairs):
         shop.sql(table.insert(range(ROWS, 2 * ROWS)), table.update("id % 3 = 0"), table.update("id = 1"))
         shop.sql(f"DELETE FROM {table.name} WHERE id % 7 = 0", f"UPDATE {table.name} SET id = -id WHERE id % 11 = 1")
     assert histories(shop) == histories(general)
+    first_count = len(pairs["snapshot"])
+    assert shop.worker(f"POST /connectors/{shop.name}/tables/repair", {"tables": []})[0] == 202
+    wait_until(lambda: len(pairs["snapshot"]) > first_count)
+    shop.settled()
     for compared in pairs.values():
         assert len(compared) >= ROWS
         assert [batch for batch, _ in compared] == [expected for _, expected in compared]

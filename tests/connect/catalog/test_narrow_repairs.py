@@ -13,9 +13,10 @@ from odradek.connect.connectors.cdc.incremental import Windows
 from odradek.connect.connectors.postgres_changes.wal_stream import WalStream
 from odradek.connect.repair import job
 from odradek.connect.repair.catalog_topic import CatalogTopic
+from odradek.connect.repair.job import TableJob
 from odradek.connect.repair.missing_value_encoding import decoded_constant
-from odradek.connect.repair.narrow_jobs import FillJob, RangeJob
 from odradek.connect.repair.row_keys import RowCounts
+from odradek.connect.tasks.conversion import SourceOutlet
 from tests.connect.catalog.test_large_values import published_rows
 from tests.connect.catalog.test_table_catalog import keyless
 from tests.connect.catalog.test_table_catalog import registry as registry
@@ -72,6 +73,25 @@ def test_a_changed_column_reads_the_table_once_and_the_others_stay_ready(shop, r
     # The name stays, but its values change.
     assert rows_read("ALTER TABLE t DROP COLUMN n, ADD n int DEFAULT 3") == 200
     assert shop.assert_equal("t")["t"].offsets_for({"ID"}) != offsets
+
+
+@both
+def test_a_later_table_is_read_once_and_no_repair_converts_single_rows(shop, rows_read, monkeypatch):
+    converted, write = [], SourceOutlet.write
+
+    def noting_write(outlet, record, **options):
+        converted.append(record.topic)
+        return write(outlet, record, **options)
+
+    shop.sql("CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE hidden (id int PRIMARY KEY, n int)")
+    shop.sql("INSERT INTO hidden VALUES " + ", ".join(f"({n}, 1)" for n in range(500)))
+    shop.start(table_exclude_list=".*hidden")
+    monkeypatch.setattr(SourceOutlet, "write", noting_write)
+    assert rows_read("ALTER TABLE hidden RENAME TO later") == 500
+    assert rows_read(f"ALTER TABLE later {'ALTER n TYPE' if shop.is_postgres else 'MODIFY n'} text") == 1_000
+    table = shop.assert_equal("later")["later"]
+    assert converted.count(table.topic) <= 2
+    assert {header.key for record in shop.records(table.topic) for header in record.headers} == {"__odradek.repair"}
 
 
 @only_postgres
@@ -165,13 +185,13 @@ def test_a_new_owner_costs_nothing_but_hides_no_rename(shop, rows_read):
 
 @only_postgres
 def test_a_fill_survives_a_restart_and_shows_no_large_value_early(shop, monkeypatch):
-    released, repair = threading.Event(), FillJob.repair
+    released, repair = threading.Event(), TableJob.repair
 
     async def held_repair(job):
         await until(released.is_set)
         await repair(job)
 
-    monkeypatch.setattr(FillJob, "repair", held_repair)
+    monkeypatch.setattr(TableJob, "repair", held_repair)
     shop.sql("CREATE TABLE t (id int PRIMARY KEY, n int, body text, old int DEFAULT 7)", "ALTER TABLE t ALTER body SET STORAGE EXTERNAL")
     shop.sql("INSERT INTO t VALUES (1, 1, repeat('a', 9000)), (2, 2, 'short')")
     shop.start()
@@ -353,14 +373,14 @@ def test_other_cascades_are_narrow_and_do_not_restart_a_repair(shop, rows_read, 
     assert rows_read("DELETE FROM parent WHERE id = 1") == 2 + 9
     shop.assert_equal("loose", "child", "leaf")
 
-    released, scanned, snapshot = threading.Event(), [], RangeJob._snapshot
+    released, scanned, snapshot = threading.Event(), [], TableJob._snapshot
 
     async def held_snapshot(range_job):
         scanned.append(asyncio.current_task())
         await until(released.is_set)
         await snapshot(range_job)
 
-    monkeypatch.setattr(RangeJob, "_snapshot", held_snapshot)
+    monkeypatch.setattr(TableJob, "_snapshot", held_snapshot)
     shop.sql("DELETE FROM parent WHERE id = 2")
     wait_until(lambda: scanned)
     shop.sql("DELETE FROM parent WHERE id = 3")
@@ -372,7 +392,7 @@ def test_other_cascades_are_narrow_and_do_not_restart_a_repair(shop, rows_read, 
 
 @only_postgres
 def test_a_lagging_stream_is_not_awaited_for_each_chunk(shop, monkeypatch):
-    sizes, send_chunk, read_ahead = [], FillJob._send_chunk, FillJob._read_ahead
+    sizes, send_chunk, read_ahead = [], TableJob._send_chunk, TableJob._read_ahead
 
     async def noting_send(fill, window, progress):
         sizes.append(len(window.rows))
@@ -384,8 +404,8 @@ def test_a_lagging_stream_is_not_awaited_for_each_chunk(shop, monkeypatch):
             connection.execute("UPDATE t SET n = 2 WHERE id = 150; DELETE FROM t WHERE id = 151")
 
     monkeypatch.setattr(job, "READ_AHEAD_LAG_S", 0)
-    monkeypatch.setattr(FillJob, "_send_chunk", noting_send)
-    monkeypatch.setattr(FillJob, "_read_ahead", long_read_ahead)
+    monkeypatch.setattr(TableJob, "_send_chunk", noting_send)
+    monkeypatch.setattr(TableJob, "_read_ahead", long_read_ahead)
     shop.sql("CREATE TABLE t (id int PRIMARY KEY, old int)", "INSERT INTO t SELECT generate_series(1, 200), 1")
     shop.start(incremental_snapshot_chunk_size="20")
     shop.settled()

@@ -531,6 +531,19 @@ def test_a_surrogate_key_that_the_parent_table_excludes_is_rejected(shop, caplog
     assert "an incremental snapshot skipped a table" in caplog.messages
 
 
+@only_postgres
+def test_a_locked_table_delays_its_incremental_snapshot_but_not_the_stream(shop, server):
+    with_signals(shop, *numbered("t", 2), "CREATE TABLE u (id INT PRIMARY KEY)")
+    with shop.running() as poll:
+        with closing(pg8000.dbapi.connect(server.user, "127.0.0.1", "postgres", server.port)) as other:
+            other.cursor().execute(f"LOCK TABLE {shop.name}.t")
+            signal(shop)
+            polled(poll, lambda found: any(record.key["id"].endswith("-close") for record in found))
+            shop.sql("INSERT INTO u VALUES (9)")
+            assert [record.key["id"] for record in rows(polled(poll, rows))] == [9]
+        assert [record.key["id"] for record in rows(polled(poll, is_finished))] == [1, 2]
+
+
 @both
 def test_a_lost_connection_repeats_the_held_chunk(shop):
     with_signals(shop, *numbered("t", 7))

@@ -5,6 +5,7 @@ from decimal import Decimal
 import pytest
 
 from odradek.connect.connectors.cdc.capture import Shape
+from odradek.connect.connectors.cdc.column_chunks import CHUNK_BYTES_MAX
 from odradek.connect.connectors.cdc.declarations import Declaration
 from odradek.connect.connectors.cdc.row_ranges import RowRange, ValueKind, other_rows
 from odradek.connect.connectors.cdc.selection import Table
@@ -83,8 +84,18 @@ def test_a_scope_is_stored_unless_it_has_both_columns_and_rows():
 def test_chunks_stay_small_only_if_their_rows_are_slow(round_trips_s, row_s, expected):
     size = ChunkSize(1_024)
     for _ in range(20):
-        size.on_read(round_trips_s + row_s * size.rows)
+        size.on_read(round_trips_s + row_s * size.rows, size.rows, 100 * size.rows)
     assert size.rows == expected
+
+
+def test_chunks_shrink_after_an_early_end_or_a_busy_table_and_stay_within_their_bytes():
+    size = ChunkSize(1_024, 1_024)
+    size.on_read(0.01, 600, 1_000)
+    assert size.rows == 300
+    size.on_busy()
+    assert size.rows == 150
+    size.on_read(0.01, 150, CHUNK_BYTES_MAX * 3 // 4)
+    assert size.rows == 150
 
 
 @pytest.mark.parametrize(

@@ -12,12 +12,10 @@ import time
 from contextlib import closing
 from typing import Final, final
 
-from odradek.changes.channels import FILL_MARK
 from odradek.connect.connectors.cdc.incremental import UnreadableTable, Window
 from odradek.connect.connectors.cdc.signals import Progress
-from odradek.connect.repair.job import Parts
+from odradek.connect.repair.job import Parts, TableJob
 from odradek.connect.repair.keyless_job import BATCH_ROWS, KeylessJob
-from odradek.connect.repair.narrow_jobs import FillJob
 from odradek.connect.repair.range_filter import ScopeUnusable
 from odradek.connect.repair.row_keys import RowCounts, digest_of
 from odradek.connect.repair.scope import DEFAULTS, Scope
@@ -82,7 +80,7 @@ class DefaultFills:
 
 
 @final
-class DefaultFillJob(FillJob):
+class DefaultFillJob(TableJob):
     _pause_s = 0.0
 
     async def _read(self, progress: Progress, *, is_held: bool) -> tuple[Window, Progress]:
@@ -101,8 +99,6 @@ class KeylessDefaultFillJob(KeylessJob):
 
     Its position is a digest. After a migration it returns early, and the next job continues with the new definition.
     """
-
-    _row_mark = FILL_MARK
 
     async def repair(self) -> None:
         await self._check_access()

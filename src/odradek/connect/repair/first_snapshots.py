@@ -11,7 +11,6 @@ A table that cannot be read is left to a repair, which reports the cause. A narr
 from __future__ import annotations
 
 import time
-from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final, final
@@ -19,25 +18,22 @@ from typing import Final, final
 import msgspec
 
 from odradek.changes.source_state import Mark
-from odradek.connect.connectors.cdc.column_chunks import ColumnChunk, TableBusy
-from odradek.connect.connectors.cdc.envelope import UnconvertibleValue
-from odradek.connect.connectors.cdc.incremental import UnreadableTable
+from odradek.connect.connectors.cdc.column_chunks import BUSY_RETRY_S, ColumnChunk, TableBusy
+from odradek.connect.connectors.cdc.incremental import KeyRange, UnreadableTable
+from odradek.connect.connectors.cdc.signals import Request
 from odradek.connect.plugin.errors import RetriableError
-from odradek.connect.repair.chunk_rows import convert_chunk
+from odradek.connect.repair.chunk_size import BATCHES_MAX, ChunkSize
 from odradek.connect.repair.job import Parts
 from odradek.connect.repair.progress import Progress
 from odradek.connect.repair.scope import Scope
 from odradek.connect.repair.snapshot_pace import SnapshotPace
-from odradek.connect.repair.state import TABLE, Phase, partition_of
+from odradek.connect.repair.state import Phase
 
 # A slice starts no further chunk after this time.
 SLICE_S: Final = 0.25
 # After a slice, a stream that lags gets up to this multiple of its time.
 STREAM_SHARE: Final = 3
-# A chunk has at most this multiple of `max.batch.size` rows.
-CHUNK_BATCHES_MAX: Final = 16
 STORE_INTERVAL_S: Final = 2.0
-BUSY_RETRY_S: Final = 1.0
 
 
 class _Position(msgspec.Struct, frozen=True):
@@ -49,7 +45,7 @@ class _Position(msgspec.Struct, frozen=True):
 
 @dataclass
 class _Table:
-    limit: int
+    size: ChunkSize
     retry_s: float = 0.0
     # Why its last chunk could not be read.
     setback: str = ""
@@ -62,9 +58,9 @@ class _Table:
 class FirstSnapshots:
     """`advance` needs the turn. After it, the caller must cancel outdated jobs."""
 
-    def __init__(self, parts: Parts, progress: Progress, record_bytes_max: Callable[[str], int]) -> None:
+    def __init__(self, parts: Parts, progress: Progress) -> None:
         self._parts, self._capture, self._watch = parts, parts.capture, parts.watch
-        self._progress, self._record_bytes_max = progress, record_bytes_max
+        self._progress = progress
         self._tables: dict[str, _Table] = {}
         self._pace = SnapshotPace()
         # By table, for the catalog: the estimated time until it has been read, and its rows once it is complete.
@@ -77,8 +73,9 @@ class FirstSnapshots:
 
     def start(self) -> None:
         """It follows the watch's first check."""
-        limit = self._capture.settings.max_batch_size
-        self._tables = {name: _Table(limit) for name, state in self._watch.states.items() if state.first_snapshot}
+        rows = self._capture.settings.max_batch_size
+        names = [name for name, state in self._watch.states.items() if state.first_snapshot]
+        self._tables = {name: _Table(ChunkSize(rows * BATCHES_MAX, rows)) for name in names}
         self._capture.control.has_snapshot = bool(self._tables)
 
     def setback(self, name: str) -> str:
@@ -166,40 +163,33 @@ class FirstSnapshots:
             if chunk is not None:
                 await self._send_chunk(name, chunk, position)
         except TableBusy as error:
-            table.retry_s, table.limit = time.monotonic() + BUSY_RETRY_S, max(table.limit // 2, 1)
+            table.size.on_busy()
+            table.retry_s = time.monotonic() + BUSY_RETRY_S
             table.setback = f"its snapshot is waiting for the database: {error}"
             self._watch.revision += 1
             return 0
-        except (UnreadableTable, UnconvertibleValue) as error:
+        except UnreadableTable as error:
             await self._watch.require_repair(name, f"its snapshot has failed: {error}")
             return 0
         table.setback, table.is_read = "", chunk is None or chunk.is_last
         if chunk is None:
             return 0
-        table.limit = min(chunk.next_limit(table.limit, read_s), self._capture.settings.max_batch_size * CHUNK_BATCHES_MAX)
+        table.size.on_read(read_s, chunk.row_count, chunk.size_bytes)
         return chunk.row_count
 
     async def _read_chunk(self, name: str, position: _Position) -> ColumnChunk | None:
-        def read() -> ColumnChunk | Exception | None:
-            try:
-                return self._capture.read_columns(self._watch.shapes[name].table, position.after, self._tables[name].limit)
-            except (TableBusy, UnreadableTable) as error:
-                return error  # raising it would close the stream
+        table, keys = self._watch.shapes[name].table, KeyRange((), position.after, limit=self._tables[name].size.rows)
 
-        found = await self._capture.in_thread(read)
-        if isinstance(found, Exception):
-            raise found
-        return found
+        def read() -> ColumnChunk | None:
+            chunk = self._capture.read_chunk(Request(table.schema, table.name), keys)
+            if self._capture.partial_rows is not None:
+                self._capture.partial_rows.on_queried(table)
+            return chunk
+
+        return await self._capture.query(read)
 
     async def _send_chunk(self, name: str, chunk: ColumnChunk, position: _Position) -> None:
-        topic, output = chunk.builder.topic, self._parts.output
-        source = self._capture.source(chunk.builder.table) | {"snapshot": "incremental"}
-        rows, records = convert_chunk(self._parts.outlet.batches, chunk, source, self._record_bytes_max(topic))
-        partition, offset = partition_of(TABLE, name), self._watch.states[name]._asdict()
-        for record in records:
-            record.source_partition, record.source_offset = partition, offset
-        await output.send_serialized(topic, rows, partition, offset)
-        await output.send(records)
+        await self._parts.chunk_rows.send(self._watch.states[name], chunk, self._capture.source(chunk.builder.table))
         reached = _Position(tuple(chunk.end), position.rows + chunk.row_count)
         await self._watch.update(name, first_snapshot=msgspec.json.encode(reached).decode(), rows=reached.rows)
 

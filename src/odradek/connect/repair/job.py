@@ -7,6 +7,9 @@
 A repair then deletes the keys that no row has, and only afterwards takes an incremental snapshot. A row whose key bytes or partition have
 changed is thus deleted and written again, which is right for readers that compare bytes and for those that compare values. After a kill,
 the snapshot continues at its last stored chunk, and an earlier step starts again with the scan.
+
+A `Scope` narrows a repair. With ranges, it ignores the other rows, both in the table and in the topic. A fill needs no scan: each row
+arrives between two transactions with its current values, so the other columns stay exact.
 """
 
 from __future__ import annotations
@@ -20,24 +23,29 @@ from contextlib import asynccontextmanager, closing
 from typing import Any, Final, NamedTuple
 
 from odradek.base.identifiers import TopicPartition
-from odradek.changes.channels import REPAIR_HEADER
+from odradek.changes.channels import FILL_MARK, REPAIR_HEADER
 from odradek.client.consumer.consumer import Consumer
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
 from odradek.client.history.latest_records import LatestRecords
 from odradek.client.producer.core.partitioner import partition_of_key
 from odradek.connect.connectors.cdc.capture import Capture
+from odradek.connect.connectors.cdc.column_chunks import ColumnChunk
 from odradek.connect.connectors.cdc.envelope import ChangeEvents
 from odradek.connect.connectors.cdc.incremental import UnreadableTable, Window
 from odradek.connect.connectors.cdc.signals import Progress, Request
+from odradek.connect.data.errors import DataError
 from odradek.connect.data.losses import counting_losses
 from odradek.connect.data.record import ConnectHeader, ConnectRecord
 from odradek.connect.data.schema import STRING
 from odradek.connect.plugin.errors import ConnectError
+from odradek.connect.repair.chunk_rows import ChunkRows
 from odradek.connect.repair.chunk_size import ChunkSize
 from odradek.connect.repair.key_differences import CACHE_KIB, KeyDifferences, key_id
+from odradek.connect.repair.range_filter import UNCOMPARABLE, RangeFilter, ScopeUnusable
+from odradek.connect.repair.scope import Scope
 from odradek.connect.repair.state import TABLE, Comparison, Phase, TableState, partition_of
 from odradek.connect.repair.stored_events import DELETE_MARK, ORIGIN_HEADER, StoredEvents
-from odradek.connect.repair.topics import Offsets, TopicInfo, Topics, next_records
+from odradek.connect.repair.topics import TIMEOUT_S, Offsets, TopicInfo, Topics, next_records
 from odradek.connect.repair.turns import Output, Turns
 from odradek.connect.repair.watch import Watch
 from odradek.connect.tasks.conversion import SourceOutlet
@@ -58,6 +66,8 @@ _ROW_BYTES: Final = 800
 _RETRY_S: Final = 0.05
 # The digest of every row in a repair, which compares only keys.
 _PRESENT: Final = 1
+# With LogAppendTime, the records have the time of the brokers' clocks.
+_CLOCK_SKEW_MS: Final = 60_000
 
 
 class Parts(NamedTuple):
@@ -71,25 +81,37 @@ class Parts(NamedTuple):
     output: Output
     host: Host
     is_unwrapped: bool
+    chunk_rows: ChunkRows
+    # The size limit of the chunks of a comparison, and of a repair that readers wait for.
+    chunk_rows_max: int
 
 
 class TableJob:
-    """Its methods raise UnreadableTable if the table and the topic cannot be matched, and the errors of converters and clients."""
+    """Its methods raise UnreadableTable if the table and the topic cannot be matched, and the errors of converters and clients.
 
-    _row_mark = "row"
+    A repair raises ScopeUnusable before any delete.
+    """
 
-    def __init__(self, parts: Parts, name: str) -> None:
-        self._capture, self._turns, self._watch, self._topics, self._outlet, self._output, self._host, self._is_unwrapped = parts
+    def __init__(self, parts: Parts, name: str, scope: Scope | None = None) -> None:
+        self._scope = scope or Scope()
+        self._is_fill, self._has_rows = bool(self._scope.columns), scope is None or bool(scope.columns or scope.ranges)
+        self._row_mark = FILL_MARK if self._is_fill else "row"
+        self._capture, self._turns, self._watch, self._topics, self._outlet, self._output, self._host = parts[:7]
+        self._is_unwrapped, self._chunk_rows = parts.is_unwrapped, parts.chunk_rows
         if name not in self._watch.shapes:
             raise UnreadableTable("it was dropped, or is no longer captured")
         self._name, self._shape, self._topic = name, self._watch.shapes[name], self._watch.topic_of[name]
         added = self._watch.states.get(name, TableState()).added
         self._events = StoredEvents(self._capture.settings, self._outlet, self._shape, self._topic, added, is_unwrapped=self._is_unwrapped)
         table, key = self._shape.table, self._shape.key
-        self._start = Progress([Request(table.schema, table.name, surrogate_key=key[0] if len(key) == 1 else "")])
+        request = Request(table.schema, table.name, surrogate_key=key[0] if len(key) == 1 else "")
+        self._start = Progress([request._replace(condition=self._scope.condition)])
+        self._scan_start = Progress([request]) if self._scope.has_deletes else self._start
+        self._filter: RangeFilter | None = None
         self._partition = partition_of(TABLE, name)
         self._has_values = False
-        self._chunk_size = ChunkSize(self._capture.settings.incremental_snapshot_chunk_size)
+        # Views must keep up with the chunks of a fill.
+        self._chunk_size = ChunkSize(self._capture.settings.incremental_snapshot_chunk_size if self._is_fill else parts.chunk_rows_max)
         # The fields of the record key. They stay unknown for an empty table, whose copies should become empty too.
         self._key_fields: list[str] | None = None
         self._rows, self._progress_due_s = 0, time.monotonic() + PROGRESS_INTERVAL_S
@@ -102,12 +124,17 @@ class TableJob:
             return index.comparison(self._rows)
 
     async def repair(self) -> None:
-        self._check_repairable()
+        if not self._is_fill:
+            self._check_repairable()
         await self._prepare()
+        if self._scope.ranges and not self._scope.has_deletes:
+            self._filter = RangeFilter(self._scope.ranges, await self._turns.query(self._current_builder))
         self._check_topic()
         if self._watch.states[self._name].phase != Phase.SNAPSHOTTING:
-            async with self._scanned(self._store_scan) as (index, tail):
-                await self._delete_extra_keys(index, tail)
+            # An empty topic has nothing to delete. Without a catalog, the scan also checks what transformations do to the keys.
+            if not self._is_fill and (any(self._marks.values()) or not self._capture.settings.table_catalog):
+                async with self._scanned(self._store_scan) as (index, tail):
+                    await self._delete_extra_keys(index, tail)
             await self._start_snapshot()
         await self._snapshot()
 
@@ -189,22 +216,34 @@ class TableJob:
                     await self._watch.refreshed()
                 yield index, consumer
 
-    def _scan_start(self) -> Progress:
-        return self._start
-
     async def _scan_starts(self) -> Offsets:
-        return dict.fromkeys(self._info.partitions, 0)
+        if not self._scope.since_ms:
+            return dict.fromkeys(self._info.partitions, 0)
+        admin = await self._topics.admin()
+        found = (await admin.offsets_at(self._info.partitions, self._scope.since_ms - _CLOCK_SKEW_MS, timeout_s=TIMEOUT_S)).all()
+        return {partition: mark if found[partition] < 0 else min(mark, found[partition]) for partition, mark in self._marks.items()}
 
     def _covers(self, record: ConsumerRecord) -> bool:
         """Whether the scan of the table would have found the record's row. Any other record counts as a tombstone."""
-        return True
+        if self._filter is None:
+            return True
+        is_by_key = self._filter.columns.issubset(self._shape.key)
+        try:
+            values = self._events.key_values(record.key, record.headers) if is_by_key else self._events.row(record)
+        except DataError as error:
+            raise ScopeUnusable(UNCOMPARABLE) from error
+        if is_by_key and not self._filter.fields <= values.keys():
+            raise ScopeUnusable(UNCOMPARABLE)
+        return bool(values) and self._filter.includes(values)
 
     async def _read(self, progress: Progress, *, is_held: bool) -> tuple[Window, Progress]:
         def read() -> tuple[Window, Progress] | None:
             started_s = time.monotonic()
             found = self._capture.read_window(progress, self._chunk_size.rows)
-            if found is not None:
-                self._chunk_size.on_read(time.monotonic() - started_s)
+            if found is None:
+                self._chunk_size.on_busy()
+            elif found[0].end:
+                self._chunk_size.on_read(time.monotonic() - started_s, len(found[0].rows), found[0].size_bytes)
             self._capture.hold(found[0] if found and is_held else None)
             return found
 
@@ -213,11 +252,14 @@ class TableJob:
         return found
 
     async def _scan_table(self, index: KeyDifferences, on_progress: Callable[[int], Awaitable[None]]) -> None:
-        progress = self._scan_start()
+        progress = self._scan_start
         while True:
             window, progress = await self._read(progress, is_held=False)
-            with counting_losses(None):
-                index.add_rows([self._entry(one, is_first=not at) for at, one in enumerate(self._records(window, self._source))])
+            if (chunk := window.chunk()) is not None:
+                with counting_losses(None):
+                    rows, records = self._chunk_rows.convert(chunk, self._source, self._headers_of(chunk))
+                    index.add_rows([self._entry(record, is_first=not number) for number, record in enumerate(records)])
+                index.add_rows([self._serialized_entry(key or b"", value, headers) for key, value, _, _, headers in rows])
             self._rows += len(window.rows)
             if self._is_progress_due():
                 async with self._turns.take():
@@ -231,12 +273,15 @@ class TableJob:
         made = self._outlet.write(record, has_value=self._has_values or is_first)
         if made is None or made.key is None or made.topic != self._topic:
             raise UnreadableTable(f"a row has no record with a key in the topic {self._topic}")
-        partition = partition_of_key(made.key, len(self._info.partitions) or 1)
+        return self._serialized_entry(made.key, made.value, made.headers)
+
+    def _serialized_entry(self, key: bytes, value: bytes | None, headers: Sequence[Any]) -> tuple[bytes, int, int | None, str]:
+        partition = partition_of_key(key, len(self._info.partitions) or 1)
         if self._key_fields is None:
-            self._key_fields = self._events.key_fields(made.key, [Header(*header) for header in made.headers])
+            self._key_fields = self._events.key_fields(key, [Header(*header) for header in headers])
         if not self._has_values:
-            return key_id(partition, made.key), partition, _PRESENT, ""
-        return key_id(partition, made.key), partition, *self._content(made.key, made.value, [Header(*one) for one in made.headers])
+            return key_id(partition, key), partition, _PRESENT, ""
+        return key_id(partition, key), partition, *self._content(key, value, [Header(*header) for header in headers])
 
     def _content(self, key: bytes, value: bytes | None, headers: Sequence[Header]) -> tuple[int | None, str]:
         return self._events.digest(value, headers), self._events.label(key, headers)
@@ -280,6 +325,10 @@ class TableJob:
         await self._store(phase=Phase.DELETING.value, deletes=state.deletes + len(deletes), foreign=self._foreign)
 
     async def _snapshot(self) -> None:
+        if not self._has_rows:
+            async with self._turns.caught_up(has_queried=False):
+                await self._watch.finish_repair(self._name)
+            return
         lag_s = 0.0
         while (state := self._watch.states[self._name]).phase == Phase.SNAPSHOTTING:
             window, progress = await self._read(self._start._replace(**json.loads(state.position or "{}")), is_held=True)
@@ -290,7 +339,8 @@ class TableJob:
                 lag_s = time.monotonic() - read_s
                 is_valid = self._capture.window is window
                 self._capture.hold(None)
-                if is_valid:
+                # The chunk is read again otherwise.
+                if is_valid and (not self._is_fill or await self._may_send()):
                     await self._send_chunk(window, progress)
 
     async def _read_ahead(self, window: Window, progress: Progress, until_s: float) -> None:
@@ -317,32 +367,20 @@ class TableJob:
 
     async def _send_chunk(self, window: Window, progress: Progress) -> None:
         state = self._watch.states[self._name]
-        records, offset = self._records(window, self._capture.source(self._shape.table)), state._asdict()
-        for record in records:
-            record.source_partition, record.source_offset = self._partition, offset
-        await self._output.send(records)
+        if (chunk := window.chunk()) is not None:
+            await self._chunk_rows.send(state, chunk, self._capture.source(self._shape.table), self._headers_of(chunk))
         if not window.end:
-            await self._watch.update(self._name, rows=state.rows + len(records))
+            await self._watch.update(self._name, rows=state.rows + len(window.rows))
             await self._watch.finish_repair(self._name)
             return
         position = json.dumps({"key_columns": progress.key_columns, "after": window.end, "until": progress.until})
-        await self._watch.update(self._name, rows=state.rows + len(records), position=position)
+        await self._watch.update(self._name, rows=state.rows + len(window.rows), position=position)
         if self._is_progress_due():
             await self._store()
 
-    def _records(self, window: Window, source: dict[str, Any]) -> list[ConnectRecord]:
-        if (builder := window.builder) is None or not window.rows:
-            return []
-        source = source | {"snapshot": "incremental"}
-        try:
-            records = [builder.record("r", None, row, source, source["ts_ms"]) for row, _ in window.rows.values()]
-        except ConnectError as error:
-            raise UnreadableTable(str(error)) from error
-        marks = {REPAIR_HEADER: self._row_mark} | ({ORIGIN_HEADER: builder.topic} if self._is_unwrapped else {})
-        headers = (*records[0].headers, *(ConnectHeader(name, text, STRING) for name, text in marks.items()))
-        for record in records:
-            record.headers = headers
-        return records
+    def _headers_of(self, chunk: ColumnChunk) -> list[ConnectHeader]:
+        marks = {REPAIR_HEADER: self._row_mark} | ({ORIGIN_HEADER: chunk.builder.topic} if self._is_unwrapped else {})
+        return [ConnectHeader(name, text, STRING) for name, text in marks.items()]
 
 
 def _has_same_columns(window: Window, chunk: Window) -> bool:

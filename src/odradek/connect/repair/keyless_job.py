@@ -36,8 +36,8 @@ _RETRY_S: Final = 0.05
 
 
 class KeylessJob(TableJob):
-    def __init__(self, parts: Parts, name: str, row_keys: RowKeys, odd_values: OddValues) -> None:
-        super().__init__(parts, name)
+    def __init__(self, parts: Parts, name: str, row_keys: RowKeys, odd_values: OddValues, scope: Scope | None = None) -> None:
+        super().__init__(parts, name, scope)
         self._odd_values = odd_values
         self._row_keys = row_keys
         self._headers = (ConnectHeader(REPAIR_HEADER, self._row_mark, STRING),)
@@ -107,7 +107,7 @@ class KeylessJob(TableJob):
     async def _open_ranges(self, scope: Scope) -> WholeTable:
         while True:
             table = await self._turns.query(partial(self._open_table, scope.condition))
-            if isinstance(table, WholeTable):
+            if table is not None:
                 return table
             await asyncio.sleep(_RETRY_S)
 
@@ -117,9 +117,7 @@ class KeylessJob(TableJob):
                 await self._watch.update(self._name, is_suspended=True)
                 counts = self._row_keys.start(self._topic)
                 source = self._capture.source(self._shape.table)
-                table = await self._capture.in_thread(self._open_table)
-            if isinstance(table, UnreadableTable):
-                raise table
+                table = await self._capture.query(self._open_table)
             if table is not None:
                 break
             await asyncio.sleep(_RETRY_S)
@@ -132,13 +130,10 @@ class KeylessJob(TableJob):
             await self._set_marks()
         return counts, table.builder
 
-    def _open_table(self, condition: str = "") -> WholeTable | UnreadableTable | None:
-        try:
-            with self._reading:
-                self._table = self._capture.read_whole(self._shape.table, condition)
-                return self._table
-        except UnreadableTable as error:
-            return error  # raising it would close the stream
+    def _open_table(self, condition: str = "") -> WholeTable | None:
+        with self._reading:
+            self._table = self._capture.read_whole(self._shape.table, condition)
+            return self._table
 
     def _close_table(self) -> None:
         with self._reading:

@@ -20,7 +20,8 @@ class RangeFilter:
     """It raises ScopeUnusable."""
 
     def __init__(self, ranges: Sequence[RowRange], builder: ChangeEvents) -> None:
-        if not {rows.column for rows in ranges} <= builder.field_names.keys():
+        self.columns = {rows.column for rows in ranges}
+        if not self.columns <= builder.field_names.keys():
             raise ScopeUnusable("its events lack the column that selects the changed rows")
         self._schemas = builder.schema.by_name["after"].by_name
         self._ranges = [(rows, builder.field_names[rows.column]) for rows in ranges]

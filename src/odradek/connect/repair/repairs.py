@@ -25,6 +25,8 @@ from odradek.connect.plugin.connector import RETAINED
 from odradek.connect.plugin.errors import ConnectError, RetriableError, ToleranceExceeded
 from odradek.connect.repair.announcements import Announcements
 from odradek.connect.repair.cataloging import Cataloging
+from odradek.connect.repair.chunk_rows import ChunkRows
+from odradek.connect.repair.chunk_size import BATCHES_MAX
 from odradek.connect.repair.default_fills import DefaultFillJob, DefaultFills, KeylessDefaultFillJob
 from odradek.connect.repair.drift import Drift
 from odradek.connect.repair.earlier_rows import EarlierRows
@@ -32,7 +34,6 @@ from odradek.connect.repair.first_snapshots import FirstSnapshots
 from odradek.connect.repair.job import Parts, TableJob
 from odradek.connect.repair.keyless_job import KeylessJob
 from odradek.connect.repair.known_exclusions import KnownExclusions
-from odradek.connect.repair.narrow_jobs import FillJob, RangeJob
 from odradek.connect.repair.odd_values import NotingOutput, OddValues
 from odradek.connect.repair.progress import Progress
 from odradek.connect.repair.range_filter import ScopeUnusable
@@ -98,7 +99,11 @@ class Repairs:
         self._watch = Watch(capture, topics, outlet, output, offsets, formats, self._announcements)
         self._odd_values, self._exclusions = OddValues(capture, self._watch, output, offsets), KnownExclusions(capture, output, offsets)
         job_output = NotingOutput(output, self._odd_values) if capture.settings.table_catalog else output
-        self._parts = Parts(capture, self._turns, self._watch, topics, outlet, job_output, host, unwraps(plan.config))
+        chunk_rows = ChunkRows(outlet, job_output, self._odd_values, self.record_bytes_max)
+        rows_max = capture.settings.incremental_snapshot_chunk_size
+        if capture.settings.snapshot_while_streaming and "incremental.snapshot.chunk.size" not in plan.config:
+            rows_max = capture.settings.max_batch_size * BATCHES_MAX
+        self._parts = Parts(capture, self._turns, self._watch, topics, outlet, job_output, host, unwraps(plan.config), chunk_rows, rows_max)
         self._adds_origins = self._parts.is_unwrapped and capture.settings.topic_repair
         if capture.settings.topic_repair:
             outlet.follow_migrations()
@@ -106,7 +111,7 @@ class Repairs:
         self._truncates = SkippedTruncates(self._parts)
         self._drift = Drift(self._parts, offsets)
         self._unsettled = UnsettledTopics(self._parts) if capture.settings.provide_transaction_metadata else None
-        self._snapshots = FirstSnapshots(self._parts, progress, self.record_bytes_max)
+        self._snapshots = FirstSnapshots(self._parts, progress)
         self._cataloging = (
             Cataloging(plan, self._parts, self._odd_values, progress, self._snapshots) if capture.settings.table_catalog else None
         )
@@ -424,13 +429,10 @@ class Repairs:
     def _repair_job(self, name: str) -> TableJob:
         shape, scope = self._watch.shapes.get(name), Scope.parse(self._watch.states[name].scope)
         if shape is not None and shape.has_row_keys:
-            job_class = KeylessDefaultFillJob if scope == DEFAULTS else KeylessJob
-            return job_class(self._parts, name, self._row_keys, self._odd_values)
-        if scope == DEFAULTS:
-            return DefaultFillJob(self._parts, name)
-        if scope is None:
-            return TableJob(self._parts, name)
-        return FillJob(self._parts, name) if scope.columns else RangeJob(self._parts, name, scope)
+            if scope == DEFAULTS:
+                return KeylessDefaultFillJob(self._parts, name, self._row_keys, self._odd_values, scope)
+            return KeylessJob(self._parts, name, self._row_keys, self._odd_values)
+        return DefaultFillJob(self._parts, name, scope) if scope == DEFAULTS else TableJob(self._parts, name, scope)
 
     async def _selected(self, action: str, request: TableRequest) -> tuple[list[str], str]:
         """The tables of a request, or why it is rejected."""

@@ -8,7 +8,6 @@ from contextlib import asynccontextmanager, suppress
 from typing import Protocol, TypeVar, final
 
 from odradek.connect.connectors.cdc.capture import Capture, LogPosition
-from odradek.connect.connectors.cdc.incremental import UnreadableTable
 from odradek.connect.core.source_offsets import Fields
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.plugin.errors import RetriableError
@@ -68,21 +67,11 @@ class Turns:
 
     async def query(self, call: Callable[[], T]) -> T:
         """Use the database in a turn, and wait for it if it is unavailable. Raises UnreadableTable."""
-
-        def attempt() -> T | UnreadableTable:
-            try:
-                return call()
-            except UnreadableTable as error:
-                return error  # raising it would close the stream
-
         while True:
             async with self.take():
                 # The polls back off and report the outage.
                 with suppress(RetriableError):
-                    found = await self._capture.in_thread(attempt)
-                    if isinstance(found, UnreadableTable):
-                        raise found
-                    return found
+                    return await self._capture.query(call)
 
     @asynccontextmanager
     async def caught_up(self, *, has_queried: bool = True) -> AsyncIterator[None]:

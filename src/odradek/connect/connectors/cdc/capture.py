@@ -5,6 +5,7 @@ Nothing here is used during a poll, except by that poll.
 
 from __future__ import annotations
 
+import logging
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Collection, Generator, Mapping, Sequence
@@ -12,10 +13,10 @@ from typing import Any, Final, NamedTuple, Protocol, TypeVar
 
 from odradek.changes.catalog import CatalogCollation, CatalogIndex, CatalogView
 from odradek.changes.structure import Structure
-from odradek.connect.connectors.cdc.column_chunks import ColumnChunk
+from odradek.connect.connectors.cdc.column_chunks import ColumnChunk, TableBusy
 from odradek.connect.connectors.cdc.declarations import Declaration
 from odradek.connect.connectors.cdc.envelope import ChangeEvents, UnconvertibleValue, Values
-from odradek.connect.connectors.cdc.incremental import ChunkSource, Window, Windows
+from odradek.connect.connectors.cdc.incremental import ChunkSource, KeyRange, UnreadableTable, Window, Windows
 from odradek.connect.connectors.cdc.log_news import LogNews
 from odradek.connect.connectors.cdc.partial_rows import PartialRows
 from odradek.connect.connectors.cdc.poll_control import LogPosition as LogPosition
@@ -23,9 +24,11 @@ from odradek.connect.connectors.cdc.poll_control import PollControl
 from odradek.connect.connectors.cdc.row_ranges import RowRange
 from odradek.connect.connectors.cdc.selection import Selection, Table
 from odradek.connect.connectors.cdc.settings import CdcSettings
-from odradek.connect.connectors.cdc.signals import Progress
+from odradek.connect.connectors.cdc.signals import Progress, Request
 from odradek.connect.data.losses import Loss, count_loss
 from odradek.connect.plugin.errors import ConnectError
+
+log = logging.getLogger("odradek.connect")
 
 T = TypeVar("T")
 VISIBILITY_WAIT_S: Final = 1.0
@@ -155,6 +158,21 @@ class Capture(ABC):
         # Set if events can lack large values.
         self.partial_rows: PartialRows | None = None
         self._window: Window | None = None
+        self._busy_reason = ""
+
+    async def query(self, call: Callable[[], T]) -> T:
+        """Like `in_thread`, but TableBusy and UnreadableTable do not close the stream."""
+
+        def attempt() -> T | TableBusy | UnreadableTable:
+            try:
+                return call()
+            except (TableBusy, UnreadableTable) as error:
+                return error
+
+        found = await self.in_thread(attempt)
+        if isinstance(found, TableBusy | UnreadableTable):
+            raise found
+        return found
 
     @property
     def window(self) -> Window | None:
@@ -235,12 +253,18 @@ class Capture(ABC):
         """Whether the polls have returned every change before the position, and no part of an unfinished transaction."""
 
     @abstractmethod
-    def read_window(self, progress: Progress, size: int) -> tuple[Window, Progress] | None:
-        """The next chunk. None if it could lack a change that was streamed, which is briefly invisible. Raises UnreadableTable."""
+    def read_chunk(self, request: Request, keys: KeyRange) -> ColumnChunk | None:
+        """Like `ChunkSource.read`, but the rows include every streamed change. It raises TableBusy while one is not visible yet."""
 
-    @abstractmethod
-    def read_columns(self, table: Table, after: Sequence[str], limit: int) -> ColumnChunk | None:
-        """The next rows by primary key, with every streamed change. None at the end. Raises TableBusy and UnreadableTable."""
+    def read_window(self, progress: Progress, size: int) -> tuple[Window, Progress] | None:
+        """The next chunk, to be held. None if the table is busy. Raises UnreadableTable."""
+        try:
+            return self._windows.read(self.read_chunk, progress, size)
+        except TableBusy as error:
+            if str(error) != self._busy_reason:
+                self._busy_reason = str(error)
+                log.info("a repair is waiting for the database", extra={"table": str(progress.current), "reason": self._busy_reason})
+            return None
 
     @abstractmethod
     def _source(self, table: Table, time_us: int) -> dict[str, Any]: ...

@@ -1,4 +1,4 @@
-"""The chunks of a snapshot that runs while its source streams. They hold columns, so that no object is created for a row."""
+"""The chunks in which a source reads a table while it streams. They hold columns, so that no object is created for a row."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from odradek.connect.connectors.cdc.envelope import ChangeEvents, Values
 CHUNK_BYTES_MAX: Final = 8 << 20
 CHUNK_S_MAX: Final = 1.0
 NOT_VISIBLE: Final = "a transaction in the log is not visible to queries yet"
-_GROWTH: Final = 4
+BUSY_RETRY_S: Final = 1.0
 
 
 class TableBusy(Exception):
@@ -19,11 +19,11 @@ class TableBusy(Exception):
 
 
 class ColumnChunk(NamedTuple):
-    """`columns` is in the order of the values in a row. `end` has the text of the last row's key, in index order."""
+    """`columns` is in the order of the values in a row. `keys` has the text of each column that orders the rows."""
 
     builder: ChangeEvents
     columns: Sequence[Sequence[Any]]
-    end: Sequence[str]
+    keys: Sequence[Sequence[Any]]
     size_bytes: int
     is_last: bool
 
@@ -34,11 +34,6 @@ class ColumnChunk(NamedTuple):
     def row(self, index: int) -> Values:
         return [column[index] for column in self.columns]
 
-    def next_limit(self, limit: int, read_s: float) -> int:
-        """How many rows to request after this chunk, for which `limit` were requested. Ending a query early wastes the database's work."""
-        if self.row_count < limit:
-            return max(self.row_count // 2, 1)
-        # A slow read may be due to round trips, which larger chunks save.
-        grown = limit * _GROWTH if read_s * _GROWTH < CHUNK_S_MAX else limit + limit // _GROWTH + 1
-        fitting = self.row_count * (CHUNK_BYTES_MAX * 3 // 4) // max(self.size_bytes, 1)
-        return max(min(grown, fitting), 1)
+    @property
+    def end(self) -> list[str]:
+        return [column[-1] for column in self.keys]

@@ -10,11 +10,12 @@ from __future__ import annotations
 import json
 import logging
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple, Protocol, final
 from uuid import uuid4
 
+from odradek.connect.connectors.cdc.column_chunks import BUSY_RETRY_S, ColumnChunk, TableBusy
 from odradek.connect.connectors.cdc.envelope import UNCHANGED, ChangeEvents, Values
 from odradek.connect.connectors.cdc.notifications import INCREMENTAL, notify, signal_effect
 from odradek.connect.connectors.cdc.record_format import at_time
@@ -44,7 +45,10 @@ class UnreadableTable(Exception):
 
 
 class KeyRange(NamedTuple):
-    """At most `limit` rows that match `condition`, in the order of the columns `key`, past `after` and up to `until`."""
+    """At most `limit` rows that match `condition`, in the order of the columns `key`, past `after` and up to `until`.
+
+    Without a `key`, a chunk is read by the primary key, which must be that of the previous such chunk.
+    """
 
     key: Sequence[str]
     after: Sequence[str] = ()
@@ -52,13 +56,6 @@ class KeyRange(NamedTuple):
     condition: str = ""
     limit: int | None = None
     is_descending: bool = False
-
-
-class Chunk(NamedTuple):
-    """Rows, each with the text of its key. `builder` may be None if there are no rows."""
-
-    builder: ChangeEvents | None
-    rows: list[tuple[Values, list[str]]]
 
 
 class ChunkSource(Protocol):
@@ -70,8 +67,8 @@ class ChunkSource(Protocol):
     def primary_key(self, request: Request) -> Sequence[str]:
         """Empty if the table has no key that orders its rows. Raises UnreadableTable."""
 
-    def read(self, request: Request, keys: KeyRange) -> Chunk:
-        """Read in a read-only transaction. Raises UnreadableTable."""
+    def read(self, request: Request, keys: KeyRange) -> ColumnChunk | None:
+        """Read in a read-only transaction. None if there are no such rows. Raises TableBusy and UnreadableTable."""
 
     def insert_signal(self, signal: Signal) -> None:
         """Commit a row to the signal table. Raises ConnectError."""
@@ -86,9 +83,17 @@ class Window:
 
     builder: ChangeEvents | None = None
     key: Sequence[str] = ()
-    rows: dict[tuple[Any, ...], tuple[Values, list[str]]] = field(default_factory=dict)
+    rows: dict[tuple[Any, ...], tuple[Values, Sequence[str]]] = field(default_factory=dict)
     end: Sequence[str] = ()
     skipped_operations: Sequence[str] = ()
+    size_bytes: int = 0
+
+    def chunk(self) -> ColumnChunk | None:
+        """The rows as they are now, without their keys' text."""
+        if self.builder is None or not self.rows:
+            return None
+        columns = list(zip(*[row for row, _ in self.rows.values()], strict=True))
+        return ColumnChunk(self.builder, columns, (), self.size_bytes, is_last=not self.end)
 
     def holds(self, table: Table) -> bool:
         return self.builder is not None and str(self.builder.table) == str(table)
@@ -122,27 +127,33 @@ class Windows:
     def __init__(self, settings: CdcSettings, selection: Selection, source: ChunkSource) -> None:
         self._settings, self._selection, self._source = settings, selection, source
 
-    def read(self, progress: Progress, size: int = 0) -> tuple[Window, Progress]:
-        """The next chunk of the current table, and the progress with that table's bounds. Raises UnreadableTable."""
-        request, size = progress.current, size or self._settings.incremental_snapshot_chunk_size
+    def read(self, read_chunk: Callable[[Request, KeyRange], ColumnChunk | None], progress: Progress, size: int) -> tuple[Window, Progress]:
+        """The next chunk of the current table, and the progress with that table's bounds. Raises TableBusy and UnreadableTable."""
+        request = progress.current
         assert request is not None, "a table is being read"
         key = self._key_of(request)
         if key != list(progress.key_columns):
             # Rows past the current last key will come from the log. Without that bound, a growing table might never end.
-            last = self._source.read(request, KeyRange(key, limit=1, is_descending=True)).rows
-            if not last:
+            last = read_chunk(request, KeyRange(key, limit=1, is_descending=True))
+            if last is None:
                 return Window(), progress
-            _require_unique(last)
-            progress = progress._replace(key_columns=key, after=(), until=last[0][1])
+            _unique_keys(last)
+            progress = progress._replace(key_columns=key, after=(), until=last.end)
         # The extra row shows whether the table ends, and whether the next chunk would skip a duplicate of the last key.
-        builder, rows = self._source.read(request, KeyRange(key, progress.after, progress.until, request.condition, size + 1))
-        _require_unique(rows)
-        if builder is None:
+        chunk = read_chunk(request, KeyRange(key, progress.after, progress.until, request.condition, size + 1))
+        if chunk is None:
             return Window(), progress
+        builder, texts = chunk.builder, _unique_keys(chunk)
         if not set(key) <= builder.positions.keys():
             raise UnreadableTable("its key has a generated column, which the log omits")
-        held = {_values(builder, key, row): (row, text) for row, text in rows[:size]}
-        return Window(builder, key, held, rows[size - 1][1] if len(rows) > size else (), self._settings.skipped_operations), progress
+        if not chunk.is_last and len(texts) > 1:
+            texts.pop()
+        key_values = zip(*(chunk.columns[builder.positions[name]] for name in key), strict=True)
+        rows = zip(zip(*chunk.columns, strict=True), texts, strict=False)
+        end = () if chunk.is_last else list(texts[-1])
+        window = Window(builder, key, {}, end, self._settings.skipped_operations, chunk.size_bytes)
+        window.rows.update(zip(key_values, rows, strict=False))
+        return window, progress
 
     def _key_of(self, request: Request) -> list[str]:
         if key := self._source.primary_key(request):
@@ -162,6 +173,7 @@ class IncrementalSnapshot:
     def __init__(self, settings: CdcSettings, selection: Selection, source: ChunkSource) -> None:
         self._settings, self._selection, self._source = settings, selection, source
         self._windows, self._window_id = Windows(settings, selection, source), ""
+        self._retry_s = 0.0
         self._deletes_watermark = settings.incremental_snapshot_watermarking_strategy.lower() == "insert_delete"
         self._progress = Progress()
         self._window: Window | None = None
@@ -175,7 +187,7 @@ class IncrementalSnapshot:
     @property
     def is_due(self) -> bool:
         """Whether `read_chunk` has a chunk to read."""
-        return self._window is None and bool(self._progress.requests) and not self._progress.is_paused
+        return self._window is None and bool(self._progress.requests) and not self._progress.is_paused and time.monotonic() >= self._retry_s
 
     def restore(self, offset: SourceOffset) -> None:
         """Return to the progress of a record, because the log is read again from there."""
@@ -195,11 +207,15 @@ class IncrementalSnapshot:
                 self._progress = self._progress._replace(topic=position)
         if not self.is_due or (request := self._progress.current) is None:
             return
-        window, self._window_id, data = Window(), str(uuid4()), json.dumps({"dataCollectionId": str(request)})
+        window: Window | None = Window()
+        self._window_id, data = str(uuid4()), json.dumps({"dataCollectionId": str(request)})
         # Waiting for this commit lets the transactions that were already streamed become visible.
         self._source.insert_signal(Signal(f"{self._window_id}-open", WINDOW_OPEN, data))
         try:
-            window, self._progress = self._windows.read(self._progress)
+            window, self._progress = self._windows.read(self._source.read, self._progress, self._settings.incremental_snapshot_chunk_size)
+        except TableBusy as error:
+            log.info("an incremental snapshot is waiting for the database", extra={"table": str(request), "reason": str(error)})
+            window, self._retry_s = None, time.monotonic() + BUSY_RETRY_S
         except UnreadableTable as error:
             log.warning("an incremental snapshot skipped a table", extra={"table": str(request), "reason": str(error)})
         if self._deletes_watermark:
@@ -239,7 +255,7 @@ class IncrementalSnapshot:
             source = at_time(source, now_ms * 1_000) | names | {"snapshot": "incremental"}
             for row, key in window.rows.values():
                 records.append(builder.record("r", None, row, source, now_ms))
-                records[-1].source_offset = progress._replace(after=key).as_offset()
+                records[-1].source_offset = progress._replace(after=list(key)).as_offset()
         self._window = None
         if window.end:
             self._progress = progress._replace(after=window.end)
@@ -278,6 +294,9 @@ def _values(builder: ChangeEvents, columns: Sequence[str], row: Values) -> tuple
     return tuple(row[builder.positions[name]] if name in builder.positions else None for name in columns)
 
 
-def _require_unique(rows: Sequence[tuple[Values, Sequence[str | None]]]) -> None:
-    if any(None in key for _, key in rows) or len({tuple(key) for _, key in rows}) < len(rows):
+def _unique_keys(chunk: ColumnChunk) -> list[tuple[str, ...]]:
+    """The text of each row's key."""
+    texts = list(zip(*chunk.keys, strict=True))
+    if any(None in column for column in chunk.keys) or len(set(texts)) < len(texts):
         raise UnreadableTable("the surrogate key has null or duplicate values")
+    return texts

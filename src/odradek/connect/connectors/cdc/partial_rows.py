@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from typing import Any, NamedTuple, Protocol
 
 from odradek.connect.connectors.cdc.envelope import UNCHANGED, Values
+from odradek.connect.connectors.cdc.selection import Table
 from odradek.connect.data.record import ConnectRecord
 
 
@@ -31,13 +32,16 @@ class PartialRow(NamedTuple):
 
 
 class PartialRows(Protocol):
-    """The source's part. `position` and `query` block, and belong in `in_thread`."""
+    """The source's part. `position`, `on_queried` and `query` block, and belong in `in_thread`."""
 
     def take(self) -> list[PartialRow]:
         """Those since the last call, which can include some of a poll that has failed."""
 
     def may_be_overtaken(self, partial: PartialRow) -> bool:
         """Whether the topic can have rows that are newer than this event, as after a snapshot or a restart."""
+
+    def on_queried(self, table: Table) -> None:
+        """The topic gets values that may be newer than the stream."""
 
     def position(self) -> int:
         """The end of the log, to compare with the `lsn` of events."""

@@ -12,12 +12,12 @@ from odradek.connect.connectors.cdc.capture import Capture, Details, InThread, L
 from odradek.connect.connectors.cdc.column_chunks import NOT_VISIBLE, ColumnChunk, TableBusy
 from odradek.connect.connectors.cdc.declarations import Declaration
 from odradek.connect.connectors.cdc.envelope import ChangeEvents
-from odradek.connect.connectors.cdc.incremental import UnreadableTable, Window
+from odradek.connect.connectors.cdc.incremental import KeyRange, UnreadableTable
 from odradek.connect.connectors.cdc.row_ranges import RowRange, ValueKind
 from odradek.connect.connectors.cdc.selection import Selection, Table
-from odradek.connect.connectors.cdc.signals import Progress
+from odradek.connect.connectors.cdc.signals import Request
 from odradek.connect.connectors.mysql_changes.cascades import Cascade, Cascades
-from odradek.connect.connectors.mysql_changes.chunks import MySqlChunks, RowsLocked
+from odradek.connect.connectors.mysql_changes.chunks import MySqlChunks
 from odradek.connect.connectors.mysql_changes.collations import examine_collations
 from odradek.connect.connectors.mysql_changes.migrations import Migrations
 from odradek.connect.connectors.mysql_changes.partition_bounds import PARTITIONS
@@ -61,7 +61,6 @@ class MySqlCapture(Capture):
         self._chunks = MySqlChunks(settings, server, records, captured)
         super().__init__(settings, selection, self._chunks, in_thread)
         self._server, self._records = server, records
-        self._chunk_size = settings.incremental_snapshot_chunk_size
         self.binlog: Binlog | None = None
         self.seen: set[Table] = set()
         # By table and lower-case name, the names of the integer columns.
@@ -247,31 +246,16 @@ class MySqlCapture(Capture):
         self._chunks.checks_locks = not (is_tracked or self._server.await_commits(_COMMITS_WAIT_S))
         return not is_tracked or wait_briefly(lambda: self._is_visible(binlog))
 
-    def read_columns(self, table: Table, after: Sequence[str], limit: int) -> ColumnChunk | None:
+    def read_chunk(self, request: Request, keys: KeyRange) -> ColumnChunk | None:
         if not self._prepare_chunk():
             raise TableBusy(NOT_VISIBLE)
-        if self._chunks.checks_locks:
-            limit = min(limit, self.settings.incremental_snapshot_chunk_size)
-        try:
-            chunk = self._chunks.read_columns(table, after, limit)
-        except RowsLocked as error:
-            raise TableBusy("a transaction is changing its next rows") from error
-        if self._is_denied(table):
+        if self._chunks.checks_locks and keys.limit is not None:
+            # A window reads one more row than it holds.
+            keys = keys._replace(limit=min(keys.limit, self.settings.incremental_snapshot_chunk_size + 1))
+        chunk = self._chunks.read(request, keys)
+        if self._is_denied(Table(0, request.schema, request.name)):
             raise UnreadableTable(_UNREADABLE)
         return chunk
-
-    def read_window(self, progress: Progress, size: int) -> tuple[Window, Progress] | None:
-        if not self._prepare_chunk():
-            return None
-        try:
-            found = self._windows.read(progress, min(size, self._chunk_size))
-        except RowsLocked:
-            self._chunk_size = max(min(size, self._chunk_size) // 2, 1)
-            return None
-        if (builder := found[0].builder) is not None and self._is_denied(builder.table):
-            raise UnreadableTable(_UNREADABLE)
-        self._chunk_size = min(self._chunk_size * 2, self.settings.incremental_snapshot_chunk_size)
-        return found
 
     def _is_visible(self, binlog: Binlog) -> bool:
         if not self._server.is_mariadb:

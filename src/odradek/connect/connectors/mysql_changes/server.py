@@ -272,15 +272,9 @@ class Server:
         with closing(self.connect(**options)) as connection:
             return _query(connection, sql, parameters)
 
-    def snapshot(
-        self, table: Table, keys: KeyRange, *, is_chunk: bool = False, checks_locks: bool = False
-    ) -> Iterator[tuple[Definition, list[Any], list[str]]]:
-        """The rows in key order, each with its definition and its key as text.
-
-        A whole table is read by its primary key, and from its start if that is no longer `keys.key`. A chunk raises UnreadableTable if
-        its key does not order the rows. With `checks_locks`, the query fails if a transaction is changing one of them.
-        """
-        with closing(self._selected(table, keys, is_chunk=is_chunk, checks_locks=checks_locks)) as batches:
+    def snapshot(self, table: Table, keys: KeyRange) -> Iterator[tuple[Definition, list[Any], list[str]]]:
+        """The rows by primary key, each with its definition and its key as text. It starts over if that is no longer `keys.key`."""
+        with closing(self._selected(table, keys, is_chunk=False, checks_locks=False)) as batches:
             for definition, rows in batches:
                 kinds = list(definition.columns.values())
                 for row in rows:
@@ -289,7 +283,10 @@ class Server:
     def columns(
         self, table: Table, keys: KeyRange, builder_of: Callable[[Definition], ChangeEvents], *, checks_locks: bool
     ) -> ColumnChunk | None:
-        """Like a chunk of `snapshot`, within the limits of `column_chunks`. None if it has no rows."""
+        """A chunk within the limits of `column_chunks`, or None without rows. Raises UnreadableTable if its key does not order them.
+
+        With `checks_locks`, the query fails if a transaction is changing one of them.
+        """
         rows: list[Any] = []
         size_bytes, end_s = 0, time.monotonic() + CHUNK_S_MAX
         definition, is_complete = None, True
@@ -313,10 +310,9 @@ class Server:
         if definition is None:
             return None
         kinds = list(definition.columns.values())
-        columns = list(map(self._column, zip(*rows, strict=True), kinds))
-        return ColumnChunk(
-            builder_of(definition), columns, rows[-1][len(kinds) :], size_bytes, is_last=is_complete and len(rows) != keys.limit
-        )
+        selected = list(zip(*rows, strict=True))
+        columns, is_last = list(map(self._column, selected, kinds)), is_complete and len(rows) != keys.limit
+        return ColumnChunk(builder_of(definition), columns, selected[len(kinds) :], size_bytes, is_last)
 
     def _column(self, values: Sequence[Any], kind: ColumnType) -> Sequence[Any]:
         return [self._value(value, kind) for value in values] if kind.name in _ADJUSTED_TYPES else values

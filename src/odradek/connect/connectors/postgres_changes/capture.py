@@ -9,11 +9,11 @@ from odradek.changes.catalog import CatalogCollation, CatalogView
 from odradek.connect.connectors.cdc.capture import Capture, InThread, LogPosition, Shape, WholeTable, wait_briefly
 from odradek.connect.connectors.cdc.column_chunks import NOT_VISIBLE, ColumnChunk, TableBusy
 from odradek.connect.connectors.cdc.envelope import ChangeEvents
-from odradek.connect.connectors.cdc.incremental import Window
+from odradek.connect.connectors.cdc.incremental import KeyRange
 from odradek.connect.connectors.cdc.row_ranges import RowRange
 from odradek.connect.connectors.cdc.selection import Table
 from odradek.connect.connectors.cdc.shown_columns import ShownColumns
-from odradek.connect.connectors.cdc.signals import Progress, Request
+from odradek.connect.connectors.cdc.signals import Request
 from odradek.connect.connectors.postgres_changes.chunks import PostgresChunks
 from odradek.connect.connectors.postgres_changes.collations import examine_collations
 from odradek.connect.connectors.postgres_changes.envelope import TableSource
@@ -235,15 +235,10 @@ class PostgresCapture(Capture):
         stream, wal = self.stream
         return not wal.is_in_transaction and (max(stream.sent_lsn, wal.end_lsn),) >= position
 
-    def read_window(self, progress: Progress, size: int) -> tuple[Window, Progress] | None:
-        return self._windows.read(progress, size) if wait_briefly(self.visibility.is_complete) else None
-
-    def read_columns(self, table: Table, after: Sequence[str], limit: int) -> ColumnChunk | None:
+    def read_chunk(self, request: Request, keys: KeyRange) -> ColumnChunk | None:
         if not wait_briefly(self.visibility.is_complete):
             raise TableBusy(NOT_VISIBLE)
-        chunk = self._chunks.read_columns(table, after, limit)
-        self.large_values.on_queried(table)
-        return chunk
+        return self._chunks.read(request, keys)
 
     def _source(self, table: Table, time_us: int) -> dict[str, Any]:
         assert self.stream is not None, "a position has just passed"

@@ -1,32 +1,36 @@
-"""Reads the chunks of an incremental snapshot from PostgreSQL, and writes its watermarks. Every call blocks."""
+"""Reads the chunks of PostgreSQL's tables, and writes the watermarks of incremental snapshots. Every call blocks."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Generator, Iterator, Sequence
+from collections.abc import Generator, Iterator, Sequence
 from contextlib import contextmanager
+from itertools import chain
+from operator import length_hint
 from typing import TYPE_CHECKING, Any, Final, final
 
 from odradek.connect.connectors.cdc.capture import WholeTable
 from odradek.connect.connectors.cdc.column_chunks import ColumnChunk, TableBusy
-from odradek.connect.connectors.cdc.incremental import Chunk, KeyRange, UnreadableTable
+from odradek.connect.connectors.cdc.incremental import KeyRange, UnreadableTable
 from odradek.connect.connectors.cdc.selection import Table
 from odradek.connect.connectors.cdc.signals import Request, Signal
 from odradek.connect.connectors.jdbc.database import is_passing, reason_of
 from odradek.connect.connectors.jdbc.library import sqlalchemy
 from odradek.connect.connectors.postgres.column_types import table_columns
 from odradek.connect.connectors.postgres.text_format import identifier, oid_array, quoted, without_placeholders
-from odradek.connect.connectors.postgres_changes.envelope import TableRecords
+from odradek.connect.connectors.postgres_changes.envelope import TableLayout, TableRecords
 from odradek.connect.connectors.postgres_changes.replication import Replication
 from odradek.connect.connectors.postgres_changes.settings import ChangesSettings
 from odradek.connect.connectors.postgres_changes.tables import CapturedTable, Tables
 from odradek.connect.connectors.postgres_changes.visibility import CURRENT_SNAPSHOT, visibility_in
-from odradek.connect.plugin.errors import ConnectError
+from odradek.connect.plugin.errors import ConnectError, RetriableError
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection
 
-# The stream waits for a chunk. Without statistics, the planner could sort the rest of the table for each one.
-_CHUNK_SESSION: Final = "SET TRANSACTION READ ONLY; SET lock_timeout = '250ms'; SET enable_sort = off; SET jit = off"
+# The stream waits for a chunk.
+_CHUNK_SESSION: Final = "SET TRANSACTION READ ONLY; SET lock_timeout = '250ms'"
+# Without statistics, the planner could sort the rest of the table for each chunk. PostgreSQL 10 lacks the second setting.
+_IN_KEY_ORDER: Final = "SET enable_sort = off; SELECT set_config('jit', 'off', false) WHERE current_setting('jit', true) IS NOT NULL"
 _MAY_LOCK: Final = "SELECT has_table_privilege(CAST(%s AS oid), 'SELECT')"
 # The functions read the latest catalog, and the query that of the snapshot.
 _ALTERED_SINCE_SNAPSHOT: Final = """
@@ -69,59 +73,55 @@ class PostgresChunks:
         """Raises UnreadableTable."""
         return self._tables.snapshot_layout(self._replication.connection, self._find(request)).primary_key
 
-    def read(self, request: Request, keys: KeyRange) -> Chunk:
-        """Raises UnreadableTable."""
+    def read(self, request: Request, keys: KeyRange) -> ColumnChunk | None:
+        """Raises TableBusy and UnreadableTable."""
         captured = self._find(request)
-        with _permanent_errors(UnreadableTable), self._replication.snapshot_connection() as connection:
-            connection.exec_driver_sql("SET TRANSACTION READ ONLY")
-            self._tables.lock(connection, captured.table)
-            try:
-                self._tables.check_readable(connection, captured.table)
-            except ConnectError as error:
-                raise UnreadableTable(str(error)) from error
-            layout = self._tables.snapshot_layout(connection, captured)
-            if unknown := [name for name in keys.key if name not in layout.columns]:
-                raise UnreadableTable(f"the log has no column {', '.join(unknown)}")
-            selection, lineage = self._tables.selection, layout.lineage
-            # The rule can be that of a parent table or of a partition, which the signal does not name.
-            for name in keys.key:
-                if name not in layout.primary_key and (not selection.has_column(lineage, name) or selection.mask(lineage, name)):
-                    raise UnreadableTable(f"the offsets would reveal the surrogate key {name}, which is excluded or masked")
-            indexes = [list(layout.columns).index(name) for name in keys.key]
-            builder = self._tables.records(connection, layout)
-            rows = [row for batch in self._tables.rows(connection, captured, layout, keys) for row in batch]
-            return Chunk(builder, [(row, [row[index] for index in indexes]) for row in rows])
-
-    def read_columns(self, table: Table, after: Sequence[str], limit: int) -> ColumnChunk | None:
-        """See `Capture.read_columns`."""
-        captured = self._find(Request(table.schema, table.name))
         try:
             with self._replication.snapshot_connection() as connection, self._replication.lock.yielding(connection):
-                return self._copy(connection, captured, after, limit)
+                connection.exec_driver_sql(_CHUNK_SESSION if keys.condition else f"{_CHUNK_SESSION}; {_IN_KEY_ORDER}")
+                self._tables.lock(connection, captured.table)
+                self._tables.check_readable(connection, captured.table)
+                layout = self._tables.snapshot_layout(connection, captured)
+                return self._read(connection, captured, layout, keys._replace(key=self._checked_key(layout, keys.key)))
         except sqlalchemy.exc.DBAPIError as error:
             raise (TableBusy if is_passing(error) else UnreadableTable)(reason_of(error)) from error
+        except RetriableError:
+            raise
         except ConnectError as error:
             raise UnreadableTable(str(error)) from error
 
-    def _copy(self, connection: Connection, captured: CapturedTable, after: Sequence[str], limit: int) -> ColumnChunk | None:
+    def _checked_key(self, layout: TableLayout, key: Sequence[str]) -> Sequence[str]:
+        if not key:
+            if not layout.primary_key or not self._tables.keeps_snapshot_order(layout):
+                raise UnreadableTable("its primary key has changed")
+            key = layout.primary_key
+        if unknown := [name for name in key if name not in layout.columns]:
+            raise UnreadableTable(f"the log has no column {', '.join(unknown)}")
+        selection, lineage = self._tables.selection, layout.lineage
+        # The rule can be that of a parent table or of a partition, which the signal does not name.
+        for name in key:
+            if name not in layout.primary_key and (not selection.has_column(lineage, name) or selection.mask(lineage, name)):
+                raise UnreadableTable(f"the offsets would reveal the surrogate key {name}, which is excluded or masked")
+        return key
+
+    def _read(self, connection: Connection, captured: CapturedTable, layout: TableLayout, keys: KeyRange) -> ColumnChunk | None:
         # The connector's settings can be read without psycopg.
         from odradek.connect.connectors.postgres_changes.copy_out import columns_of, copy_out
 
-        connection.exec_driver_sql(_CHUNK_SESSION)
-        self._tables.lock(connection, captured.table)
-        self._tables.check_readable(connection, captured.table)
-        layout = self._tables.snapshot_layout(connection, captured)
-        key = layout.primary_key
-        if not key or not self._tables.keeps_snapshot_order(layout):
-            raise UnreadableTable("its primary key has changed")
         builder = self._tables.records(connection, layout)
-        driver: Any = connection.connection.driver_connection
-        data, is_complete = copy_out(driver, *self._tables.range_query(captured, layout, KeyRange(key, after, limit=limit)))
-        if not data:
+        columns: Sequence[Sequence[Any]]
+        if keys.condition:
+            # COPY takes no parameters, so a signal's condition could add another statement.
+            columns, is_complete = list(zip(*chain.from_iterable(self._tables.rows(connection, captured, layout, keys)), strict=True)), True
+            size_bytes = sum(map(length_hint, chain.from_iterable(columns)))
+        else:
+            driver: Any = connection.connection.driver_connection
+            data, is_complete = copy_out(driver, *self._tables.range_query(captured, layout, keys))
+            columns, size_bytes = columns_of(data, len(layout.columns)), len(data)
+        if not columns or not columns[0]:
             return None
-        columns = columns_of(data, len(layout.columns))
-        end = [str(columns[builder.positions[name]][-1]) for name in key]
-        return ColumnChunk(builder, columns, end, len(data), is_last=is_complete and len(columns[0]) < limit)
+        key_columns = [columns[builder.positions[name]] for name in keys.key]
+        return ColumnChunk(builder, columns, key_columns, size_bytes, is_last=is_complete and len(columns[0]) != keys.limit)
 
     def read_whole(self, table: Table, condition: str) -> WholeTable:
         """Raises UnreadableTable."""
@@ -157,7 +157,7 @@ class PostgresChunks:
 
     def insert_signal(self, signal: Signal) -> None:
         """Raises ConnectError."""
-        with _permanent_errors(self._write_error):
+        with self._writing():
             self._replication.connection.exec_driver_sql(
                 f"INSERT INTO {without_placeholders(self._signal_table)} VALUES (%s, %s, %s)", tuple(signal)
             )
@@ -165,19 +165,16 @@ class PostgresChunks:
     def delete_signal(self, signal_id: str) -> None:
         """Raises ConnectError."""
         connection = self._replication.connection
-        with _permanent_errors(self._write_error):
+        with self._writing():
             column = identifier(table_columns(connection, self._signal_table)[0].name)
             connection.exec_driver_sql(f"DELETE FROM {without_placeholders(self._signal_table)} WHERE {column} = %s", (signal_id,))
 
-    def _write_error(self, reason: str) -> Exception:
-        return ConnectError(f"an incremental snapshot cannot write its watermark to the signal table {self._signal_table}: {reason}")
-
-
-@contextmanager
-def _permanent_errors(translated: Callable[[str], Exception]) -> Iterator[None]:
-    try:
-        yield
-    except sqlalchemy.exc.DBAPIError as error:
-        if is_passing(error):
-            raise
-        raise translated(reason_of(error)) from error
+    @contextmanager
+    def _writing(self) -> Iterator[None]:
+        try:
+            yield
+        except sqlalchemy.exc.DBAPIError as error:
+            if is_passing(error):
+                raise
+            problem = f"an incremental snapshot cannot write its watermark to the signal table {self._signal_table}"
+            raise ConnectError(f"{problem}: {reason_of(error)}") from error

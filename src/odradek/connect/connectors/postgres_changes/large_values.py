@@ -59,7 +59,6 @@ class LargeValues:
         return lsn < self._queried_lsns.get(partial.builder.table, self._start_lsn)
 
     def on_queried(self, table: Table) -> None:
-        """The topic gets values that may be newer than the stream."""
         self._queried_lsns[table] = self.position()
 
     def position(self) -> int:
