@@ -55,7 +55,7 @@ class Platform:
         words = [f"--data={self.directory}/node", "--host=127.0.0.1", *(f"--{name}={port}" for name, port in self.ports.items())]
         environment = os.environ | dict.fromkeys(("XDG_CONFIG_HOME", "XDG_STATE_HOME", "TMPDIR"), self.directory)
         command = [sys.executable, "-m", "odradek", "up", *words]
-        self.process = subprocess.Popen(command, env=environment, stdin=subprocess.DEVNULL, start_new_session=True)
+        self.process = subprocess.Popen(command, env=environment, stdin=subprocess.DEVNULL)
 
     def kill(self):
         children = subprocess.run(["pgrep", "-P", str(self.process.pid)], capture_output=True, text=True, check=False).stdout.split()
