@@ -19,7 +19,7 @@ from odradek.sql.adhoc.raw_records import raw_batch
 from odradek.sql.adhoc.run import Run
 from odradek.sql.adhoc.unreadable_records import UnreadableRecords
 from odradek.sql.catalog.model import Source
-from odradek.sql.copies import blocks, bulk_events, table_writer
+from odradek.sql.copies import block_rows, blocks, bulk_events, table_writer
 from odradek.sql.copies.merging import FAN_IN
 from odradek.sql.copies.table_layout import ALL_KEYS, TableLayout, captured_names
 from odradek.sql.copies.table_snapshot import Progress, TableSnapshot
@@ -166,8 +166,8 @@ def test_unreadable_record_is_reported_among_many_readable_ones(damage):
 @pytest.mark.parametrize("has_collisions", [False, True])
 def test_random_keys_are_rewritten_a_few_times_and_found_in_a_few_blocks(monkeypatch, has_collisions):
     monkeypatch.setattr(blocks, "BLOCK_ROWS", 32)
-    for module in (blocks, table_writer) if has_collisions else ():
-        monkeypatch.setattr(module, "key_hashes", lambda keys: np.zeros(len(keys), np.uint64))
+    if has_collisions:
+        monkeypatch.setattr(block_rows, "key_hashes", lambda keys: np.zeros(len(keys), np.uint64))
     rng, registry, written, latest = random.Random(random_seed()), MemoryRegistry(), [], {}
     events, source = Events(registry, "t", {"id": "int", "n": "int"}), source_of({"id": t.INTEGER, "n": t.INTEGER}, ["id"])
     writer = new_writer(source, registry, store=lambda batch: written.append(len(batch)) or batch)

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Callable
+from functools import cached_property
 from typing import Any, Final, TypeAlias, final
 
 import numpy as np
 import pyarrow as pa
 
-from odradek.sql.copies.arrays import arrow_of
+from odradek.sql.adhoc.avro_cursor import Numbers
+from odradek.sql.copies.arrays import arrow_of, key_hashes
 from odradek.sql.functions.java_numbers import EXACT
 
 KEY: Final = "key"
@@ -37,6 +39,10 @@ class SortedKeys:
         # The sample has the keys of the rows whose numbers are multiples of the stride.
         self._stride = 1 + max(self.count // _SAMPLE_KEYS_MAX, len(self._data) // _SAMPLE_BYTES_MAX)
         self._sample: list[bytes] | None = None
+
+    @cached_property
+    def hashes(self) -> Numbers:
+        return key_hashes(self.array)
 
     def at(self, row: int) -> bytes:
         return self._data[self._offsets[row] : self._offsets[row + 1]].tobytes()

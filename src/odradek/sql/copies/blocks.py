@@ -16,7 +16,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from odradek.sql.adhoc.avro_cursor import Numbers
-from odradek.sql.copies.arrays import arrow_of, flags_of, key_hashes, numbers_of
+from odradek.sql.copies.arrays import arrow_of, flags_of, numbers_of
 from odradek.sql.copies.block_files import BlockFile
 from odradek.sql.copies.block_rows import KEY, BlockRows, SortedKeys
 
@@ -26,7 +26,7 @@ TIMESTAMP: Final = "timestamp"
 # This column is not in row order. It has the sorted hashes of the keys, each with its row number in the lowest bits.
 _INDEX: Final = "index"
 _ROW_BITS: Final = np.uint64(0xFFFF)
-# A binary search for this many keys costs less than the vectorized use of the index.
+# A binary search for this many keys costs less than the vectorized use of the index. A block of so few rows has no such column.
 _SEARCHED_KEYS_MAX: Final = 8
 
 # Returns the batch, if it stays in memory, or its file.
@@ -83,27 +83,26 @@ class Block:
         flags[live_rows] = False
         return replace(self, live_count=self.live_count - len(live_rows), live_bits=np.packbits(flags, bitorder="little").tobytes())
 
-    def find(self, wanted: SortedKeys, hashes: Numbers) -> tuple[Numbers, Numbers] | None:
-        """Return the positions of the wanted keys that are live here, and their rows. `hashes` has the `key_hashes` of the wanted keys."""
+    def find(self, wanted: SortedKeys) -> tuple[Numbers, Numbers] | None:
+        """Return the positions of the wanted keys that are live here, and their rows."""
         start, end = wanted.search(self.first), wanted.search(following(self.last))
         if start == end:
             return None
-        if end - start <= _SEARCHED_KEYS_MAX:
-            positions, rows = self._search(wanted, range(start, end))
-        else:
-            positions, rows = self._look_up(wanted.array[start:end], hashes[start:end])
-            positions = positions + start
-        return (positions, rows) if len(rows) else None
+        if min(end - start, self.row_count) <= _SEARCHED_KEYS_MAX:
+            return self._search(wanted, range(start, end))
+        positions, rows = self._look_up(wanted.array[start:end], wanted.hashes[start:end])
+        return (positions + start, rows) if len(rows) else None
 
-    def _search(self, wanted: SortedKeys, candidates: range) -> tuple[Numbers, Numbers]:
+    def _search(self, wanted: SortedKeys, candidates: range) -> tuple[Numbers, Numbers] | None:
         keys = self.keys()
-        found = {}
-        for position in candidates:
-            key = wanted.at(position)
-            row = keys.search(key)
-            if keys.at(row) == key and self.is_live(row):
-                found[position] = row
-        return np.array(list(found)), np.array(list(found.values()))
+        if len(candidates) <= self.row_count:
+            pairs = [(position, keys.search(wanted.at(position))) for position in candidates]
+        else:
+            pairs = [(wanted.search(keys.at(row)), row) for row in range(self.row_count)]
+        found = {
+            position: row for position, row in pairs if position in candidates and keys.at(row) == wanted.at(position) and self.is_live(row)
+        }
+        return (np.array(list(found)), np.array(list(found.values()))) if found else None
 
     def _look_up(self, wanted: pa.Array, hashes: Numbers) -> tuple[Numbers, Numbers]:
         batch = self.read()
@@ -125,26 +124,31 @@ class Block:
 
 def key_order(changes: pa.RecordBatch) -> Numbers:
     """The sort is stable."""
+    if len(changes) == 1:
+        return np.zeros(1, np.int64)
     return numbers_of(pc.sort_indices(changes.column(KEY)))
 
 
 def new_blocks(changes: pa.RecordBatch, order: Numbers, level: int, store: Store) -> Iterator[Block]:
     """`order` selects changes with distinct, ascending keys."""
     has_timestamps = changes.schema.get_field_index(TIMESTAMP) >= 0
-    size_bytes = changes.nbytes * len(order) / len(changes)
+    size_bytes = changes.nbytes * len(order) / len(changes) if len(order) > 1 else 0
     count = min(len(order), ceil(max(len(order) / BLOCK_ROWS, size_bytes / BLOCK_BYTES)))
     bounds = [len(order) * number // count for number in range(count)]
     for start, end in pairwise([*bounds, len(order)]):
         rows = changes.take(arrow_of(order[start:end]))
         keys = SortedKeys(rows.column(KEY))
-        index = np.sort(key_hashes(keys.array) & ~_ROW_BITS | np.arange(len(rows), dtype=np.uint64))
-        stored = store(rows.append_column(_INDEX, arrow_of(index)))
+        if len(rows) <= _SEARCHED_KEYS_MAX:
+            stored = store(rows)
+        else:
+            index = np.sort(keys.hashes & ~_ROW_BITS | np.arange(len(rows), dtype=np.uint64))
+            stored = store(rows.append_column(_INDEX, arrow_of(index)))
         yield Block(
             content=stored if isinstance(stored, BlockFile) else BlockRows(stored),
             first=keys.at(0),
             last=keys.at(len(rows) - 1),
             row_count=len(rows),
-            size_bytes=rows.nbytes,
+            size_bytes=rows.get_total_buffer_size(),
             oldest_ms=int(numbers_of(rows.column(TIMESTAMP)).min()) if has_timestamps else 0,
             level=level,
             live_count=len(rows),

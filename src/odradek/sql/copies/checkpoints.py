@@ -18,7 +18,7 @@ from odradek.sql.copies.table_snapshot import Progress, TableSnapshot
 from odradek.sql.views.indexes import IndexColumns
 
 # Another release may decode a record differently. Raise the number when the files change between two releases.
-_HEADER: Final = f"odradek {__version__} table copy 1\n".encode()
+_HEADER: Final = f"odradek {__version__} table copy 2\n".encode()
 _BLOCK_FIELDS: Final = [field.name for field in fields(Block) if field.name != "content"]
 
 

@@ -19,7 +19,7 @@ from odradek.changes.source_types import description_id, parse_source_type
 from odradek.sql.adhoc.avro_cursor import Numbers
 from odradek.sql.adhoc.collation_keys import for_each_distinct_text
 from odradek.sql.collations.known import keys_checksum
-from odradek.sql.copies.arrays import arrow_of, concatenated, key_hashes
+from odradek.sql.copies.arrays import arrow_of, concatenated
 from odradek.sql.copies.block_rows import HAS_ROW, KEY, BlockRows, SortedKeys, value_getter
 from odradek.sql.copies.block_search import BlockSearch, Entry
 from odradek.sql.copies.blocks import Block, Store, key_order, new_blocks
@@ -167,10 +167,9 @@ def _live_entries(block: Block) -> pa.RecordBatch:
 
 def _without(blocks: Sequence[Block], entries: pa.RecordBatch) -> list[Block]:
     keys = SortedKeys(entries.column(KEY).take(arrow_of(key_order(entries))))
-    hashes = key_hashes(keys.array)
     remaining, found_count = [], 0
     for block in blocks:
-        found = block.find(keys, hashes)
+        found = block.find(keys)
         remaining.append(block if found is None else block.without(found[1]))
         found_count += 0 if found is None else len(found[1])
     if found_count != keys.count:

@@ -18,7 +18,7 @@ from odradek.sql.adhoc.avro_cursor import Numbers
 from odradek.sql.adhoc.run import picker
 from odradek.sql.adhoc.topics import location
 from odradek.sql.adhoc.unreadable_records import UnreadableRecords
-from odradek.sql.copies.arrays import arrow_of, concatenated, flags_of, key_hashes, numbers_of
+from odradek.sql.copies.arrays import arrow_of, concatenated, flags_of, numbers_of
 from odradek.sql.copies.block_rows import KEY, SortedKeys
 from odradek.sql.copies.blocks import TIMESTAMP, Block, Store, key_order, new_blocks
 from odradek.sql.copies.bulk_events import BulkEvents, consumer_records
@@ -192,12 +192,11 @@ class TableWriter:
         self._pending = []
         latest = _latest_of_each_key(changes)
         keys = SortedKeys(changes.column(KEY).take(arrow_of(latest)))
-        hashes = key_hashes(keys.array)
         tags = numbers_of(changes.column(TAG), np.int32)[latest]
         is_kept = (tags != 0) | self._compares_stamps
         replaced: list[tuple[pa.RecordBatch, Numbers]] = []
         for number, block in enumerate(blocks):
-            found = block.find(keys, hashes)
+            found = block.find(keys)
             if found is None:
                 continue
             positions, rows = found
@@ -248,6 +247,8 @@ class TableWriter:
 def _latest_of_each_key(changes: pa.RecordBatch) -> Numbers:
     """Return row numbers in key order."""
     order = key_order(changes)
+    if len(order) == 1:
+        return order
     keys = changes.column(KEY).take(arrow_of(order))
     is_last = np.append(flags_of(pc.not_equal(keys[:-1], keys[1:])), True)
     latest: Numbers = order[is_last]
