@@ -49,10 +49,12 @@ _IN_RELATIONS: Final = "IN (SELECT oid FROM r)"
 # Only the first column changes with TRUNCATE, and none with REFRESH MATERIALIZED VIEW or a temporary table.
 _DEFINITIONS_VERSION: Final = f"""
     WITH r AS MATERIALIZED (
-        SELECT oid, xmin, relkind, relname, relnamespace, reloptions FROM pg_class WHERE oid >= 16384 AND relpersistence <> 't')
+        SELECT oid, xmin, relkind, relname, relnamespace, reloptions FROM pg_class
+        WHERE oid >= 16384 AND relpersistence <> 't' AND relnamespace <> 'pg_toast'::regnamespace)
     SELECT ({_ROWS} r x WHERE relkind IN ('r', 'p', 'f', 'c')),
-        (SELECT sum(hashtext(concat(oid, relname, relnamespace, reloptions))) FROM r WHERE relnamespace <> 'pg_toast'::regnamespace),
-        ({_ROWS} pg_attribute x WHERE attnum > 0 AND attrelid >= 16384 AND attrelid IN (SELECT oid FROM r WHERE relkind NOT IN ('t', 'i'))),
+        (SELECT sum(hashtext(concat(oid, relname, relnamespace, reloptions))) FROM r),
+        ({_ROWS} pg_attribute x WHERE attnum > 0 AND attrelid >= 16384
+            AND attrelid IN (SELECT oid FROM r WHERE relkind IN ('r', 'p', 'f', 'c', 'v', 'm'))),
         ({_ROWS} pg_index x WHERE indrelid IN (SELECT oid FROM r WHERE relkind IN ('r', 'p'))),
         ({_ROWS} pg_attrdef x WHERE adrelid {_IN_RELATIONS}), ({_ROWS} pg_constraint x WHERE contypid <> 0 OR conrelid {_IN_RELATIONS}),
         ({_ROWS} pg_rewrite x WHERE ev_class {_IN_RELATIONS}), ({_ROWS} pg_sequence x WHERE seqrelid {_IN_RELATIONS}),
