@@ -258,6 +258,16 @@ def test_view_that_cannot_be_used_gives_the_reason(shop, statement, reason):
         connection.execute(statement)
 
 
+def test_own_view_replaces_a_materialized_view_of_the_database(shop):
+    outcomes(shop.standard, "CREATE VIEW stored AS SELECT 'own' AS origin")
+    try:
+        assert outcomes(shop.copy, "SET search_path = reports, public", "TABLE stored") == ["SET", [("own",)]]
+        with psycopg.connect(shop.copy) as connection, pytest.raises(psycopg.errors.FeatureNotSupported, match="it is a materialized view"):
+            connection.execute("TABLE reports.stored")
+    finally:
+        outcomes(shop.standard, "DROP VIEW stored")
+
+
 def test_released_names_still_find_the_tables(shop):
     engine = sqlalchemy.create_engine(shop.copy.replace(":", "+psycopg:", 1), poolclass=sqlalchemy.NullPool)
     inspector = sqlalchemy.inspect(engine)

@@ -110,13 +110,21 @@ class SearchPath:
         for schema in searched:
             if schema == PUBLIC and self._session.catalog.noun(name) is not None:
                 return schema
-            if any(name.upper() in names for names in self._source_tables.get(schema, ())):
+            is_in_source = any(name.upper() in names for names in self._source_tables.get(schema, ()))
+            if is_in_source and not (PUBLIC in searched and self._is_replaced_view(schema, name)):
                 return schema
         if not searched:
             hint = "The search_path lacks public."
             raise PostgresError(messages.UNKNOWN_TABLE, f'relation "{unfolded(name)}" does not exist', hint=hint)
         # The engine may still find an undeclared topic, or a table that the source has just added.
         return PUBLIC if PUBLIC in searched else searched[0]
+
+    def _is_replaced_view(self, schema: str, name: str) -> bool:
+        """Whether the database's view cannot be read here, like any materialized one, and this server has an object of that name."""
+        if self.home is None or self._session.catalog.noun(name) is None:
+            return False
+        views = self.home.views.get(f"{schema}.{name}".upper(), ())
+        return bool(views) and all(view.problem for view in views)
 
     def _check_source(self, schema: str, name: str) -> None:
         """A schema of the session's database has only that database's tables. Before release 0.6, two sources could share its name."""
