@@ -12,7 +12,9 @@ from odradek.changes.channels import REPAIR_HEADER, UNSETTLED_HEADER
 from odradek.changes.transactions import unsettled_text
 from odradek.client.admin.admin_client import wall_clock_ms
 from odradek.sql.followed import commit_order, rounds, versions
+from odradek.sql.followed.transaction_records import EventOrigins
 from odradek.sql.reads import database_reads, fresh_reads, statement_tables
+from odradek.sql.views.transactions.sequencer import CLOCK_SKEW_MS
 from tests.sql.copies.avro_events import Events, Transactions
 from tests.sql.followed.test_followed_tables import platform as platform
 from tests.sql.sources import scripted_connect
@@ -127,6 +129,25 @@ def test_table_in_repair_holds_back_no_other(bank):
     assert bank.results(bank.client) == {(2, 2)}
     with pytest.raises(psycopg.errors.SerializationFailure, match="LINES was new, or was being loaded or repaired"):
         other.execute(JOINS[0])
+
+
+def test_recent_snapshot_is_not_ordered_unless_a_transaction_is_recent_too(bank, monkeypatch):
+    lines, decode, decoded = bank.tables["lines"], EventOrigins._event, []
+    monkeypatch.setattr(rounds, "UNREAD_OFFSETS_MAX", 0)
+    monkeypatch.setattr(EventOrigins, "_event", lambda origins, record: decoded.append(record) or decode(origins, record))
+    complete_ms = wall_clock_ms()
+    wait_until(lambda: wall_clock_ms() > complete_ms + 2 * CLOCK_SKEW_MS)
+    bank.report(wall_clock_ms())
+    for ready_offset, records in ((2, []), (4, bank.transaction(2)[:-1])):
+        bank.platform.worker.publish(bank.name, replace(lines, status=TableStatus.SNAPSHOTTING))
+        assert bank.client.execute("SELECT sum(cents) FROM invoices").fetchall() == [(1,)]
+        bank.send(bank.events["lines"].record({"id": 2, "cents": 0}, "r"), *records)
+        bank.platform.worker.publish(bank.name, replace(lines, ready_offsets=(ready_offset,)))
+        if not records:
+            assert (bank.results(bank.client), decoded) == ({(1, 1)}, [])
+    monkeypatch.setattr(statement_tables, "WAIT_S_MAX", 0)
+    with pytest.raises(psycopg.errors.ObjectNotInPrerequisiteState, match="the END record of the transaction 2"):
+        bank.client.execute(JOINS[1])
 
 
 def test_table_whose_change_was_withheld_is_not_read_before_the_catalog_shows_that(bank, monkeypatch):

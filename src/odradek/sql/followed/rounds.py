@@ -7,7 +7,7 @@ The catalog is read after the end offsets. A source changes it before it writes 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
 from typing import Final, Protocol, final
 
@@ -230,14 +230,29 @@ class Rounds:
             self._set.note_topics()
             self._reader, self.has_more = None, True
             return
-        starts = await self._topics.offsets_after([table.topic for table in joining.values()], horizon_ms, listing)
-        # An END record can be slightly older than its events.
-        earlier = await self._topics.offsets_after([self._boundaries.topic], horizon_ms - CLOCK_SKEW_MS, listing)
-        starts[self._boundaries] = earlier.get(self._boundaries, 0)
+        starts = await self._starts(joining.values(), catalog, listing, horizon_ms)
         if not is_active and _count(starts, listing) > UNREAD_OFFSETS_MAX:
             self._reader = None
         elif unread_count is None or not is_active or unread_count - _count(starts, listing) > BACKLOG_OFFSETS // 2:
             self._reader, self._stall = OrderedReader(joining, starts, self._boundaries, horizon_ms, self._formats()), None
+
+    async def _starts(
+        self, tables: Collection[Source], catalog: Mapping[str, CatalogTable], listing: Listing, horizon_ms: int
+    ) -> dict[TopicPartition, int]:
+        """The offsets at which a new order starts."""
+        starts = await self._topics.offsets_after([table.topic for table in tables], horizon_ms, listing)
+        # An END record can be slightly older than its events.
+        topic, earlier_ms = self._boundaries.topic, horizon_ms - CLOCK_SKEW_MS
+        if _count(starts, listing) > UNREAD_OFFSETS_MAX and not await self._topics.has_records_after(topic, earlier_ms):
+            # A source stores all its records before it lists a table as ready. So those are the rows of a snapshot, in no transaction.
+            for table in tables:
+                assert table.upstream is not None, "it is a source's table"
+                for number, ready_offset in enumerate(catalog[table.upstream.collection].offsets_for(()) or ()):
+                    partition = TopicPartition(table.topic, number)
+                    if partition in starts:
+                        starts[partition] = max(starts[partition], min(ready_offset, listing.ends[partition]))
+        starts[self._boundaries] = (await self._topics.offsets_after([topic], earlier_ms, listing)).get(self._boundaries, 0)
+        return starts
 
     def _has_to_restart(self, reader: OrderedReader, listing: Listing, horizon_ms: int) -> bool:
         order = reader.order

@@ -86,6 +86,10 @@ class SourceTopics:
             offsets[partition] = end if offset < 0 else min(offset, end)
         return offsets
 
+    async def has_records_after(self, topic: str, time_ms: int) -> bool:
+        found = await self._offsets([topic], max(time_ms + 1, 0))
+        return not found or max(found.values()) >= 0
+
     async def _offsets(self, topics: Collection[str], timestamp_ms: int) -> dict[TopicPartition, int]:
         partitions = [partition for topic in topics for partition in self.partitions(topic)]
         if not partitions:
