@@ -10,13 +10,19 @@ from odradek.sql.ddl import view_commands
 from odradek.sql.engine.engine import Engine
 from odradek.sql.planner.environment import VIEW_PLAN
 from odradek.sql.server import writer
+from odradek.sql.server.plan_archive import PlanArchive
 from odradek.sql.server.settings import SqlSettings
 from odradek.sql.syntax.parser import parse
-from tests.sql.engine.test_materialized_views import TOTALS, produce
+from odradek.sql.views.planning import plan_view
+from tests.sql.engine.test_materialized_views import produce
 from tests.support.sql_server import FAST
 
+# Releases without stored plans gave NTILE another step.
+TOTALS = """CREATE MATERIALIZED VIEW totals AS
+    SELECT g, SUM(n * tile) AS total FROM (SELECT g, n, NTILE(1) OVER (ORDER BY id) AS tile FROM t) tiled GROUP BY g;"""
 
-@pytest.mark.parametrize("origin", ["command", "earlier release", "queries file"])
+
+@pytest.mark.parametrize("origin", ["command", "earlier release", "queries file", "queries file of an earlier release"])
 def test_a_view_continues_without_the_planner(broker, service, tmp_path, monkeypatch, origin):
     topic, plan_change = f"{service['ksql.service.id']}in", writer.plan_change
     script = f"CREATE TABLE t (id INT PRIMARY KEY, g STRING, n INT) WITH (KAFKA_TOPIC='{topic}', FORMAT='JSON', PARTITIONS=1); {TOTALS}"
@@ -34,15 +40,22 @@ def test_a_view_continues_without_the_planner(broker, service, tmp_path, monkeyp
                 result = await engine.session().execute(statement)
             return result.complete
 
-    if origin == "earlier release":
-        monkeypatch.setattr(writer, "plan_change", without_plan)
-    if origin == "queries file":
-        (tmp_path / "queries.sql").write_text(script)
-        settings["ksql.queries.file"] = str(tmp_path / "queries.sql")
-    else:
-        with connect(bootstrap=broker.bootstrap, settings=service) as sql:
-            sql.execute(script)
-    assert asyncio.run(total_after(1)) == [(1,)]
+    def by_first_rules(*arguments, **options):
+        return plan_view(*arguments, **options | {"keeps_first_rules": True})
+
+    with monkeypatch.context() as release:
+        if "earlier release" in origin:
+            release.setattr(writer, "plan_change", without_plan)
+            release.setattr(view_commands, "plan_view", by_first_rules)
+            release.setattr(PlanArchive, "note", lambda *arguments: None)
+        if "queries file" in origin:
+            (tmp_path / "queries.sql").write_text(script)
+            settings["ksql.queries.file"] = str(tmp_path / "queries.sql")
+        else:
+            with connect(bootstrap=broker.bootstrap, settings=service) as sql:
+                sql.execute(script)
+        assert asyncio.run(total_after(1)) == [(1,)]
+    assert asyncio.run(total_after(2)) == [(3,)]
 
     monkeypatch.delattr(view_commands, "_new_plan")
-    assert asyncio.run(total_after(2)) == [(3,)]
+    assert asyncio.run(total_after(3)) == [(6,)]

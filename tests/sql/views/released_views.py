@@ -35,7 +35,8 @@ class Cluster:
     """The records, and each view's committed offsets with their metadata, as plain data."""
 
     def __init__(self, case, logs=(), offsets=()):
-        self.case, self.planned = case, Planned(case)
+        # A release's `Planned` has no such argument.
+        self.case, self.planned = case, Planned(case, has_state=True) if offsets else Planned(case)
         self.logs, self.offsets = defaultdict(list, logs), dict(offsets)
 
     def write(self, changes):

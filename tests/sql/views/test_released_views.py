@@ -16,7 +16,7 @@ def recordings():
 
 
 def test_all_recorded_views_get_their_released_plans(recordings):
-    found = [{name: plan.view.fingerprint for name, plan in Planned(case_of(one)).plans.items()} for one in recordings]
+    found = [{name: plan.view.fingerprint for name, plan in Planned(case_of(one), has_state=True).plans.items()} for one in recordings]
     assert found == [one["fingerprints"] for one in recordings]
     assert sum(map(len, found)) >= 200
 

@@ -7,10 +7,10 @@ import pyarrow as pa
 import pytest
 
 from odradek.sql.views import grouping, lowering, scheduling
-from odradek.sql.views.operators import window
+from odradek.sql.views.operators import tiles, window
 from odradek.streams.stores.backend import MemoryBackend
 from tests.sampling import random_seed
-from tests.sql.views.circuits import STATE, RunningView
+from tests.sql.views.circuits import STATE, RunningView, plan_of
 
 OVER_LIMIT = "Results that are NULL because their window or group has too many rows"
 LIMIT = 12
@@ -29,6 +29,7 @@ LOCAL_CALLS = [
 def check_single_changes(query, expected_query, monkeypatch):
     monkeypatch.setattr(scheduling, "ROWS_PER_RUN", 10)
     monkeypatch.setattr(window, "PAGE_ROWS", 5)
+    monkeypatch.setattr(tiles, "PAGE_ROWS", 5)
     view, table = RunningView(query, partitions=1, seed=random_seed()), {}
     rng = view.rng
     with duckdb.connect(config={"threads": 1}) as oracle:
@@ -86,6 +87,40 @@ def test_an_append_reads_few_rows_and_has_no_limit_on_the_partition(query, monke
     view.send("s", 1_000, {"K": 1_000, "X": 1_000}, partition=0, time=1_000)
     assert (view.rows() != before, view.warnings()) == (True, [])
     assert 0 < sum(map(len, read)) < 100
+
+
+@pytest.mark.parametrize("count", [1, 2, 7, 100])
+@pytest.mark.parametrize(
+    "query",
+    [
+        "SELECT id, NTILE({}) OVER (ORDER BY x DESC NULLS FIRST, id) FROM a",
+        "SELECT id, NTILE({}) OVER (PARTITION BY k % 4 ORDER BY x NULLS LAST, id) FROM a",
+        # Equal rows share an entry, which a boundary can divide.
+        "SELECT x, NTILE({}) OVER (ORDER BY x NULLS LAST) FROM a",
+        "SELECT NTILE({}) OVER () FROM a",
+    ],
+)
+def test_tiles_are_those_of_duckdb_after_each_change(query, count, monkeypatch):
+    view = check_single_changes(query.format(count), query.format(count), monkeypatch)
+    assert "[ TILES ]" in view.plan.explain()
+
+
+def test_a_change_of_a_tiled_partition_visits_only_the_rows_that_change_their_tile(monkeypatch):
+    monkeypatch.setattr(lowering, "WINDOW_ROWS_MAX", 100)
+    view, read, scan = RunningView("SELECT id, NTILE(5) OVER (ORDER BY x, id) FROM a", partitions=1), [], MemoryBackend.scan
+    for key in range(2_000):
+        view.send("a", key, {"X": key})
+    before = view.counts()["TILES"]
+    monkeypatch.setattr(MemoryBackend, "scan", lambda *arguments: read.append(scan(*arguments)) or read[-1])
+    view.send("a", 0, {"X": 5_000})
+    assert sorted(view.rows()) == [(key, 1 + (key - 1) % 2_000 // 400) for key in range(2_000)]
+    assert (view.counts()["TILES"] - before, view.warnings()) == (2 + 2 * 4, [])
+    assert sum(map(len, read)) < 100
+
+
+@pytest.mark.parametrize("calls", ["NTILE(0) OVER w", "NTILE(101) OVER w", "NTILE(k) OVER w", "NTILE(2) OVER w, ROW_NUMBER() OVER w"])
+def test_other_tiles_use_the_window_step(calls):
+    assert "[ WINDOW ]" in plan_of(f"SELECT id, {calls} FROM a WINDOW w AS (ORDER BY x)").explain()
 
 
 def test_the_backfill_of_a_share_is_not_quadratic(monkeypatch):

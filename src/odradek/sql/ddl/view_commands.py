@@ -208,7 +208,8 @@ def _new_plan(statement: CreateView, clause: WithClause, catalog: Catalog, facts
     sources = ViewSources(catalog, facts, replaced)
     kept_key = [one.name for one in old.schema.keys] if (old := catalog.sources.get(statement.name)) else []
     query = sources.expand(statement.query)
-    view = plan_view(query, sources.find, facts.functions, retention_ms=clause.duration_ms("RETENTION"), kept_key=kept_key)
+    retention_ms, may_have_state = clause.duration_ms("RETENTION"), facts.view_may_have_state
+    view = plan_view(query, sources.find, facts.functions, retention_ms=retention_ms, kept_key=kept_key, keeps_first_rules=may_have_state)
     require_collations(view)
     if replaced is not None and (has_other_input_types(view_plan_of(replaced).view, view) or any(retyped_columns(replaced, catalog))):
         facts.recorded[FOLLOWS_INPUT_TYPES] = True

@@ -257,7 +257,8 @@ class Engine:
                 )
                 digest.update(f"{statement.text}{Dialect.of(change.settings.planning).settings}".encode())
                 state, environment = services.state, session.permissions.environment(change.settings)
-                environment = replace(environment, view_plan=services.plans.plan(digest.hexdigest()))
+                view_plan = services.plans.plan(digest.hexdigest())
+                environment = replace(environment, view_plan=view_plan, has_views_without_plans=services.plans.lacks_plans)
                 with as_sql_errors():
                     _, outcome = await asyncio.to_thread(plan_change, state, change, len(state.deployments), environment)
                     if outcome.state.replacements:

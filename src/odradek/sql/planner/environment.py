@@ -73,6 +73,8 @@ class Environment:
     view_health: Callable[[str], ViewHealth] = lambda query_id: ViewHealth()
     # Like `infer_stream`, with the records at these offsets in the sample.
     infer_stream_with: Callable[[str, Offsets], Source | None] = lambda name, offsets: None
+    # Whether a view without a stored plan may have state from a release that stored none.
+    has_views_without_plans: bool = False
 
 
 def is_true(value: object) -> bool:
@@ -97,6 +99,7 @@ class Facts:
         self.newest_records = env.newest_records
         self.view_health = cache(env.view_health)
         self.is_replay = recorded is not None
+        self.view_may_have_state = self.is_replay or env.has_views_without_plans
         # Set for the replacement of a running query, whose sources may have gained partitions since it was first planned.
         self.replaces_query = False
         # False for a query that has state from an earlier release.

@@ -31,6 +31,8 @@ class PlanArchive:
 
     def __init__(self, cluster: Cluster) -> None:
         self.topic = f"{cluster.settings.topic_prefix}_view_plans"
+        # Whether `load` has found the state of a view whose plan it lacks. It checks that only with `only_with_state`.
+        self.lacks_plans = False
         self._cluster = cluster
         self._entries: dict[str, _Entry] = {}
         self._unsaved: list[str] = []
@@ -42,6 +44,9 @@ class PlanArchive:
         if only_with_state:
             topics = set(await self._cluster.topic_names())
             self._entries = {key: one for key, one in self._entries.items() if f"{one.application_id}-state-changelog" in topics}
+            prefix = f"{self._cluster.settings.topic_prefix}query_"
+            changelogs = [topic for topic in topics if topic.startswith(f"{prefix}VIEW_") and topic.endswith("-state-changelog")]
+            self.lacks_plans = len(changelogs) > len({entry.application_id for entry in self._entries.values()})
 
     def plan(self, key: str) -> dict[str, Any] | None:
         return self._entries[key].plan if key in self._entries else None

@@ -50,8 +50,10 @@ def when(condition: Expression, result: Expression, default: Expression | None =
 
 @final
 class Algebra:
-    def __init__(self, functions: Functions) -> None:
+    def __init__(self, functions: Functions, *, keeps_first_rules: bool = False) -> None:
         self.functions = functions
+        # Set for a view whose release stored no plan. Its state needs the same steps again.
+        self.keeps_first_rules = keeps_first_rules
         self.semantics = semantics_of(functions)
         self.scope = Scope(lambda node: (0, node.type) if isinstance(node, Variable) else None, functions, standard=True)
         # The rows of the queries around the subquery that is being translated.

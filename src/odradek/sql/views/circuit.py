@@ -25,6 +25,7 @@ from odradek.sql.views.operators.explode import Explode
 from odradek.sql.views.operators.join import Join
 from odradek.sql.views.operators.result import KeyedResult, KeylessResult, Publish
 from odradek.sql.views.operators.table import Table
+from odradek.sql.views.operators.tiles import Tiles
 from odradek.sql.views.operators.top import TopPeers, TopRows
 from odradek.sql.views.operators.window import Window
 from odradek.sql.views.plan import (
@@ -36,6 +37,7 @@ from odradek.sql.views.plan import (
     ResultStep,
     Step,
     TableStep,
+    TileStep,
     TopStep,
     WindowStep,
 )
@@ -269,6 +271,8 @@ def _operator(step: Step, resources: Resources, publish: Publish) -> Operator:
             return Deferred(step, resources, aggregate) if step.collections else aggregate
         case WindowStep():
             return Window(step, resources)
+        case TileStep():
+            return Tiles(step, resources)
         case ClockStep():
             return ClockTest(step, resources)
         case JoinStep():

@@ -14,6 +14,7 @@ from odradek.sql.views.plan import (
     COLLECTED_ROWS_MAX,
     RANK_MAX,
     STEPS_MAX,
+    TILES_MAX,
     WINDOW_ROWS_MAX,
     AggregateStep,
     ClockStep,
@@ -26,12 +27,14 @@ from odradek.sql.views.plan import (
     Stage,
     Step,
     TableStep,
+    TileStep,
     TopStep,
     WindowStep,
     too_many_steps,
 )
 from odradek.sql.views.relations import (
     Aggregate,
+    Call,
     ClockTest,
     Compute,
     Concatenation,
@@ -44,6 +47,7 @@ from odradek.sql.views.relations import (
     Repeat,
     Scan,
     Variable,
+    WindowCall,
     Windowed,
     in_order,
     unsupported,
@@ -214,7 +218,10 @@ class Lowering:
         changes = self._lower(window.input, columns)
         rows, collects = changes.grouped(keys, columns), any(one.call.function == "FOLD" for one in calls.values())
         limit = COLLECTED_ROWS_MAX if collects else WINDOW_ROWS_MAX
-        step = WindowStep([rows], [*rows.columns, *calls], window.order, list(calls.values()), limit)
+        step: Step = WindowStep([rows], [*rows.columns, *calls], window.order, list(calls.values()), limit)
+        match list(calls.values()):
+            case [WindowCall(Call("NTILE", constant=int() as count))] if 1 <= count <= TILES_MAX:
+                step = TileStep([rows], step.columns, window.order, count)
         return _Changes(self._add(step), changes.placements if rows.is_local else [tuple(keys)])
 
     def _clock_test(self, test: ClockTest, needed: frozenset[Variable]) -> _Changes:

@@ -24,6 +24,8 @@ RANK_MAX: Final = 10_000
 # The most rows that a window function reads for one result, and the most if that result is a collection.
 WINDOW_ROWS_MAX: Final = 100_000
 COLLECTED_ROWS_MAX: Final = 1_000
+# A partition's boundaries between tiles are one entry, which each change rewrites.
+TILES_MAX: Final = 100
 # A window's state keys contain its rows, and SQLite reads a whole key for each comparison. Stored state depends on this value.
 WINDOW_ROW_BYTES_MAX: Final = 128 << 10
 # The most values in the collection of a group.
@@ -290,6 +292,29 @@ class WindowStep(Step):
             work, unit = "the later rows that it affects" if is_running else "the nearby rows", "per moving frame or group of ties"
         limits = f"{self.rows_max:,} rows {unit}, {WINDOW_ROW_BYTES_MAX >> 10} KiB per row"
         return f"one entry per row; {self._growth()} | a change recomputes {work}; limit: {limits}"
+
+
+@dataclass(eq=False)
+class TileStep(Step):
+    """Returns the input columns and NTILE(count)."""
+
+    kind = "TILES"
+    order: Sequence[SortKey]
+    count: int
+
+    def sort_keys(self) -> Sequence[SortKey]:
+        return self.order
+
+    def parameters(self) -> Iterable[object]:
+        return self.count, *self.order
+
+    def describe(self) -> str:
+        keys, order = _listed(self.inputs[0].keys), ", ".join(map(str, self.order))
+        return f"NTILE({self.count}){keys and f' per {keys}'}{order and f' by {order}'}"
+
+    def state(self) -> str:
+        work = f"a change visits the rows that change their tile; limit: {WINDOW_ROW_BYTES_MAX >> 10} KiB per row"
+        return f"one entry per distinct row; {self._growth()} | {work}"
 
 
 @dataclass(eq=False)

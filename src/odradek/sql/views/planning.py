@@ -61,6 +61,7 @@ def plan_view(
     *,
     retention_ms: int | None = None,
     kept_key: Sequence[str] = (),
+    keeps_first_rules: bool = False,
 ) -> ViewPlan:
     """Raises SqlError. `retention_ms` applies to each GROUP BY that has a window or a time bucket.
 
@@ -68,7 +69,7 @@ def plan_view(
     """
     for node in nodes_of(query):
         _check_supported(node)
-    find, shared = cache(sources), Shared(Algebra(functions), retention_ms)
+    find, shared = cache(sources), Shared(Algebra(functions, keeps_first_rules=keeps_first_rules), retention_ms)
     try:
         bound = Binder(find, functions, is_three_valued=True).bind(query)
         plan = _plan(bound, shared, kept_key)

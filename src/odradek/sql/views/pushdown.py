@@ -113,7 +113,7 @@ class Pushdown:
         return filtered(replace(join, left=self.push(join.left, left), right=self.push(join.right, right), conditions=own), above)
 
     def _inner_joins(self, join: Join, given: Sequence[Expression]) -> Relation:
-        """Keep the written order, except that an input without an equality waits for one. Nothing is known about sizes."""
+        """Keep the written order, except that an input waits for an equality, and for a join that does not multiply the rows."""
         conditions = list(given)
         inputs = []
         for relation in _flattened(join, conditions):
@@ -128,9 +128,15 @@ class Pushdown:
             result = Join("INNER", result, right, own)
         return filtered(result, conditions)
 
-    def _preference(self, left: Relation, conditions: Sequence[Expression], right: Relation) -> tuple[bool, bool]:
+    def _preference(self, left: Relation, conditions: Sequence[Expression], right: Relation) -> tuple[bool, bool, bool]:
+        """Sizes are unknown. But a join on a unique key of one input has at most as many rows as the other."""
+        algebra = self._algebra
         usable, _ = _split(conditions, left.columns | right.columns)
-        return bool(self._algebra.equated(usable, right.columns)), bool(usable)
+        equated = algebra.equated(usable, right.columns)
+        if not equated or algebra.keeps_first_rules:
+            return False, bool(equated), bool(usable)
+        is_on_key = algebra.is_unique(right, equated) or algebra.is_unique(left, algebra.equated(usable, left.columns))
+        return is_on_key, True, True
 
 
 def _flattened(relation: Relation, conditions: list[Expression]) -> list[Relation]:

@@ -54,7 +54,7 @@ class Call(NamedTuple):
     arguments: tuple[Variable, ...] = ()
     order: tuple[SortKey, ...] = ()
     distinct: bool = False
-    # The fraction of a percentile, the most values of a FOLD, the offset of LAG, or the gap of a session.
+    # The fraction of a percentile, the most values of a FOLD, the offset of LAG, the count of NTILE, or the gap of a session.
     constant: Number | None = None
     folded: FunctionCall | None = None
     # Whether the result has PostgreSQL's type and rules, where those differ. Stored plans fix the name of this field.

@@ -87,6 +87,7 @@ CLASSES: Final[Mapping[str, type]] = {
     "Frame": relations.Frame,
     "WindowCall": relations.WindowCall,
     "WindowStep": plan.WindowStep,
+    "TileStep": plan.TileStep,
     "ClockStep": plan.ClockStep,
     "ResultStep": plan.ResultStep,
     "TransactionLog": plan.TransactionLog,

@@ -9,9 +9,9 @@ from typing import Any, Final
 
 from odradek.sql.binder import tree
 from odradek.sql.codegen.compiler import constant_value
-from odradek.sql.syntax.expressions import Cast, Comparison, Expression
+from odradek.sql.syntax.expressions import Cast, Comparison, Expression, Literal
 from odradek.sql.syntax.queries import AnalyticCall, OrderItem, Over, Window
-from odradek.sql.types.sql_types import BIGINT
+from odradek.sql.types.sql_types import BIGINT, INTEGER
 from odradek.sql.views import grouping
 from odradek.sql.views.algebra import NULL, bigint
 from odradek.sql.views.clock_bounds import uses_clock
@@ -101,6 +101,12 @@ def _constant(rows: Rows, expression: Expression) -> Any:
     return None if variables_in(expression) or uses_clock(expression) else constant_value(expression, rows.algebra.functions)
 
 
+def _literal(expression: Expression) -> Any:
+    if isinstance(expression, Cast) and expression.type in (INTEGER, BIGINT):
+        expression = expression.operand
+    return expression.value if isinstance(expression, Literal) and expression.type in (INTEGER, BIGINT) else None
+
+
 def _call(rows: Rows, bound: tree.Call, call: AnalyticCall, frame: Frame) -> tuple[Variable, WindowCall]:
     if isinstance(bound, tree.AggregateCall):
         result, aggregate = grouping.aggregate_call(rows, bound, call)
@@ -110,6 +116,8 @@ def _call(rows: Rows, bound: tree.Call, call: AnalyticCall, frame: Frame) -> tup
         frame = Frame()
     elif name in ("NTILE", "PERCENT_RANK", "CUME_DIST"):
         frame = _PARTITION
+        if name == "NTILE" and not algebra.keeps_first_rules:
+            constant = _literal(arguments[0])
     elif name in ("LAG", "LEAD"):
         value, offset, default = arguments + [bigint(1), NULL][len(arguments) - 1 :]
         arguments = [algebra.converted(argument, bound.operands[0].type) for argument in (value, default)]

@@ -24,10 +24,12 @@ DOCUMENTED_REJECTIONS = {r"\bFULL (OUTER )?JOIN\b": "a comparison of NOW() with 
 class Planned:
     """Each view is either in `plans` or, with its error, in `rejected`. `topics` has the partition counts of sources and views."""
 
-    def __init__(self, case):
+    def __init__(self, case, has_state=False):
         self.topics = {name: source.partitions for name, source in case.sources.items()}
         self.plans, self.rejected, self._case, self._catalog = {}, {}, case, Catalog()
-        self._environment = Environment(Formats(None), FUNCTIONS, self._topic, DEFAULTS.planning, infer_stream=self._inferred)
+        self._environment = Environment(
+            Formats(None), FUNCTIONS, self._topic, DEFAULTS.planning, infer_stream=self._inferred, has_views_without_plans=has_state
+        )
         for source in case.sources.values():
             if source.kind != "TOPIC":
                 self._execute(source.declaration)

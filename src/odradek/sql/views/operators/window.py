@@ -11,16 +11,16 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Callable, Iterator, Sequence
-from hashlib import blake2b
 from typing import Any, Final, final
 
 from odradek.sql.types.sql_types import Row
-from odradek.sql.views.encoding import END, Change, consolidator, key_getter, order_encoder, pack, row_decoder, unpack, with_tail
+from odradek.sql.views.encoding import END, Change, pack, row_decoder, unpack
 from odradek.sql.views.operators.base import PAGE_ROWS, Operator, Resources, cost_of
 from odradek.sql.views.operators.frames import COPY_BYTES, Segment, row_of
+from odradek.sql.views.operators.positions import Positions
 from odradek.sql.views.operators.window_functions import Results, Running, WindowFunction, implementation
-from odradek.sql.views.plan import ROW_BYTES, WINDOW_ROW_BYTES_MAX, WindowStep
-from odradek.sql.views.problems import OVER_LIMIT, OVERSIZED_IN_WINDOW
+from odradek.sql.views.plan import WindowStep
+from odradek.sql.views.problems import OVER_LIMIT
 from odradek.streams.stores.backend import iterate
 
 # A segment starts with this many rows before a mark and a few times as many after it, and doubles as needed.
@@ -64,9 +64,9 @@ class Window(Operator):
         rows, self._step, self._problems, self._limit = step.inputs[0], step, resources.problems, step.rows_max
         # Only the weights other than 0 and 1 are stored.
         self._entries, self._marks, self._weights = map(resources.section, range(3))
-        self._decode, self._consolidate = row_decoder(rows.types), consolidator(rows.types)
+        self._decode = row_decoder(rows.types)
         self._decode_results = row_decoder(one.type for one in step.columns[len(rows.columns) :])
-        self._key_of, self._order = key_getter(rows.keys), order_encoder(step.order, rows.columns)
+        self._positions = Positions(step, self._entries.prefix, resources.problems)
         self._functions = [implementation(one)(one, step, resources.functions) for one in step.calls]
         self._running = [one for one in self._functions if isinstance(one, Running)]
         self._scan, self._last_partition = self._entries.synced().scan, b""
@@ -77,7 +77,8 @@ class Window(Operator):
         self._mark, self._marked_key = (b"", b""), END
 
     def accept(self, side: int, items: list[Change]) -> None:
-        weights, deltas = self._weights, dict(self._positions(items))
+        weights = self._weights
+        deltas = {partition + position: weight for partition, position, weight in self._positions.of(items)}
         stored, counted = (
             self._entries.get_many(one + _FIRST_COPY for one in deltas),
             weights.get_many(weights.prefix + one for one in deltas),
@@ -90,19 +91,6 @@ class Window(Operator):
             else:
                 weights.writes[weights.prefix + position] = None if old + delta in (0, 1) else pack(old + delta)
                 self.jobs.append(("copies", position, *sorted((max(old, 0), max(old + delta, 0)))))
-
-    def _positions(self, changes: list[Change]) -> Iterator[tuple[bytes, int]]:
-        """An oversized row is only counted. Its removal has the same size, and so ends the warning."""
-        for row, weight in self._consolidate(changes):
-            if len(data := pack(row)) > WINDOW_ROW_BYTES_MAX:
-                self._problems.count(OVERSIZED_IN_WINDOW, weight)
-            else:
-                yield with_tail(self._partition_of(row) + self._order(row), data), weight
-
-    def _partition_of(self, row: Row) -> bytes:
-        """Partitions need no order, so a hash replaces a long key."""
-        key = pack(self._key_of(row))
-        return self._entries.prefix + (key if len(key) <= ROW_BYTES else pack(blake2b(key, digest_size=16).digest()))
 
     def _toggle(self, key: bytes, value: bytes | None) -> None:
         """Add a missing entry, or delete an existing one. The sweep removes its row from the output, together with the other changes."""
@@ -146,7 +134,7 @@ class Window(Operator):
         while self._next or self._marked_key != END:
             if not self._next:
                 self._changed, self._distance = self._marked_key, 0
-            partition, count = self._partition_of(self._decode(row_of(self._changed))), 4 * MARGIN_ROWS
+            partition, count = self._positions.partition_of(self._decode(row_of(self._changed))), 4 * MARGIN_ROWS
             yield from self._recompute(partition, count)
             while self._next:
                 yield from self._recompute(partition, count := min(8 * count, PAGE_ROWS))
