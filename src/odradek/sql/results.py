@@ -19,6 +19,8 @@ FEATURES_HEADER: Final = "x-odradek-features"
 EARLY_PROGRESS: Final = "early-progress"
 # Arrow batches in place of an ad hoc query's rows. The number must change if `duck.storage` changes a type.
 ARROW_BATCHES: Final = "arrow-1"
+# In a request and in the response to a query: the session's `ksql.session.position`. An earlier release ignores it.
+POSITION_HEADER: Final = "x-odradek-position"
 _NUMBER: Final = re.compile(r"[0-9,]+")
 
 

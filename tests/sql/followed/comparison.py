@@ -2,14 +2,18 @@
 
     python -m tests.sql.followed.comparison [--seed N] [--histories 2] [--database mariadb] [--partitions 2]
 
-Each history has its own source and generated queries. It truncates a table, adds a column, rewrites a table, and kills the platform.
-Every read must have the result of a commit, in commit order. The reads of a REPEATABLE READ transaction must have that of the same commit.
-A session that reads its own writes, with or without their position, must have that of the last one.
+Each history has its own source and generated queries. It truncates a table, adds a column, rewrites a table, replaces an index, and kills
+the platform and a second SQL server. Every read must have the result of a commit, and the reads of a REPEATABLE READ transaction that of
+the same commit. A session's reads must be in commit order, also if it moves between the servers and outlives them.
+A session that reads its own writes, with or without their position, must have the last commit.
+A subscriber must see only commits, in order.
 """
 
 import argparse
+import logging
 import os
 import random
+import re
 import signal
 import subprocess
 import sys
@@ -22,10 +26,13 @@ from contextlib import ExitStack, closing, contextmanager, suppress
 import psycopg
 import pymysql
 
+from odradek.sql import SqlError, connect, subscribe
+from tests.sql.subscriptions.proxy import running_proxy
+from tests.sql.subscriptions.support import Copy
 from tests.sql.views.transactions import workload
 from tests.support.database_server import DatabaseServer
 from tests.support.odradek_node import free_port
-from tests.support.polling import wait_until
+from tests.support.polling import Deadline, wait_until
 
 # The first two are answered without DuckDB. The last one changes with every commit.
 QUERIES = (
@@ -34,9 +41,22 @@ QUERIES = (
     "SELECT (SELECT SUM(x) FROM accounts), (SELECT SUM(x) FROM orders), (SELECT SUM(x) FROM notes), (SELECT n FROM clock)",
     "SELECT n FROM clock WHERE id = 1",
 )
+# An equality, a range, an order, a join and EXISTS through the database's indexes.
+INDEX_QUERIES = (
+    "SELECT o.id, o.x, c.n FROM orders o JOIN clock c ON c.id = 1 WHERE o.k = 2",
+    "SELECT a.id, a.x, c.n FROM accounts a JOIN clock c ON c.id = 1 WHERE a.x BETWEEN 100 AND 600",
+    "SELECT a.id, a.x, c.n FROM accounts a JOIN clock c ON c.id = 1 ORDER BY a.x DESC, a.id DESC LIMIT 3",
+    "SELECT a.x, o.id, o.x, c.n FROM accounts a JOIN orders o ON o.k = a.id JOIN clock c ON c.id = 1 WHERE a.id IN (1, 3)",
+    "SELECT n.id, n.x FROM notes n WHERE n.k = 1 AND EXISTS (SELECT 1 FROM accounts a WHERE a.k = n.k)",
+)
+INDEXES = {"accounts_k": "accounts (k)", "accounts_x": "accounts (x)", "orders_k": "orders (k)", "notes_k": "notes (k)"}
+SUBSCRIBED = "SELECT id, k, x FROM accounts"
+FAULTS = ("truncate", "add_column", "rewrite", "replace_index", "kill", "kill_second", "new_table")
+SESSION_POSITION = "ksql.session.position"
 OWN_WRITES = "ksql.query.read.your.writes"
 # A loaded machine must not end a wait.
 WAIT_MS = 300_000
+PAUSE_S = 0.04
 # A read may be rejected during a fault, but must never be wrong.
 REJECTIONS = (psycopg.OperationalError, psycopg.errors.ObjectNotInPrerequisiteState)
 MIGRATIONS = {
@@ -46,16 +66,16 @@ MIGRATIONS = {
 POSITIONS = {"postgresql": "SELECT pg_current_wal_lsn()::text", "mariadb": "SELECT @@last_gtid"}
 
 
-class Platform:
-    def __init__(self, directory, server, kind):
-        self.directory, self.server, self.kind = directory, server, kind
-        self.ports = {name: free_port() for name in ("port", "registry-port", "connect-port", "sql-port", "postgres-port")}
+class Command:
+    """A command of Odradek that keeps its ports when it starts again."""
+
+    def __init__(self, directory, words, port_names):
+        self.ports = {name: free_port() for name in port_names}
+        self._words = [*words, "--host=127.0.0.1", *(f"--{name}={port}" for name, port in self.ports.items())]
+        self._environment = os.environ | dict.fromkeys(("XDG_CONFIG_HOME", "XDG_STATE_HOME", "TMPDIR"), directory)
 
     def start(self):
-        words = [f"--data={self.directory}/node", "--host=127.0.0.1", *(f"--{name}={port}" for name, port in self.ports.items())]
-        environment = os.environ | dict.fromkeys(("XDG_CONFIG_HOME", "XDG_STATE_HOME", "TMPDIR"), self.directory)
-        command = [sys.executable, "-m", "odradek", "up", *words]
-        self.process = subprocess.Popen(command, env=environment, stdin=subprocess.DEVNULL)
+        self.process = subprocess.Popen([sys.executable, "-m", "odradek", *self._words], env=self._environment, stdin=subprocess.DEVNULL)
 
     def kill(self):
         children = subprocess.run(["pgrep", "-P", str(self.process.pid)], capture_output=True, text=True, check=False).stdout.split()
@@ -68,12 +88,27 @@ class Platform:
         self.process.terminate()
         self.process.wait()
 
-    def connect(self, database):
+
+class Platform:
+    """SQL server 0 belongs to `node`, and server 1 is `second`."""
+
+    def __init__(self, directory, server, kind):
+        self.server, self.kind = server, kind
+        self.node = Command(
+            directory, ["up", f"--data={directory}/node"], ("port", "registry-port", "connect-port", "sql-port", "postgres-port")
+        )
+        ports = self.node.ports
+        words = ["sql", "serve", f"--bootstrap=127.0.0.1:{ports['port']}", f"--state-dir={directory}/second"]
+        words += [f"--{name}=http://127.0.0.1:{ports[f'{name}-port']}" for name in ("registry", "connect")]
+        self.second = Command(directory, words, ("port", "postgres-port"))
+        self.urls = [f"http://127.0.0.1:{port}" for port in (ports["sql-port"], self.second.ports["port"])]
+
+    def connect(self, database, server_number=0):
         def attempt():
             with suppress(psycopg.Error):
                 address = {
                     "host": "127.0.0.1",
-                    "port": self.ports["postgres-port"],
+                    "port": (self.node, self.second)[server_number].ports["postgres-port"],
                     "options": f"-c TimeZone=UTC -c {OWN_WRITES}.timeout.ms={WAIT_MS}",
                 }
                 return psycopg.connect(**address, user="reader", dbname=database, autocommit=True)
@@ -97,32 +132,34 @@ class Platform:
 
 @contextmanager
 def platform(kind):
-    with tempfile.TemporaryDirectory() as directory, DatabaseServer(kind) as server:
+    with tempfile.TemporaryDirectory() as directory, DatabaseServer(kind) as server, ExitStack() as stack:
         services = Platform(directory, server, kind)
-        services.start()
-        try:
-            yield services
-        finally:
-            services.stop()
+        for number, command in enumerate((services.node, services.second)):
+            command.start()
+            stack.callback(command.stop)
+            services.connect("standard", number).close()
+        yield services
 
 
 class History:
     def __init__(self, services, seed, partitions=1):
         self._services, self._seed, self._partitions = services, seed, partitions
         self._rng, self._name = random.Random(seed), f"h{seed}"
-        self._queries = [*(workload.query(self._rng) for _ in range(2)), *QUERIES]
+        self._queries = [*(workload.query(self._rng) for _ in range(2)), *QUERIES, *INDEX_QUERIES]
         # The result of each query after each commit.
         self._commits = []
         self._is_done = threading.Event()
         self._own = {}
         self.counts = Counter()
 
-    def run(self, rounds, faults=("truncate", "add_column", "rewrite", "kill", "new_table")):
+    def run(self, rounds, faults=FAULTS):
         connection, url = self._services.new_database(self._name)
         with closing(connection), ExitStack() as stack, ThreadPoolExecutor() as pool:
             self._stack, self._cursor = stack, connection.cursor()
             self._start(url)
-            readers = [pool.submit(self._read, random.Random(f"{self._seed} {number}")) for number in range(2)]
+            sessions = [self._stay_on(0), self._stay_on(1), self._move_between_connections, self._use_library]
+            readers = [pool.submit(read, random.Random(f"{self._seed} {number}")) for number, read in enumerate(sessions)]
+            subscriber = pool.submit(self._subscribe)
             planned = dict(zip(self._rng.sample(range(rounds), len(faults)), faults, strict=True))
             try:
                 for number in range(rounds):
@@ -134,8 +171,8 @@ class History:
             finally:
                 self._is_done.set()
             for reader in readers:
-                for session in reader.result():
-                    self._check(session)
+                self._check(reader.result(), "reads")
+            self._check(subscriber.result(), "batches")
         with self._services.connect("standard") as sql:
             sql.execute(f"DROP SOURCE {self._name}")
         return self.counts
@@ -143,6 +180,8 @@ class History:
     def _start(self, url):
         for table in workload.TABLES:
             self._cursor.execute(f"CREATE TABLE {table} ({workload.COLUMNS})")
+        for name, columns in INDEXES.items():
+            self._cursor.execute(f"CREATE INDEX {name} ON {columns}")
         self._cursor.execute("CREATE TABLE clock (id INT PRIMARY KEY, n INT)")
         self._commit(["INSERT INTO clock VALUES (1, 0)", *map(workload.first_rows, workload.TABLES)])
         with self._services.connect("standard") as sql:
@@ -153,6 +192,11 @@ class History:
 
             wait_until(has_connect)
             sql.execute(f"CREATE SOURCE {self._name} FROM '{url}' WITH (STALENESS_LIMIT = '10 MINUTES', PARTITIONS = {self._partitions})")
+        wait_until(lambda: self._has_source(1), "the source on the second server")
+
+    def _has_source(self, server_number):
+        with self._services.connect("standard", server_number) as sql:
+            return self._name in str(sql.execute("SHOW SOURCES").fetchall()).lower()
 
     def _write_some(self):
         for _ in range(self._rng.randint(1, 12)):
@@ -170,7 +214,7 @@ class History:
         for statement in statements:
             self._cursor.execute(statement)
         results = {}
-        for query in self._queries:
+        for query in (*self._queries, SUBSCRIBED):
             self._cursor.execute(query)
             results[query] = workload.result(self._cursor.fetchall())
         self._commits.append(results)
@@ -184,61 +228,124 @@ class History:
     def _rewrite(self):
         self._execute(MIGRATIONS[self._services.kind][1])
 
+    def _replace_index(self):
+        self._execute("DROP INDEX orders_k" + (" ON orders" if self._services.kind == "mariadb" else ""))
+        self._write_some()
+        self._execute("CREATE INDEX orders_k ON orders (k, x)")
+
     def _new_table(self):
         client = self._own_session(has_position=self._rng.random() < 0.5)
         self._execute("CREATE TABLE later (id INT PRIMARY KEY)", "INSERT INTO later VALUES (7)")
         assert client.execute("SELECT id FROM later").fetchall() == [(7,)]
 
     def _kill(self):
-        self._services.kill()
+        self._restart(self._services.node)
+
+    def _kill_second(self):
+        self._restart(self._services.second)
+
+    def _restart(self, command):
+        command.kill()
         self._write_some()
-        self._services.start()
+        command.start()
         self._own = {}
 
     def _own_session(self, has_position):
-        if has_position not in self._own:
-            self._own[has_position] = self._stack.enter_context(closing(self._services.connect(self._name)))
-            self._own[has_position].execute(f"SET {OWN_WRITES} = true")
+        key = has_position, self._rng.randrange(2)
+        if key not in self._own:
+            self._own[key] = self._stack.enter_context(closing(self._services.connect(self._name, key[1])))
+            self._own[key].execute(f"SET {OWN_WRITES} = true")
         if has_position:
             self._cursor.execute(POSITIONS[self._services.kind])
-            self._own[has_position].execute(f"SET {OWN_WRITES}.position = '{self._cursor.fetchone()[0]}'")
-        return self._own[has_position]
+            self._own[key].execute(f"SET {OWN_WRITES}.position = '{self._cursor.fetchone()[0]}'")
+        return self._own[key]
 
     def _read_own_writes(self):
         """No read is retried, not even the first one after a kill."""
-        client, query = self._own_session(has_position=self._rng.random() < 0.5), self._rng.choice(QUERIES)
+        client, query = self._own_session(has_position=self._rng.random() < 0.5), self._rng.choice((*QUERIES, *INDEX_QUERIES))
         assert workload.result(client.execute(query)) == self._commits[-1][query], f"{query} lacks commit {len(self._commits) - 1}"
         self.counts["own writes"] += 1
 
-    def _read(self, rng):
-        """Return the reads of each connection. A read has the results of one statement or transaction."""
-        sessions = []
-        while not self._is_done.is_set():
-            sessions.append(reads := [])
-            with closing(self._services.connect(self._name)) as client:
-                while not (self._is_done.wait(0.02) or client.closed):
-                    try:
-                        reads.append(self._read_once(client, rng))
-                    except (*REJECTIONS, psycopg.errors.UndefinedTable) as error:
-                        self.counts[f"rejected: {str(error).splitlines()[0][:110]}"] += 1
-        return sessions
+    # Each session returns its reads. A read has the results of one statement or transaction.
+
+    @contextmanager
+    def _counting_rejections(self):
+        try:
+            yield
+        except (*REJECTIONS, psycopg.errors.UndefinedTable, SqlError) as error:
+            self.counts[f"rejected: {re.sub(r'[0-9]+', 'N', str(error).splitlines()[0])[:110]}"] += 1
+
+    def _stay_on(self, server_number):
+        """This session passes no position on when its server restarts."""
+
+        def read(rng):
+            reads = []
+            while not self._is_done.is_set():
+                with closing(self._services.connect(self._name, server_number)) as client:
+                    while not (self._is_done.wait(PAUSE_S) or client.closed):
+                        with self._counting_rejections():
+                            reads.append(self._read_once(client, rng))
+            return reads
+
+        return read
+
+    def _move_between_connections(self, rng):
+        reads, position, clients = [], "", {}
+        with ExitStack() as stack:
+            while not self._is_done.wait(rng.choice((0, PAUSE_S))):
+                number = rng.randrange(2)
+                if number not in clients or clients[number].closed:
+                    clients[number] = stack.enter_context(closing(self._services.connect(self._name, number)))
+                with self._counting_rejections():
+                    clients[number].execute(f"SET {SESSION_POSITION} = '{position}'")
+                    results = self._read_once(clients[number], rng)
+                    (position,) = clients[number].execute(f"SHOW {SESSION_POSITION}").fetchone()
+                    reads.append(results)
+        return reads
+
+    def _use_library(self, rng):
+        """The proxy gives each request to either server."""
+        reads = []
+        with running_proxy(lambda: rng.choice(self._services.urls), lambda: None) as proxy, connect(proxy.url, dialect="standard") as sql:
+            while not self._is_done.wait(rng.choice((0, PAUSE_S))):
+                query = rng.choice((*QUERIES[:2], QUERIES[-1], *INDEX_QUERIES))
+                qualified = re.sub(r"(FROM|JOIN) ", rf"\1 {self._name}.", query)
+                with self._counting_rejections():
+                    reads.append([(query, workload.result(sql.execute(qualified).fetchall()))])
+        return reads
+
+    def _subscribe(self):
+        copy, reads, deadline = Copy(), [], None
+        while deadline is None or not reads or reads[-1] != [(SUBSCRIBED, self._commits[-1][SUBSCRIBED])]:
+            with (
+                self._counting_rejections(),
+                subscribe(",".join(self._services.urls), f"{self._name}.accounts", after=copy.position) as changes,
+            ):
+                while (batch := changes.get(timeout_s=1)) is not None:
+                    copy.apply(batch)
+                    reads.append([(SUBSCRIBED, workload.result(row[:3] for row in copy.rows.elements()))])
+            if self._is_done.wait(PAUSE_S):
+                deadline = deadline or Deadline()
+                assert deadline.is_ahead, "the subscriber has not reached the last commit"
+        return reads
 
     def _read_once(self, client, rng):
-        queries = rng.choices(self._queries, (1, 1, 6, 6, 2, 2), k=rng.choice((1, 1, 3)))
+        queries = rng.choices(self._queries, (1, 1, 6, 6, 2, 2, *[4] * len(INDEX_QUERIES)), k=rng.choice((1, 1, 3)))
         if len(queries) == 1:
             return [(queries[0], workload.result(client.execute(queries[0])))]
         client.isolation_level = psycopg.IsolationLevel.REPEATABLE_READ
         with client.transaction():
             return [(query, workload.result(client.execute(query))) for query in queries]
 
-    def _check(self, reads):
+    def _check(self, reads, noun):
         position = 0
         for results in reads:
             matches = [number for number, commit in enumerate(self._commits) if all(commit[query] == rows for query, rows in results)]
-            assert matches, f"after commit {position}, these results never existed together: {results}"
-            assert matches[-1] >= position, f"these results go back from commit {position} to {matches[-1]}: {results}"
+            assert matches, f"after commit {position}, these {noun} never existed together: {results}"
+            assert matches[-1] >= position, f"these {noun} go back from commit {position} to {matches[-1]}: {results}"
             later = min(number for number in matches if number >= position)
-            self.counts.update({"reads": 1, "advances": later > position})
+            uses_index = any(query in INDEX_QUERIES for query, _ in results)
+            self.counts += Counter({noun: 1, f"{noun} that advance": later > position, f"{noun} with an index": uses_index})
             position = later
 
 
@@ -250,6 +357,8 @@ def main():
     parser.add_argument("--database", choices=MIGRATIONS, default="postgresql")
     parser.add_argument("--partitions", type=int, help="by default, 1 or 2")
     options = parser.parse_args()
+    # The subscriber logs each reconnect.
+    logging.getLogger("odradek.sql").setLevel(logging.ERROR)
     with platform(options.database) as services:
         for seed in range(options.seed, options.seed + options.histories):
             print(f"seed {seed}:", end=" ", flush=True)

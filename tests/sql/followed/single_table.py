@@ -37,7 +37,7 @@ class SingleTable:
     async def _start(self, bootstrap):
         source, published = self._declared(), PublishedCatalog()
         published.tables[source.upstream.collection] = CatalogTable("public", "t", source.topic, TableStatus.READY)
-        catalog = SimpleNamespace(published=published, is_listed=True, report=None, catch_up=lambda: asyncio.sleep(0))
+        catalog = SimpleNamespace(published=published, changed_offset=0, is_listed=True, report=None, catch_up=lambda: asyncio.sleep(0))
         self._database = SimpleNamespace(name="SHOP", id="1", transaction_topic="log", staleness_limit_ms=60_000, is_dropping=False)
         self._admin = Admin(bootstrap)
         parts = EngineParts(

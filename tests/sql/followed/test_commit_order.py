@@ -3,6 +3,7 @@
 import pytest
 
 from odradek.sql.followed.commit_order import CommitOrder
+from odradek.sql.followed.read_positions import START
 from odradek.sql.followed.versions import PIN_MS_MAX, PINNED_VERSIONS_MAX, Pins, Version
 from tests.sampling import random_seed
 from tests.sql.followed.order_histories import search
@@ -21,7 +22,7 @@ def test_histories_catch_an_order_that_cuts_at_the_end_offsets(monkeypatch):
 
 
 def test_pin_expires_only_some_time_after_its_version_was_replaced():
-    pins, old, new = Pins(), Version({}, {}), Version({}, {})
+    pins, old, new = Pins(), Version({}, {}, START), Version({}, {}, START)
     pin = pins.add(old)
     for latest, now_ms in ((old, 0), (old, 2 * PIN_MS_MAX), (new, 3 * PIN_MS_MAX), (new, 4 * PIN_MS_MAX)):
         pins.expire(latest, now_ms)
@@ -32,11 +33,11 @@ def test_pin_expires_only_some_time_after_its_version_was_replaced():
 
 def test_oldest_pin_expires_when_too_many_versions_are_pinned():
     pins = Pins()
-    added = [pins.add(Version({}, {})) for _ in range(PINNED_VERSIONS_MAX)]
+    added = [pins.add(Version({}, {}, START)) for _ in range(PINNED_VERSIONS_MAX)]
     shared = pins.add(added[-1].version)
     shared.release()
     added[5].release()
-    pins.add(Version({}, {}))
+    pins.add(Version({}, {}, START))
     assert [number for number, pin in enumerate(added) if pin.version is None] == [5]
-    pins.add(Version({}, {}))
+    pins.add(Version({}, {}, START))
     assert [number for number, pin in enumerate(added) if pin.version is None] == [0, 5]

@@ -11,7 +11,7 @@ from odradek.changes.catalog import CatalogProgress, SourcePhase, TableStatus
 from odradek.changes.channels import REPAIR_HEADER, UNSETTLED_HEADER
 from odradek.changes.transactions import unsettled_text
 from odradek.client.admin.admin_client import wall_clock_ms
-from odradek.sql.followed import commit_order, rounds, versions
+from odradek.sql.followed import commit_order, rounds, source_follower, versions
 from odradek.sql.followed.transaction_records import EventOrigins
 from odradek.sql.reads import database_reads, fresh_reads, statement_tables
 from odradek.sql.views.transactions.sequencer import CLOCK_SKEW_MS
@@ -199,6 +199,7 @@ def test_follower_continues_after_a_lost_end_record_and_a_transaction_that_is_to
 def test_given_position_needs_no_barrier(bank, monkeypatch):
     """The scripted source would never confirm a barrier."""
     monkeypatch.setattr(fresh_reads, "POSITION_WAIT_S", 600)
+    monkeypatch.setattr(source_follower, "POSITION_LEASE_MS", 600_000)
     bank.client.execute("SET ksql.query.read.your.writes.timeout.ms = 600000")
     for number in (2, 3, 4):
         bank.client.execute(f"SET {POSITION} = '0/{16 * number:X}'")

@@ -24,6 +24,9 @@ class Backend(Protocol):
     def variables(self) -> dict[str, str]: ...
 
     @property
+    def position(self) -> str: ...
+
+    @property
     def is_standard(self) -> bool: ...
 
     def execute(self, text: str) -> Result: ...
@@ -78,6 +81,11 @@ class Connection:
 
     def __init__(self, backend: Backend) -> None:
         self.backend = backend
+
+    @property
+    def position(self) -> str:
+        """How far the last query has read in followed tables. A session that sets `ksql.session.position` to it reads no earlier commit."""
+        return self.backend.position
 
     def execute(self, sql: str) -> Result:
         """Run statements in order, and return the result of the last one. Raises SqlError at the first that fails."""

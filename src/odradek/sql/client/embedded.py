@@ -65,6 +65,10 @@ class Embedded:
         return self._session.variables
 
     @property
+    def position(self) -> str:
+        return self._session.permissions.versions.read_position
+
+    @property
     def is_standard(self) -> bool:
         return self._session.settings.dialect.is_standard
 

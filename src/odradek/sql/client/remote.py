@@ -1,4 +1,4 @@
-"""Sends statements to a server over ksqlDB's HTTP API. The server has no sessions, so SET and DEFINE are kept here."""
+"""Sends statements to a server over ksqlDB's HTTP API. The server has no sessions, so SET, DEFINE and the position are kept here."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from odradek.sql.dialect import Dialect, zone_named
 from odradek.sql.errors import SqlError
 from odradek.sql.folders.messages import Export, Folder, FolderPlan
 from odradek.sql.json_values import decode, encode, row_from_json
-from odradek.sql.results import ARROW_BATCHES, EARLY_PROGRESS, FEATURES_HEADER, Answer, Tombstone
+from odradek.sql.results import ARROW_BATCHES, EARLY_PROGRESS, FEATURES_HEADER, POSITION_HEADER, Answer, Tombstone
 from odradek.sql.syntax.parser import parse_statement
 from odradek.sql.syntax.statements import CreateSource, Define, SetProperty
 from odradek.sql.syntax.tokens import scan
@@ -51,6 +51,7 @@ class Remote:
         self.url = split_urls(url)[0]
         self.variables: dict[str, str] = {}
         self.on_progress: Callable[[str], None] | None = None
+        self.position = ""
         self._properties = dict(properties)
         self._sequence_number: int | None = None
         self._has_changed = False
@@ -135,6 +136,8 @@ class Remote:
                 connected = connection.sock
                 connected.settimeout(timeout_s if body is None else None)
                 headers = self._headers | {"X-Odradek-Catch-Up-Ms": str(_CATCH_UP_MS if self._has_changed else 0)}
+                if self.position:
+                    headers[POSITION_HEADER] = self.position
                 target = address.path.rstrip("/") + path
                 connection.request("GET" if body is None else "POST", target, None if body is None else encode(body), headers)
                 response = connection.getresponse()
@@ -167,6 +170,7 @@ class Remote:
             connection.close()
             raise
         assert isinstance(declared, CreateSource)
+        self.position = header.get("position") or response.getheader(POSITION_HEADER) or self.position
         columns = [Column(one.name, one.type) for one in declared.columns]
         zone = zone_named(header.get("timeZone", "UTC"))
         if header.get("encoding") == ARROW_BATCHES:

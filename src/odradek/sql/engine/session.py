@@ -25,6 +25,7 @@ from odradek.sql.engine.definitions import Definitions
 from odradek.sql.engine.descriptions import Descriptions
 from odradek.sql.engine.transaction import Transaction
 from odradek.sql.errors import SqlError
+from odradek.sql.followed.read_positions import parse_read_positions
 from odradek.sql.planner.environment import TopicInfo
 from odradek.sql.planner.insert_values import InsertRecord, insert_records, writable_source
 from odradek.sql.reads.client_queries import ClientQueries
@@ -41,11 +42,13 @@ from odradek.sql.server.permissions import Permissions, Reads, check_login
 from odradek.sql.server.services import Services
 from odradek.sql.server.settings import (
     ALLOW_INCOMPLETE,
+    DENIED_OVERRIDES,
     DIALECT,
     HIDDEN_TOPICS,
     INSERTS_ENABLED,
     OWN_WRITES,
     OWN_WRITES_POSITION,
+    SESSION_POSITION,
     SUBSTITUTION,
     TIME_ZONE,
     SqlSettings,
@@ -411,11 +414,24 @@ class EngineSession:
 
     def set_property(self, name: str, value: str | None) -> None:
         (name,) = normalized({name: ""})
+        if name == SESSION_POSITION.name:
+            self.continue_from(value or "")
+            return
         properties = {key: value for key, value in normalized(self.properties).items() if key != name}
         if value is not None:
             properties[name] = value
         self._settings_with(properties)
         self.properties = properties
+
+    def continue_from(self, position: str) -> None:
+        """Read no earlier commit than the session with this `ksql.session.position` has. No rollback or RESET undoes that."""
+        settings, positions = self._services.settings, parse_read_positions(position)
+        if positions and SESSION_POSITION.name in settings[DENIED_OVERRIDES]:
+            settings.with_overrides({SESSION_POSITION.name: position})
+        if positions is None:
+            hint = f"Use the result of SHOW {SESSION_POSITION.name}. For an LSN or a GTID, set {OWN_WRITES_POSITION.name}."
+            raise SqlError(f"Invalid property: {SESSION_POSITION.name} is not the position of a session.", hint=hint)
+        self.permissions.versions.continue_from(positions)
 
     def new_transaction(self) -> Transaction:
         return Transaction(self._services, self._parts.queries, self._parts.writer, self.permissions)

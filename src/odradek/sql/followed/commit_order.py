@@ -64,6 +64,9 @@ class CommitOrder:
         # The latest cut, and the latest mark whose transactions it includes.
         self.cut: Offsets | None = None
         self.covered: Mark | None = None
+        # Offsets in the transaction topic. The cut has no transaction from `cut_end` on, and all those before `covered_end`.
+        self.cut_end = 0
+        self.covered_end: int | None = None
         # The next offset to read.
         self.offsets = dict(starts)
         self.transaction_count = 0
@@ -80,7 +83,10 @@ class CommitOrder:
         topics = sorted({partition.topic for partition in self._released})
         self._topics = dict(enumerate(topics))
         self._steps = {topic: step for step, topic in self._topics.items()}
-        self._position: Position = {}
+        # For each of the database's sequences, the number and the timestamp of its last END record.
+        self._last_commits: dict[str, tuple[int, int]] = {}
+        # The transactions and offsets of the END records that the sequencer may still have to apply.
+        self._ends: deque[tuple[str, int]] = deque()
         self._arrival = -1
         self._listing_count = 0
         # The listings that have yet to be read, and the marks of those that were, with their last arrival.
@@ -160,20 +166,21 @@ class CommitOrder:
         self._numbers[partition] += len(events)
         self._sequencer.arrivals.add_events(self._next_arrival(), self._steps[partition.topic], Events(partition.partition, "", numbered))
 
-    def add_boundaries(self, boundaries: Sequence[Boundary], next_offset: int, position: Position) -> None:
-        """`position` is that of the last END record among them, for each of the database's sequences."""
+    def add_boundaries(self, boundaries: Sequence[Boundary], next_offset: int, last_commits: Mapping[str, tuple[int, int]]) -> None:
+        """`last_commits` has the number and the timestamp of the last END record among them, for each of the database's sequences."""
         numbered = []
         for boundary in boundaries:
             counts = boundary.counts
             if counts is not None:
                 self.transaction_count += 1
+                self._ends.append((boundary.transaction, boundary.offset))
                 if boundary.written_ms <= self.horizon_ms:
                     counts = dict.fromkeys(counts, 0)
             numbered.append(boundary._replace(offset=boundary.offset - self._first_boundary, counts=counts))
             self.newest_ms = max(self.newest_ms, boundary.written_ms)
         self.offsets[self._boundaries] = next_offset
         # The last one counts even if it is smaller, because a restored database uses its positions again.
-        self._position = {**self._position, **position}
+        self._last_commits.update(last_commits)
         self._sequencer.arrivals.add_boundaries(self._next_arrival(), numbered)
 
     def _next_arrival(self) -> int:
@@ -202,7 +209,7 @@ class CommitOrder:
                 if self._steps[partition.topic] not in held_steps:
                     self._released[partition] = self.offsets[partition]
             if batch.ends_at_point:
-                self.cut = dict(self._released)
+                self.cut, self.cut_end = dict(self._released), self._applied_end()
             if not sequencer.has_more:
                 break
         self._note_covered_marks()
@@ -211,10 +218,26 @@ class CommitOrder:
             sequencer.request_fence()
         self._oldest = oldest
 
+    def _applied_end(self) -> int:
+        """The offset of the first END record that the sequencer has yet to apply."""
+        waiting = self._sequencer.arrivals.commits.first
+        while self._ends and (waiting is None or self._ends[0][0] != waiting.transaction):
+            self._ends.popleft()
+        return self._ends[0][1] if self._ends else self.offsets[self._boundaries]
+
+    def _position_at(self, mark: Mark) -> Position:
+        """The source's progress replaces the older END records, which may be from before a restore of the database."""
+        newer = {
+            sequence: number
+            for sequence, (number, written_ms) in self._last_commits.items()
+            if sequence not in mark.position or written_ms >= (mark.complete_ms or 0)
+        }
+        return later_of(mark.position, newer)
+
     def _note_read_listings(self) -> None:
         while self._unread and self._has_read(self._unread[0][1]):
             number, _, mark = self._unread.popleft()
-            self._read.append((self._arrival, mark._replace(position=later_of(mark.position, self._position))))
+            self._read.append((self._arrival, mark._replace(position=self._position_at(mark))))
             if self._fence is not None and number >= self._fence_from:
                 self._fence.ends = dict(self._numbers)
                 self._fence = None
@@ -222,6 +245,7 @@ class CommitOrder:
     def _note_covered_marks(self) -> None:
         if self.cut is None or self._sequencer.is_behind:
             return
+        self.covered_end = self._applied_end()
         commits = self._sequencer.arrivals.commits
         while self._read and (commits.first is None or commits.arrival > self._read[0][0]):
             _, self.covered = self._read.popleft()

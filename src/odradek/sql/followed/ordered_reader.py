@@ -63,8 +63,8 @@ class OrderedReader:
         if self._boundaries is None:
             name = next((table.value_format.name for table in self.tables.values()), "AVRO")
             self._boundaries = Boundaries(read.partition.topic, FormatSpec(name), self._formats)
-        boundaries, position = self._boundaries.read(chain.from_iterable(records_of(read)), self._steps)
-        self.order.add_boundaries(boundaries, next_offset_of(read), position)
+        boundaries, last_commits = self._boundaries.read(chain.from_iterable(records_of(read)), self._steps)
+        self.order.add_boundaries(boundaries, next_offset_of(read), last_commits)
 
     def unsettled_tables(self, horizon_ms: int) -> set[str]:
         """The tables that an END record after the horizon lists as unsettled.

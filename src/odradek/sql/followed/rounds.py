@@ -8,7 +8,7 @@ The catalog is read after the end offsets. A source changes it before it writes 
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Final, Protocol, final
 
 from odradek.base.identifiers import TopicPartition
@@ -18,6 +18,7 @@ from odradek.sql.catalog.model import Source
 from odradek.sql.followed.commit_order import TRANSACTIONS_MAX, CommitOrder, Mark
 from odradek.sql.followed.ordered_reader import OrderedReader
 from odradek.sql.followed.positions import parse_position
+from odradek.sql.followed.read_positions import START, ReadPosition
 from odradek.sql.followed.source_topics import Listing, SourceTopics
 from odradek.sql.followed.table_set import FollowedTable, TableSet
 from odradek.sql.followed.versions import Version
@@ -49,6 +50,8 @@ class PublishedCatalog(Protocol):
     """What a source's connector has published."""
 
     published: Catalog
+    # The offset after its last record other than the progress.
+    changed_offset: int
 
     @property
     def is_listed(self) -> bool: ...
@@ -74,7 +77,7 @@ class Requests:
 
 @final
 class Rounds:
-    """`covered` is the latest mark whose transactions `version` includes."""
+    """`covered` is the latest mark whose transactions `version` includes, and `read_position` the latest such position."""
 
     def __init__(
         self,
@@ -86,6 +89,8 @@ class Rounds:
     ) -> None:
         self.version: Version | None = None
         self.covered: Mark | None = None
+        self.read_position = START
+        self._catalog_offset = 0
         # Whether the next round can make progress without a new record.
         self.has_more = False
         self._boundaries = TopicPartition(transaction_topic, 0)
@@ -131,6 +136,7 @@ class Rounds:
                 await published.catch_up()
                 self._cataloged_ends = listing.ends
             catalog = dict(published.published.tables) if published.is_listed else {}
+            self._catalog_offset = published.changed_offset if published.is_listed else 0
             await self._set.inspect(self._to_inspect(requests, due, mark.time_ms), listing, self._formats())
             self._withdraw_discarded()
             await self._choose_order(catalog, listing, mark, is_active=requests.is_active)
@@ -308,7 +314,9 @@ class Rounds:
         for name in reader.unsettled_tables(_horizon_ms(mark)):
             states.pop(name, None)
         if self.version is None or self.version.tables != states or self.version.catalog != catalog:
-            self.version = Version(states, catalog)
+            self.version = Version(states, catalog, ReadPosition(order.cut_end, self._catalog_offset))
+        if order.covered_end is not None:
+            self.read_position = ReadPosition(order.covered_end, self._catalog_offset)
         self.covered = order.covered or self.covered
 
     def _doubt(self, order: CommitOrder) -> None:
@@ -343,9 +351,8 @@ class Rounds:
         if self._reader is not None and not discarded.isdisjoint(self._reader.tables):
             self._reader, self.has_more = None, True
         if self.version is not None and not discarded.isdisjoint(self.version.tables):
-            self.version = Version(
-                {name: state for name, state in self.version.tables.items() if name not in discarded}, self.version.catalog
-            )
+            remaining = {name: state for name, state in self.version.tables.items() if name not in discarded}
+            self.version = replace(self.version, tables=remaining)
 
 
 def _horizon_ms(mark: Mark) -> int:

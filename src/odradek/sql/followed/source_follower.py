@@ -22,6 +22,7 @@ from odradek.sql.catalog.databases import DatabaseSource
 from odradek.sql.catalog.model import Source
 from odradek.sql.errors import SqlError
 from odradek.sql.followed.positions import Position, includes
+from odradek.sql.followed.read_positions import START, ReadPosition
 from odradek.sql.followed.rounds import INSPECTION_INTERVAL_MS, PublishedCatalog, Requests, Rounds
 from odradek.sql.followed.source_topics import SourceTopics
 from odradek.sql.followed.table_directories import TableDirectories
@@ -39,6 +40,9 @@ _ACTIVE_MS: Final = 5_000
 _EAGER_MS: Final = 1_000
 # `recent` returns a version that was the latest one this long ago at most.
 RECENT_MS: Final = 1_000
+# A restored database uses its positions again, so those of a source count only while it has recently reached the end of that database's log.
+# It reports that every two seconds.
+POSITION_LEASE_MS: Final = 4_000
 _RETRIES_S: Final = Backoff(0.05, 5.0)
 # A single failure can be caused by a topic that was deleted during the round.
 _FAILED_ROUNDS_MAX: Final = 2
@@ -116,6 +120,11 @@ class SourceFollower:
 
     # For readers
 
+    @property
+    def read_position(self) -> ReadPosition:
+        """The version and each later one include it."""
+        return self._rounds.read_position
+
     def recent(self, tables: Collection[Source]) -> Version | None:
         """Return the version without waiting, if it was the latest one a moment ago. It may lack these tables."""
         now_ms = self._note_read()
@@ -132,7 +141,9 @@ class SourceFollower:
     def has_reached(self, position: Position) -> bool:
         """Whether the version, and so each later one, includes the commits up to this position."""
         covered = self._rounds.covered
-        return covered is not None and includes(covered.position, position)
+        if covered is None or covered.complete_ms is None or self._engine.now_ms() - covered.complete_ms > POSITION_LEASE_MS:
+            return False
+        return includes(covered.position, position)
 
     async def await_position(self, position: Position) -> None:
         """The caller limits the time."""
@@ -146,8 +157,8 @@ class SourceFollower:
             while not self._is_latest(demand):
                 await self._next_round(demand)
 
-    async def version_with(self, wanted: Wanted, *, age_ms_max: float, timeout_s: float) -> Found:
-        """Return a version with these tables at the last commit that the topics have now, or else one that is not too old.
+    async def version_with(self, wanted: Wanted, *, age_ms_max: float, timeout_s: float, at_least: ReadPosition = START) -> Found:
+        """Return a version with these tables at the last commit that the topics have now, or else one that is not too old or too early.
 
         Raises NoVersion after `timeout_s` without progress. Loading a table is progress.
         """
@@ -162,7 +173,7 @@ class SourceFollower:
                         return Found(version)
                     age_ms = self._engine.now_ms() - (covered.complete_ms or covered.time_ms)
                     is_settled = rounds.is_stalled or (order is not None and order.is_exact and not rounds.has_more)
-                    if is_settled and age_ms <= age_ms_max:
+                    if is_settled and age_ms <= age_ms_max and rounds.read_position.includes(at_least):
                         return Found(version, age_ms, self.obstacle(wanted))
                 if any(table.is_loading for table in self._set.tables.values()) and self._lacks_rows(wanted):
                     deadline_s = loop.time() + timeout_s

@@ -11,7 +11,7 @@ from odradek.changes.transactions import transaction_id
 from odradek.client import ConsumerRecord
 from odradek.sql.catalog.model import Source
 from odradek.sql.errors import FormatError
-from odradek.sql.followed.positions import Position, position_of_commit
+from odradek.sql.followed.positions import position_of_commit
 from odradek.sql.formats.codecs import Formats
 from odradek.sql.formats.spec import FormatSpec
 from odradek.sql.views.doubts import FILL_VALUES
@@ -76,13 +76,13 @@ class Boundaries:
         self.unsettled_ms: dict[str, int] = {}
         self._decode = formats.part_reader(spec, topic, False)
 
-    def read(self, records: Iterable[ConsumerRecord], steps: Mapping[str, int]) -> tuple[list[Boundary], Position]:
-        """`steps` has the number of each counted collection. Also return the position after the last transaction.
+    def read(self, records: Iterable[ConsumerRecord], steps: Mapping[str, int]) -> tuple[list[Boundary], dict[str, tuple[int, int]]]:
+        """`steps` has the number of each counted collection. See `CommitOrder.add_boundaries` for the result.
 
         An invalid record is skipped. If it has replaced an END record, that transaction's events wait for a later horizon.
         """
         boundaries = []
-        position: dict[str, int] = {}
+        last_commits = {}
         for record in records:
             for header in record.headers:
                 if header.key == UNSETTLED_HEADER and header.value:
@@ -92,7 +92,8 @@ class Boundaries:
                 counts = None
                 if value["status"] != "BEGIN":
                     counts = {steps[name]: count for name, count in items.event_counts(value).items() if name in steps}
-                    position.update(position_of_commit(value["id"]))
+                    for sequence, number in position_of_commit(value["id"]).items():
+                        last_commits[sequence] = number, record.timestamp_ms
                 source_ms = int(value.get("ts_ms") or 0)
                 boundaries.append(Boundary(record.offset, record.timestamp_ms, transaction_id(value["id"]), source_ms, counts, False))
-        return boundaries, position
+        return boundaries, last_commits

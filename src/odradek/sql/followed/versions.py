@@ -19,6 +19,7 @@ from odradek.sql.adhoc.unreadable_records import Unreadable
 from odradek.sql.catalog.model import Source
 from odradek.sql.copies.table_snapshot import TableSnapshot
 from odradek.sql.faults import Finding, IncompleteResult
+from odradek.sql.followed.read_positions import ReadPosition
 from odradek.sql.formats.codecs import Formats
 
 PIN_MS_MAX: Final = 600_000
@@ -70,10 +71,12 @@ class Version:
     """`tables` is by name, and lacks those that were being loaded or repaired. `catalog` is by collection.
 
     The catalog was read after the tables' records had been written, so it has every change of state that concerns them.
+    The tables have no change from after `position`.
     """
 
     tables: Mapping[str, TableState]
     catalog: Mapping[str, CatalogTable]
+    position: ReadPosition
 
     def described(self, name: str) -> CatalogTable | None:
         state = self.tables.get(name)

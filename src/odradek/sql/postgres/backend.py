@@ -64,7 +64,7 @@ from odradek.sql.postgres.tables import PlainTables
 from odradek.sql.postgres.temporary_views import TemporaryViews
 from odradek.sql.postgres.transactions import Transactions
 from odradek.sql.results import Answer, Rows
-from odradek.sql.server.settings import OWN_WRITES
+from odradek.sql.server.settings import OWN_WRITES, SESSION_POSITION
 from odradek.sql.server.writer import Interruptible
 from odradek.sql.syntax import statements
 from odradek.sql.syntax.expressions import Cast, Expression, FunctionCall, Literal
@@ -463,6 +463,9 @@ class Backend:
                 return answer
             case ShowSetting("all"):
                 return Answer(tag="SHOW", columns=(Column("name", STRING), Column("setting", STRING)), rows=[*self.settings.values.items()])
+            case ShowSetting(SESSION_POSITION.name as name):
+                # It changes with each read, so `current_setting` must not put it into a plan.
+                return Answer(tag="SHOW", columns=(Column(name, STRING),), rows=[(self._session.permissions.versions.read_position,)])
             case ShowSetting(name):
                 return Answer(tag="SHOW", columns=(Column(name, STRING),), rows=[(self.settings.get(name),)])
             case SetSetting("all", None):

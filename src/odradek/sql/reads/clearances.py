@@ -68,8 +68,8 @@ class Clearances:
         """Return None unless each source has a version for the session in which its tables have no fault. Raises SqlError."""
         tables: dict[str, LocalTable | TableSnapshot] = {**clearance.stores}
         for database, sources in clearance.followed:
-            follower, pin = self._services.followers.of(database), session.pins.get(database.id)
-            version = follower.recent(sources) if pin is None else pin.version
+            follower = self._services.followers.of(database)
+            version = session.at_hand(follower, sources)
             if version is None:
                 return None
             for source in sources:

@@ -230,7 +230,11 @@ def check_position(text: str, server_settings: SqlSettings) -> None:
 def _has_position(follower: SourceFollower, session: SessionVersions) -> bool:
     text = session.position()
     position = parse_position(text)
-    return position is not None and (session.confirmed.get(follower.id) == text or follower.has_reached(position))
+    if position is None:
+        return False
+    if session.confirmed.get(follower.id) != text and follower.has_reached(position):
+        session.confirmed[follower.id] = text
+    return session.confirmed.get(follower.id) == text
 
 
 async def _reaches_position(follower: SourceFollower, session: SessionVersions) -> bool:

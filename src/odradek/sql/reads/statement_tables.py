@@ -125,7 +125,9 @@ class StatementTables:
             return _pinned(pin, wanted)
         age_ms_max, timeout_s = self._limits(database)
         try:
-            found = await follower.version_with(wanted, age_ms_max=age_ms_max, timeout_s=timeout_s)
+            found = await follower.version_with(
+                wanted, age_ms_max=age_ms_max, timeout_s=timeout_s, at_least=self._session.required(follower)
+            )
         except NoVersion as obstacle:
             text = f"The tables of the source {database.name} are not at one commit of their database. They wait for {obstacle}."
             if not self._settings[ALLOW_INCOMPLETE]:

@@ -33,12 +33,12 @@ from odradek.sql.rest.progress import Progress
 from odradek.sql.rest.request_sessions import RequestSession
 from odradek.sql.rest.row_streams import row_object, stream_rows
 from odradek.sql.rest.subscribing import SUBSCRIBE_PATH, subscribe
-from odradek.sql.results import ARROW_BATCHES, EARLY_PROGRESS, FEATURES_HEADER, Answer, Rows
+from odradek.sql.results import ARROW_BATCHES, EARLY_PROGRESS, FEATURES_HEADER, POSITION_HEADER, Answer, Rows
 from odradek.sql.running.peers import TableRead
 from odradek.sql.running.view_metrics import view_families
 from odradek.sql.running.visible_commits import await_local_commits
 from odradek.sql.server.cluster import as_sql_errors
-from odradek.sql.server.settings import CATCH_UP_MS, IDLE_TIMEOUT_S, SERVICE_ID, is_overridable
+from odradek.sql.server.settings import CATCH_UP_MS, IDLE_TIMEOUT_S, SERVICE_ID, SESSION_POSITION, is_overridable
 from odradek.sql.server.usage import sql_usage
 from odradek.sql.server.visibility import sees_query
 from odradek.sql.subscriptions.readers import Readers
@@ -162,6 +162,8 @@ class Application:
             raise refusal(50304, "The server is shut down")
         given = (request.streams_properties or {}) | (request.properties or {})
         session.properties = {name: given_text(name, value) for name, value in given.items() if value is not None}
+        session.continue_from(session.properties.pop(SESSION_POSITION.name, ""))
+        session.continue_from(exchange.headers.get(POSITION_HEADER, ""))
         if (wait_ms := exchange.headers.get(OWN_CLIENT_HEADER, "0")) != "0":
             session.properties.setdefault(CATCH_UP_MS.name, wait_ms)
         session.variables = {name: str(value) for name, value in (request.session_variables or {}).items()}
@@ -254,7 +256,9 @@ class Application:
                 return
             if rows.is_text and not is_old and media_type != DELIMITED:
                 raise HttpRefusal(406, f"HTTP 406 Not Acceptable: PRINT responds with {DELIMITED}")
-            failure = await stream_rows(exchange, rows, media_type, progress if is_own else None, accepts_arrow=ARROW_BATCHES in features)
+            position = session.permissions.versions.read_position
+            accepts_arrow = ARROW_BATCHES in features
+            failure = await stream_rows(exchange, rows, media_type, progress if is_own else None, position, accepts_arrow=accepts_arrow)
             if failure is not None:
                 listed.fail(failure)
 

@@ -16,7 +16,7 @@ from odradek.sql.json_values import encode, row_to_json
 from odradek.sql.rest.exchange import DELIMITED, KSQL_JSON, PROTOBUF, Exchange
 from odradek.sql.rest.http_errors import error_json
 from odradek.sql.rest.progress import Progress
-from odradek.sql.results import ARROW_BATCHES, Rows, Tombstone
+from odradek.sql.results import ARROW_BATCHES, POSITION_HEADER, Rows, Tombstone
 from odradek.sql.types.schema import Schema
 from odradek.sql.types.sql_types import Field, Row, StructType
 
@@ -35,13 +35,15 @@ class RowStream:
     """`application/vnd.ksql.v1+json` is the array of /query. The other two have one array per row, and omit deletions."""
 
     def __init__(self, rows: Rows, media_type: str) -> None:
+        # More fields of the header element.
+        self.extras: dict[str, str] = {}
         self._rows = rows
         self._media_type = media_type
         self._convert = row_to_json(rows.columns, rows.dialect.zone)
 
     def _header(self) -> dict[str, Any]:
         rows = self._rows
-        header = {"queryId": rows.query_id, "schema": str(Schema(rows.shown_columns))}
+        header = {"queryId": rows.query_id, "schema": str(Schema(rows.shown_columns)), **self.extras}
         return header | {"timeZone": rows.dialect.zone_name} if rows.dialect.is_standard else header
 
     def _row(self, row: Row) -> dict[str, Any]:
@@ -116,9 +118,9 @@ class ArrowStream(RowStream):
 
 
 async def stream_rows(
-    exchange: Exchange, rows: Rows, media_type: str, progress: Progress | None, *, accepts_arrow: bool
+    exchange: Exchange, rows: Rows, media_type: str, progress: Progress | None, position: str, *, accepts_arrow: bool
 ) -> Exception | None:
-    """Send a result, and return the error that has ended it early, if any.
+    """Send a result, and return the error that has ended it early, if any. `position` is the session's.
 
     With `progress`, the client is Odradek's own, which also understands warnings and progress lines.
     """
@@ -126,6 +128,11 @@ async def stream_rows(
     if accepts_arrow and rows.use_arrow is not None:
         rows.use_arrow()
         stream = ArrowStream(rows, media_type)
+    if position and exchange.has_started:
+        # A progress line has sent the HTTP headers already.
+        stream.extras["position"] = position
+    elif position:
+        exchange.response_headers.append((POSITION_HEADER.encode(), position.encode()))
     if rows.may_have_tombstones and media_type not in (KSQL_JSON, PROTOBUF):
         rows.warnings.append(_DELETIONS)
     in_headers = [] if has_notes else await _add_warning_headers(exchange, rows)

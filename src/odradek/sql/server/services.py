@@ -38,6 +38,7 @@ from odradek.sql.server.settings import (
     OWN_WRITES_POSITION,
     OWNER,
     REGISTRY_URL,
+    SESSION_POSITION,
     SqlSettings,
 )
 from odradek.sql.server.state import Outcome, State, decode_record, replay
@@ -65,7 +66,7 @@ class Services:
         self, settings: SqlSettings, access: Access, on_change: Callable[[], None], on_written: Callable[[Outcome], Awaitable[None]]
     ) -> None:
         """Call this in the event loop. Raises SettingError."""
-        for setting in (OWNER, OWN_WRITES_POSITION):
+        for setting in (OWNER, OWN_WRITES_POSITION, SESSION_POSITION):
             if settings[setting]:
                 raise SettingError(f"{setting.name} is a property of a session: remove it from the server's settings, and use SET")
         self.settings = settings

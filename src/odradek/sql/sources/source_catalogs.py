@@ -56,6 +56,8 @@ class SourceCatalog:
 
     def __init__(self, services: Services, database: DatabaseSource) -> None:
         self.published = Catalog()
+        # The offset after its last record other than the progress.
+        self.changed_offset = 0
         self.problem: str | None = None
         self.id = database.id
         self._services = services
@@ -175,6 +177,7 @@ class SourceCatalog:
             log.warning("a source's catalog has an invalid record", extra={"source": self._name, "reason": self.problem})
         if record.key != PROGRESS_KEY:
             self._record_count += 1
+            self.changed_offset = record.offset + 1
             self._is_due.set()
         elif self.published.progress is not None:
             for token in self._confirmations.keys() & self.published.progress.confirmed:
