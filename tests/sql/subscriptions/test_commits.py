@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from odradek.sql.subscriptions.commits import DatabaseCommits, KafkaCommits
+from odradek.sql.subscriptions.commits import KafkaCommits
 from tests.sampling import random_seed
 
 
@@ -85,32 +85,3 @@ def test_cuts_split_no_kafka_transaction_and_reach_the_end(bumps_epochs):
         if bumps_epochs and len(logs.producers) == 1:
             in_snapshot = max((log[offset - 1].transaction for log, offset in zip(logs.logs, cuts[0], strict=True) if offset), default=0)
             assert len(cuts) - 1 == logs.transaction_count - in_snapshot, f"seed {seed}"
-
-
-def event(transaction, order):
-    return {"transaction": {"id": f"{transaction}:{order}00", "data_collection_order": order}}
-
-
-def end_record(transaction, **counts):
-    counted = [{"data_collection": name, "event_count": count} for name, count in counts.items()]
-    return {"status": "END", "id": f"{transaction}:900", "data_collections": counted}
-
-
-def test_database_transaction_ends_at_its_count_or_at_the_next_one():
-    commits = DatabaseCommits((1,), "orders", since_ms=10)
-    commits.on_event(0, 10, event(7, 1))
-    commits.on_boundary(end_record(7, orders=2, other=1))
-    assert commits.take_cuts((1,)) == []
-    commits.on_event(1, 10, event(7, 2))
-    commits.on_event(2, 10, None)
-    commits.on_boundary(end_record(8, other=1))
-    assert commits.take_cuts((3,)) == [(3,)]
-    commits.on_event(3, 10, event(9, 1))
-    commits.on_event(4, 10, event(10, 1))
-    assert commits.take_cuts((5,)) == [(4,)]
-
-
-def test_database_transaction_from_before_the_reader_needs_no_end_record():
-    commits = DatabaseCommits((1,), "orders", since_ms=10)
-    commits.on_event(0, 9, event(7, 1))
-    assert commits.take_cuts((1,)) == [(1,)]

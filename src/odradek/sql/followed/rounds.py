@@ -7,13 +7,14 @@ The catalog is read after the end offsets. A source changes it before it writes 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Final, Protocol, final
 
 from odradek.base.identifiers import TopicPartition
 from odradek.changes.catalog import Catalog, CatalogTable
 from odradek.changes.readability import SourceReport
+from odradek.client.consumer.partition_reader import ReadBatches
 from odradek.sql.catalog.model import Source
 from odradek.sql.followed.commit_order import TRANSACTIONS_MAX, CommitOrder, Mark
 from odradek.sql.followed.ordered_reader import OrderedReader
@@ -93,6 +94,8 @@ class Rounds:
         self._catalog_offset = 0
         # Whether the next round can make progress without a new record.
         self.has_more = False
+        # They receive each fetch of the order.
+        self.fetch_listeners: set[Callable[[Sequence[ReadBatches]], None]] = set()
         self._boundaries = TopicPartition(transaction_topic, 0)
         self._topics = topics
         self._set = tables
@@ -278,6 +281,8 @@ class Rounds:
             topics = {partition.topic for partition in unread}
             await self._set.check_histories([table for table in self._members(reader) if table.source.topic in topics], listing)
             reads = await self._topics.fetch(unread)
+            for listener in self.fetch_listeners:
+                listener(reads)
             await self._set.in_thread(lambda _: reader.add(reads))
         else:
             order.advance()

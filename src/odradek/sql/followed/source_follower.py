@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from contextvars import Context
 from dataclasses import dataclass
@@ -17,6 +17,7 @@ from typing import Final, NamedTuple, TypeAlias, final
 from odradek.base.backoff import Backoff
 from odradek.base.errors import OdradekError
 from odradek.client.admin.admin_client import AdminClient
+from odradek.client.consumer.partition_reader import ReadBatches
 from odradek.sql.catalog.catalog import Catalog
 from odradek.sql.catalog.databases import DatabaseSource
 from odradek.sql.catalog.model import Source
@@ -40,8 +41,8 @@ _ACTIVE_MS: Final = 5_000
 _EAGER_MS: Final = 1_000
 # `recent` returns a version that was the latest one this long ago at most.
 RECENT_MS: Final = 1_000
-# A restored database uses its positions again, so those of a source count only while it has recently reached the end of that database's log.
-# It reports that every two seconds.
+# A restored database uses its positions again. So a source's position counts only for this long after it was the end of the database's
+# log. A source reports a new one every two seconds.
 POSITION_LEASE_MS: Final = 4_000
 _RETRIES_S: Final = Backoff(0.05, 5.0)
 # A single failure can be caused by a topic that was deleted during the round.
@@ -97,7 +98,7 @@ class SourceFollower:
         self._database = database
         self._engine = engine
         self._wake = asyncio.Event()
-        topics = SourceTopics(engine.admin)
+        self.topics = topics = SourceTopics(engine.admin)
         self._set = TableSet(topics, engine.directories, engine.now_ms, self._wake.set)
         self._rounds = Rounds(database.transaction_topic, topics, self._set, engine.formats, engine.now_ms)
         self._definitions: Catalog | None = None
@@ -190,6 +191,19 @@ class SourceFollower:
                     continue
                 if table.latest.snapshot.source is table.source:
                     return table.latest
+
+    async def next_round(self) -> None:
+        """Wait for the end of a round, without hastening it."""
+        await self._round_ended.wait()
+
+    @contextmanager
+    def sharing_fetches(self, listener: Callable[[Sequence[ReadBatches]], None]) -> Iterator[None]:
+        """During the block, the listener receives the records that the follower fetches to order them."""
+        self._rounds.fetch_listeners.add(listener)
+        try:
+            yield
+        finally:
+            self._rounds.fetch_listeners.remove(listener)
 
     def report_damage(self, name: str, state: TableState, reason: str) -> None:
         """A reader has found a damaged file. The next round starts to rebuild the table, unless an earlier report has done so."""

@@ -177,7 +177,7 @@ class StoredTable:
             findings = (*findings, Finding(Cause.TOMBSTONES.message(snapshot.source.topic), INCOMPLETE))
         known = self._state
         if known is None or known.snapshot is not snapshot or known.findings != findings:
-            known = self._state = TableState(snapshot, self._formats, findings, unreadable)
+            known = self._state = TableState(snapshot, self._formats, findings, unreadable, self.build_count)
         return known
 
     @property

@@ -30,12 +30,16 @@ PINNED_VERSIONS_MAX: Final = 256
 @final
 @dataclass(frozen=True, eq=False)
 class TableState:
-    """One table's rows, and what is known to be wrong with them or with their topic. `formats` are the server's."""
+    """One table's rows, and what is known to be wrong with them or with their topic. `formats` are the server's.
+
+    `build_number` changes when the copy starts again, after which its offsets can belong to another log.
+    """
 
     snapshot: TableSnapshot
     formats: Formats
     findings: Sequence[Finding] = ()
     unreadable: Unreadable | None = None
+    build_number: int = 0
 
     @cached_property
     def is_faultless(self) -> bool:

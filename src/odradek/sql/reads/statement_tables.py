@@ -103,8 +103,7 @@ class StatementTables:
                 if not unstorable:
                     raise
                 reads = [read for read in reads if read.table.name not in unstorable]
-                text = "has a value that its copy cannot store, so it is read from its topic, and may show a part of a transaction."
-                self._warn([Finding(f"{name} {text}") for name in unstorable])
+                self._warn(list(map(unstorable_finding, unstorable)))
 
     async def _choose(self, follower: SourceFollower, database: DatabaseSource, reads: Sequence[TableRead]) -> None:
         """The watch reports a table that is not ready, which only a statement that accepts an incomplete result gets to read."""
@@ -148,6 +147,10 @@ class StatementTables:
         if settings[ALLOW_INCOMPLETE]:
             return math.inf, _INCOMPLETE_WAIT_S
         return database.staleness_limit_ms, min(database.staleness_limit_ms / 1_000, WAIT_S_MAX)
+
+
+def unstorable_finding(name: str) -> Finding:
+    return Finding(f"{name} has a value that its copy cannot store, so it is read from its topic, and may show a part of a transaction.")
 
 
 def _pinned(pin: Pin, wanted: Wanted) -> Version:

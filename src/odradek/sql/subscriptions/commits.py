@@ -1,4 +1,4 @@
-"""Finds the offsets at which a topic's records so far are whole transactions. The classes are pure.
+"""Finds the offsets at which a topic's records so far are whole Kafka transactions. The classes are pure.
 
 A *cut* is such an offset for each partition. The first cut is at or after the `floor`, where the topic ended when its reader started.
 """
@@ -9,9 +9,8 @@ from collections import deque
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from itertools import islice
-from typing import Any, Final, final
+from typing import Final, final
 
-from odradek.changes.transactions import transaction_id
 from odradek.records.header import BatchHeader
 from odradek.sql.subscriptions.position import Offsets, has_reached
 
@@ -169,75 +168,6 @@ class KafkaCommits:
             if needed == counts:
                 return counts
             counts = needed
-
-
-@final
-class DatabaseCommits:
-    """The commits of a database, for a table of CREATE SOURCE with one partition.
-
-    A transaction ends before the first event of another one, or when the table has as many events as its END record counts.
-    The reader sees the END records from `since_ms` on. An older event's transaction has ended, or else its source is reported as stale.
-    """
-
-    def __init__(self, floor: Offsets, collection: str, since_ms: int) -> None:
-        self.floor: Offsets | None = floor
-        self._collection = collection
-        self._since_ms = since_ms
-        self._ends: list[int] = []
-        self._cut = -1
-        # The id of the last event's transaction, and its number of events in this table so far.
-        self._transaction: str | None = None
-        self._event_count = 0
-        self._is_old = False
-        # The same for the newest END record with this table. Any earlier transaction is followed by another event.
-        self._ended: tuple[str, int] = "", 0
-
-    @property
-    def is_waiting(self) -> bool:
-        return self.floor is not None or self._is_open
-
-    @property
-    def _is_open(self) -> bool:
-        if self._transaction is None or self._is_old:
-            return False
-        ended_id, ended_count = self._ended
-        return ended_id != self._transaction or self._event_count < ended_count
-
-    def on_event(self, offset: int, timestamp_ms: int, event: Any) -> None:
-        """A tombstone belongs to the delete before it. The events of a snapshot or a repair have no transaction."""
-        if not isinstance(event, dict):
-            return
-        block = event.get("transaction")
-        transaction = transaction_id(block["id"]) if block else None
-        if transaction != self._transaction:
-            self._add_end(offset)
-        self._transaction = transaction
-        self._event_count = block["data_collection_order"] if block else 0
-        self._is_old = timestamp_ms < self._since_ms
-
-    def on_boundary(self, boundary: Any) -> None:
-        """Take a decoded record of the transaction topic."""
-        if not isinstance(boundary, dict) or boundary.get("status") != "END":
-            return
-        for counted in boundary["data_collections"] or ():
-            if counted["data_collection"] == self._collection:
-                self._ended = transaction_id(boundary["id"]), counted["event_count"]
-
-    def _add_end(self, offset: int) -> None:
-        if offset > self._cut and (self.floor is None or offset >= self.floor[0]):
-            self._ends.append(offset)
-            self._cut = offset
-
-    def take_cuts(self, positions: Offsets) -> list[Offsets]:
-        """Return the new cuts in commit order. The reader has the records before `positions`."""
-        if not self._is_open:
-            self._add_end(positions[0])
-        # The caller can raise the floor.
-        cuts: list[Offsets] = [(end,) for end in self._ends if self.floor is None or end >= self.floor[0]]
-        self._ends = []
-        if cuts:
-            self.floor = None
-        return cuts
 
 
 @final

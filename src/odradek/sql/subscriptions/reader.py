@@ -1,4 +1,7 @@
-"""The one reader of a view's topic that all its subscribers on a server share.
+"""The one reader of a view or a table that all its subscribers on a server share.
+
+A followed table's changes come from its source's follower. Anything else is read from its topic, and so is a followed table that has no
+version: one that is not ready, or has a value that its copy cannot store.
 
 It publishes a point only after it has confirmed that the records belong to its generation. It ends when the generation does, or when
 its topic is restored or compacted under it. Its subscribers then resume with a new reader, as they would on another server.
@@ -9,29 +12,33 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Coroutine, Hashable, Sequence
-from contextlib import closing, suppress
+from collections.abc import AsyncIterator, Callable, Coroutine, Hashable, Sequence
+from contextlib import asynccontextmanager, closing, suppress
 from contextvars import Context
 from typing import Any, Final, final
 
 from odradek.client import ClientError, TopicPartition
 from odradek.client.history.core.divergence import LogDiverged
+from odradek.sql.copies.column_copy import UnstorableValue
 from odradek.sql.dialect import DIALECT_SETTING
 from odradek.sql.engine.engine import Engine
 from odradek.sql.errors import SqlError
 from odradek.sql.faults import Finding
+from odradek.sql.followed.table_log import HistoryLost
 from odradek.sql.json_values import encode, row_to_json
 from odradek.sql.reads.followed_rows import FollowedRows, open_topic
 from odradek.sql.reads.following import PARTITIONS_CHECK_S
 from odradek.sql.reads.push import IDLE_S
+from odradek.sql.reads.statement_tables import unstorable_finding
 from odradek.sql.results import unique_standard_names
 from odradek.sql.server.cluster import as_sql_errors
 from odradek.sql.server.settings import PUSH_STATE_BYTES
 from odradek.sql.subscriptions.change_log import ChangeLog, Point
 from odradek.sql.subscriptions.generation import Generation, confirmed_generation, current_generation, stable_ends
 from odradek.sql.subscriptions.position import Offsets, Position
-from odradek.sql.subscriptions.staged_changes import StagedChanges
-from odradek.sql.subscriptions.topic_commits import HistoryLost, TopicCommits
+from odradek.sql.subscriptions.staged_changes import ChangeDecoder, StagedChanges
+from odradek.sql.subscriptions.table_commits import TableCommits
+from odradek.sql.subscriptions.topic_commits import TopicCommits
 from odradek.sql.syntax.queries import AllColumns, Select, SourceRef
 from odradek.sql.types.sql_types import Row
 from odradek.sql.user_threads import thread_of
@@ -58,7 +65,6 @@ class SharedReader:
         self.subscriber_count = 0
         # A table that is not ready is read only for a subscriber who accepts incomplete results.
         self.is_wanted = generation.is_ready
-        self.findings: list[Finding] = []
         self.log: ChangeLog | None = None
         self.has_ended = False
         self._engine = engine
@@ -67,6 +73,7 @@ class SharedReader:
         self._record_findings: list[Finding] = []
         self._topic_findings: list[Finding] = []
         self._row_findings: list[Finding] = []
+        self._commits: TableCommits | TopicCommits | None = None
         select = Select((AllColumns(),), SourceRef(source.name), emit="CHANGES")
         functions = engine.client_queries.functions(services.overridden(STANDARD_DIALECT))
         self._rows = FollowedRows(select, source, services.formats, functions, self._record_findings.extend)
@@ -92,6 +99,10 @@ class SharedReader:
         positions = zip(self._names, self._rows.selected_positions, strict=True)
         names = [name for name, position in positions if position is not None and position < key_count]
         return names if len(names) == key_count else []
+
+    @property
+    def findings(self) -> list[Finding]:
+        return [*self._topic_findings, *self._row_findings, *([] if self._commits is None else self._commits.findings())]
 
     @property
     def latest(self) -> Point | None:
@@ -179,20 +190,32 @@ class SharedReader:
         topic_ids = await cluster.topic_ids([source.topic])
         self._fingerprint = self.generation.fingerprint(topic_ids.get(source.topic, ""), self.columns)
         bytes_max = self._services.settings[PUSH_STATE_BYTES]
-        async with open_topic(cluster.new_consumer(extra=_READING), self._partitions) as topic:
-            commits = TopicCommits(self._services, source, topic, rows, self._row_json, thread_of("subscriptions"))
-            await commits.follow_database()
+        async with self._open_commits() as self._commits:
             with rows.storage(bytes_max) as database, closing(ChangeLog(database, bytes_max)) as self.log:
                 try:
-                    await self._publish_commits(commits, StagedChanges(database), self.log)
+                    await self._publish_commits(self._commits, StagedChanges(database), self.log)
                 finally:
-                    # Closing the consumer takes time, in which no subscriber may start to use the closed log.
+                    # Closing the commits takes time, in which no subscriber may start to use the closed log.
                     self.has_ended = True
+
+    @asynccontextmanager
+    async def _open_commits(self) -> AsyncIterator[TableCommits | TopicCommits]:
+        services, source = self._services, self._source
+        decoder, findings = ChangeDecoder(self._rows, self._row_json, thread_of("subscriptions")), []
+        if source.upstream is not None and self.generation.is_ready:
+            table = services.followers.of_table(source, services.state.catalog).tables.get(source.name)
+            if table is None or not isinstance(table.failure, UnstorableValue):
+                async with TableCommits(services, source, self._partitions, decoder).running() as commits:
+                    yield commits
+                return
+            findings.append(unstorable_finding(source.name))
+        async with open_topic(services.cluster.new_consumer(extra=_READING), self._partitions) as topic:
+            yield TopicCommits(services.cluster, topic, decoder, findings)
 
     def _row_json(self, row: Row) -> bytes:
         return encode(dict(zip(self._names, self._json_values(row), strict=True)))
 
-    async def _publish_commits(self, commits: TopicCommits, staged: StagedChanges, change_log: ChangeLog) -> None:
+    async def _publish_commits(self, commits: TableCommits | TopicCommits, staged: StagedChanges, change_log: ChangeLog) -> None:
         cuts: list[Offsets] = []
         while self._should_continue() and await self._has_same_partitions():
             staged.add(await commits.poll(is_urgent=bool(cuts)))
@@ -209,7 +232,6 @@ class SharedReader:
             for cut in cuts:
                 await self._apply(staged, cut, change_log)
                 self._row_findings = [*self._record_findings, *self._rows.differences()]
-                self.findings = [*self._topic_findings, *self._row_findings]
                 change_log.publish(cut)
             cuts.clear()
             self._notify()
@@ -233,7 +255,6 @@ class SharedReader:
             if sorted(await cluster.partitions([self._source.topic])) != self._partitions:
                 return False
             self._topic_findings = await cluster.table_findings([self._source], self._partitions)
-            self.findings = [*self._topic_findings, *self._row_findings]
         return True
 
 

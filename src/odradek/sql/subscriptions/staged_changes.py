@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import pickle
 import sqlite3
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import closing
 from typing import Final, NamedTuple, final
 
-from odradek.sql.reads.followed_rows import BATCH_ROWS
+from odradek.client import ConsumerRecord
+from odradek.sql.reads.followed_rows import BATCH_ROWS, FollowedRows
 from odradek.sql.rows.change_rows import ChangeRow
 from odradek.sql.subscriptions.position import Offsets
+from odradek.sql.types.sql_types import Row
+from odradek.sql.user_threads import UserThread
 
 _SLICE_BYTES: Final = 1 << 20
 
@@ -22,6 +25,33 @@ class StagedChange(NamedTuple):
     offset: int
     change: ChangeRow
     json: bytes | None
+
+
+@final
+class ChangeDecoder:
+    def __init__(self, rows: FollowedRows, to_json: Callable[[Row], bytes], thread: UserThread) -> None:
+        self._rows = rows
+        self._to_json = to_json
+        self._thread = thread
+
+    async def decode(
+        self, records: Sequence[ConsumerRecord], on_event: Callable[[ConsumerRecord, object], None] | None = None
+    ) -> list[StagedChange]:
+        """Skip the unreadable records. The thread calls `on_event` with the change event of each other one. Raises SqlError."""
+        changes = []
+
+        def decode_slice(part: Sequence[ConsumerRecord]) -> None:
+            for record in part:
+                change = self._rows.evaluate(record)
+                if change is None:
+                    continue
+                if on_event is not None:
+                    on_event(record, self._rows.last_event)
+                row = change[1]
+                changes.append(StagedChange(record.partition, record.offset, change, None if row is None else self._to_json(row)))
+
+        await self._thread.in_slices(decode_slice, records, lambda: None)
+        return changes
 
 
 @final
