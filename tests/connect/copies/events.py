@@ -20,7 +20,6 @@ class Event(NamedTuple):
     operation: str
     key: frozenset
     row: dict | None
-    schemas: tuple
 
 
 def _column_schemas(envelope):
@@ -88,19 +87,11 @@ class Recorder:
         keys = [self._decode(key)[1] for key, value in values.items() if key and value]
         return len({tuple(map(type, key.values())) for key in keys if key}) <= 1
 
-    def shows_change_at(self, index, alters_column):
-        """Whether a reader can see that more than a write happened before this event. A new schema does not show a swap or a TRUNCATE."""
-        if not 0 < index < len(self.events):
-            return False
-        before, event = self.events[index - 1 : index + 1]
-        is_new_snapshot = event.operation == "r"
-        return is_new_snapshot or event.operation == "t" or (alters_column and before.operation != "t" and event.schemas != before.schemas)
-
     def _event(self, record):
-        (key_schema, key), (schema, value) = self._decode(record.key), self._decode(record.value)
+        (_, key), (schema, value) = self._decode(record.key), self._decode(record.value)
         columns = _column_schemas(schema)
         row = value["after"] and {name: _exact(one, columns[name]) for name, one in value["after"].items()}
-        return Event(value["ts_ns"], value["op"], _identity(key), row, (key_schema, columns))
+        return Event(value["ts_ns"], value["op"], _identity(key), row)
 
     def _decode(self, data):
         if not data or data[0]:

@@ -12,7 +12,7 @@ from tests.connect.copies.history import MIGRATIONS
 from tests.connect.copies.readers import Iceberg, JdbcSink, Query, Reading, Rejected, View
 from tests.connect.copies.services import Connector
 from tests.connect.copies.source_table import SourceTable, read_rows
-from tests.connect.copies.verdicts import Oracle, comparable_rows
+from tests.connect.copies.verdicts import Oracle
 from tests.connect.differential.servers import WAIT_S, wait
 from tests.support.polling import Deadline
 
@@ -48,8 +48,6 @@ class Playback:
         self._copies, self._is_paused, self._declared = [], False, {}
         # What has happened, in the terms of tools/copy_differences.toml.
         self._facts = set() if history.has_repair else {"no repair"}
-        # For each change of rows that was not a captured write, the index of the next event, and whether it altered a column.
-        self._changes = []
         self._compacted, self._former_columns = set(), {}
 
     def run(self):
@@ -120,8 +118,8 @@ class Playback:
         if step.is_read_late:
             with self._holding_binlog():
                 self._stop_source()
-                early_events = self._table.delete(rng)
-                self._migrate(method, rng, early_events)
+                self._table.delete(rng)
+                self._migrate(method, rng)
                 self._source.resume()
                 self._await_source()
         elif step.kind in MIGRATIONS:
@@ -133,14 +131,12 @@ class Playback:
         if step.kind != "start" and not self._is_paused and rng.random() < 0.4:
             self._await_copies()
 
-    def _migrate(self, method, rng, early_events=0):
+    def _migrate(self, method, rng):
         table = self._table
-        columns, key, rows = dict(table.columns), table.key, comparable_rows(table.rows(), table.columns)
+        columns, key = dict(table.columns), table.key
         self._former_columns |= columns
         getattr(table, method)(rng)
         is_gone = not columns.keys() <= table.columns.keys()
-        if is_gone or rows != comparable_rows(table.rows(), table.columns):
-            self._changes.append((len(self._recorder.events) + early_events, method not in ("swap", "truncate")))
         is_retyped = any(table.columns.get(name, kind).sql != kind.sql for name, kind in columns.items())
         found = {"column gone": is_gone, "key gone": key != table.key, "type gone": is_retyped}
         self._facts |= {fact for fact, is_true in found.items() if is_true and self._copies}
@@ -194,7 +190,6 @@ class Playback:
             self._source.stop()
             self._table.delete(rng)
             self._table.write(rng, 3)
-            self._changes.append((len(self._recorder.events), False))
             (self._drop_slot if self._is_postgres else self._purge_binlog)()
             self._source.resume()
             self._await_source()
@@ -272,8 +267,6 @@ class Playback:
 
     def _compare(self, failure):
         recorder, verdicts = self._recorder, []
-        if not all(recorder.shows_change_at(*change) for change in self._changes):
-            self._facts.add("change without events")
         oracle = Oracle(self._history, self._table.rows(), self._table.columns, self._facts)
 
         def judge_topic():

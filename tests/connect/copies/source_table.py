@@ -59,10 +59,9 @@ class SourceTable:
                 self._change(rng.choice(rows), f"UPDATE items SET {name} = %s", self._value(name, rng))
 
     def delete(self, rng):
-        """Delete a row if there is one, and return the number of deleted rows."""
+        """Delete a row if there is one."""
         if rows := self.rows():
             self._change(rng.choice(rows), "DELETE FROM items")
-        return min(len(rows), 1)
 
     def toast(self, rng):
         large = [name for name in self._plain() if self.columns[name] in (types.TEXT, types.BYTES, types.INTEGERS)]

@@ -24,9 +24,10 @@ def test_copies_equal_their_table_or_report_that_they_do_not():
         history("start truncate write add-default", "AVRO", has_repair=True),
         history("start rename-column write"),
         history("retention"),
+        history("start swap write"),
     ]
     outcomes = [[one.outcome for one in result.verdicts] for result in compare(histories, is_verbose=True)]
-    assert outcomes == [["equal"] * 5, ["reported"] * 4, ["reported"] * 4]
+    assert outcomes == [["equal"] * 5, *[["reported"] * 4] * 3]
 
 
 @pytest.mark.parametrize(
@@ -35,8 +36,7 @@ def test_copies_equal_their_table_or_report_that_they_do_not():
         ("gap", ["no repair"], 2, ["stale"], ("reported", True)),
         ("gap", [], 2, ["stale"], ("reported", False)),
         ("gap", ["no repair"], 2, [Cause.EXPIRING.message("items")], ("silent", False)),
-        ("swap", ["no repair", "change without events"], 2, [], ("silent", True)),
-        ("swap", ["no repair", "change without events"], 3, [], ("silent", False)),
+        ("swap", ["no repair"], 2, [], ("silent", False)),
         ("write", ["no repair"], 1, ["stale"], ("false alarm", False)),
         ("write", ["no repair"], 2, ["stale"], ("reported", False)),
     ],

@@ -38,7 +38,7 @@ class TableTopic:
     async def refresh(self) -> None:
         """Update `retention` and `source_warning`. A reader needs no permission for either, and a denied request is not repeated."""
         await self._refresh_retention()
-        if self._checks_source and (self.source_warning or not self.retention.deletes_rows):
+        if self._checks_source:
             self.source_warning = await self._source.warning()
 
     def warnings(self, log_start: int = 0) -> list[str]:
