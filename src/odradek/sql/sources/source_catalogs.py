@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import random
+import time
 import uuid
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager, suppress
@@ -39,6 +40,7 @@ _TOPIC_POLLS_S: Final = Backoff(0.1, 5.0)
 _WRITE_DELAY_S: Final = 0.5
 _ATTEMPTS_MAX: Final = 20
 _FENCED_DELAY_S: Final = 0.05
+_ATTEMPT_S_MAX: Final = 2.0
 # A read from local state must not wait long for the brokers.
 LOOKUP_S_MAX: Final = 2.0
 DENIED_RETRY_S: Final = 300.0
@@ -296,20 +298,27 @@ class SourceCatalogs:
 
 
 async def write_source_change(services: Services, decide: Callable[[], Awaitable[SourceChange | None]]) -> None:
-    """Write the change that `decide` returns for the latest state, if any. Raises SqlError and ClientError."""
-    for attempt in range(_ATTEMPTS_MAX):
-        try:
-            async with services.commands.lock, asyncio.timeout(services.cluster.timeout_s):
-                await _append(services, decide)
-            return
-        except ClientError as error:
-            if not is_fenced(error):
-                raise
-        await asyncio.sleep(random.uniform(0, _FENCED_DELAY_S * (attempt + 1)))
-        with suppress(ClientError):
-            await services.commands.catch_up()
-        if await decide() is None:
-            return
+    """Write the change that `decide` returns for the latest state, if any. Raises SqlError and ClientError.
+
+    Every reader of a migrated table calls this, and each attempt fences the other servers. So the lock also covers the pauses.
+    """
+    async with services.commands.lock:
+        for attempt in range(_ATTEMPTS_MAX):
+            if await decide() is None:
+                return
+            started_s = time.monotonic()
+            try:
+                async with asyncio.timeout(services.cluster.timeout_s):
+                    await _append(services, decide)
+                return
+            except ClientError as error:
+                if not is_fenced(error):
+                    raise
+            # The other server needs about as long for its attempt.
+            attempt_s = min(time.monotonic() - started_s, _ATTEMPT_S_MAX)
+            await asyncio.sleep(attempt_s + random.uniform(0, attempt_s + _FENCED_DELAY_S * (attempt + 1)))
+            with suppress(ClientError):
+                await services.commands.catch_up()
     raise Unavailable("Could not write to the command topic: other servers keep writing to it.")
 
 
