@@ -35,8 +35,6 @@ class Following(msgspec.Struct, kw_only=True):
     complete_ms: int
     tombstone_ms: int
     is_first_pass: bool = True
-    # The offset of the last event that is known to end its transaction.
-    final_offset: int = -1
 
 
 class IndexState(msgspec.Struct):
