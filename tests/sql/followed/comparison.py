@@ -27,6 +27,9 @@ import psycopg
 import pymysql
 
 from odradek.sql import SqlError, connect, subscribe
+from odradek.sql.client.server_address import ServerUnreachable
+from odradek.sql.faults import INCOMPLETE
+from odradek.sql.sqlstates import sqlstate_of
 from tests.sql.subscriptions.proxy import running_proxy
 from tests.sql.subscriptions.support import Copy
 from tests.sql.views.transactions import workload
@@ -59,6 +62,7 @@ WAIT_MS = 300_000
 PAUSE_S = 0.04
 # A read may be rejected during a fault, but must never be wrong.
 REJECTIONS = (psycopg.OperationalError, psycopg.errors.ObjectNotInPrerequisiteState)
+REJECTION_STATES = (INCOMPLETE, psycopg.errors.UndefinedTable.sqlstate)
 MIGRATIONS = {
     "postgresql": ("ALTER TABLE accounts ADD COLUMN added float DEFAULT random()", "ALTER TABLE notes ALTER COLUMN k TYPE bigint"),
     "mariadb": ("ALTER TABLE accounts ADD COLUMN added int DEFAULT 7", "ALTER TABLE notes MODIFY k bigint"),
@@ -93,7 +97,7 @@ class Platform:
     """SQL server 0 belongs to `node`, and server 1 is `second`."""
 
     def __init__(self, directory, server, kind):
-        self.server, self.kind = server, kind
+        self.directory, self.server, self.kind = directory, server, kind
         self.node = Command(
             directory, ["up", f"--data={directory}/node"], ("port", "registry-port", "connect-port", "sql-port", "postgres-port")
         )
@@ -173,6 +177,7 @@ class History:
             for reader in readers:
                 self._check(reader.result(), "reads")
             self._check(subscriber.result(), "batches")
+            self._check_routes()
         with self._services.connect("standard") as sql:
             sql.execute(f"DROP SOURCE {self._name}")
         return self.counts
@@ -273,7 +278,10 @@ class History:
         try:
             yield
         except (*REJECTIONS, psycopg.errors.UndefinedTable, SqlError) as error:
-            self.counts[f"rejected: {re.sub(r'[0-9]+', 'N', str(error).splitlines()[0])[:110]}"] += 1
+            if isinstance(error, SqlError) and not isinstance(error, ServerUnreachable) and sqlstate_of(error) not in REJECTION_STATES:
+                raise
+            text = "the server is down" if isinstance(error, ServerUnreachable) else str(error).splitlines()[0]
+            self.counts[f"rejected: {text.replace(self._name.upper(), 'H')[:110]}"] += 1
 
     def _stay_on(self, server_number):
         """This session passes no position on when its server restarts."""
@@ -347,6 +355,13 @@ class History:
             uses_index = any(query in INDEX_QUERIES for query, _ in results)
             self.counts += Counter({noun: 1, f"{noun} that advance": later > position, f"{noun} with an index": uses_index})
             position = later
+
+    def _check_routes(self):
+        """A small table is scanned until its index is built. A built one has files after the next checkpoint."""
+        self.counts["index files"] = sum(name.endswith(".index") for _, _, names in os.walk(self._services.directory) for name in names)
+        client = self._own_session(has_position=False)
+        for query in INDEX_QUERIES:
+            assert ("Route: index",) in client.execute(f"EXPLAIN {query}").fetchall(), f"{query} uses no index"
 
 
 def main():
