@@ -15,6 +15,7 @@ from odradek.connect.connectors.mysql_changes.source import MySqlChanges
 from odradek.connect.connectors.postgres_changes.source import PostgresChanges
 from odradek.connect.repair import progress
 from odradek.connect.repair.catalog_topic import CatalogTopic
+from odradek.connect.repair.watch import Watch
 from tests.connect.catalog.test_table_catalog import registry as registry
 from tests.connect.catalog.test_table_catalog import shop as shop
 from tests.connect.catalog.test_table_catalog import worker as worker
@@ -146,6 +147,29 @@ def test_the_catalog_confirms_a_barrier_after_the_commits_before_it(shop):
             shop.resume()
             wait_until(lambda token=token: token in shop.catalog().progress.confirmed)
             assert len(shop.topic_rows(table)) == count
+
+
+@only_postgres
+def test_a_barrier_probes_for_ddl_only_after_a_commit(shop, monkeypatch):
+    shop.sql("CREATE TABLE t (id int PRIMARY KEY)")
+    shop.start()
+    shop.settled()
+    verify, probes, tokens = Watch.verify, [], map(str, range(1_000))
+    monkeypatch.setattr(Watch, "verify", lambda watch: probes.append(watch) or verify(watch))
+    with blocking.Producer(shop.bootstrap) as producer:
+
+        def passes_without_probe():
+            probes.clear()
+            token = next(tokens)
+            producer.send(barrier_topic(shop.name), token.encode(), key=REQUEST_KEY)
+            producer.flush()
+            wait_until(lambda: token in shop.catalog().progress.confirmed)
+            return not probes
+
+        wait_until(passes_without_probe)
+        shop.sql("ALTER TABLE t ADD note text")
+        assert not passes_without_probe()
+        assert [column.name for column in shop.catalog().tables["public.t"].columns] == ["id", "note"]
 
 
 @both

@@ -89,9 +89,10 @@ class Barriers:
         elif len(token) <= TOKEN_BYTES_MAX and len(self._tokens) < TOKENS_MAX:
             self._tokens.add(token.decode(errors="replace"))
         self._parts.capture.control.is_woken = True
+        self._parts.capture.control.interrupt()
 
     async def respond(self, requests: Requests) -> None:
-        """Call it in a turn, once everything that precedes these requests is stored."""
+        """Call it in a turn, once Kafka has every record that precedes these requests."""
         if requests.tokens:
             self._tokens.difference_update(requests.tokens)
             self._progress.state.on_barrier_passed(requests.tokens)

@@ -28,6 +28,8 @@ class _Goal(NamedTuple):
 
     requests: Requests
     mark: Mark
+    # See `Capture.visible_commits`.
+    visible_commits: object
 
 
 @final
@@ -39,6 +41,8 @@ class Cataloging:
         self._catalog, self._barriers = CatalogTopic(plan, parts, odd_values, progress, snapshots), Barriers(parts, progress)
         self._progress, self._state = progress, progress.state
         self._goal: _Goal | None = None
+        # The `visible_commits` of the last goal after which the tables were checked.
+        self._verified_commits: object = None
 
     async def start(self) -> None:
         """It follows the watch's first check. A reader that finds the catalog also finds the other topics."""
@@ -65,12 +69,19 @@ class Cataloging:
         with suppress(RetriableError, ClientError):
             reached = await self._reached_goal()
             if reached is not None:
-                await self._parts.output.flush()
+                await self._await_records(reached)
                 self._state.on_caught_up(self._capture.position_text(reached.mark.position), reached.mark.time_ms)
                 await self._progress.publish()
             if await self._catalog.publish(may_become_ready=True) and reached is not None:
-                await self._parts.output.flush()
+                await self._await_records(reached)
                 await self._barriers.respond(reached.requests)
+
+    async def _await_records(self, goal: _Goal) -> None:
+        """A SQL server needs only the records. Storing their offsets too would double the cost of its barrier."""
+        if goal.requests.tokens and self._state.is_settled:
+            await self._parts.output.deliver()
+        else:
+            await self._parts.output.flush()
 
     async def _reached_goal(self) -> _Goal | None:
         capture = self._capture
@@ -80,10 +91,21 @@ class Cataloging:
         if self._goal is None or self._goal.mark.connection != capture.connection_count:
             self._goal = capture.control.barrier = None
             requests = self._barriers.requests
-            self._goal = _Goal(requests, await self._progress.sample(capture.commit_end))
+            mark = await self._progress.sample(capture.commit_end)
+            self._goal = _Goal(requests, mark, capture.visible_commits)
             capture.control.barrier = self._goal.mark.position
         if not capture.has_passed(self._goal.mark.position):
             return None
         reached = self._goal
         self._goal = capture.control.barrier = None
-        return reached if await self._parts.watch.verify() else None
+        return reached if await self._verify(reached) else None
+
+    async def _verify(self, goal: _Goal) -> bool:
+        """Notice all DDL before the goal. There is none without a commit, and the probe for it is costly for the database."""
+        watch = self._parts.watch
+        has_no_commit = goal.visible_commits is not None and goal.visible_commits == self._verified_commits
+        if has_no_commit and self._state.is_settled and not watch.problem:
+            return True
+        is_verified = await watch.verify()
+        self._verified_commits = goal.visible_commits if is_verified else None
+        return is_verified

@@ -167,5 +167,8 @@ class NotingOutput:
     async def flush(self) -> None:
         await self._output.flush()
 
+    async def deliver(self) -> None:
+        await self._output.deliver()
+
     async def use_partitions(self, topic: str, count: int) -> None:
         await self._output.use_partitions(topic, count)

@@ -319,6 +319,8 @@ class Repairs:
         await self._report_tables()
 
     async def after_send(self, *, is_idle: bool) -> bool:
+        # A reader often sends its next barrier request right after a confirmation. Only a poll notices it, and not a pause.
+        has_barrier = self._capture.control.is_woken or self._capture.control.barrier is not None
         await self._progress.after_send(is_idle=is_idle)
         if self._job is not None:
             await self._turns.offer(_IDLE_S if is_idle else 0.0)
@@ -343,7 +345,7 @@ class Repairs:
         await self._report_tables()
         if is_due or was_active != self._capture.control.has_job:
             self._report()
-        return self._capture.control.is_hurried
+        return has_barrier or self._capture.control.is_hurried
 
     async def _read_requests(self) -> None:
         self._requests_due_s = time.monotonic() + REQUESTS_INTERVAL_S

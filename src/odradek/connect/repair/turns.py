@@ -29,6 +29,9 @@ class Output(Protocol):
     async def flush(self) -> None:
         """Return when all records and offsets are stored."""
 
+    async def deliver(self) -> None:
+        """Return when `read_committed` consumers can read all records. Their offsets may not be stored yet."""
+
     async def use_partitions(self, topic: str, count: int) -> None:
         """Return when keys are spread over this many partitions. Raises RetriableError."""
 

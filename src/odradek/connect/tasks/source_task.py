@@ -7,6 +7,7 @@ import logging
 import time
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import suppress
 from itertools import groupby, islice
 from operator import attrgetter
 from typing import Any, Final, Protocol, TypeVar, final
@@ -26,7 +27,7 @@ from odradek.connect.plugin.errors import ConnectError, RetriableError, Toleranc
 from odradek.connect.tasks.batch_conversion import BatchConversion
 from odradek.connect.tasks.host import Host, Signals, TaskPlan
 from odradek.connect.tasks.record_errors import RecordErrors
-from odradek.connect.tasks.source_writing import Outgoing, Places, Row, SourceWriting, large_rows, places_of
+from odradek.connect.tasks.source_writing import FLUSH_WAIT_S, Outgoing, Places, Row, SourceWriting, large_rows, places_of
 from odradek.connect.tasks.stall import Stall, watch_writes
 from odradek.connect.tasks.topic_creation import TopicCreation
 from odradek.connect.transforms.lookups import after_lookups
@@ -242,6 +243,16 @@ class SourceTask:
                 await asyncio.sleep(0 if self._writing.is_stored() else EMPTY_POLL_S)
         except ClientError as error:
             raise ConnectError(f"the task's records cannot be stored: {error}") from error
+
+    async def deliver(self) -> None:
+        is_delivered = self._writing.receipt()
+        if not is_delivered():
+            with suppress(TimeoutError, ClientError):
+                async with asyncio.timeout(FLUSH_WAIT_S):
+                    await self._writing.producer.flush()
+        # This commits a transaction, and reports a record that has failed.
+        if not is_delivered():
+            await self.flush()
 
     async def use_partitions(self, topic: str, count: int) -> None:
         for attempt in range(METADATA_ATTEMPTS_MAX):

@@ -33,7 +33,7 @@ log = logging.getLogger("odradek.connect")
 T = TypeVar("T")
 VISIBILITY_WAIT_S: Final = 1.0
 _VISIBILITY_RETRY_S: Final = 0.01
-# With `table.catalog`, a poll that waits for changes notices `is_woken` within this time.
+# With `table.catalog`, MySQL's poll notices `is_woken` within this time.
 WAKE_S: Final = 0.025
 STOP_REASON: Final = (
     "The task stops for all tables, because it could not make up for a skipped change. With topic.repair=true, "
@@ -155,6 +155,8 @@ class Capture(ABC):
         self.connection_count = 0
         # The number of DDL statements in the log so far.
         self.ddl_count = 0
+        # `commit_end` may set this. Two equal values other than None mean that no transaction has become visible in between.
+        self.visible_commits: object = None
         # Set if events can lack large values.
         self.partial_rows: PartialRows | None = None
         self._window: Window | None = None

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import final
 
@@ -23,6 +24,8 @@ class PollControl:
     snapshot_turn: LogPosition | None = None
     # `Barriers` sets this from another thread, to end a poll that waits for changes.
     is_woken: bool = False
+    # Only the source sets this. `Barriers` calls it after setting `is_woken`, so that the poll need not keep checking.
+    interrupt: Callable[[], None] = lambda: None
     # `Watch` sets these: the tables with a compacted topic, and those that an initial snapshot leaves to a repair.
     compacted: set[str] = field(default_factory=set)
     unsnapshotted: set[str] = field(default_factory=set)

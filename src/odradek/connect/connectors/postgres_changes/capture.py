@@ -37,8 +37,10 @@ _LOG_END: Final = """
     SELECT CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_logical_emit_message(true, 'odradek', ''::text) END
         - '0/0'::pg_lsn, set_config('synchronous_commit', 'local', true)"""
 _FLUSHED_END: Final = "SELECT CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_flush_lsn() END - '0/0'"
+# The text of a standby's snapshot omits the running transactions.
 _WAL_ENDS: Final = f"""
-    SELECT CASE WHEN pg_is_in_recovery() THEN 0 ELSE pg_current_wal_insert_lsn() - '0/0' END, ({_FLUSHED_END})"""
+    SELECT CASE WHEN pg_is_in_recovery() THEN 0 ELSE pg_current_wal_insert_lsn() - '0/0' END, ({_FLUSHED_END}),
+        CASE WHEN NOT pg_is_in_recovery() THEN txid_current_snapshot()::text END"""
 # No DDL but GRANT rewrites the row of a system column. A subtransaction has a higher ID than its parent.
 _ANCESTORS_IF_NEW: Final = """
     SELECT relid::oid::bigint FROM pg_attribute a, pg_partition_ancestors(attrelid)
@@ -195,7 +197,8 @@ class PostgresCapture(Capture):
 
     def commit_end(self) -> LogPosition:
         """The server sends only flushed WAL. The rest may have an asynchronous commit, which `log_end` then flushes."""
-        written, flushed = self._replication.run(_WAL_ENDS)[0]
+        written, flushed, snapshot = self._replication.run(_WAL_ENDS)[0]
+        self.visible_commits = None if snapshot is None else (self.connection_count, snapshot)
         return (int(flushed),) if flushed >= written else self.log_end()
 
     def builder(self, table: Table) -> ChangeEvents:

@@ -22,7 +22,6 @@ from typing import TYPE_CHECKING, Any, ClassVar, Final, TypeVar, final
 from odradek.base.errors import Misuse, SettingError
 from odradek.base.install_hint import install_command
 from odradek.base.json_value import JsonObject
-from odradek.connect.connectors.cdc.capture import WAKE_S
 from odradek.connect.connectors.cdc.gaps import HISTORY, Gap
 from odradek.connect.connectors.cdc.incremental import IncrementalSnapshot
 from odradek.connect.connectors.cdc.notifications import INITIAL, notify
@@ -439,6 +438,7 @@ class PostgresChanges(CdcSource[ChangesSettings]):
         self._checks_since_confirmation, self._gathered_s = 0, 0.0
         stream.confirm(confirmed_lsn)  # an older offset must not move the slot back
         self.capture.stream = stream, self._wal
+        self.capture.control.interrupt = stream.interrupt
         self.capture.connection_count += 1
         self._interval_s = (self.settings.status_update_interval_ms or ChangesSettings.status_update_interval_ms) / 1_000
         self._check_due_s, self._check_count, self._idle_offset_due_s = time.monotonic() + self._interval_s, 0, 0.0
@@ -476,13 +476,10 @@ class PostgresChanges(CdcSource[ChangesSettings]):
             self.capture.on_undecodable(Table(relation.id, relation.schema, relation.name), error)
             return None
 
-    def _await_message(self, stream: WalStream, wait_s: float) -> tuple[int, bytes] | None:
-        if not self.settings.table_catalog:
-            return stream.read(wait_s)
-        end_s = time.monotonic() + wait_s
-        while (found := stream.read(min(wait_s, WAKE_S))) is None and time.monotonic() < end_s and not self.capture.control.is_woken:
-            pass
-        return found
+    def _is_awaited(self) -> bool:
+        """Whether a barrier waits for this poll to return. A keepalive can pass its position without any message."""
+        control = self.capture.control
+        return control.is_woken if control.barrier is None else self.capture.has_passed(control.barrier)
 
     def _changes(self) -> tuple[list[ConnectRecord], SourceOffset | None]:
         """The next records, or else perhaps a new offset. It waits for the first record, and for the rest of a transaction."""
@@ -501,14 +498,14 @@ class PostgresChanges(CdcSource[ChangesSettings]):
         if self.capture.control.is_hurried:
             idle_s = min(idle_s, REPAIR_POLL_S)
         elif self.settings.table_catalog:
-            time.sleep(max(self._gathered_s - time.monotonic(), 0))
+            stream.pause(self._gathered_s - time.monotonic(), self._is_awaited)
         while len(records) < count_max and size < POLL_BYTES_MAX and time.monotonic() < end_s:
             if wal.is_in_transaction:
                 found = stream.read(POLL_S_MAX)
             elif records:
                 found = stream.read(0)
             else:
-                found = self._await_message(stream, idle_s)
+                found = stream.read(idle_s, self._is_awaited)
             if found is None:
                 self._gathered_s = time.monotonic() + GATHER_S if records else 0.0
                 break

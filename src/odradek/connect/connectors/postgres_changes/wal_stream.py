@@ -10,10 +10,11 @@ withdraws that position right after each report, and reports none at all while `
 from __future__ import annotations
 
 import selectors
+import socket
 import struct
 import threading
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import ExitStack, suppress
 from typing import Any, Final, final
 
@@ -33,6 +34,8 @@ from odradek.connect.plugin.errors import ConnectError
 # Connection errors, conflicts, exhausted resources, a shutdown, and a slot that another session still holds.
 _TRANSIENT_STATES: Final = ("08", "40", "53", "57", "55006")
 _DATA_HEADER_BYTES: Final = 25
+# How many interrupts one wait consumes.
+_INTERRUPTS_MAX: Final = 1_024
 _KIND_AND_LSN: Final = struct.Struct(">cQ")
 _STATUS: Final = struct.Struct(">cQQQq?")
 
@@ -55,6 +58,12 @@ class WalStream:
             stack.callback(connection.close)
             self._libpq, self._selector = connection.pgconn, stack.enter_context(selectors.DefaultSelector())
             self._selector.register(self._libpq.socket, selectors.EVENT_READ)
+            self._interrupts, self._interrupter = map(stack.enter_context, socket.socketpair())
+            self._interrupts.setblocking(False)
+            self._interrupter.setblocking(False)
+            self._pause_selector = stack.enter_context(selectors.DefaultSelector())
+            for selector in (self._selector, self._pause_selector):
+                selector.register(self._interrupts, selectors.EVENT_READ)
             stack.enter_context(slot_lock.guarding(self._libpq.socket))
             self._resources = stack.pop_all()
 
@@ -94,8 +103,28 @@ class WalStream:
             raise _failure(result)
         return result
 
-    def read(self, wait_s: float) -> tuple[int, bytes] | None:
-        """The next pgoutput message with its position; None if none arrives in time."""
+    def interrupt(self) -> None:
+        """Make the current or the next wait check its `is_over`. Any thread may call this, and it does not block."""
+        with self._lock, suppress(OSError):
+            self._interrupter.send(b"\0")
+
+    def pause(self, wait_s: float, is_over: Callable[[], bool]) -> None:
+        """Wait without reading."""
+        end_s = time.monotonic() + wait_s
+        while not is_over() and self._wait(self._pause_selector, end_s):
+            pass
+
+    def _wait(self, selector: selectors.BaseSelector, end_s: float) -> bool:
+        """Return False if nothing happens before `end_s`."""
+        left_s = end_s - time.monotonic()
+        ready = selector.select(left_s) if left_s > 0 else []
+        if any(key.fileobj is self._interrupts for key, _ in ready):
+            with suppress(BlockingIOError):
+                self._interrupts.recv(_INTERRUPTS_MAX)
+        return bool(ready)
+
+    def read(self, wait_s: float, is_over: Callable[[], bool] = lambda: False) -> tuple[int, bytes] | None:
+        """The next pgoutput message with its position; None if none arrives in time, or before `is_over` returns True."""
         end_s = None
         try:
             while True:
@@ -116,7 +145,7 @@ class WalStream:
                         self._send_status(0)
                     continue
                 end_s = end_s or time.monotonic() + wait_s
-                if (left_s := end_s - time.monotonic()) <= 0 or not self._selector.select(left_s):
+                if is_over() or not self._wait(self._selector, end_s):
                     return None
         except psycopg.OperationalError as error:
             raise _lost(error) from error
