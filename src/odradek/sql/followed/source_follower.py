@@ -297,6 +297,8 @@ class SourceFollower:
                 await asyncio.sleep(delay_s)
                 continue
             delay_s = 0.0
+            # The readers that this round has satisfied must not set the pace of the next one.
+            await asyncio.sleep(0)
             await self._pause(self._pause_s())
 
     async def _pause(self, duration_s: float) -> None:

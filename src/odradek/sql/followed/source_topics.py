@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Collection, Mapping
 from typing import Final, NamedTuple, final
 
@@ -10,6 +11,7 @@ from odradek.base.identifiers import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, ZERO_
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.core.offset_calls import ListOffsets
 from odradek.client.connection.core.cluster import TopicDescription
+from odradek.client.connection.core.lookups import RecentLeaders
 from odradek.client.connection.requester import Deadline
 from odradek.client.consumer.core.fetch_calls import FetchBatches, IsolationLevel, RememberedLeaders
 from odradek.client.consumer.core.reading_plan import OffsetRange
@@ -41,6 +43,7 @@ class SourceTopics:
         self._described: dict[str, TopicDescription] = {}
         self._partitions: dict[str, list[TopicPartition]] = {}
         self._leaders = RememberedLeaders()
+        self._listing_leaders = RecentLeaders()
 
     async def describe(self, topics: Collection[str]) -> bool:
         """Return whether one of them is new, or has another id or number of partitions."""
@@ -94,7 +97,8 @@ class SourceTopics:
         partitions = [partition for topic in topics for partition in self.partitions(topic)]
         if not partitions:
             return {}
-        call = ListOffsets(timestamp_ms, isolation_level=IsolationLevel.READ_COMMITTED)
+        lookup = self._listing_leaders.lookup(asyncio.get_running_loop().time())
+        call = ListOffsets(timestamp_ms, isolation_level=IsolationLevel.READ_COMMITTED, lookup=lookup)
         return (await self.admin.requester.ask(call, partitions, Deadline.after(TIMEOUT_S))).done
 
     async def check(self, positions: Mapping[TopicPartition, LogPosition]) -> Mapping[TopicPartition, LogPosition | LogDiverged]:

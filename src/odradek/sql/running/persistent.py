@@ -384,7 +384,7 @@ class PersistentQueries:
         ):
             await asyncio.sleep(_POLL_S)
         if runner.view is not None:
-            if await self.unless_retired(deployment, runner.view.catch_up(pause)):
+            if await self.unless_retired(deployment, runner.view.catch_up(pause, is_repeated=is_urgent)):
                 if runner.output is not None and runner.view.is_output_held:
                     await self.unless_retired(deployment, runner.output.settle(pause))
                 await await_visible_commits(runner, self._peers)

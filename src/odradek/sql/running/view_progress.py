@@ -42,6 +42,8 @@ BEHIND_S: Final = 30.0
 _WARNINGS_S_MAX: Final = 2.0
 _REPLACED: Final = "The topic {} was deleted or recreated, but its former rows are still in the view. Drop the view and create it again."
 _QUICK_POLLS: Final = 5
+# For this long, inputs without new records need no further check.
+_REACHED_S_MAX: Final = 0.25
 _DROP_REASONS: Final = {UNREADABLE: "deserialization-error", UNWRITABLE: "serialization-error", LATE: "expired", SKIPPED: "deleted"}
 
 
@@ -63,6 +65,8 @@ class ViewProgress:
         # Whether the view's topic lacked changes of its result, as of the last `catch_up` or `has_errors`.
         self.is_output_held = False
         self._replaced: list[str] = []
+        # The end offsets of the inputs that the last complete `catch_up` has waited for, and when it ended.
+        self._reached: tuple[Mapping[TopicPartition, int], float] | None = None
         self._committed_values: dict[TopicPartition, dict[str, int]] | None = None
 
     @property
@@ -74,11 +78,17 @@ class ViewProgress:
     def is_behind(self) -> bool:
         return self._complete_s is not None and self._now_s() - self._complete_s > BEHIND_S
 
-    async def catch_up(self, pause: Callable[[], Awaitable[bool]]) -> bool:
-        """Wait for the records that exist now. `pause` runs between two polls. If it returns False, so does this method."""
+    async def catch_up(self, pause: Callable[[], Awaitable[bool]], *, is_repeated: bool = False) -> bool:
+        """Wait for the records that exist now. `pause` runs between two polls. If it returns False, so does this method.
+
+        `is_repeated` is for a caller that waits before each read, and only for the view's inputs.
+        """
         complete_s, complete_ms = self._now_s(), self.inputs_complete_ms()
         uses_clock, started_ms = self._plan.view.uses_clock, time.time_ns() // 1_000_000
         awaited = sources = await self._ends(*self._plan.topics)
+        if is_repeated and not uses_clock and self._has_just_reached(awaited):
+            self._note_caught_up(complete_s, complete_ms)
+            return True
         if not await self._committed(sources, pause):
             return False
         while uses_clock and await self._clock_ms() < started_ms:
@@ -98,10 +108,17 @@ class ViewProgress:
                 complete_s, complete_ms = checked_s, checked_ms
             if changes == old_changes or (rounds >= depth and (uses_clock or sources != old_sources)):
                 break
+        self._reached = awaited, self._now_s()
+        self._note_caught_up(complete_s, complete_ms)
+        return True
+
+    def _has_just_reached(self, ends: Mapping[TopicPartition, int]) -> bool:
+        return self._reached is not None and self._reached[0] == ends and self._now_s() - self._reached[1] < _REACHED_S_MAX
+
+    def _note_caught_up(self, complete_s: float, complete_ms: Mapping[str, int]) -> None:
         if self._complete_s is None or complete_s >= self._complete_s:
             self.complete_ms |= complete_ms
         self.note_complete(complete_s)
-        return True
 
     def has_commits_until_ms(self, database: str) -> int | None:
         """None during the backfill. Until a check has known the source's progress, this has only the view's own delay."""
@@ -119,7 +136,7 @@ class ViewProgress:
         return min(committed_clock_ms((one and one.metadata) or "") for one in offsets)
 
     async def _ends(self, *topics: str) -> dict[TopicPartition, int]:
-        return await self._cluster.end_offsets(await self._cluster.partitions(topics))
+        return await self._cluster.poll_end_offsets(await self._cluster.partitions(topics))
 
     async def _committed(self, ends: Mapping[TopicPartition, int], pause: Callable[[], Awaitable[bool]]) -> bool:
         waiting = dict(ends)

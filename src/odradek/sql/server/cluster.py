@@ -13,6 +13,9 @@ from odradek.base.errors import OdradekError
 from odradek.base.identifiers import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, ZERO_UUID
 from odradek.changes.source_types import SourceTable
 from odradek.client import Admin, AdminClient, BrokerError, ClientError, Consumer, ConsumerRecord, NewTopic, Producer, TopicPartition
+from odradek.client.admin.core.offset_calls import ListOffsets
+from odradek.client.connection.core.lookups import RecentLeaders
+from odradek.client.connection.requester import Deadline
 from odradek.client.history.completeness import TableTopic
 from odradek.client.history.core.completeness import Cause
 from odradek.client.history.core.divergence import LogDiverged
@@ -59,6 +62,7 @@ class Cluster:
         url = settings[REGISTRY_URL]
         self._registry = RegistryClient(url.split(","), settings.registry) if url else None
         self._warned_topics: set[str] = set()
+        self._polled_leaders = RecentLeaders()
 
     async def __aenter__(self) -> Self:
         self.admin = await self._admin.__aenter__()
@@ -156,6 +160,11 @@ class Cluster:
 
     async def end_offsets(self, partitions: Collection[TopicPartition]) -> dict[TopicPartition, int]:
         return (await self.admin.offsets_at(partitions, LATEST_TIMESTAMP, timeout_s=self.timeout_s)).all()
+
+    async def poll_end_offsets(self, partitions: Collection[TopicPartition]) -> dict[TopicPartition, int]:
+        """Like `end_offsets`, for a caller that repeats this many times a second."""
+        call = ListOffsets(LATEST_TIMESTAMP, lookup=self._polled_leaders.lookup(asyncio.get_running_loop().time()))
+        return (await self.admin.requester.ask(call, partitions, Deadline.after(self.timeout_s))).all()
 
     async def all_records(self, topic: str) -> list[ConsumerRecord]:
         """The records of a small topic, if it exists."""

@@ -21,7 +21,7 @@ from odradek.base.backoff import Backoff
 from odradek.base.errors import OdradekError
 from odradek.changes.catalog import PROGRESS_KEY, Catalog, CatalogTable
 from odradek.changes.readability import SourceReport, source_report
-from odradek.client import ClientError, ConsumerRecord, TopicPartition
+from odradek.client import BrokerError, ClientError, ConsumerRecord, TopicPartition
 from odradek.client.admin.admin_client import wall_clock_ms
 from odradek.client.history.source_watch import SourceReports
 from odradek.client.services.state_topics import StateTopics
@@ -134,13 +134,18 @@ class SourceCatalog:
         """Read the records that exist now."""
         cluster = self._services.cluster
         async with asyncio.timeout(cluster.timeout_s):
-            partitions = await cluster.partitions([self._topic])
-            if not partitions:
+            if not self._is_open.is_set():
+                if not await cluster.partitions([self._topic]):
+                    return
+                self._has_topic.set()
+                await self._is_open.wait()
+            try:
+                # On the reader's own connection, this request would wait for its long poll.
+                ends = await cluster.poll_end_offsets([TopicPartition(self._topic, 0)])
+            except BrokerError:
+                if await cluster.partitions([self._topic]):
+                    raise
                 return
-            self._has_topic.set()
-            await self._is_open.wait()
-            # On the reader's own connection, this request would wait for its long poll.
-            ends = await cluster.end_offsets(partitions[:1])
             if self._reader is not None:
                 await self._reader.reached(ends)
 

@@ -282,9 +282,9 @@ class ListOffsets:
     watermark.
     """
 
-    def __init__(self, timestamp_ms: int, *, isolation_level: int = 0) -> None:
+    def __init__(self, timestamp_ms: int, *, isolation_level: int = 0, lookup: LeaderLookup | None = None) -> None:
         """`LATEST_TIMESTAMP`, `EARLIEST_TIMESTAMP`, or milliseconds since 1970."""
-        self.lookup = LeaderLookup()
+        self.lookup = lookup or LeaderLookup()
         self._timestamp_ms = timestamp_ms
         self._isolation_level = isolation_level
 

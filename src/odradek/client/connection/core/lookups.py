@@ -5,10 +5,11 @@ These correspond to Kafka's `CoordinatorStrategy`, `PartitionLeaderStrategy` and
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Collection, Iterator
 from enum import IntEnum
 from functools import partial
-from typing import Final, Generic, final
+from typing import Final, Generic, NamedTuple, final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import TopicPartition
@@ -20,6 +21,9 @@ from odradek.protocol.field_versions import FIND_COORDINATOR_COORDINATOR_KEYS_SI
 from odradek.protocol.message import Message
 from odradek.protocol.messages.find_coordinator import Coordinator, FindCoordinatorRequest, FindCoordinatorResponse
 from odradek.protocol.messages.metadata import MetadataRequest, MetadataRequestTopic, MetadataResponse
+
+# A former leader that is cut off from the controller still responds, so a leader is reused only about as long as metadata can lag anyway.
+RECENT_S: Final = 0.5
 
 _TOPIC_RULE: Final = RetryRule(again=frozenset({ErrorCode.LEADER_NOT_AVAILABLE, ErrorCode.BROKER_NOT_AVAILABLE}))
 _PARTITION_RULE: Final = RetryRule(
@@ -87,16 +91,27 @@ class CoordinatorLookup:
         return findings
 
 
+class Leader(NamedTuple):
+    node_id: int
+    epoch: int
+
+
 @final
 class LeaderLookup:
     """Finds a partition's leader. An unknown partition fails immediately, because no caller has just created it."""
 
-    def __init__(self) -> None:
+    def __init__(self, known: dict[TopicPartition, Leader] | None = None) -> None:
+        """It tries each `known` leader once before a lookup, and keeps that dictionary up to date."""
         # The leader epochs of the located partitions, for requests that carry the current leader epoch (KIP-320).
         self.leader_epochs: dict[TopicPartition, int] = {}
+        self._known = known
 
     def fixed(self, key: TopicPartition) -> int | None:
-        return None
+        leader = None if self._known is None or key in self.leader_epochs else self._known.get(key)
+        if leader is None:
+            return None
+        self.leader_epochs[key] = leader.epoch
+        return leader.node_id
 
     def asks(self, keys: Collection[TopicPartition]) -> Iterator[Ask[TopicPartition]]:
         for part in in_parts(keys):
@@ -122,7 +137,26 @@ class LeaderLookup:
                 findings.refused[key] = Refused(code)
             else:
                 findings.pending[key] = code or ErrorCode.LEADER_NOT_AVAILABLE
+        if self._known is not None:
+            for key in ask.keys:
+                self._known.pop(key, None)
+            self._known.update({key: Leader(node_id, self.leader_epochs[key]) for key, node_id in findings.node_by_key.items()})
         return findings
+
+
+@final
+class RecentLeaders:
+    """Spares a caller that polls some partitions most of its Metadata requests."""
+
+    def __init__(self) -> None:
+        self._known: dict[TopicPartition, Leader] = {}
+        self._since_s = -math.inf
+
+    def lookup(self, now_s: float) -> LeaderLookup:
+        """Return the lookup for one call."""
+        if now_s - self._since_s > RECENT_S:
+            self._known, self._since_s = {}, now_s
+        return LeaderLookup(self._known)
 
 
 @final
