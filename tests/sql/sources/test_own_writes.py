@@ -36,6 +36,7 @@ VIEWS = """
         AS SELECT sum(n) AS n FROM {0}_rows"""
 READS = {
     "table": "SELECT sum(n) FROM {}.counts",
+    "lookup": "SELECT 2 * n FROM {}.counts WHERE id = 1",
     "view": "SELECT 2 * n FROM {}_rows WHERE id = 1",
     "view over a view": "SELECT n FROM {}_stacked",
     "whole transactions": "SELECT n FROM {}_whole",

@@ -272,6 +272,14 @@ class EngineSession:
         finally:
             self._own_writes_deadline_s = None
 
+    async def await_all_own_writes(self, query: Query, searched: Sequence[DatabaseSource], *, reads_views: bool) -> None:
+        """Wait as a query does, for a caller that runs its plan itself."""
+        settings = self.settings
+        deadline_s = await self._await_own_writes(query, settings, searched)
+        if reads_views:
+            with as_sql_errors():
+                await self._parts.clients.fresh.await_rows(query, self.permissions, settings, deadline_s)
+
     def _admit(self, statement: s.Statement) -> None:
         check_login(self.permissions.caller)
         if isinstance(statement, _READING):

@@ -191,6 +191,11 @@ class Backend:
             return None
         return None if any(name.upper() in text.upper() for name in self._temporary.views) else statement.query
 
+    async def await_own_writes(self, query: Query, *, reads_views: bool) -> None:
+        """For a result of `repeatable_query`. This can change the `binding_context`."""
+        searched = self._searched_sources(statements.QueryStatement(query))
+        await self._session.await_all_own_writes(query, searched, reads_views=reads_views)
+
     # Prepared statements and portals
 
     def forget_unnamed(self) -> None:

@@ -75,6 +75,9 @@ class Connection:
         self._first_wait_s: float | None = None
         # The last request, if a reused plan has answered it.
         self._answered: bytes | None = None
+        # The last request that was offered to the reused plans, and whether they have answered it after a wait.
+        self._offered = b""
+        self._is_answered_late = False
         self._is_changing = False
         self._channel = channel
         self._backend = backend
@@ -171,7 +174,9 @@ class Connection:
                 raise violation(f"invalid frontend message type {kind[0]}")
             if kind in self._handlers and not is_skipping:
                 # After an error in the extended protocol, everything up to the next Sync is discarded.
-                is_skipping = not await self._succeeds(self._handle(kind, data)) and kind != b"Q"
+                self._is_answered_late = False
+                has_failed = not await self._succeeds(self._handle(kind, data))
+                is_skipping = (has_failed or self._is_answered_late) and kind != b"Q"
             if kind == b"S" or (kind == b"Q" and not is_skipping):
                 is_skipping = False
                 await self._ready()
@@ -185,7 +190,18 @@ class Connection:
             # Close can remove the statement that the request names.
             self._text, self._answered = self._text_of(self._answered), None
         check_login(self.caller)
-        await self._handlers[kind](Body(data))
+        if self._plans.has_waiting_request:
+            await self._answer_after_writes()
+        if not self._is_answered_late:
+            await self._handlers[kind](Body(data))
+
+    async def _answer_after_writes(self) -> None:
+        self._text = self._text_of(self._offered)
+        async with self._interruptible():
+            response = await self._plans.answer_after_writes()
+        if response is not None:
+            self._has_run = self._is_answered_late = True
+            self._channel.send(response)
 
     def _start_statement(self) -> None:
         """A statement lasts until the next one starts, or until its implicit transaction has committed."""
@@ -201,7 +217,7 @@ class Connection:
         self._has_run, self._first_wait_s = False, None
 
     def _answer(self, request: bytes) -> bytes | None:
-        started_s = time.monotonic()
+        started_s, self._offered = time.monotonic(), request
         response = self._plans.answer(request)
         if response is not None:
             self._answered = request

@@ -2,7 +2,7 @@
 
 A request of a new shape runs in the ordinary way. If it succeeds, the connection remembers the engine's plan for it, and which literals of
 that plan the request's values are. Later requests of that shape get the response that the ordinary way would give, or are declined before
-they have any effect.
+they have any effect. A request that has to wait for the session's own writes leaves the callback, but still needs no parsing.
 
 Only an ordinary request can change the session, so the plans are checked against the session at the end of each one. The catalog, the
 ACLs and the health of the sources are checked on every run.
@@ -15,7 +15,7 @@ import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import Final, final
+from typing import Final, NamedTuple, final
 
 from odradek.sql.errors import SqlError
 from odradek.sql.postgres import messages
@@ -29,9 +29,10 @@ from odradek.sql.postgres.slot_values import literal_reader, parameter_reader
 from odradek.sql.reads.arguments import Arguments
 from odradek.sql.reads.plans import ReadPlan
 from odradek.sql.results import Rows
-from odradek.sql.server.settings import TIME_ZONE
+from odradek.sql.server.settings import OWN_WRITES, TIME_ZONE
 from odradek.sql.syntax.expressions import Expression
 from odradek.sql.syntax.parameters import with_fixed_clock
+from odradek.sql.syntax.queries import Query
 from odradek.sql.syntax.tokens import StatementText
 from odradek.sql.types.sql_types import Row
 
@@ -41,6 +42,9 @@ SHAPES_MAX: Final = 128
 VARIANTS_MAX: Final = 8
 # A shape that keeps needing new plans is no longer worth binding twice.
 _MISSES_MAX: Final = 32
+# A request that is declined after its wait has to wait again. After so many in a row, only a few of that shape still try.
+_VAIN_WAITS_MAX: Final = 2
+_VAIN_WAIT_INTERVAL: Final = 16
 _SELECT: Final = re.compile(rb"(?:\s|/\*.*?\*/|--.*+)*+(?:select|with)\b", re.IGNORECASE)
 # What follows Bind: Describe of the portal or not, Execute with its row limit, Flush or not, and Sync.
 _ENDING: Final = re.compile(rb"(?P<describe>D\0\0\0\x06P\0)?E\0\0\0\x09\0(?P<limit>....)(?:H\0\0\0\x04)?S\0\0\0\x04", re.DOTALL)
@@ -64,6 +68,7 @@ class _Exchange:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Plan:
+    query: Query
     read: ReadPlan
     arguments: Arguments
     values: ValueMap
@@ -80,6 +85,16 @@ class _Shape:
 
     plans: list[_Plan] = field(default_factory=list)
     misses: int = 0
+    # The requests with own writes since one was last answered after its wait.
+    vain_waits: int = 0
+
+
+class _Run(NamedTuple):
+    request: Request
+    shape: _Shape
+    plan: _Plan
+    literals: Row
+    arguments: Row
 
 
 @final
@@ -97,6 +112,8 @@ class ReusedPlans:
         self._ready = b""
         # The request that is running in the ordinary way, if it has no plan yet.
         self._new_request: Request | None = None
+        # The request that `answer` has just declined, if it may only lack the session's own writes.
+        self._waiting: _Run | None = None
 
     def answer(self, data: bytes) -> bytes | None:
         """Return the whole response, or None to decline. The connection must be idle, and have no other input."""
@@ -111,10 +128,36 @@ class ReusedPlans:
             arguments = None if literals is None else plan.arguments.values(literals)
             if shape is not None and literals is not None and arguments is not None:
                 shape.misses = 0
-                return self._response(request, plan, literals, arguments)
+                return self._answer_now(_Run(request, shape, plan, literals, arguments))
         if shape is None or (shape.plans and shape.misses < _MISSES_MAX):
             self._new_request = request
         return None
+
+    def _answer_now(self, run: _Run) -> bytes | None:
+        response = self._response(run, has_waited=False)
+        if response is not None:
+            return response + self._ready
+        if self._settings[OWN_WRITES]:
+            run.shape.vain_waits += 1
+            if run.shape.vain_waits <= _VAIN_WAITS_MAX or run.shape.vain_waits % _VAIN_WAIT_INTERVAL == 0:
+                self._waiting = run
+        return None
+
+    @property
+    def has_waiting_request(self) -> bool:
+        """Whether to call `answer_after_writes` before the first message of a declined request."""
+        return self._waiting is not None
+
+    async def answer_after_writes(self) -> bytes | None:
+        """Return the response without ReadyForQuery, or None to decline. Raises SqlError."""
+        run, self._waiting = self._waiting, None
+        assert run is not None, "a request is waiting"
+        reads_views = any(source.upstream is None for source in run.plan.read.sources)
+        await self._backend.await_own_writes(run.plan.query, reads_views=reads_views)
+        response = self._response(run, has_waited=True) if self._backend.binding_context() == self._context else None
+        if response is not None:
+            run.shape.vain_waits = 0
+        return response
 
     def _is_same_statement(self, exchange: _Exchange) -> bool:
         prepared = self._backend.statements.get(exchange.statement_name)
@@ -124,8 +167,9 @@ class ReusedPlans:
         transactions = self._backend.transactions
         return transactions.start_us() if transactions.is_in_block else time.time_ns() // 1000
 
-    def _response(self, request: Request, plan: _Plan, literals: Row, arguments: Row) -> bytes | None:
-        result = self._reads.answer(plan.read, literals, arguments, self._settings, self._permissions)
+    def _response(self, run: _Run, *, has_waited: bool) -> bytes | None:
+        request, _, plan, literals, arguments = run
+        result = self._reads.answer(plan.read, literals, arguments, self._settings, self._permissions, has_waited=has_waited)
         count_max = plan.exchange.count_max
         if result is None or len(result.rows) > count_max > 0:
             return None
@@ -138,7 +182,7 @@ class ReusedPlans:
             return None
         self._replace_unnamed(request, plan)
         end = _SUSPENDED if len(result.rows) == count_max > 0 else message(b"C", b"SELECT %d\0" % len(result.rows))
-        return b"".join([*parts, end, self._ready])
+        return b"".join([*parts, end])
 
     def _replace_unnamed(self, request: Request, plan: _Plan) -> None:
         backend = self._backend
@@ -150,7 +194,7 @@ class ReusedPlans:
             backend.portals[""] = plan.finished
 
     def on_error(self) -> None:
-        self._new_request = None
+        self._new_request = self._waiting = None
 
     def on_ready(self) -> None:
         """Call this at the end of each ordinary request."""
@@ -205,6 +249,7 @@ class ReusedPlans:
         columns, formats = self._backend.result_columns(query, planned.plan.columns or ()), exchange.result_formats
         statement = Prepared(text.decode(), EngineCommand(StatementText(text.decode()), frozenset()))
         return _Plan(
+            query=query,
             read=planned.plan,
             arguments=planned.plan.rows.arguments,
             values=value_map,

@@ -23,7 +23,7 @@ from odradek.sql.reads.tables import Tables
 from odradek.sql.results import Rows
 from odradek.sql.server.permissions import Permissions
 from odradek.sql.server.services import Services
-from odradek.sql.server.settings import CATCH_UP_MS, OWN_WRITES, SqlSettings
+from odradek.sql.server.settings import CATCH_UP_MS, SqlSettings
 from odradek.web.access.caller import Caller
 
 _CLEARANCES_MAX: Final = 1_024
@@ -55,7 +55,7 @@ class Clearances:
             self._state, self._clearances = self._services.state, {}
 
     def find(self, names: tuple[str, ...], settings: SqlSettings, permissions: Permissions) -> Clearance | None:
-        """Return the clearance of the sources with these sorted names, if it still holds."""
+        """Return the clearance of the sources with these sorted names, if it still holds. It does not cover a session's own writes."""
         if not names:
             return _WITHOUT_SOURCES
         clearance = self._clearances.get(_key(names, settings, permissions))
@@ -85,9 +85,7 @@ class Clearances:
         self.forget_outdated()
         clearances, names, caller = self._clearances, plan.names, permissions.caller
         is_current = all(self._state.catalog.sources.get(source.name) is source for source in plan.sources)
-        # A version has the session's writes before the read starts. A view has them only after the waits of an ordinary read.
-        has_views = any(source.upstream is None for source in plan.sources)
-        needs_latest = (settings[OWN_WRITES] and has_views) or settings[CATCH_UP_MS] > 0
+        needs_latest = settings[CATCH_UP_MS] > 0
         if needs_latest or not (names and is_current and plan.is_light) or self.find(names, settings, permissions) is not None:
             return await check.attach(rows)
         key, evidence, renewed = _key(names, settings, permissions), self._evidence(names, caller), None

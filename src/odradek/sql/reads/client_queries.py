@@ -203,8 +203,13 @@ class ClientQueries:
         planned = planner.plan(query, 0)
         return planned if planned.key is not None and planned.plan.rows is not None and planned.plan.is_light else None
 
-    def answer(self, plan: ReadPlan, literals: Row, arguments: Row, settings: SqlSettings, permissions: Permissions) -> Result | None:
-        """Authorize and run a plan without waiting, so that it needs no slot. Return None, before any effect, if `select` has to."""
+    def answer(
+        self, plan: ReadPlan, literals: Row, arguments: Row, settings: SqlSettings, permissions: Permissions, *, has_waited: bool = False
+    ) -> Result | None:
+        """Authorize and run a plan without waiting, so that it needs no slot. Return None, before any effect, if `select` has to.
+
+        With `has_waited`, the plan's tables and views have the session's own writes.
+        """
         caller = permissions.caller
         for source in plan.sources:
             if not allows(caller, AclOperation.READ, source.topic):
@@ -214,7 +219,7 @@ class ClientQueries:
             return None
         try:
             check_login(caller)
-            if settings[OWN_WRITES] and not self.fresh.has_own_writes(plan.sources, permissions):
+            if settings[OWN_WRITES] and not (has_waited or self.fresh.has_own_writes(plan.sources, permissions)):
                 return None
             result = None if self._services.commands.is_outdated else self._at_hand(plan, literals, arguments, settings, permissions)
         except SqlError:
@@ -257,6 +262,9 @@ class ClientQueries:
             # A source may have a column that is not declared yet.
             return None
         statement.planned, statement.state = planned, self.state
+        # A version has the session's writes by now. A view has them only after the waits of an ordinary read.
+        if settings[OWN_WRITES] and any(source.upstream is None for source in planned.plan.sources):
+            return None
         if planned.plan.rows is None or await self._plan(statement) is not planned or statement.state is not self.state:
             return None
         result = self._at_hand(planned.plan, planned.literals, planned.arguments, settings, permissions)

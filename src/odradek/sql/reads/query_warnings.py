@@ -21,7 +21,7 @@ from odradek.sql.server.state import Deployment
 from odradek.sql.server.visibility import reads_all, sees_query
 from odradek.sql.sources.source_health import Origin, SourceHealth, finding_of
 from odradek.sql.sqlstates import sqlstate_of_text
-from odradek.sql.views.problems import faults_of
+from odradek.sql.views.problems import faults_of, warnings_of
 from odradek.streams.errors import StreamsError
 from odradek.web.access.caller import Caller
 
@@ -130,7 +130,7 @@ class QueryWarnings:
             total: Counter[str] = Counter()
             for values in counts.values():
                 total.update(values)
-            faults = faults_of(total), stored_warnings(deployment.query.plan.topics, total)
+            faults = faults_of(total), warnings_of(total), stored_warnings(deployment.query.plan.topics, total)
             known = self._faults_by_counts[deployment.query.id] = counts, faults
         return known[1]
 
