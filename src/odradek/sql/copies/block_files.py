@@ -101,6 +101,8 @@ class BlockFile:
 
     def __init__(self, directory: CopyDirectory, name: str, size_bytes: int, checksum: int, *, is_new: bool = False) -> None:
         self.path = directory.path / name
+        # Each read checks the file, and a `Path` would double the cost of that.
+        self._path_text = str(self.path)
         self.size_bytes = size_bytes
         self.checksum = checksum
         self._budget = directory.budget
@@ -131,7 +133,7 @@ class BlockFile:
 
     def _state(self) -> tuple[int, int]:
         try:
-            status = self.path.stat()
+            status = os.stat(self._path_text)
         except OSError as error:
             raise DamagedCopy(self.path, error.strerror) from None
         return status.st_size, status.st_mtime_ns

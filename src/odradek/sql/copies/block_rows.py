@@ -58,7 +58,15 @@ class SortedKeys:
         end = bisect_left(sample, key) * stride
         if stride == 1 or not end:
             return end
-        return bisect_left(self._rows, key, end - stride + 1, min(end, self.count), key=self.at)
+        # This is `bisect_left` without a call of `at` in each step.
+        data, offsets, low, high = self._data, self._offsets, end - stride + 1, min(end, self.count)
+        while low < high:
+            middle = (low + high) >> 1
+            if data[offsets[middle] : offsets[middle + 1]].tobytes() < key:
+                low = middle + 1
+            else:
+                high = middle
+        return low
 
 
 @final

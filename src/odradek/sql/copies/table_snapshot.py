@@ -6,6 +6,7 @@ from bisect import bisect_left, bisect_right
 from collections import Counter
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from functools import cached_property
+from itertools import groupby
 from operator import attrgetter, itemgetter
 from typing import Final, NamedTuple, Protocol, final
 
@@ -215,12 +216,13 @@ class TableSnapshot:
     def rows_at(self, entries: Sequence[Entry], names: Sequence[str]) -> list[Row]:
         """Return these columns of the rows that `search` has found."""
         getters_by_block: dict[BlockRows, list[Getter]] = {}
-        found = []
-        for _, rows, row in entries:
+        found: list[Row] = []
+        for rows, run in groupby(entries, itemgetter(1)):
             getters = getters_by_block.get(rows)
             if getters is None:
                 getters = getters_by_block[rows] = self.layout.getters(rows, names)
-            found.append(tuple([get(row) for get in getters]))
+            numbers = [entry[2] for entry in run]
+            found += zip(*[map(get, numbers) for get in getters], strict=True) if getters else [()] * len(numbers)
         return found
 
 

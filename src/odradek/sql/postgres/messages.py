@@ -166,5 +166,12 @@ def data_row(values: Sequence[bytes | None]) -> bytes:
     return _ROW_HEADER.pack(b"D", len(body) + 6, len(values)) + body
 
 
+def data_rows_of_columns(columns: Sequence[Sequence[bytes | None]]) -> bytes:
+    """Like `data_row` for each row."""
+    pack, header, count = INT32.pack, _ROW_HEADER.pack, len(columns)
+    fields = [[_NULL if value is None else pack(len(value)) + value for value in column] for column in columns]
+    return b"".join([header(b"D", len(body) + 6, count) + body for body in map(b"".join, zip(*fields, strict=True))])
+
+
 def copy_response(kind: bytes, column_count: int, *, is_binary: bool) -> bytes:
     return message(kind, bytes([is_binary]) + column_count.to_bytes(2) + is_binary.to_bytes(2) * column_count)

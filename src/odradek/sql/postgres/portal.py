@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any, Final, final
 
@@ -11,12 +12,14 @@ from odradek.sql.dialect import KSQLDB, Dialect
 from odradek.sql.postgres import messages
 from odradek.sql.postgres.commands import CatalogQuery, Command
 from odradek.sql.postgres.messages import DATA_EXCEPTION, LIMIT_EXCEEDED, NOT_SUPPORTED, PROTOCOL_VIOLATION, PostgresError
-from odradek.sql.postgres.result_values import ENCODING_ERRORS, column_encoder, column_name, result_type
+from odradek.sql.postgres.result_values import ENCODING_ERRORS, Encoder, column_encoder, column_name, result_type
 from odradek.sql.results import Rows
 from odradek.sql.syntax.expressions import Expression, Literal
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import BOOLEAN, BYTES, STRING, Row
 
+# Fewer rows are encoded faster one by one.
+_ROWS_BY_COLUMN_MIN: Final = 4
 # PostgreSQL's limit.
 COLUMNS_MAX: Final = 1664
 # Clients parse any text as a value of these types, so they would not notice that a column's type has changed.
@@ -107,10 +110,7 @@ def check_as_described(portal: Portal, columns: Sequence[Column]) -> None:
 
 
 def values_encoder(columns: Sequence[Column], dialect: Dialect, formats: Sequence[bool]) -> Callable[[Row], list[bytes | None]]:
-    encoders = [
-        column_encoder(column, dialect, is_binary=is_binary)
-        for column, is_binary in zip(columns, each_format(formats, len(columns)), strict=True)
-    ]
+    encoders = _encoders(columns, dialect, formats)
 
     def encode(row: Row) -> list[bytes | None]:
         try:
@@ -119,6 +119,30 @@ def values_encoder(columns: Sequence[Column], dialect: Dialect, formats: Sequenc
             raise _out_of_range(columns, encoders, row) from None
 
     return encode
+
+
+def rows_encoder(columns: Sequence[Column], dialect: Dialect, formats: Sequence[bool]) -> Callable[[Sequence[Row]], bytes]:
+    """Return the function that gives the DataRow messages of a few rows. Working by columns, it halves the cost of a row."""
+    values_of = values_encoder(columns, dialect, formats)
+    encoders = _encoders(columns, dialect, formats)
+
+    def encode(rows: Sequence[Row]) -> bytes:
+        if len(rows) >= _ROWS_BY_COLUMN_MIN and encoders:
+            # For a value that is out of range, the encoder of rows raises the client's error.
+            with suppress(*ENCODING_ERRORS):
+                return messages.data_rows_of_columns(list(map(_encoded_column, encoders, zip(*rows, strict=True))))
+        return b"".join([messages.data_row(values_of(row)) for row in rows])
+
+    return encode
+
+
+def _encoders(columns: Sequence[Column], dialect: Dialect, formats: Sequence[bool]) -> list[Encoder]:
+    described = zip(columns, each_format(formats, len(columns)), strict=True)
+    return [column_encoder(column, dialect, is_binary=is_binary) for column, is_binary in described]
+
+
+def _encoded_column(encode: Encoder, values: Sequence[Any]) -> list[bytes | None]:
+    return [None if value is None else encode(value) for value in values]
 
 
 def _out_of_range(columns: Sequence[Column], encoders: Sequence[Callable[[Any], bytes]], row: Row) -> PostgresError:

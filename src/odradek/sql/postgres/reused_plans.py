@@ -22,7 +22,7 @@ from odradek.sql.postgres import messages
 from odradek.sql.postgres.backend import Backend
 from odradek.sql.postgres.commands import EngineCommand
 from odradek.sql.postgres.messages import Body, PostgresError, message
-from odradek.sql.postgres.portal import Portal, Prepared, each_format, row_description, values_encoder
+from odradek.sql.postgres.portal import Portal, Prepared, each_format, row_description, rows_encoder
 from odradek.sql.postgres.request_shapes import REQUEST_BYTES_MAX, Request, split_request
 from odradek.sql.postgres.request_values import RequestValue, ValueMap, literal_places, parameter_places
 from odradek.sql.postgres.slot_values import literal_reader, parameter_reader
@@ -74,7 +74,7 @@ class _Plan:
     values: ValueMap
     exchange: _Exchange
     head: bytes
-    encode: Callable[[Row], list[bytes | None]]
+    encode: Callable[[Sequence[Row]], bytes]
     # The unnamed portal after the request.
     finished: Portal
 
@@ -177,7 +177,7 @@ class ReusedPlans:
         if result.warnings and self._backend.shows_notices(are_warnings=True):
             parts += [messages.notice(warning, is_warning=True) for warning in result.warnings]
         try:
-            parts += [messages.data_row(plan.encode(row)) for row in result.rows]
+            parts.append(plan.encode(result.rows))
         except PostgresError:
             return None
         self._replace_unnamed(request, plan)
@@ -255,7 +255,7 @@ class ReusedPlans:
             values=value_map,
             exchange=exchange,
             head=exchange.acknowledgements + (row_description(columns, dialect, formats) if exchange.describes else b""),
-            encode=values_encoder(columns, dialect, formats),
+            encode=rows_encoder(columns, dialect, formats),
             finished=Portal(statement, formats=formats, is_started=True, rows=Rows.of(columns, [])),
         )
 

@@ -134,6 +134,9 @@ def offset_text(micros: int, *, with_minutes: bool = False) -> str:
 
 
 def timestamp_text(micros: int, zone: tzinfo | None = None, *, is_iso: bool = False) -> str:
+    if zone is UTC and not is_iso and FIRST <= micros <= LAST:
+        text = (EPOCH + MICROSECOND * micros).isoformat(" ")
+        return (text.rstrip("0") if micros % SECOND else text) + "+00"
     if abs(micros) == INFINITY:
         return "infinity" if micros > 0 else "-infinity"
     local = micros if zone is None else to_local(micros, zone)
