@@ -228,6 +228,8 @@ class CatalogProgress(msgspec.Struct, frozen=True, omit_defaults=True):
     setback: str = ""
     # The tokens of the latest barrier requests. The topics and the earlier records have every commit that preceded those requests.
     confirmed: tuple[str, ...] = ()
+    # If two confirmations have the same text here, the source has written no other record between them than its progress.
+    confirmed_output: str = ""
 
 
 @final

@@ -77,9 +77,9 @@ class SourceState:
         self.is_settled = True
         self.on_delivered(position, time_ms)
 
-    def on_barrier_passed(self, tokens: tuple[str, ...]) -> None:
+    def on_barrier_passed(self, tokens: tuple[str, ...], output: str = "") -> None:
         """Kafka has the events and the table records up to a mark that was sampled after these requests had arrived."""
-        self.progress = replace(self.progress, confirmed=tokens)
+        self.progress = replace(self.progress, confirmed=tokens, confirmed_output=output)
 
     def on_sampled(self, mark: Mark) -> None:
         if len(self._marks) >= MARKS_MAX:

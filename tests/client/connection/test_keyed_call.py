@@ -5,10 +5,12 @@ from __future__ import annotations
 import pytest
 
 from odradek.base.error_codes import ErrorCode
+from odradek.base.identifiers import TopicPartition
 from odradek.client.admin.core.offset_calls import AT_LEADER
 from odradek.client.connection.core.keyed_call import AT_COORDINATOR, ApiResult, Findings, Outcomes, Progress, RetryDecision, in_parts
-from odradek.client.connection.core.lookups import CoordinatorKind, CoordinatorLookup, each_broker
+from odradek.client.connection.core.lookups import RECENT_S, CoordinatorKind, CoordinatorLookup, RecentLeaders, each_broker
 from odradek.client.errors import Refused
+from odradek.protocol.messages.metadata import MetadataResponse, MetadataResponsePartition, MetadataResponseTopic
 
 
 def progress_of(*keys: str) -> Progress[str, int]:
@@ -33,6 +35,20 @@ def test_keys_are_looked_up_then_asked_about_then_done() -> None:
     assert progress.is_finished
     assert progress.outcomes.done == {"a": 7}
     assert set(progress.outcomes.refused) == {"b", "c"}
+
+
+def test_recent_leader_is_tried_once_before_a_lookup() -> None:
+    key, recent = TopicPartition("t", 0), RecentLeaders()
+    first = recent.lookup(0)
+    partition = MetadataResponsePartition(partition_index=0, leader_id=3, leader_epoch=7)
+    first.read(next(first.asks([key])), MetadataResponse(topics=[MetadataResponseTopic(name="t", partitions=[partition])]))
+
+    second = recent.lookup(RECENT_S)
+    progress: Progress[TopicPartition, int] = Progress([key], second)
+    assert (progress.by_node(), second.leader_epochs) == ({3: [key]}, {key: 7})
+    progress.take_result(ApiResult(moved={key}))
+    assert progress.unfound() == [key]
+    assert recent.lookup(2 * RECENT_S).fixed(key) is None
 
 
 def test_key_that_a_response_does_not_settle_is_requested_again_from_the_same_broker() -> None:

@@ -170,6 +170,12 @@ def test_a_barrier_probes_for_ddl_only_after_a_commit(shop, monkeypatch):
         shop.sql("ALTER TABLE t ADD note text")
         assert not passes_without_probe()
         assert [column.name for column in shop.catalog().tables["public.t"].columns] == ["id", "note"]
+        shop.settled()
+        wait_until(passes_without_probe)
+        output = shop.catalog().progress.confirmed_output
+        shop.sql("INSERT INTO t VALUES (1)")
+        passes_without_probe()
+        assert shop.catalog().progress.confirmed_output not in ("", output)
 
 
 @both

@@ -64,6 +64,9 @@ class SingleTable:
 
     async def _verified(self, source):
         self._definitions = Catalog({source.name: source}, databases={"SHOP": self._database})
+        if self.table is not None:
+            # A reader accepts an inspection of the last second, and a generated history takes no time between its steps.
+            self.table.inspected_ms -= 1_000
         try:
             while True:
                 found = await self._follower.version_with({source.name: None}, age_ms_max=-1, timeout_s=300)

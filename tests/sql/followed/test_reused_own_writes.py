@@ -20,10 +20,12 @@ def unpublished(bank, monkeypatch):
     """The source publishes these records only when it gets a barrier request. It does not respond to None."""
     records = []
 
-    async def pass_barrier(*_):
+    async def pass_barrier(fresh, database):
         if None in records:
             await asyncio.Event().wait()
-        await asyncio.to_thread(bank.send, *records)
+        if records:
+            await asyncio.to_thread(bank.send, *records)
+            fresh._catalogs.of(database).confirmed_output += "+"
         records.clear()
 
     monkeypatch.setattr(FreshReads, "_pass_barrier", pass_barrier)
@@ -40,6 +42,7 @@ def test_reused_plan_waits_for_each_write_without_parsing(bank, unpublished, mon
         unpublished += bank.transaction(number)
         assert bank.client.execute(JOINS[0], prepare=is_prepared).fetchall() == [(number, number)]
         unparsed_count += not parsed
+        assert bank.client.execute(JOINS[0], prepare=is_prepared).fetchall() == [(number, number)]
         if unparsed_count == 3:
             break
     assert unparsed_count == 3

@@ -95,8 +95,7 @@ class Barriers:
         """Call it in a turn, once Kafka has every record that precedes these requests."""
         if requests.tokens:
             self._tokens.difference_update(requests.tokens)
-            self._progress.state.on_barrier_passed(requests.tokens)
-            await self._progress.publish()
+            await self._progress.confirm(requests.tokens)
         if requests.offset != self._covered:
             response = (RESPONSE_KEY, str(requests.offset).encode(), 0, None, ())
             await self._parts.output.send_serialized(self._topic, [response], partition_of(OWN_TOPIC, self._topic), {"is_used": True})

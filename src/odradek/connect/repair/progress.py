@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import secrets
 import time
 from collections import deque
 from collections.abc import Callable, Collection, Sequence
@@ -38,6 +39,7 @@ SNAPSHOT_CHECK_INTERVAL_S: Final = 5.0
 # A failed query makes the source reconnect, so a lasting error must not be repeated often.
 FAILURE_RETRY_S: Final = 60.0
 _CHECK_S: Final = 0.2
+_RUN_ID_BYTES: Final = 8
 _WRITE_TIMEOUT_S: Final = 10.0
 _CLOSE_TIMEOUT_MS: Final = 1_000
 _WRITING: Final = {"acks": "all", "linger.ms": "0", "allow.auto.create.topics": "false"}
@@ -82,6 +84,7 @@ class Progress:
         self._written: CatalogProgress | None = None
         self._publishing = asyncio.Lock()
         self._has_warned = False
+        self._run_id = secrets.token_hex(_RUN_ID_BYTES)
         self._background = [asyncio.create_task(self._keep_reporting()), asyncio.create_task(self._keep_publishing())]
 
     async def use_catalog(self, published: Catalog) -> None:
@@ -167,6 +170,11 @@ class Progress:
         mark = self.state.on_streamed(self._capture.connection_count, position)
         if mark is not None and len(self._undelivered) < MARKS_MAX:
             self._undelivered.append((self._capture.position_text(mark.position), mark.time_ms, self._writing.receipt()))
+
+    async def confirm(self, tokens: tuple[str, ...]) -> None:
+        """It needs the turn. See `SourceState.on_barrier_passed`."""
+        self.state.on_barrier_passed(tokens, f"{self._run_id}:{self._task.send_count}")
+        await self.publish()
 
     async def report_tables(self, tables: Collection[CatalogTable]) -> None:
         """It needs the turn."""

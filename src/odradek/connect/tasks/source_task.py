@@ -126,6 +126,8 @@ class SourceTask:
         # A source can have a partition for each of many thousands of objects, so the offsets are indexed.
         self._offsets: dict[frozenset[tuple[str, str]], list[tuple[Fields, Fields]]] = {}
         self.topics: set[str] = set()
+        # It grows before any record is sent.
+        self.send_count = 0
         # When the last successful poll returned.
         self.polled_ms: int | None = None
         # The last offset stored for each source partition since the task started.
@@ -262,6 +264,7 @@ class SourceTask:
         raise RetriableError(f"the producer has not found the {count} partitions of {topic}")
 
     async def send_serialized(self, topic: str, rows: Sequence[Row], partition: Fields, offset: Fields) -> None:
+        self.send_count += 1
         if topic not in self.topics:
             await self._use_topic(topic)
         if rows and self._writing.can_write_together:
@@ -274,6 +277,7 @@ class SourceTask:
     async def send(self, records: Sequence[ConnectRecord]) -> None:
         if not records:
             return
+        self.send_count += 1
         if self._outlet.batches is not None and getattr(self._source, "captures_tables", False) and self._writing.can_write_together:
             await self._send_by_topic(self._outlet.batches, records)
         else:

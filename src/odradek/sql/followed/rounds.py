@@ -279,8 +279,7 @@ class Rounds:
         unread = order.unread(listing.ends)
         if unread:
             topics = {partition.topic for partition in unread}
-            await self._set.check_histories([table for table in self._members(reader) if table.source.topic in topics], listing)
-            reads = await self._topics.fetch(unread)
+            reads = await self._set.fetch(unread, [table for table in self._members(reader) if table.source.topic in topics], listing)
             for listener in self.fetch_listeners:
                 listener(reads)
             await self._set.in_thread(lambda _: reader.add(reads))

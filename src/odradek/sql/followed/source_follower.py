@@ -44,6 +44,8 @@ RECENT_MS: Final = 1_000
 # A restored database uses its positions again. So a source's position counts only for this long after it was the end of the database's
 # log. A source reports a new one every two seconds.
 POSITION_LEASE_MS: Final = 4_000
+# An inspection takes seven requests, so a reader that waits for a round accepts one of this age.
+_REINSPECTION_MS: Final = 1_000
 _RETRIES_S: Final = Backoff(0.05, 5.0)
 # A single failure can be caused by a topic that was deleted during the round.
 _FAILED_ROUNDS_MAX: Final = 2
@@ -107,6 +109,7 @@ class SourceFollower:
         self._demands: set[_Demand] = set()
         self._round_ended = asyncio.Event()
         self._finished_round = 0
+        self._included_output = ""
         self._failure: Exception | None = None
         self._failure_count = 0
         self._read_ms = 0
@@ -152,11 +155,19 @@ class SourceFollower:
             while not self.has_reached(position):
                 await self._next_round(demand)
 
-    async def await_topics(self) -> None:
-        """Wait until the version includes every transaction that the topics have now. The caller limits the time."""
+    async def await_topics(self, output: str = "") -> None:
+        """Wait until the version includes every transaction that the topics have now. The caller limits the time.
+
+        With the `confirmed_output` of a barrier, only the transactions before that barrier count.
+        """
+        covered = self._rounds.covered
+        is_recent = covered is not None and 0 <= self._engine.now_ms() - covered.time_ms <= RECENT_MS // 2
+        if is_recent and output and output == self._included_output:
+            return
         with self._demand(()) as demand:
             while not self._is_latest(demand):
                 await self._next_round(demand)
+        self._included_output = output
 
     async def version_with(self, wanted: Wanted, *, age_ms_max: float, timeout_s: float, at_least: ReadPosition = START) -> Found:
         """Return a version with these tables at the last commit that the topics have now, or else one that is not too old or too early.
@@ -336,10 +347,16 @@ class SourceFollower:
             if demand.is_unordered:
                 requests.unordered.update(demand.names)
             if demand.first_round == self._set.round_number or self._failure is not None:
-                requests.inspected.update(demand.names)
+                requests.inspected.update(name for name in demand.names if demand.is_unordered or not self._was_just_inspected(name))
         has_reader = any(not demand.is_unordered for demand in self._demands)
         requests.is_active = has_reader or 0 <= self._engine.now_ms() - self._read_ms < _ACTIVE_MS
         return requests
+
+    def _was_just_inspected(self, name: str) -> bool:
+        table = self._set.tables.get(name)
+        if table is None or table.log is None or self._failure is not None:
+            return False
+        return 0 <= self._engine.now_ms() - table.inspected_ms < _REINSPECTION_MS
 
     def _follow(self, definitions: Catalog) -> None:
         if definitions is not self._definitions:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Collection, Mapping
+from dataclasses import replace
 from typing import Final, NamedTuple, final
 
 from odradek.base.error_codes import ErrorCode
@@ -19,7 +20,7 @@ from odradek.client.consumer.partition_reader import ReadBatches
 from odradek.client.errors import BrokerError
 from odradek.client.history.checking import check_positions
 from odradek.client.history.core.divergence import LogDiverged
-from odradek.client.history.core.position import LogPosition
+from odradek.client.history.core.position import Landmark, LogPosition
 from odradek.records.batch import iterate_batches
 from odradek.sql.adhoc.topics import TIMEOUT_S
 
@@ -112,6 +113,22 @@ class SourceTopics:
         return [
             ReadBatches(partition, OffsetRange(offsets.start, offsets.stop), fetched[partition]) for partition, offsets in wanted.items()
         ]
+
+
+def after_last_batch(read: ReadBatches, position: LogPosition) -> tuple[ReadBatches, LogPosition] | None:
+    """For a fetch that starts with the last batch of a position. Return the rest of it, and the position at the end of that.
+
+    One response shows one state of a log, so this replaces a check. None means that it does not prove the history, or has nothing new.
+    """
+    batches = read.fetched.batches
+    headers = [(start, header) for start, header in iterate_batches(batches) if header.base_offset < read.wanted.until]
+    # The first batch could be the marker that ends an aborted transaction.
+    if len(headers) < 2 or read.fetched.aborted or Landmark.of(headers[0][1]) != position.landmarks[-1]:
+        return None
+    rest = ReadBatches(
+        read.partition, OffsetRange(position.offset, read.wanted.until), replace(read.fetched, batches=batches[headers[1][0] :])
+    )
+    return rest, position.with_batches(header for _, header in headers[1:]).at(next_offset_of(rest))
 
 
 def next_offset_of(read: ReadBatches) -> int:

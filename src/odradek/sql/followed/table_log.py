@@ -58,11 +58,12 @@ class TableLog:
 
     def positions(self, ends: Mapping[int, int]) -> dict[TopicPartition, LogPosition]:
         """The positions whose check shows that the log still has the applied records, and extends their history to these offsets."""
-        positions = {}
-        for partition, end in ends.items():
-            known = LogPosition.parse(*self.state.histories[partition])
-            positions[TopicPartition(self._source.topic, partition)] = known.at(max(end, known.offset))
-        return positions
+        known = self.checked_positions(ends)
+        return {partition: position.at(max(ends[partition.partition], position.offset)) for partition, position in known.items()}
+
+    def checked_positions(self, partitions: Iterable[int]) -> dict[TopicPartition, LogPosition]:
+        histories = self.state.histories
+        return {TopicPartition(self._source.topic, partition): LogPosition.parse(*histories[partition]) for partition in partitions}
 
     def unchecked(self, ends: Mapping[int, int]) -> dict[int, int]:
         return {partition: end for partition, end in ends.items() if end > self.state.histories[partition][0]}

@@ -16,8 +16,10 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final, TypeVar, final
 
+from odradek.base.errors import CorruptRecords
 from odradek.base.identifiers import TopicPartition
 from odradek.client.consumer.partition_reader import ReadBatches
+from odradek.client.errors import BrokerError
 from odradek.client.history.completeness import TableTopic
 from odradek.client.history.core.position import LogPosition
 from odradek.sql.adhoc.loop_bridge import LoopBridge
@@ -26,7 +28,7 @@ from odradek.sql.adhoc.topics import Topics
 from odradek.sql.catalog.model import Source
 from odradek.sql.copies.block_files import DamagedCopy
 from odradek.sql.errors import SqlError
-from odradek.sql.followed.source_topics import Listing, SourceTopics
+from odradek.sql.followed.source_topics import Listing, SourceTopics, after_last_batch
 from odradek.sql.followed.stored_table import StoredTable, TopicFacts
 from odradek.sql.followed.table_directories import TableDirectories
 from odradek.sql.followed.table_log import HistoryLost, TableLog, TopicAccess
@@ -46,6 +48,8 @@ LOADS_MAX: Final = 4
 _TURN_S: Final = 10.0
 _RETRY_MS: Final = 60_000
 _CLOSE_POLL_S: Final = 0.05
+# A larger batch is not fetched again with the next ones.
+_REFETCHED_RECORDS_MAX: Final = 200
 
 
 @final
@@ -73,6 +77,11 @@ class FollowedTable:
         """None unless the round may use it."""
         is_usable = not (self.is_loading or self.needs_inspection or self.failure)
         return self.stored.log if self.stored is not None and is_usable else None
+
+    def is_past(self, ends: Mapping[int, int]) -> bool:
+        """Whether its topic has lost records that it has applied."""
+        offsets = {} if self.latest is None else self.latest.snapshot.offsets
+        return any(end < offsets.get(partition, 0) for partition, end in ends.items())
 
     def lag(self, ends: Mapping[int, int]) -> int:
         offsets = {} if self.latest is None else self.latest.snapshot.offsets
@@ -130,6 +139,7 @@ class TableSet:
             lag = table.lag(ends)
             if table.log is not None and table.log.state.complete_offsets == ends:
                 table.log.state.complete_ms = listing.time_ms
+            table.needs_inspection |= bool(lag) and table.is_past(ends)
             if not lag:
                 table.due_ms = None
                 continue
@@ -178,10 +188,45 @@ class TableSet:
             table.stored = StoredTable(source.name, directory, self._directories.index_builder, self._now_ms, self.discarded.add)
         table.stored.open(source, facts, formats)
 
-    async def check_histories(self, tables: Iterable[FollowedTable], listing: Listing) -> None:
-        """Call this before the new records of these tables are fetched."""
+    async def fetch(self, wanted: Mapping[TopicPartition, range], tables: Iterable[FollowedTable], listing: Listing) -> list[ReadBatches]:
+        """Like `SourceTopics.fetch`, but check that the logs of these tables still have the records that they have applied."""
         unchecked = {table: table.log.unchecked(self.ends_of(table, listing)) for table in tables if table.log is not None}
-        await self._check({table: ends for table, ends in unchecked.items() if ends})
+        unchecked = {table: ends for table, ends in unchecked.items() if ends}
+        reads = await self._fetch_with_last_batches(wanted, unchecked)
+        if reads is None:
+            await self._check(unchecked)
+            reads = await self._topics.fetch(wanted)
+        return reads
+
+    async def _fetch_with_last_batches(
+        self, wanted: Mapping[TopicPartition, range], unchecked: Mapping[FollowedTable, Mapping[int, int]]
+    ) -> list[ReadBatches] | None:
+        """This needs one request instead of six. Return None, without any effect, unless it proves each history."""
+        logs = [table.log for table in unchecked if table.log is not None]
+        positions: dict[TopicPartition, LogPosition] = {}
+        for table_log, ends in zip(logs, unchecked.values(), strict=True):
+            positions |= table_log.checked_positions(ends)
+        ranges = dict(wanted)
+        for partition, position in positions.items():
+            if partition not in wanted or not _ends_with_small_batch(position, wanted[partition].start):
+                return None
+            ranges[partition] = range(position.offset - 1, wanted[partition].stop)
+        try:
+            fetched = await self._topics.fetch(ranges)
+        except (BrokerError, CorruptRecords):
+            return None
+        reads = []
+        for read in fetched:
+            if read.partition not in positions:
+                reads.append(read)
+            elif proven := after_last_batch(read, positions[read.partition]):
+                rest, positions[read.partition] = proven
+                reads.append(rest)
+            else:
+                return None
+        for table_log in logs:
+            table_log.note_checked(positions)
+        return reads
 
     async def _check(self, ends: Mapping[FollowedTable, Mapping[int, int]]) -> None:
         logs = {table: table.stored.log for table in ends if table.stored is not None and table.stored.log is not None}
@@ -326,6 +371,12 @@ class TableSet:
         if stored is not None:
             stored.close(saves=keeps_files)
             self._directories.close(stored.name, stored.directory, keeps_files=keeps_files)
+
+
+def _ends_with_small_batch(position: LogPosition, offset: int) -> bool:
+    if not position.landmarks or not position.offset == position.known_until == offset:
+        return False
+    return position.landmarks[-1].record_count <= _REFETCHED_RECORDS_MAX
 
 
 def _advance(stored: StoredTable, until: Mapping[int, int], listed_ms: int | None, access: TopicAccess, *, is_read: bool) -> bool:

@@ -169,7 +169,7 @@ class FreshReads:
                 await self._pass_barrier(database)
             if any(upstream is not None and upstream.database == database.name for upstream in upstreams):
                 async with _limited(deadline_s, settings, "its tables have not reached the source's last commit", "Run the query again."):
-                    await follower.await_topics()
+                    await follower.await_topics(self._catalogs.of(database).confirmed_output)
                 permissions.versions.confirmed[follower.id] = permissions.versions.position()
         return deadline_s
 
@@ -178,6 +178,7 @@ class FreshReads:
         catalog = self._catalogs.of(database)
         # Otherwise the confirmation was itself a record of the catalog.
         if catalog.is_of_earlier_release:
+            catalog.confirmed_output = ""
             await catalog.catch_up()
         await catalog.declare_tables()
 

@@ -61,6 +61,8 @@ class SourceCatalog:
         # The offset after its last record other than the progress.
         self.changed_offset = 0
         self.problem: str | None = None
+        # That of the last progress record that has confirmed a request of this server.
+        self.confirmed_output = ""
         self.id = database.id
         self._services = services
         self._name, self._topic = database.name, database.catalog_topic
@@ -188,6 +190,7 @@ class SourceCatalog:
             self._is_due.set()
         elif self.published.progress is not None:
             for token in self._confirmations.keys() & self.published.progress.confirmed:
+                self.confirmed_output = self.published.progress.confirmed_output
                 self._confirmations[token].set()
 
     def _on_unreadable(self, error: Exception) -> None:
