@@ -60,9 +60,6 @@ OWN_WRITES = "ksql.query.read.your.writes"
 # A loaded machine must not end a wait.
 WAIT_MS = 300_000
 PAUSE_S = 0.04
-# A read may be rejected during a fault, but must never be wrong.
-REJECTIONS = (psycopg.OperationalError, psycopg.errors.ObjectNotInPrerequisiteState)
-REJECTION_STATES = (INCOMPLETE, psycopg.errors.UndefinedTable.sqlstate)
 MIGRATIONS = {
     "postgresql": ("ALTER TABLE accounts ADD COLUMN added float DEFAULT random()", "ALTER TABLE notes ALTER COLUMN k TYPE bigint"),
     "mariadb": ("ALTER TABLE accounts ADD COLUMN added int DEFAULT 7", "ALTER TABLE notes MODIFY k bigint"),
@@ -277,11 +274,12 @@ class History:
     def _counting_rejections(self):
         try:
             yield
-        except (*REJECTIONS, psycopg.errors.UndefinedTable, SqlError) as error:
-            if isinstance(error, SqlError) and not isinstance(error, ServerUnreachable) and sqlstate_of(error) not in REJECTION_STATES:
+        except (psycopg.Error, SqlError) as error:
+            if not _is_rejection(error):
                 raise
             text = "the server is down" if isinstance(error, ServerUnreachable) else str(error).splitlines()[0]
             self.counts[f"rejected: {text.replace(self._name.upper(), 'H')[:110]}"] += 1
+            self._is_done.wait(5 * PAUSE_S)
 
     def _stay_on(self, server_number):
         """This session passes no position on when its server restarts."""
@@ -362,6 +360,13 @@ class History:
         client = self._own_session(has_position=False)
         for query in INDEX_QUERIES:
             assert ("Route: index",) in client.execute(f"EXPLAIN {query}").fetchall(), f"{query} uses no index"
+
+
+def _is_rejection(error):
+    """A read may be rejected during a fault, but must never be wrong."""
+    if isinstance(error, psycopg.OperationalError | ServerUnreachable) or "cannot reach a schema registry" in str(error):
+        return True
+    return (sqlstate_of(error) if isinstance(error, SqlError) else error.sqlstate) in (INCOMPLETE, psycopg.errors.UndefinedTable.sqlstate)
 
 
 def main():

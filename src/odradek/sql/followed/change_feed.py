@@ -20,6 +20,7 @@ from odradek.base.identifiers import TopicPartition
 from odradek.client import ClientError, ConsumerRecord
 from odradek.client.consumer.core.reading_plan import OffsetRange
 from odradek.client.consumer.partition_reader import ReadBatches
+from odradek.serde.errors import RegistryUnavailable
 from odradek.sql.adhoc.raw_records import records_of
 from odradek.sql.catalog.model import Source
 from odradek.sql.errors import SqlError
@@ -71,7 +72,7 @@ class ChangeFeed:
         self._floor: Offsets | None = {}
 
     async def changes(self) -> AsyncGenerator[Changes, None]:
-        """It outlasts an outage of the brokers. Raises SqlError, and HistoryLost if the reader has to start again with a new feed."""
+        """It outlasts an outage of the brokers or the registry. Raises SqlError, and HistoryLost if the reader needs a new feed."""
         with self._follower.sharing_fetches(self._keep):
             next_version = self._inspected_version
             while True:
@@ -92,7 +93,7 @@ class ChangeFeed:
 
     def _ends(self, version: Version) -> dict[TopicPartition, int]:
         """Raises HistoryLost."""
-        ends = {}
+        ends: dict[TopicPartition, int] = {}
         for table in self._tables:
             state = version.tables[table.name]
             if self._build_numbers.setdefault(table.name, state.build_number) != state.build_number:
@@ -120,7 +121,7 @@ class ChangeFeed:
             except NoVersion as obstacle:
                 self._note_delay(str(obstacle))
             except SqlError as error:
-                if not isinstance(error.__cause__, ClientError | TimeoutError):
+                if not isinstance(error.__cause__, ClientError | TimeoutError | RegistryUnavailable):
                     raise
                 await self._note_failure(error.__cause__)
             else:
