@@ -59,6 +59,16 @@ class CatalogColumn(msgspec.Struct, frozen=True, omit_defaults=True):
     missing_value: str = ""
 
 
+class TableIdentity(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The ids that a rename does not change, and that are never reused. A column that is dropped and added again gets another one."""
+
+    table: str
+    # By field.
+    columns: dict[str, str] = {}
+    # By the field of an enum or of an array of one, the id of each label. Only PostgreSQL can rename a label.
+    labels: dict[str, dict[str, str]] = {}
+
+
 class IndexColumn(msgspec.Struct, frozen=True, omit_defaults=True):
     """`name` is that of a `CatalogColumn`, or empty for an `expression`. `nulls_first` applies to the order as it is given."""
 
@@ -142,6 +152,8 @@ class CatalogTable(msgspec.Struct, frozen=True, omit_defaults=True):
     # Release 0.5 wrote neither. They can change while the table is ready. An index that uses an excluded or masked column is omitted.
     indexes: tuple[CatalogIndex, ...] = ()
     structure: Structure | None = None
+    # Release 0.5 did not write it.
+    identity: TableIdentity | None = None
 
     @property
     def collection(self) -> str:

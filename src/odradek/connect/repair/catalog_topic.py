@@ -15,6 +15,7 @@ from odradek.changes.catalog import (
     CatalogColumn,
     CatalogSource,
     CatalogTable,
+    TableIdentity,
     TableStatus,
     catalog_record,
     catalog_topic,
@@ -206,7 +207,7 @@ class CatalogTopic:
                 self._descriptions.pop(name, None)
                 problem = "it was dropped or renamed, or is no longer captured"
                 dropped = replace(published, status=TableStatus.DROPPED, problem=problem, filling=(), is_retried=False)
-                tables.append(replace(dropped, indexes=(), structure=None))
+                tables.append(replace(dropped, indexes=(), structure=None, identity=None))
             elif name in self._descriptions and name in watch.topic_infos:
                 tables.append(self._with_status(self._descriptions[name], published))
             elif published is not None:
@@ -258,7 +259,8 @@ class CatalogTopic:
         """MySQL's shape is the same after a column is dropped and added again, but a description from in between lacks the column."""
         details = _details(shape)
         alteration_count = self._watch.alteration_counts[str(shape.table).lower()]
-        return shape.table.id, details.version, shape.key, shape.problem, details.children, details.column_problems, alteration_count
+        definition = details.version, details.identity, details.children, details.column_problems
+        return shape.table.id, definition, shape.key, shape.problem, alteration_count
 
     def _undescribed(self) -> list[Shape]:
         known = self._descriptions
@@ -275,6 +277,7 @@ class CatalogTopic:
         for shape in shapes:
             name, version = str(shape.table), self._version(shape)
             table = CatalogTable(shape.table.schema, shape.table.name, self._watch.topic_of[name], TableStatus.SNAPSHOTTING)
+            table = replace(table, identity=_identity(_details(shape), ()))
             try:
                 builder = self._capture.builder(shape.table)
                 table = _with_columns(table, _details(shape), builder)
@@ -320,4 +323,14 @@ def _with_columns(table: CatalogTable, details: Details, builder: ChangeEvents) 
         value_schema=json.dumps(avro_of(builder.schema)),
         source_types=builder.source_types(),
         children=tuple(details.children),
+        identity=_identity(details, columns),
     )
+
+
+def _identity(details: Details, columns: Sequence[CatalogColumn]) -> TableIdentity | None:
+    """It covers only these columns, because the catalog must not reveal an excluded one."""
+    if (whole := details.identity) is None:
+        return None
+    column_ids = {column.field: whole.columns[column.name] for column in columns if column.name in whole.columns}
+    label_ids = {column.field: whole.labels[column.name] for column in columns if column.name in whole.labels}
+    return TableIdentity(whole.table, column_ids, label_ids)

@@ -34,6 +34,7 @@ from odradek.connect.repair.first_snapshots import FirstSnapshots
 from odradek.connect.repair.job import Parts, TableJob
 from odradek.connect.repair.keyless_job import KeylessJob
 from odradek.connect.repair.known_exclusions import KnownExclusions
+from odradek.connect.repair.known_renames import KnownRenames
 from odradek.connect.repair.odd_values import NotingOutput, OddValues
 from odradek.connect.repair.progress import Progress
 from odradek.connect.repair.range_filter import ScopeUnusable
@@ -98,6 +99,7 @@ class Repairs:
         formats = record_format(capture.settings, plan.config, plan.defaults)
         self._watch = Watch(capture, topics, outlet, output, offsets, formats, self._announcements)
         self._odd_values, self._exclusions = OddValues(capture, self._watch, output, offsets), KnownExclusions(capture, output, offsets)
+        self._renames = KnownRenames(capture, output, offsets)
         job_output = NotingOutput(output, self._odd_values) if capture.settings.table_catalog else output
         chunk_rows = ChunkRows(outlet, job_output, self._odd_values, self.record_bytes_max)
         rows_max = capture.settings.incremental_snapshot_chunk_size
@@ -157,6 +159,7 @@ class Repairs:
         await self._exclusions.store()
         await self._watch.start()
         await self._exclusions.store()
+        await self._renames.store()
         self._snapshots.start()
         await self._drift.start(is_enabled=not (self._capture.settings.topic_repair or self._problem(REPAIR)))
         if self._cataloging:
@@ -213,6 +216,7 @@ class Repairs:
             self._odd_values.note(records)
             await self._odd_values.store()
             await self._exclusions.store()
+            await self._renames.store()
             await self._complete_row_keys(records)
             self._retry_changed_tables(records)
             await self._cataloging.before_send(records)

@@ -11,7 +11,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Collection, Generator, Mapping, Sequence
 from typing import Any, Final, NamedTuple, Protocol, TypeVar
 
-from odradek.changes.catalog import CatalogCollation, CatalogIndex, CatalogView
+from odradek.changes.catalog import CatalogCollation, CatalogIndex, CatalogView, TableIdentity
 from odradek.changes.structure import Structure
 from odradek.connect.connectors.cdc.column_chunks import ColumnChunk, TableBusy
 from odradek.connect.connectors.cdc.declarations import Declaration
@@ -21,6 +21,7 @@ from odradek.connect.connectors.cdc.log_news import LogNews
 from odradek.connect.connectors.cdc.partial_rows import PartialRows
 from odradek.connect.connectors.cdc.poll_control import LogPosition as LogPosition
 from odradek.connect.connectors.cdc.poll_control import PollControl
+from odradek.connect.connectors.cdc.renames import Renames
 from odradek.connect.connectors.cdc.row_ranges import RowRange
 from odradek.connect.connectors.cdc.selection import Selection, Table
 from odradek.connect.connectors.cdc.settings import CdcSettings
@@ -58,6 +59,8 @@ class Details(NamedTuple):
     estimated_rows: int | None = None
     # It can change without `version`. None if it could not be read yet.
     structure: TableStructure | None = None
+    # It is by the names of all columns, and not by their fields.
+    identity: TableIdentity | None = None
 
 
 class Storage(NamedTuple):
@@ -159,6 +162,9 @@ class Capture(ABC):
         self.visible_commits: object = None
         # Set if events can lack large values.
         self.partial_rows: PartialRows | None = None
+        # Set for a database without ids of its own. `renames` is replaced with each change, because another thread may be reading it.
+        self.follows_renames = False
+        self.renames = Renames()
         self._window: Window | None = None
         self._busy_reason = ""
 

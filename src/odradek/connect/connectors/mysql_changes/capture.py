@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import re
-from collections import defaultdict
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections import Counter, defaultdict
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, final
 
 from odradek.changes.catalog import CatalogCollation
@@ -20,6 +20,7 @@ from odradek.connect.connectors.mysql_changes.cascades import Cascade, Cascades
 from odradek.connect.connectors.mysql_changes.chunks import MySqlChunks
 from odradek.connect.connectors.mysql_changes.collations import examine_collations
 from odradek.connect.connectors.mysql_changes.migrations import Migrations
+from odradek.connect.connectors.mysql_changes.name_changes import name_changes
 from odradek.connect.connectors.mysql_changes.partition_bounds import PARTITIONS
 from odradek.connect.connectors.mysql_changes.position import file_number
 from odradek.connect.connectors.mysql_changes.records import Records
@@ -67,6 +68,7 @@ class MySqlCapture(Capture):
         self._integer_columns: dict[tuple[Table, str], str] = {}
         self.cascades = Cascades(is_enabled=settings.table_catalog)
         self._migrations = Migrations(self.news)
+        self.follows_renames = settings.table_catalog
         # The connection whose positions the known bounds of partitions have.
         self._bounds_connection = 0
         # The end of the binlog after the guard's last survey.
@@ -98,7 +100,23 @@ class MySqlCapture(Capture):
         structures = traits.structures({table for table, problem in exposures.items() if problem})
         described = [traits.described(shape, structures[shape.table]) for shape in readable]
         described = [shape._replace(problem=exposures.get(shape.table) or shape.problem) for shape in described]
-        return [*described, *(shape._replace(details=Details({}, "")) for shape in unreadable)]
+        return [*self._with_identities(described), *(shape._replace(details=Details({}, "")) for shape in unreadable)]
+
+    def _with_identities(self, shapes: Sequence[Shape]) -> Iterator[Shape]:
+        """Two tables whose names differ only in case have none, because statements are followed in lower case."""
+        renames, counts = self.renames, Counter(str(shape.table).lower() for shape in shapes)
+        for shape in shapes:
+            assert shape.details is not None, "the source has a catalog"
+            identity = renames.identity(str(shape.table), shape.columns) if counts[str(shape.table).lower()] == 1 else None
+            yield shape._replace(details=shape.details._replace(identity=identity))
+
+    def follow_names(self, statement_id: str, sql: str, database: str) -> None:
+        """Call it for every statement."""
+        if self.follows_renames:
+            renames = self.renames.after(statement_id, name_changes(sql, database))
+            if renames is not self.renames:
+                self.renames = renames
+                self.news.note_ddl()
 
     def _survey(self, traits: TableTraits) -> dict[Table, str]:
         """Follow the excluded columns. Returns why a table could reveal one."""

@@ -464,6 +464,7 @@ class MySqlChanges(CdcSource[MySqlSettings]):
 
     def _statement_records(self, statement: Statement, binlog: Binlog) -> list[ConnectRecord]:
         follow_statement(self._selection.guard, statement.sql, statement.database)
+        self.capture.follow_names(_metadata_id(binlog), statement.sql, statement.database)
         ddl = ddl_of(statement.sql, statement.database)
         if self.settings.table_catalog:
             if ddl is not None or statement.sql.upper().startswith(("GRANT", "REVOKE")):

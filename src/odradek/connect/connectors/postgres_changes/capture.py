@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import zlib
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, final
 
@@ -41,6 +42,8 @@ _FLUSHED_END: Final = "SELECT CASE WHEN pg_is_in_recovery() THEN pg_last_wal_rep
 _WAL_ENDS: Final = f"""
     SELECT CASE WHEN pg_is_in_recovery() THEN 0 ELSE pg_current_wal_insert_lsn() - '0/0' END, ({_FLUSHED_END}),
         CASE WHEN NOT pg_is_in_recovery() THEN txid_current_snapshot()::text END"""
+_MAY_READ_SYSTEM_ID: Final = "SELECT has_function_privilege('pg_control_system()', 'EXECUTE')"
+_SYSTEM_ID: Final = "SELECT system_identifier::text FROM pg_control_system()"
 # No DDL but GRANT rewrites the row of a system column. A subtransaction has a higher ID than its parent.
 _ANCESTORS_IF_NEW: Final = """
     SELECT relid::oid::bigint FROM pg_attribute a, pg_partition_ancestors(attrelid)
@@ -172,6 +175,7 @@ class PostgresCapture(Capture):
             is_exposed = bool(exposures.get(table.id))
             shown[table.id] = ShownColumns.of(table, captured.lineage, plain[table.id].columns, self.selection, is_exposed=is_exposed)
         self._structures.refresh(self._structures_version, shown)
+        system_id = self._system_id()
         found = []
         for captured in tables:
             shape = plain[captured.table.id]
@@ -181,10 +185,17 @@ class PostgresCapture(Capture):
                 children=traits.children(captured.table),
                 estimated_rows=traits.estimated_rows(captured),
                 structure=self._structures.tables.get(captured.table.id),
+                identity=None if system_id is None else shapes.identity(captured.table, system_id),
             )
             problem = exposures.get(captured.table.id) or str(obstacle or "")
             found.append(shapes.narrowable(shape, captured)._replace(problem=problem, details=details))
         return found
+
+    def _system_id(self) -> str | None:
+        """A short form, because the id of each label has it. None if the function is revoked, and views then follow names."""
+        if not self._replication.run(_MAY_READ_SYSTEM_ID)[0][0]:
+            return None
+        return f"{zlib.crc32(self._replication.run(_SYSTEM_ID)[0][0].encode()):08x}"
 
     def definitions_version(self) -> object:
         wait_briefly(self.visibility.is_complete)

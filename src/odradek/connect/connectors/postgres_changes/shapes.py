@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from functools import cache, cached_property, partial
 from typing import Any, Final, final
 
+from odradek.changes.catalog import TableIdentity
 from odradek.connect.connectors.cdc.capture import Details, Shape, Storage
 from odradek.connect.connectors.cdc.declarations import Declaration
 from odradek.connect.connectors.cdc.row_ranges import RowRange
@@ -164,6 +165,16 @@ class Shapes:
         columns = self._columns[table.id]
         version = str([(column.definition, column.constraints, column.labels, column.collation) for column in columns])
         return Details({column.name: column.declaration for column in columns}, version)
+
+    def identity(self, table: Table, system_id: str) -> TableIdentity:
+        """A restored dump has other OIDs, which can be those of other tables and labels before."""
+        columns = self._columns[table.id]
+        labels = {}
+        for column in columns:
+            if column.labels:
+                pairs = (label.partition(" ") for label in column.labels)
+                labels[column.name] = {text: f"{system_id}:{oid}" for oid, _, text in pairs}
+        return TableIdentity(f"{system_id}:{table.id}", {column.name: str(column.attnum) for column in columns}, labels)
 
 
 def _leaf_facts(captured: CapturedTable, leaf_id: int, storage: str) -> list[str]:
