@@ -9,7 +9,7 @@ from odradek.sql.errors import SqlError
 from odradek.web.access.caller import principal_of
 from tests.access.cluster import acl, login, secured_cluster
 from tests.access.sql_service import add_service_user, sql_service
-from tests.support.polling import eventually
+from tests.support.polling import eventually, wait_until
 
 STREAM = "CREATE STREAM {0} (k STRING KEY, n INT) WITH (KAFKA_TOPIC='shop-{0}', VALUE_FORMAT='JSON', PARTITIONS=1);"
 VIEW = "CREATE OR REPLACE MATERIALIZED VIEW {0} WITH (KAFKA_TOPIC='shop-{0}') AS SELECT k, SUM(n) AS n FROM {1} WHERE n > {2} GROUP BY k;"
@@ -81,6 +81,22 @@ def test_edited_view_stops_with_its_owner_until_it_is_transferred(cluster, sql):
     sql.wait_for_audit("leaver", "TRANSFER", "STATEMENT", "TOTALS", allowed=False)
     assert "only its owner" in sql.send("leaver", "DROP MATERIALIZED VIEW totals;").text
     sql.run("heir", "DROP MATERIALIZED VIEW totals;")
+
+
+def test_view_follows_its_input_only_with_the_acls_of_its_owner(cluster, sql):
+    cluster.add_user("reader", acl("reader", "ALL", "reader-*"), acl("reader", "READ", "shop-base"))
+    sql.run("shop", VIEW.format("base", "orders", 0))
+    sql.run("reader", "CREATE MATERIALIZED VIEW above WITH (KAFKA_TOPIC='reader-above') AS SELECT k, n FROM base;")
+
+    sql.run("shop", VIEW.format("base", "orders", 0).replace("shop-base", "shop-moved") + "REFRESH MATERIALIZED VIEW base;")
+    wait_until(lambda: "cannot be planned again" in sql.send("reader", "SHOW VIEWS;").text)
+
+    cluster.set_acls("reader", acl("reader", "ALL", "reader-*"), acl("reader", "READ", "shop-*"))
+    sql.wait_for_acls(cluster)
+    sql.run("reader", "REFRESH MATERIALIZED VIEW above;")
+    assert sql.server.engine.services.state.catalog.materializing("ABOVE").plan.topics == ("shop-moved",)
+    assert owners(sql, "ABOVE") == {"User:reader"}
+    sql.run("admin", "DROP MATERIALIZED VIEW base CASCADE;")
 
 
 def test_edit_cannot_give_a_query_what_its_owner_may_not_read(sql):

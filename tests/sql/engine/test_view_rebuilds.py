@@ -34,7 +34,7 @@ def planned_steps(sql, *views):
     return [(step.action, step.name) for step in plan.steps]
 
 
-def test_first_fraction_rebuilds_a_view_and_then_its_dependent(broker, sql, topic):
+def test_first_fraction_rebuilds_a_view_and_its_dependent_follows(broker, sql, topic):
     totals = TOTALS.format(topic)
     produce(broker, topic, *orders(20))
     sql.execute(f"CREATE {totals}; CREATE {GRAND}")
@@ -44,10 +44,7 @@ def test_first_fraction_rebuilds_a_view_and_then_its_dependent(broker, sql, topi
     assert planned_steps(sql, totals, GRAND) == [("update", "TOTALS"), ("update", "GRAND")]
     assert "changes TOTAL from" in " ".join(sql.execute(f"CREATE OR REPLACE {totals}").warnings)
     assert total(sql, "totals") == 22.75
-    with pytest.raises(SqlError, match="the column total of TOTALS has changed"):
-        list(sql.execute("SELECT * FROM grand"))
-
-    sql.execute(f"CREATE OR REPLACE {GRAND}")
+    assert [float(row[0]) for row in sql.execute("SELECT * FROM grand")] == [22.75]
     assert (total(sql, "grand"), planned_steps(sql, totals, GRAND)) == (22.75, [])
     assert "unchanged" in sql.execute(f"CREATE OR REPLACE {totals}").message
 

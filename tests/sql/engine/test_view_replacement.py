@@ -12,7 +12,9 @@ from odradek.client import TopicPartition
 from odradek.client.blocking import Admin
 from odradek.sql import SqlError, connect
 from odradek.sql.ddl import view_commands
+from odradek.sql.reads import database_reads
 from odradek.sql.running.replacement import Replacement
+from odradek.sql.running.replacement_waits import ReplacementWaits
 from odradek.sql.running.runner import QueryRunner
 from odradek.sql.running.topic_difference import TopicDifference
 from odradek.sql.running.view_progress import ViewProgress
@@ -220,3 +222,33 @@ def test_wrong_plan_of_an_earlier_release_warns_until_the_same_statement_replace
 
     sql.execute(f"CREATE OR REPLACE {view}")
     assert (refreshed(sql, "numbered"), warnings(sql, "numbered")) == (rows, "")
+
+
+def test_read_during_the_switch_gets_the_new_columns_of_a_view_that_moves_to_another_key(sql, monkeypatch):
+    sql.execute(f"{TOTALS}; CREATE MATERIALIZED VIEW most AS SELECT MAX(total) AS total FROM totals; CREATE INDEX ON totals (total)")
+    assert refreshed(sql, "totals") == SUMS
+    is_switching, is_read_waiting = threading.Event(), threading.Event()
+    step, should_await_switch = Replacement._step, ReplacementWaits.should_await_switch
+
+    async def step_after_read(self, deployment, difference):
+        if deployment.phase == "SWITCHING":
+            is_switching.set()
+            await asyncio.to_thread(is_read_waiting.wait, 120)
+        await step(self, deployment, difference)
+
+    async def noted_wait(self, *arguments, **options):
+        should_wait = await should_await_switch(self, *arguments, **options)
+        is_read_waiting.set()
+        return should_wait
+
+    monkeypatch.setattr(Replacement, "_step", step_after_read)
+    monkeypatch.setattr(ReplacementWaits, "should_await_switch", noted_wait)
+    monkeypatch.setattr(database_reads, "_REPLAN_WAIT_MS", 120_000)
+    replacing = sql.execute("CREATE OR REPLACE MATERIALIZED VIEW totals AS SELECT SUM(n) AS total, g, n FROM t GROUP BY g, n")
+    assert "the view moves from the topic" in " ".join(replacing.warnings)
+    assert is_switching.wait(120)
+
+    assert set(sql.execute("SELECT * FROM totals")) == {(1, "a", 1), (2, "a", 2), (4, None, 4)}
+    assert list(sql.execute("SELECT g FROM totals WHERE total = 2")) == [("a",)]
+    sql.execute("INSERT INTO t VALUES (9, 'b', 7)")
+    assert refreshed(sql, "most") == {(7,): 1}

@@ -57,15 +57,22 @@ def engine():
         ("CREATE MATERIALIZED VIEW x WITH (FORMAT='PROTOBUF') AS SELECT * FROM t", "one of JSON, AVRO"),
         ("CREATE MATERIALIZED VIEW x WITH (RETENTION_MS=5) AS SELECT * FROM t", "Did you mean `RETENTION`"),
         ("CREATE MATERIALIZED VIEW w AS SELECT g FROM t", "Use CREATE OR REPLACE"),
-        (f"{REPLACE} w AS SELECT g FROM t", "key of W from (NAME STRING) to none"),
-        (f"{REPLACE} w AS SELECT g AS name, MIN(g) AS n FROM t GROUP BY g", "type of N from BIGINT to STRING"),
+        (f"{REPLACE} w WITH (KAFKA_TOPIC='W') AS SELECT g FROM t", "key of W from (NAME STRING) to none"),
+        (f"{REPLACE} w WITH (KAFKA_TOPIC='W') AS SELECT g AS name, MIN(g) AS n FROM t GROUP BY g", "type of N from BIGINT to STRING"),
+        (f"{REPLACE} x AS SELECT SUM(id) FROM v; {REPLACE} v AS SELECT g AS id, g FROM t", "view X cannot read the new column types of V"),
+        (
+            f"CREATE UNIQUE INDEX i ON w (name); {REPLACE} w AS SELECT g name, id, COUNT(*) n FROM t GROUP BY g, id",
+            "index I lacks a column",
+        ),
+        (f"CREATE INDEX i ON w (n); {REPLACE} w AS SELECT g name, ARRAY[MIN(id)] n FROM t GROUP BY g", "index I cannot have the column N"),
+        (f"CREATE STREAM x (g STRING) WITH (KAFKA_TOPIC='W', FORMAT='JSON'); {REPLACE} w AS SELECT g FROM t", "X would keep reading"),
+        (f"{REPLACE} w AS SELECT g FROM t; {REPLACE} x WITH (KAFKA_TOPIC='W') AS SELECT * FROM t", "needs its own topic"),
         (f"{REPLACE} v AS SELECT id, g AS h FROM t", "materialized view W uses the column G of V"),
         (f"CREATE INDEX i ON w (n); {REPLACE} w AS SELECT g AS name, MIN(id) m FROM t GROUP BY g", "index I uses the column N"),
         (f"{REPLACE} v AS SELECT * FROM t WHERE g IN (SELECT name FROM w)", "depend on itself"),
         (f"{REPLACE} v AS SELECT * FROM v", "depend on itself"),
-        (f"{REPLACE} x WITH (FORMAT='AVRO') AS SELECT id FROM t; {REPLACE} x AS SELECT id::BIGINT id FROM t", "from INTEGER to BIGINT"),
         (f"{REPLACE} v WITH (FORMAT='AVRO') AS SELECT * FROM t", "cannot change FORMAT"),
-        (f"{REPLACE} v WITH (KAFKA_TOPIC='x') AS SELECT * FROM t", "cannot change KAFKA_TOPIC"),
+        (f"{REPLACE} v WITH (KAFKA_TOPIC='t') AS SELECT * FROM t", "needs its own topic"),
         (f"{REPLACE} v WITH (PARTITIONS=2) AS SELECT * FROM t", "topic has 1"),
         ("CREATE OR REPLACE TABLE v AS SELECT * FROM t", "A materialized view with the same name"),
         ("CREATE TABLE x WITH (KAFKA_TOPIC='V') AS SELECT * FROM t", "Only the materialized view V"),
@@ -193,6 +200,33 @@ def test_a_replacement_keeps_the_key_although_it_has_a_shorter_one(engine, old):
 
     engine.run("INSERT INTO t VALUES (1, 'b')")
     assert engine.rows("X") == [(1, "b", 1)]
+
+
+@pytest.mark.parametrize("name", ["JSON", "AVRO"])
+@pytest.mark.parametrize(
+    ("query", "rows"),
+    [
+        ("SELECT g, id % 2 AS odd, COUNT(*) AS n FROM t GROUP BY g, id % 2", [("a", 0, 1), ("a", 1, 2)]),
+        ("SELECT g, CAST(COUNT(*) AS STRING) AS n FROM t GROUP BY g", [("a", "3")]),
+    ],
+)
+def test_a_replacement_with_another_key_or_type_moves_the_view_and_its_readers_follow(engine, name, query, rows):
+    engine.run(f"""
+        INSERT INTO t VALUES (1, 'a'), (2, 'a');
+        CREATE MATERIALIZED VIEW x WITH (FORMAT='{name}') AS SELECT g, COUNT(*) AS n FROM t GROUP BY g;
+        CREATE MATERIALIZED VIEW y AS SELECT * FROM x;
+        CREATE MATERIALIZED VIEW z AS SELECT MAX(n) AS n FROM y;
+        CREATE INDEX ON x (n);
+        {REPLACE} x AS {query};
+        INSERT INTO t VALUES (3, 'a');
+    """)
+    moved = engine.catalog.sources["X"]
+
+    assert (sorted(engine.rows("X")), engine.rows("Z"), engine.failures) == (rows, [(rows[-1][-1],)], [])
+    assert sorted(engine.rows("Y")) == [(row[0], row[-1]) for row in rows]
+    assert (moved.other_topics, moved.value_format.name) == ({"X"}, name)
+    engine.run("ALTER MATERIALIZED VIEW x RENAME TO renamed; DROP MATERIALIZED VIEW renamed CASCADE")
+    assert engine.topics.keys().isdisjoint({"X", moved.topic})
 
 
 def test_a_plain_view_keeps_its_columns_when_its_sources_gain_some(engine):

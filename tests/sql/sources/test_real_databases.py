@@ -126,7 +126,7 @@ def test_postgresql_is_followed_through_migrations_and_dropped(platform):
         eventually(lambda: outcome(sql, "SELECT * FROM total"), [(751, 2)])
         eventually(lambda: outcome(sql, "SELECT * FROM shop.later, shop.log"), [(5, "same")])
         wait_until(lambda: "does not exist" in outcome(sql, "SELECT * FROM shop.empty"))
-        assert "note of SHOP.ORDERS was dropped or renamed" in outcome(sql, "SELECT * FROM notes")
+        eventually(lambda: outcome(sql, "SELECT id, note FROM notes"), [(1, "a"), (2, None), (3, None)])
         sql.execute("CREATE OR REPLACE MATERIALIZED VIEW total AS SELECT sum(cents) + 1 AS cents, 0::bigint AS count FROM shop.orders")
         eventually(lambda: outcome(sql, "SELECT * FROM total"), [(752, 0)])
 

@@ -65,6 +65,13 @@ class Shop:
     def state(self):
         return next((row["STATE"] for row in self.run("SHOW SOURCES").dicts() if row["NAME"] == self.name.upper()), None)
 
+    @property
+    def servers(self):
+        return self._platform.servers
+
+    def catalog(self):
+        return self.servers[0].engine.services.state.catalog
+
     def configs(self):
         return [config for config in self.worker.connectors.values() if config["topic.prefix"] == self.name]
 
@@ -313,6 +320,7 @@ def test_view_fails_only_while_a_column_that_it_uses_differs(shop):
     shop.publish(table(shop.name, "orders", {"id": "long", "cents": "long"}))
     assert list(shop.run("SELECT * FROM @_total")) == [(None, 0)]
     assert list(shop.run("SELECT * FROM @_plain")) == []
+    shop.run("REFRESH MATERIALIZED VIEW @_total")
     for changed, cause in (
         (table(shop.name, "orders", {"id": "int", "cents": "string"}), "changed from BIGINT to STRING"),
         (table(shop.name, "orders", {"id": "int", "amount": "long"}), "cents of .* was dropped or renamed"),

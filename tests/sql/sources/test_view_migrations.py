@@ -1,15 +1,23 @@
 """Views over a source with a scripted connector: their consistency, and their replacement after a migration."""
 
 # ruff: noqa: F811
+import asyncio
+import json
+
 import pytest
 
+from odradek.changes.catalog import TableIdentity
 from odradek.sql import SqlError
+from odradek.sql.rest import application
 from tests.sql.sources.scripted_connect import table
 from tests.sql.sources.test_source_statements import COLUMNS, platform, shop  # noqa: F401
+from tests.support.polling import wait_until
 
 pytestmark = pytest.mark.timeout(300)
 
 PARTIAL = "can show part of a database transaction: "
+# A read waits this long for a view that is being planned again.
+PATIENT = "WITH (STALENESS_LIMIT = '4 MINUTES')"
 
 
 def migrate(shop, **columns):
@@ -21,30 +29,106 @@ def key_type(shop, view):
     return next(row[1] for row in shop.run(f"DESCRIBE {view}") if row[0] == "ID")
 
 
-@pytest.mark.parametrize("properties", ["PARTITIONS = 2", "FORMAT = 'AVRO'"])
-def test_replacement_follows_a_key_that_became_bigint(shop, properties):
-    statement = f"CREATE OR REPLACE MATERIALIZED VIEW @_open WITH ({properties}) AS SELECT id, cents FROM @.orders"
+def identified(shop, name="orders", table_id="1", **columns):
+    """Each column has its Avro type and its id. The first one is the key."""
+    identity = TableIdentity(table_id, {column: str(number) for column, (_, number) in columns.items()})
+    return table(shop.name, name, {column: kind for column, (kind, _) in columns.items()}, key=tuple(columns)[:1], identity=identity)
+
+
+def declare(shop, *tables):
+    shop.publish(*tables)
+    shop.columns(f"SELECT * FROM @.{tables[-1].name}")
+
+
+def replans(shop):
+    commands = map(json.loads, shop.commands())
+    return [command["replanned"] for command in commands if shop.name.upper() in (command.get("replanned") or "")]
+
+
+def read_columns(shop, view):
+    """By table, the columns that the view's plan reads."""
+    query = shop.catalog().materializing(f"{shop.name}_{view}".upper())
+    return {name.partition(".")[2]: {column.name for column in query.plan.used_columns(name)} for name in query.sources}
+
+
+def test_views_follow_a_key_that_became_bigint_with_one_command_each(shop):
+    statement = "CREATE OR REPLACE MATERIALIZED VIEW @_open WITH (PARTITIONS = 2) AS SELECT id, cents FROM @.orders"
     shop.create()
-    shop.run(statement)
+    shop.run(f"{statement}; CREATE MATERIALIZED VIEW @_avro WITH (FORMAT = 'AVRO') AS SELECT id, cents FROM @_open")
     migrate(shop, note="long")
     assert "unchanged" in shop.run(statement).message
 
     migrate(shop, id="long")
-    assert "changes ID from INTEGER to BIGINT" in " ".join(shop.run(statement).warnings)
-    shop.run("REFRESH MATERIALIZED VIEW @_open")
+    shop.run("REFRESH MATERIALIZED VIEW @_avro")
 
-    assert key_type(shop, "@_open") == "BIGINT (key)"
+    assert (key_type(shop, "@_open"), key_type(shop, "@_avro")) == ("BIGINT (key)", "BIGINT (key)")
     assert "unchanged" in shop.run(statement).message
+    assert len(replans(shop)) == 2
 
 
-def test_key_keeps_its_type_if_its_records_would_move_between_partitions(shop):
+def test_view_whose_records_would_move_between_partitions_fails_until_it_is_replaced(shop):
     statement = "CREATE OR REPLACE MATERIALIZED VIEW @_open WITH (PARTITIONS = 2) AS SELECT id, cents FROM @.orders"
-    shop.create()
+    shop.create(clauses=PATIENT)
     shop.run(statement)
     migrate(shop, id="string")
 
-    with pytest.raises(SqlError, match="cannot change the key"):
-        shop.run(statement)
+    with pytest.raises(SqlError, match=r"cannot be planned again: A replacement cannot change the key.* Run CREATE OR REPLACE"):
+        shop.run("SELECT * FROM @_open")
+    assert "moves from the topic" in " ".join(shop.run(statement).warnings)
+    shop.run("REFRESH MATERIALIZED VIEW @_open")
+    assert (key_type(shop, "@_open"), list(shop.run("SELECT * FROM @_open"))) == ("STRING (key)", [])
+
+
+def test_view_of_a_release_without_identities_follows_a_swap_and_a_renamed_table(shop):
+    statement = "CREATE OR REPLACE MATERIALIZED VIEW @_open AS SELECT id, cents FROM @.orders"
+    shop.worker.tables[shop.name] = [table(shop.name, "orders", {"id": "int", "cents": "long", "tax": "long"})]
+    shop.create(clauses=PATIENT)
+    shop.run(statement)
+    declare(shop, identified(shop, id=("int", 1), cents=("long", 2), tax=("long", 3)))
+    swapped = {"id": ("int", 1), "tax": ("long", 2), "cents": ("long", 3)}
+    declare(shop, identified(shop, **swapped))
+    assert (shop.columns("SELECT * FROM @_open"), read_columns(shop, "open")) == (["id", "cents"], {"ORDERS": {"ID", "TAX"}})
+
+    declare(shop, identified(shop, table_id="2", **swapped), identified(shop, "archive", **swapped))
+    assert (shop.columns("SELECT * FROM @_open"), read_columns(shop, "open")) == (["id", "cents"], {"ARCHIVE": {"ID", "TAX"}})
+    exported = "".join(shop.sql.backend.export_folder().files.values())
+    assert "TAX AS CENTS" in exported
+    assert "ARCHIVE" in exported
+
+    # As in PostgreSQL, the statement means the present names.
+    shop.run(f"{statement}; REFRESH MATERIALIZED VIEW @_open")
+    assert read_columns(shop, "open") == {"ORDERS": {"ID", "CENTS"}}
+
+
+def test_paused_view_is_planned_again_when_it_resumes(shop):
+    shop.create(clauses=PATIENT)
+    shop.run("CREATE MATERIALIZED VIEW @_total AS SELECT sum(cents) AS total FROM @.orders")
+    shop.run("REFRESH MATERIALIZED VIEW @_total; PAUSE @_total")
+    migrate(shop, cents="double")
+    with pytest.raises(SqlError, match="It is planned again when it runs"):
+        shop.run("SELECT * FROM @_total")
+    assert replans(shop) == []
+
+    assert list(shop.run("RESUME @_total; SELECT * FROM @_total")) == [(None,)]
+
+
+def test_view_is_not_planned_again_while_a_server_of_an_earlier_release_runs_it(shop, monkeypatch):
+    shop.create()
+    shop.run("CREATE MATERIALIZED VIEW @_open WITH (PARTITIONS = 2) AS SELECT id, cents FROM @.orders; REFRESH MATERIALIZED VIEW @_open")
+    for server in shop.servers:
+        wait_until(
+            lambda server=server: asyncio.run_coroutine_threadsafe(
+                server.engine.queries.other_servers(), server.engine.services.loop
+            ).result()
+        )
+    with monkeypatch.context() as patch:
+        patch.setattr(application, "LATEST_RECORD_VERSION", 7)
+        migrate(shop, id="long")
+        wait_until(lambda: "has to be upgraded first" in str(shop.run("SHOW VIEWS").entity))
+        assert replans(shop) == []
+
+    shop.run("REFRESH MATERIALIZED VIEW @_open")
+    assert key_type(shop, "@_open") == "BIGINT (key)"
 
 
 def test_view_that_can_show_part_of_a_transaction_warns_at_its_creation(shop):

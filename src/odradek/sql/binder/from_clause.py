@@ -17,7 +17,8 @@ from odradek.sql.expressions.standard_casts import shared_type
 from odradek.sql.functions.registry import Functions
 from odradek.sql.source_types.columns import SourceDatabases
 from odradek.sql.syntax.expressions import Case, Cast, ColumnRef, Comparison, Expression, FunctionCall, Literal, When, walk
-from odradek.sql.syntax.queries import Join
+from odradek.sql.syntax.queries import Join, TableBinding
+from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import BOOLEAN
 
 
@@ -27,6 +28,19 @@ class NamedRelation(NamedTuple):
     names: NamedColumns
     relation: Scan | Query
     is_lateral: bool = False
+    # Set if `names` has only some columns of a table: all of them in their order, with an empty name for the others.
+    all_columns: Sequence[Column] | None = None
+
+
+def with_former_names(scan: Scan, alias: str, binding: TableBinding) -> NamedRelation:
+    """A table as a stored query has known it."""
+    table = scan.table
+    current = {column.name: column for column in table.columns}
+    remaining = [bound for bound in binding.columns if not bound.is_dropped and bound.current in current]
+    named = {bound.current: replace(current[bound.current], name=bound.name, label=bound.label) for bound in remaining}
+    named |= {column.name: column for column in table.columns if column.name in table.hidden}
+    all_columns = [named.get(column.name) or replace(column, name="") for column in table.columns]
+    return NamedRelation(NamedColumns(alias, list(named.values()), table.hidden), scan, all_columns=all_columns)
 
 
 class _Entry(NamedTuple):
@@ -53,7 +67,7 @@ class FromClause:
         return bool(relations) and all(relation.is_declared for relation in relations)
 
     def add(self, source: NamedRelation, join: Join | None) -> None:
-        alias, columns = source.names.alias, source.names.columns
+        alias, columns = source.names.alias, source.all_columns or source.names.columns
         relation, names = source.relation, [column.name for column in columns]
         kinds = list(map(self.databases.add_column, columns)) if isinstance(relation, Scan) else relation.source_types
         fields = [Field(column.type, source_type=kind) for column, kind in zip(columns, kinds, strict=True)]
@@ -118,7 +132,8 @@ class FromClause:
         if entry is None or not isinstance(entry.item.relation, Scan):
             return False
         primary_key = getattr(entry.item.relation.table, "primary_key", ())
-        return bool(primary_key) and all(ColumnRef(part.name, column.source) in keys for part in primary_key)
+        names = dict(zip((own.name for own in entry.item.relation.table.columns), entry.column_names, strict=True))
+        return bool(primary_key) and all(ColumnRef(names.get(part.name, ""), column.source) in keys for part in primary_key)
 
 
 def _of_common_type(pair: Comparison, join: Join) -> Expression:

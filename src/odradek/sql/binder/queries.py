@@ -13,7 +13,7 @@ from odradek.changes.source_types import with_database_collation
 from odradek.sql.binder import row_order, tree
 from odradek.sql.binder.comparable import require_comparable
 from odradek.sql.binder.converted_columns import with_common_types
-from odradek.sql.binder.from_clause import NamedRelation
+from odradek.sql.binder.from_clause import NamedRelation, with_former_names
 from odradek.sql.binder.names import NamedColumns, matching, unique_names
 from odradek.sql.binder.references import Outer, ordinal
 from odradek.sql.binder.row_order import Need
@@ -173,6 +173,8 @@ class Binder:
             error.hint = nearest(relation.name, ctes) or error.hint
             raise
         self.scans.append(scan)
+        if relation.binding is not None:
+            return with_former_names(scan, alias, relation.binding)
         return NamedRelation(NamedColumns(alias, scan.table.columns, scan.table.hidden), scan)
 
     def _set_operation(self, union: Union, ctes: Mapping[str, _Cte], outer: Outer, need: Need) -> tree.Query:

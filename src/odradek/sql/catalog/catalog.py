@@ -101,14 +101,15 @@ class Catalog:
         The former name of a renamed view must not show those rows either.
         """
         return any(
-            one.view and one.topic == topic and (one.view.is_renamed or one.name.upper() == name.upper()) for one in self.sources.values()
+            one.view and (one.topic == topic or topic in one.other_topics) and (one.view.is_renamed or one.name.upper() == name.upper())
+            for one in self.sources.values()
         )
 
     def check_topic_owner(self, sink: str) -> None:
         """Raises SqlError if writing to a source would add records to the topic of a view with another name."""
         for one in self.sources.values():
-            if one.view and one.name != sink and one.topic == self.sources[sink].topic:
-                raise SqlError(f"Only the materialized view {one.name} can write to the topic {one.topic}.")
+            if one.view and one.name != sink and self.sources[sink].topic in (one.topic, *one.other_topics):
+                raise SqlError(f"Only the materialized view {one.name} can write to the topic {self.sources[sink].topic}.")
 
     def readers(self, name: str) -> list[PersistentQuery]:
         return [query for query in self.queries.values() if name in query.sources]

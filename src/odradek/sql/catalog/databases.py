@@ -8,7 +8,7 @@ from functools import cached_property
 
 import msgspec
 
-from odradek.changes.catalog import CatalogCollation, catalog_topic
+from odradek.changes.catalog import CatalogCollation, TableIdentity, catalog_topic
 from odradek.changes.channels import barrier_topic, default_transaction_topic
 from odradek.changes.database_url import DatabaseUrl
 from odradek.changes.source_config import WHOLE_DATABASE, SourceScope, followed_schemas, source_config
@@ -47,8 +47,9 @@ class TableDefinition(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=T
     # The schemas and names of the tables that inherit from it.
     children: tuple[tuple[str, str], ...] = ()
     problem: str | None = None
-    # `version` does not depend on them, and a server of an earlier release ignores them.
+    # `version` depends on neither, and a server of an earlier release ignores them.
     indexes: tuple[IndexDefinition, ...] = ()
+    identity: TableIdentity | None = None
 
     @property
     def collection(self) -> str:
@@ -66,6 +67,10 @@ class SourceChange(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     collations: tuple[CatalogCollation, ...] = ()
     # These are added to those of the source.
     qualifiers: dict[str, str] = {}
+    # After a label was renamed: the new texts of constants, by plain view, and by the id of each view's query that reads the enum.
+    # None stands for a query whose constants could not be found.
+    relabeled_views: dict[str, dict[str, str] | None] = {}
+    relabeled_queries: dict[str, dict[str, str] | None] = {}
 
 
 @dataclass(frozen=True)

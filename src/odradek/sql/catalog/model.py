@@ -95,6 +95,8 @@ class Source:
     # Whether another user has deleted its topic, which this declaration did not prevent.
     is_detached: bool = False
     upstream: Upstream | None = None
+    # For a view: the topics that it has left, or to which a replacement was to move it. They are deleted with the view.
+    other_topics: frozenset[str] = frozenset()
 
     @property
     def database(self) -> str | None:

@@ -46,7 +46,7 @@ def map_references(query: Query, change: Callable[[SourceRef], SourceRef | Subqu
 def pinned(reference: SourceRef, name: str, *, is_topic: bool = False) -> SourceRef:
     """Return a reference to exactly this name, which no CTE can hide. Its columns keep their qualifier."""
     alias = reference.alias or (None if reference.name == name else reference.name)
-    return SourceRef(name, alias, written=name if is_topic else "", schema="", columns=reference.columns)
+    return SourceRef(name, alias, written=name if is_topic else "", schema="", columns=reference.columns, binding=reference.binding)
 
 
 def star_columns(name: str, catalog: Catalog) -> tuple[str, ...]:
@@ -58,17 +58,22 @@ def star_columns(name: str, catalog: Catalog) -> tuple[str, ...]:
     return tuple(one.name for one in (source.view.columns if source.view else (*schema.keys, *bounds, *schema.values, *schema.headers)))
 
 
-def _with_former_columns(query: Query, catalog: Catalog) -> Query:
+def spelled_out(query: Query) -> Query:
+    """What a user would write now for a stored query, after the database has renamed or dropped its columns."""
+    return map_references(query, SourceRef.spelled_out)
+
+
+def with_former_columns(query: Query, catalog: Catalog) -> Query:
     """Hide the columns that the sources of a stored query have gained, which would change `*` or make a name ambiguous."""
 
     def narrowed(reference: SourceRef) -> SourceRef | Subquery:
         if not (reference.columns and catalog.noun(reference.name)) or reference.columns == star_columns(reference.name, catalog):
             return reference
-        names = reference.columns
-        if (table := catalog.sources.get(reference.name)) is not None and table.upstream:
-            # A migration must not break a view that does not use the dropped column.
-            names = tuple(name for name in names if table.schema.column(name))
-        items = tuple(SelectExpression(ColumnRef(name)) for name in names)
+        if reference.binding is not None:
+            return reference
+        # The replacement of a materialized view can remove a column that the query does not use.
+        remaining = star_columns(reference.name, catalog)
+        items = tuple(SelectExpression(ColumnRef(name)) for name in reference.columns if name in remaining)
         return Subquery(Select(items, reference), reference.alias or reference.name)
 
     # A subquery has no pseudocolumns, and a window needs ROWTIME.
@@ -105,7 +110,7 @@ def expand_views(query: Query, catalog: Catalog, dialect: Dialect, is_topic: Cal
             message = f"The view {name} is written in the {wanted} dialect, and a query cannot mix dialects."
             raise SqlError(message, reference.position, f"Run SET '{DIALECT_SETTING}' = '{wanted}'; first.")
         return Subquery(
-            map_references(_with_former_columns(view.query, catalog), expand),
+            map_references(with_former_columns(view.query, catalog), expand),
             reference.alias or reference.name,
             position=reference.position,
         )
@@ -123,5 +128,7 @@ def _with_children(reference: SourceRef, catalog: Catalog) -> SourceRef | Subque
             hint = f"Add it to FOR TABLES. DESCRIBE SOURCE {table.database} shows the state of each table."
             raise SqlError(f"{table.name} includes the rows of {child}, which is not available.", reference.position, hint)
     items = tuple(SelectExpression(ColumnRef(column.name, label=column.label)) for column in table.visible_columns)
+    if reference.binding is not None and reference.binding.items:
+        items = reference.binding.items
     parts = tuple(Select(items, SourceRef(name, schema="")) for name in (table.name, *table.upstream.children))
     return Subquery(Union(parts), reference.alias or reference.name, position=reference.position)

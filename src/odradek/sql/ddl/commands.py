@@ -19,13 +19,14 @@ from odradek.sql.ddl.index_commands import create_index, drop_index
 from odradek.sql.ddl.plain_views import create_plain_view
 from odradek.sql.ddl.renaming import rename_view
 from odradek.sql.ddl.repeats import repeated
-from odradek.sql.ddl.replacing import check_rebuildable, check_used_columns
+from odradek.sql.ddl.replacing import check_rebuildable
 from odradek.sql.ddl.sinks import fitted_to, new_sink, persistent_plan
 from odradek.sql.ddl.table_inputs import check_table_swap
 from odradek.sql.ddl.table_types import with_stored_types
 from odradek.sql.ddl.topics import topic_to_create
 from odradek.sql.ddl.upgrades import added_column_notices, check_plan_upgrade, check_source_upgrade
 from odradek.sql.ddl.view_commands import create_view, suggesting_view
+from odradek.sql.ddl.view_readers import check_readers_follow, check_used_columns
 from odradek.sql.dialect import Dialect
 from odradek.sql.errors import SqlError
 from odradek.sql.planner.environment import EXACT_PLAN, Environment, Facts
@@ -75,6 +76,8 @@ def plan_command(
         command = replace(command, catalog=command.catalog.with_query(query), start=query)
     if not known.is_replay:
         check_used_columns(command.catalog)
+        if command.start is not None and command.start.kind == "REPLACEMENT":
+            check_readers_follow(command.start, catalog, env)
         if isinstance(statement, DropSource):
             check_rebuildable(statement, catalog, command, env)
         if isinstance(statement, RenameView):

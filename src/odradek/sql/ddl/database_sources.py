@@ -10,6 +10,7 @@ from odradek.sql.catalog.catalog import Catalog
 from odradek.sql.catalog.databases import DatabaseSource
 from odradek.sql.ddl.command import Command, command_id
 from odradek.sql.ddl.database_tables import with_tables
+from odradek.sql.ddl.dropping import deleted_topics
 from odradek.sql.errors import SqlError, nearest
 from odradek.sql.planner.properties import WithClause
 from odradek.sql.syntax.formatting import format_statement
@@ -177,7 +178,7 @@ def _drop(statement: DropDatabaseSource, catalog: Catalog) -> Command:
         catalog.with_database(replace(database, tables={}, problems={}, is_dropping=True)),
         identifier,
         f"Dropped source {name}.",
-        delete_topics={view.topic: view.subjects for view in views},
+        delete_topics=deleted_topics(views, catalog),
         stop=tuple(query.id for query in stopped),
         notices=tuple(notices),
     )

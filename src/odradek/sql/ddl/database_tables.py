@@ -1,37 +1,27 @@
-"""Declares the tables of a database source, and finds the views that a migration has outdated."""
+"""Declares the tables of a database source."""
 
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from dataclasses import replace
 
 import msgspec
 
 from odradek.changes.database_url import POSTGRESQL
-from odradek.changes.source_types import (
-    UNKNOWN_ORDER,
-    description_id,
-    order_name,
-    parse_source_type,
-    split_database_collation,
-    without_descriptions,
-)
-from odradek.sql.catalog.catalog import Catalog, Index, PersistentQuery
+from odradek.sql.catalog.catalog import Catalog, Index
 from odradek.sql.catalog.databases import ColumnDefinition, DatabaseSource, SourceChange, TableDefinition
 from odradek.sql.catalog.model import Source, Upstream
-from odradek.sql.catalog.plan import Read
 from odradek.sql.ddl.change_notices import with_source_types
 from odradek.sql.ddl.declarations import check_column_names
+from odradek.sql.ddl.enum_labels import with_added_labels, with_new_texts
 from odradek.sql.ddl.schema_names import name_taken
-from odradek.sql.ddl.source_collations import described_source, superseded_collations, with_collations
-from odradek.sql.ddl.view_query import ViewQueryPlan
+from odradek.sql.ddl.source_collations import described_source, with_collations
+from odradek.sql.ddl.view_bindings import with_followed_views
 from odradek.sql.errors import SqlError
 from odradek.sql.formats.spec import DESCRIBED, MISSING_VALUES, FormatSpec
 from odradek.sql.planner.environment import inferred_column
 from odradek.sql.types.schema import Column, Schema
-from odradek.sql.types.sql_types import BIGINT, INTEGER, DecimalType, SqlType
-from odradek.sql.views.plan import ReadStep
 
 
 def changed_catalog(catalog: Catalog, change: SourceChange) -> Catalog:
@@ -39,10 +29,12 @@ def changed_catalog(catalog: Catalog, change: SourceChange) -> Catalog:
         return replace(catalog, databases={name: database for name, database in catalog.databases.items() if name != change.source})
     if change.collations:
         catalog = with_collations(catalog, catalog.databases[change.source], change.collations)
+    catalog = with_new_texts(catalog, change)
     database = catalog.databases[change.source]
     database = replace(database, qualifiers={**database.qualifiers, **change.qualifiers})
     tables = {collection: table for collection, table in database.tables.items() if collection not in change.removed}
-    return with_tables(catalog, database, tables | {table.collection: table for table in change.changed})
+    changed = with_tables(catalog, database, tables | {table.collection: table for table in change.changed})
+    return with_added_labels(catalog, with_followed_views(catalog, changed, database.name), database.name)
 
 
 def with_tables(catalog: Catalog, database: DatabaseSource, tables: Mapping[str, TableDefinition]) -> Catalog:
@@ -79,8 +71,10 @@ def with_tables(catalog: Catalog, database: DatabaseSource, tables: Mapping[str,
 
 
 def _declares_same_table(new: TableDefinition, old: TableDefinition | None) -> bool:
-    """A new index changes nothing for the table's copy and its views."""
-    return new is old or (old is not None and new.indexes != old.indexes and msgspec.structs.replace(new, indexes=old.indexes) == old)
+    """A new index or identity changes nothing for the table's copy."""
+    if new is old or old is None:
+        return new is old
+    return new != old and msgspec.structs.replace(new, indexes=old.indexes, identity=old.identity) == old
 
 
 def _remaining_indexes(catalog: Catalog, new: DatabaseSource, old: DatabaseSource, sources: Mapping[str, Source]) -> dict[str, Index]:
@@ -133,55 +127,3 @@ def unused_former_tables(catalog: Catalog, database: DatabaseSource) -> list[Sou
     """The tables that are gone from the database, and whose last view has been dropped since."""
     former = [table for table in catalog.tables_of(database.name) if table.upstream and table.upstream.problem]
     return [table for table in former if not catalog.dependents(table.name) and not catalog.readers(table.name)]
-
-
-def outdated_columns(query: PersistentQuery, catalog: Catalog) -> Iterator[str]:
-    """Describe each column that a view uses, and that the database has dropped, renamed or retyped since the view was planned."""
-    if not isinstance(query.plan, ViewQueryPlan):
-        return
-    for collation in filter(description_id, superseded_collations(query, catalog)):
-        yield f"the order of the collation {order_name(collation)} has changed in the database"
-    planned_tables = {step.source.name: step.source for step in query.plan.root.walk() if isinstance(step, Read)}
-    for step in query.plan.view.steps:
-        if not isinstance(step, ReadStep) or step.source.name not in planned_tables or step.source.name not in catalog.sources:
-            continue
-        planned, current = planned_tables[step.source.name], catalog.sources[step.source.name]
-        if planned.upstream is None or current.upstream is None:
-            continue
-        if planned.upstream.children != current.upstream.children:
-            yield f"other tables inherit from {current.name} now"
-        if {key.name for key in planned.schema.keys} != {key.name for key in current.schema.keys}:
-            yield f"the primary key of {current.name} has changed"
-            continue
-        for old in filter(None, (planned.schema.column(column.name) for column in step.columns)):
-            if (new := current.schema.column(old.name)) is None:
-                yield f"the column {old.standard_name} of {current.name} was dropped or renamed"
-            elif old.name in dict(current.upstream.missing_columns):
-                yield f"the column {old.standard_name} of {current.name} is no longer captured"
-            elif current.value_format.missing_values.get(old.name) not in (None, planned.value_format.missing_values.get(old.name)):
-                yield f"the column {old.standard_name} of {current.name} was added again with a default"
-            elif not _is_same_or_wider(old.type, new.type):
-                yield f"the column {old.standard_name} of {current.name} has changed from {old.type} to {new.type}"
-            elif not _has_same_rules(old.source_type, new.source_type):
-                shown = without_descriptions(split_database_collation(new.source_type)[0] or str(new.type).lower())
-                yield f"the column {old.standard_name} of {current.name} has changed to the type {shown}"
-
-
-def _is_same_or_wider(old: SqlType, new: SqlType) -> bool:
-    """A view reports the values that do not fit its type, so it can continue with another range of the same numbers."""
-    if isinstance(old, DecimalType) and isinstance(new, DecimalType):
-        return old.scale == new.scale
-    return old == new or {old, new} == {INTEGER, BIGINT}
-
-
-def _has_same_rules(old: str | None, new: str | None) -> bool:
-    """A new label of an enum changes nothing for the existing ones. The order of a set depends on the positions of its members."""
-    old, new = split_database_collation(old)[0], split_database_collation(new)[0]
-    if old is None or new is None:
-        return old == new
-    before, after = parse_source_type(without_descriptions(old)), parse_source_type(without_descriptions(new))
-    if after.collation == f"{UNKNOWN_ORDER}/{before.collation}":
-        # Release 0.4 did not mark it.
-        after = after._replace(collation=before.collation)
-    kept = after.labels[: len(before.labels)] if before.name == "mysql set" else [label for label in after.labels if label in before.labels]
-    return before == after._replace(labels=tuple(kept))

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from dataclasses import replace
 
 from odradek.sql.catalog.catalog import Catalog, PersistentQuery
+from odradek.sql.catalog.model import Source
 from odradek.sql.ddl.command import Command, command_id
 from odradek.sql.errors import SqlError
 from odradek.sql.syntax.statements import DropSource
@@ -45,10 +47,19 @@ def drop(statement: DropSource, catalog: Catalog) -> Command:
         catalog,
         identifier,
         f"Source {backquoted(name)} (topic: {source.topic}) was dropped." if source else f"View {backquoted(name)} was dropped.",
-        delete_topics={one.topic: one.subjects for one in deleted},
+        delete_topics=deleted_topics(deleted, catalog),
         stop=tuple(query.id for query in stopped),
         notices=tuple(notices),
     )
+
+
+def deleted_topics(dropped: Iterable[Source], remaining: Catalog) -> dict[str, tuple[str, ...]]:
+    """The topics of these sources with their subjects. A former topic of a view stays if it has found another use."""
+    topics = {}
+    for source in dropped:
+        unused = [topic for topic in sorted(source.other_topics) if not remaining.users_of(topic)]
+        topics |= {topic: replace(source, topic=topic).subjects for topic in (source.topic, *unused)}
+    return topics
 
 
 def _check_unused(name: str, queries: list[PersistentQuery], catalog: Catalog) -> None:

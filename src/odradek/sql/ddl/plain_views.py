@@ -6,13 +6,16 @@ from dataclasses import replace
 from typing import Final
 
 from odradek.sql.catalog.catalog import Catalog, PlainView
+from odradek.sql.catalog.references import spelled_out
 from odradek.sql.ddl.command import Command, command_id
 from odradek.sql.ddl.time_literals import texts_with_offsets, with_texts
+from odradek.sql.ddl.view_migrations import UNKNOWN_LABELS
 from odradek.sql.ddl.view_sources import ViewSources
 from odradek.sql.errors import SqlError
 from odradek.sql.planner.environment import Facts
+from odradek.sql.syntax.parameters import nodes_of
 from odradek.sql.syntax.parser import parse_type
-from odradek.sql.syntax.queries import Query
+from odradek.sql.syntax.queries import Query, SourceRef
 from odradek.sql.syntax.statements import CreatePlainView
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import backquoted
@@ -36,7 +39,7 @@ def create_plain_view(statement: CreatePlainView, catalog: Catalog, facts: Facts
     columns = tuple(Column(column, parse_type(text), label=label) for column, text, label in facts.recorded[_COLUMNS])
     view = PlainView(name, query, columns, tuple(sorted(sources.topics)), facts.dialect)
     if (old := catalog.plain_views.get(name)) is not None:
-        is_same = not old.problem and old.query == view.query and old.dialect.is_standard == view.dialect.is_standard
+        is_same = not old.problem and spelled_out(old.query) == view.query and old.dialect.is_standard == view.dialect.is_standard
         # With OR REPLACE, `*` gets the columns that the sources have now.
         if is_same and not facts.is_replay and (old.columns == columns or not statement.or_replace):
             message = f"View {backquoted(name)} is unchanged."
@@ -53,10 +56,23 @@ def create_plain_view(statement: CreatePlainView, catalog: Catalog, facts: Facts
 def _check_dependents(old: PlainView, new: PlainView, catalog: Catalog) -> None:
     dependents = catalog.downstream(old.name)
     hint = "Create it under another name, and replace the views that read it. Or use DROP VIEW ... CASCADE."
-    if materialized := [name for name in dependents if name not in catalog.plain_views]:
+    materialized = [name for name in dependents if name not in catalog.plain_views]
+    if materialized and not _only_repairs(old, new):
         message = f"Cannot replace the view {old.name}: the state of {', '.join(materialized)} was computed with its current query."
         raise SqlError(message, hint=hint)
     if dependents and new.dialect.is_standard != old.dialect.is_standard:
         raise SqlError(f"The view {old.name} must keep its dialect, because {', '.join(dependents)} reads it.", hint=hint)
     if dependents and new.columns[: len(old.columns)] != old.columns:
         raise SqlError(f"The view {old.name} can only gain columns at its end, because {', '.join(dependents)} reads it.", hint=hint)
+
+
+def _only_repairs(old: PlainView, new: PlainView) -> bool:
+    """Whether the materialized views that read it have either failed with it, or keep their meaning."""
+    if (old.dialect, old.columns) != (new.dialect, new.columns):
+        return False
+    bindings = [node.binding for node in nodes_of(old.query) if isinstance(node, SourceRef) and node.binding is not None]
+    if old.problem == UNKNOWN_LABELS or any(binding.reused_name for binding in bindings):
+        return True
+    columns = [column for binding in bindings for column in binding.columns]
+    has_renames = any(column.current != column.name for column in columns)
+    return old.query == new.query and not has_renames and any(column.is_dropped for column in columns)

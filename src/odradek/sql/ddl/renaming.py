@@ -52,7 +52,8 @@ class _Renaming:
             sources[self.new] = replace(table, name=self.new, statement=statement)
         for query in queries.values():
             if query.kind == "VIEW" and isinstance(query.plan, ViewQueryPlan):
-                sources[query.plan.sink.name] = query.plan.sink
+                former = catalog.sources[str(catalog.queries[query.id].sink)]
+                sources[query.plan.sink.name] = replace(query.plan.sink, other_topics=former.other_topics)
         plain_views = {self._name(name): view for name, view in catalog.plain_views.items()}
         for name in plain_views.keys() & {self.new, *catalog.dependents(self.old)}:
             plain_views[name] = replace(plain_views[name], name=name, query=self._query(plain_views[name].query))

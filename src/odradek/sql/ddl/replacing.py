@@ -1,4 +1,4 @@
-"""The rules for replacing a materialized view. Its topic stays, so the new query must suit that topic's records and readers."""
+"""The rules for replacing a materialized view. It keeps its topic if the new query suits that topic's records and readers."""
 
 from __future__ import annotations
 
@@ -18,36 +18,33 @@ from odradek.sql.planner.environment import Environment, TopicHistory
 from odradek.sql.planner.properties import WithClause
 from odradek.sql.syntax.statements import DropSource
 from odradek.sql.types.schema import Column
-from odradek.sql.types.sql_types import BIGINT, INTEGER, is_number, units_per_ms
+from odradek.sql.types.sql_types import BIGINT, INTEGER, is_number
 from odradek.sql.views.plan import ROW_ID
 
 DBT_BACKUP: Final = "__DBT_BACKUP"
-_NEW_VIEW_HINT: Final = "Create a view with another name, and swap the two with ALTER MATERIALIZED VIEW ... RENAME TO."
+_NEW_TOPIC_HINT: Final = "Set KAFKA_TOPIC to a new topic, to which the view then moves."
 
 
-def inherited_sink(old: Source, new: Source, clause: WithClause, partitions: int, *, follows_input_types: bool) -> Source:
-    """Give the new definition the topic and the formats of the old one. Raises SqlError if it does not fit them.
+def topic_conflict(old: Source, new: Source, partitions: int, *, follows_input_types: bool) -> str | None:
+    """Describe the change for which the records and the readers of the view's topic are unsuitable, if there is one.
 
     A view whose input types have changed may change its own, because a cast to the old type could lose values.
     """
-    key_format, value_format = old.key_format.name, old.value_format.name
-    fixed = [("KEY_FORMAT", key_format), ("VALUE_FORMAT", value_format), ("FORMAT", key_format), ("FORMAT", value_format)]
-    changed = [(name, value) for name, value in fixed if (clause.text(name) or value).upper() != value]
-    changed += [("KAFKA_TOPIC", old.topic)] * (clause.text("KAFKA_TOPIC") not in (None, old.topic))
-    for name, value in changed:
-        raise clause.error(name, f"A replacement cannot change {name}, which is '{value}'.", _NEW_VIEW_HINT)
     if new.schema.keys != old.schema.keys and not (follows_input_types and _may_retype_key(old, new, partitions)):
-        message = f"A replacement cannot change the key of {old.name} from {_key(old.schema.keys)} to {_key(new.schema.keys)}."
-        raise SqlError(
-            message, hint=f"The records in its topic have that key. {_NEW_VIEW_HINT} A renamed column can instead keep its name with AS."
-        )
+        return f"the key of {old.name} from {_key(old.schema.keys)} to {_key(new.schema.keys)}"
     for before in () if follows_input_types else old.visible_columns:
-        if (after := new.schema.column(before.name)) is not None and not _is_compatible(before, after, value_format):
-            message = f"A replacement cannot change the type of {before.name} from {before.type} to {after.type}."
-            raise SqlError(message, hint=f"Cast it to {before.type}, or give the column another name.")
-    assert old.view is not None
-    info = new.view and replace(new.view, is_renamed=old.view.is_renamed)
-    return replace(new, topic=old.topic, key_format=old.key_format, value_format=old.value_format, view=info)
+        if (after := new.schema.column(before.name)) is not None and not _is_compatible(before, after, old.value_format.name):
+            return f"the type of {before.name} from {before.type} to {after.type}"
+    return None
+
+
+def inherited_sink(old: Source, new: Source, clause: WithClause) -> Source:
+    """Give the new definition the topic and the formats of the old one. Raises SqlError if the statement has other formats."""
+    key_format, value_format = old.key_format.name, old.value_format.name
+    for name, value in (("KEY_FORMAT", key_format), ("VALUE_FORMAT", value_format), ("FORMAT", key_format), ("FORMAT", value_format)):
+        if (clause.text(name) or value).upper() != value:
+            raise clause.error(name, f"A replacement cannot change {name}, which is '{value}', in the same topic.", _NEW_TOPIC_HINT)
+    return replace(new, topic=old.topic, key_format=old.key_format, value_format=old.value_format)
 
 
 def _may_retype_key(old: Source, new: Source, partitions: int) -> bool:
@@ -60,10 +57,18 @@ def _may_retype_key(old: Source, new: Source, partitions: int) -> bool:
 
 
 def retyping_notices(replacement: ViewQueryPlan, catalog: Catalog) -> Iterator[str]:
-    """Tell the user which columns follow the types of the view's inputs, and which views depend on them."""
+    """Tell the user that the view moves to another topic, or which of its columns follow the types of its inputs."""
+    new, old_topic = replacement.sink, catalog.source(replacement.sink.name).topic
+    if new.topic != old_topic:
+        yield (
+            f"At the switch, the view moves from the topic {old_topic} to {new.topic}. Queries and other views follow it, but consumers "
+            f"and sinks have to be moved. {old_topic} keeps its last rows until you delete it or drop the view."
+        )
+        if catalog.readers(new.name):
+            yield "A view that takes its key from it may move too. If that has a KAFKA_TOPIC, replace it after the switch."
+        return
     if not replacement.follows_input_types:
         return
-    new = replacement.sink
     changes = []
     for before in catalog.source(new.name).visible_columns:
         after = new.schema.column(before.name)
@@ -73,12 +78,14 @@ def retyping_notices(replacement: ViewQueryPlan, catalog: Catalog) -> Iterator[s
         return
     yield f"The view follows the new types of its inputs, and changes {', '.join(changes)}. The readers of its topic must accept that."
     if catalog.readers(new.name):
-        yield f"After REFRESH MATERIALIZED VIEW {new.name}, run CREATE OR REPLACE for the materialized views that read those columns."
+        yield "The materialized views that read those columns are planned again after the switch."
 
 
 def switched(catalog: Catalog, replacement: PersistentQuery) -> Catalog:
     """Return the catalog in which a replacement has become its view's query. The caller removes the old query."""
     sink = view_plan_of(replacement).sink
+    old = catalog.sources[sink.name]
+    sink = replace(sink, other_topics=(old.other_topics | {old.topic}) - {sink.topic})
     catalog = replace(catalog, parents={**catalog.parents, sink.name: replacement.parents})
     return catalog.with_source(sink).with_query(replace(replacement, kind="VIEW"))
 
@@ -91,37 +98,6 @@ def _is_compatible(old: Column, new: Column, value_format: str) -> bool:
     """A reader with the old Avro schema would fail on the whole record if a number were wider."""
     is_wider = is_number(new.type) and common_type(old.type, new.type) == new.type
     return new.type == old.type or (is_wider and value_format == "JSON")
-
-
-def check_used_columns(catalog: Catalog) -> None:
-    """Raises SqlError if a pending replacement lacks a column that is in use. A reader can also be newer than the replacement."""
-    for plan in (view_plan_of(query) for query in catalog.queries.values() if query.kind == "REPLACEMENT"):
-        new = plan.sink
-        for user, used in _used_columns(new, catalog):
-            kept = new.schema.column(used.name)
-            if kept is not None and (plan.follows_input_types or kept == catalog.source(new.name).schema.column(used.name) != used):
-                # The readers follow the new type with their own replacements.
-                continue
-            if kept is None or (kept.type, units_per_ms(kept.type)) != (used.type, units_per_ms(used.type)):
-                change = "removes it" if kept is None else f"changes it from {used.type} to {kept.type}"
-                message = f"The {user} uses the column {used.name} of {new.name}, but the replacement of {new.name} {change}."
-                raise SqlError(message, hint=f"Keep the column and its type, or first change or drop the {user}.")
-
-
-def _used_columns(view: Source, catalog: Catalog) -> Iterator[tuple[str, Column]]:
-    columns = {one.name: one for one in catalog.source(view.name).visible_columns}
-    for index in catalog.indexes_of(view.name):
-        yield from ((f"index {index.name}", columns[name]) for name in index.columns)
-    for name in catalog.plain_views.keys() & catalog.dependents(view.name):
-        yield from ((f"view {name}", column) for column in columns.values())
-    for query in catalog.readers(view.name):
-        for step in read_steps(view_plan_of(query).view):
-            if step.source.topic == view.topic:
-                names = {one.name for one in step.columns}
-                if view.value_format.uses_registry:
-                    # Its schema may also have a column that an earlier replacement removed, and that this one adds again.
-                    names.update(one.name for one in view.visible_columns)
-                yield from ((f"materialized view {query.sink}", one) for one in step.source.definition.visible_columns if one.name in names)
 
 
 def check_input(query: PersistentQuery, catalog: Catalog, current: Mapping[str, TopicHistory]) -> None:

@@ -20,17 +20,27 @@ _YEAR_LAST: Final = re.compile(r"\d[-/]\d\d?[-/]\d{4}")
 
 def texts_with_offsets(query: Query, check: Callable[[Query], object], dialect: Dialect) -> dict[str, str]:
     """Return new texts for the string literals that `check` reads with the session's settings, for `with_texts`."""
+    texts = {}
+    for key, text in observed_texts(query, check, lambda text: bool(text.inferred and _depends_on_session(text, text.inferred))).items():
+        assert text.inferred is not None, "only such a text is wanted"
+        value = text_forms.parser(text.inferred, dialect.zone, date_order=dialect.date_order)(text)
+        texts[key] = text_forms.formatter(text.inferred, dialect.zone)(value)
+    return texts
+
+
+def observed_texts(query: Query, check: Callable[[Query], object], is_wanted: Callable[[ObservedText], bool]) -> dict[str, ObservedText]:
+    """Return the wanted string literals with what `check` has found out about them, by their keys for `with_texts`."""
     observed: dict[str, tuple[ObservedText, Node]] = {}
     check(_map_texts(query, lambda key, text, parent: observed.setdefault(key, (ObservedText(text), parent))[0]))
     # The binder checks only one of several equal expressions, such as those in SELECT and GROUP BY.
-    checked = [(text, parent) for text, parent in observed.values() if text.inferred and _depends_on_session(text, text.inferred)]
-    texts = {}
+    checked = [(text, parent) for text, parent in observed.values() if is_wanted(text)]
+    found = {}
     for key, (text, parent) in observed.items():
-        sql_type = text.inferred or next((other.inferred for other, around in checked if (other, around) == (text, parent)), None)
-        if sql_type and _depends_on_session(text, sql_type):
-            value = text_forms.parser(sql_type, dialect.zone, date_order=dialect.date_order)(text)
-            texts[key] = text_forms.formatter(sql_type, dialect.zone)(value)
-    return texts
+        if not (text.inferred or text.labels):
+            text = next((other for other, around in checked if (other, around) == (text, parent)), text)
+        if is_wanted(text):
+            found[key] = text
+    return found
 
 
 def _depends_on_session(text: str, sql_type: SqlType) -> bool:

@@ -1,38 +1,35 @@
-"""Plans CREATE MATERIALIZED VIEW: finds its sources, and defines its table and its topic. `sql.views` plans the query itself."""
+"""Plans CREATE MATERIALIZED VIEW: finds its sources, and starts its query or its replacement. `sql.views` plans the query itself."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from odradek.sql.analysis.mysql_labels import LabelCheck
 from odradek.sql.catalog.catalog import Catalog, PersistentQuery
-from odradek.sql.catalog.model import PSEUDO_NAMES, Source, ViewInfo
 from odradek.sql.catalog.plan import Shape, Step
+from odradek.sql.catalog.references import spelled_out, with_former_columns
 from odradek.sql.ddl.command import Command, NewTopic, command_id, id_part
-from odradek.sql.ddl.database_tables import outdated_columns
-from odradek.sql.ddl.declarations import check_column_names
-from odradek.sql.ddl.replacing import check_input, inherited_sink, retyping_notices, switched
+from odradek.sql.ddl.replacing import check_input, retyping_notices, switched
 from odradek.sql.ddl.source_collations import superseded_collations
 from odradek.sql.ddl.topics import topic_to_create
+from odradek.sql.ddl.view_bindings import inherited_bindings
 from odradek.sql.ddl.view_consistency import with_consistency
 from odradek.sql.ddl.view_inputs import has_other_input_types, has_wider_topic_column, read_steps, retyped_columns
+from odradek.sql.ddl.view_migrations import input_changes, is_outdated
 from odradek.sql.ddl.view_query import ViewQueryPlan, view_plan_of
+from odradek.sql.ddl.view_sinks import new_view_sink, placed, replacing_sink, with_topic_of
 from odradek.sql.ddl.view_sources import ViewSources
 from odradek.sql.dialect import Dialect
 from odradek.sql.errors import SqlError
-from odradek.sql.formats.codecs import QUOTES_DOCUMENTS
-from odradek.sql.formats.spec import FormatSpec
 from odradek.sql.planner.environment import FOLLOWS_INPUT_TYPES, VIEW_PLAN, Facts, TopicInfo
-from odradek.sql.planner.properties import VIEW_PROPERTIES, WithClause, part_name
+from odradek.sql.planner.properties import VIEW_PROPERTIES, WithClause
 from odradek.sql.planner.queries import plan_source_table
-from odradek.sql.syntax.formatting import format_query
 from odradek.sql.syntax.queries import Query
 from odradek.sql.syntax.statements import CreateView
-from odradek.sql.types.schema import Column
-from odradek.sql.types.sql_types import backquoted, is_standard_only
+from odradek.sql.types.sql_types import backquoted
 from odradek.sql.views.collations import require_collations
 from odradek.sql.views.plan import ViewPlan
 from odradek.sql.views.planning import plan_view, released_plan_fault
@@ -76,6 +73,8 @@ def _replace_view(statement: CreateView, text: str, catalog: Catalog, facts: Fac
     name, identifier, pending = statement.name, command_id("table", statement.name, "create"), catalog.replacement(statement.name)
     # A replay must not depend on this release's comparison.
     is_new = VIEW_PLAN in facts.recorded
+    if facts.replanned is not None:
+        return _replan_view(statement, catalog, facts, number)
     if not is_new and _is_current(statement, pending or catalog.materializing(name), catalog, facts):
         return _unchanged(name, catalog)
     stop = () if pending is None else (pending.id,)
@@ -84,8 +83,7 @@ def _replace_view(statement: CreateView, text: str, catalog: Catalog, facts: Fac
         return Command(catalog, identifier, f"Cancelled the replacement of materialized view {name}", stop=stop)
     query, topic = _view_query(statement, text, catalog, facts, number)
     plan = view_plan_of(query)
-    if topic is not None:
-        raise SqlError(f"The view's topic {topic.name} was deleted.", hint="Drop the view and create it again.")
+    catalog = with_topic_of(plan.sink, catalog.sources[name].topic, topic, catalog, facts)
     if not facts.is_replay:
         catalog.check_acyclic(name, query.parents)
         check_input(query, catalog, plan.histories)
@@ -97,7 +95,27 @@ def _replace_view(statement: CreateView, text: str, catalog: Catalog, facts: Fac
     omitted = [name for name in omitted if name != "CONSISTENCY" or not plan.view.transactions]
     notices = (*plan.view.notices, *(f"The view loses its {one}, because this statement does not set it." for one in omitted))
     notices += tuple(retyping_notices(plan, catalog))
-    return Command(catalog, identifier, message, start=start, stop=stop, created=plan.sink, notices=notices)
+    return Command(catalog, identifier, message, create_topic=topic, start=start, stop=stop, created=plan.sink, notices=notices)
+
+
+def _replan_view(statement: CreateView, catalog: Catalog, facts: Facts, number: int) -> Command:
+    """Like `_replace_view`, for the stored statement of a view or of its pending replacement. Its names keep their meaning."""
+    name, pending = statement.name, catalog.replacement(statement.name)
+    previous = pending or catalog.materializing(name)
+    if previous is None or previous.id != facts.replanned:
+        return _unchanged(name, catalog)
+    query, topic = _view_query(statement, previous.statement, catalog, facts, number)
+    plan = view_plan_of(query)
+    catalog = with_topic_of(plan.sink, view_plan_of(previous).sink.topic, topic, catalog, facts)
+    if [column.name for column in plan.columns] != [column.name for column in previous.plan.columns]:
+        raise SqlError("Its query has other columns now.")
+    if pending is not None:
+        catalog = catalog.without_query(pending.id)
+    if not facts.is_replay:
+        check_input(query, catalog, plan.histories)
+    stop = () if pending is None else (pending.id,)
+    identifier, message = command_id("table", name, "create"), f"Planning the materialized view {name} again."
+    return Command(catalog, identifier, message, create_topic=topic, start=replace(query, kind="REPLACEMENT"), stop=stop, created=plan.sink)
 
 
 def _is_current(statement: CreateView, query: PersistentQuery | None, catalog: Catalog, facts: Facts) -> bool:
@@ -108,13 +126,18 @@ def _is_current(statement: CreateView, query: PersistentQuery | None, catalog: C
 
 def replanning_reason(query: PersistentQuery, catalog: Catalog, facts: Facts) -> str | None:
     """Name what gives an unchanged statement another plan now. For `apply`, only this is drift: a rebuild does not correct bad records."""
-    if _is_outdated(query, catalog) or any(retyped_columns(query, catalog)) or has_wider_topic_column(query, facts):
+    if (
+        _is_outdated(query, catalog)
+        or any(input_changes(query, catalog))
+        or any(retyped_columns(query, catalog))
+        or has_wider_topic_column(query, facts)
+    ):
         return "input types"
     return None if view_plan_of(query).plan_warning is None else "plan"
 
 
 def _is_outdated(query: PersistentQuery, catalog: Catalog) -> bool:
-    return any(outdated_columns(query, catalog)) or bool(superseded_collations(query, catalog))
+    return is_outdated(query, catalog) or bool(superseded_collations(query, catalog))
 
 
 def _is_same(statement: CreateView, query: PersistentQuery | None, catalog: Catalog, facts: Facts) -> bool:
@@ -124,7 +147,7 @@ def _is_same(statement: CreateView, query: PersistentQuery | None, catalog: Cata
     if _is_outdated(query, catalog):
         return False
     known = view_plan_of(query).statement
-    return known.properties == statement.properties and known.query == ViewSources(catalog, facts).pin(statement.query)
+    return known.properties == statement.properties and spelled_out(known.query) == ViewSources(catalog, facts).pin(statement.query)
 
 
 def _unchanged(name: str, catalog: Catalog) -> Command:
@@ -132,7 +155,7 @@ def _unchanged(name: str, catalog: Catalog) -> Command:
     if (query := catalog.materializing(name)) is not None:
         for pending in filter(None, map(catalog.replacement, query.sources)):
             if any(retyped_columns(query, switched(catalog, pending))):
-                message += f" The replacement of {pending.sink} changes its input types: REFRESH that view, and repeat this statement."
+                message += f" It follows the new types of {pending.sink} when the replacement of that view has finished."
     return Command(catalog, "", message, message)
 
 
@@ -147,13 +170,25 @@ def _view_query(statement: CreateView, text: str, catalog: Catalog, facts: Facts
     sources = [catalog.source(one) for one in facts.recorded[VIEW_PLAN]["sources"]]
     named = ViewSources(catalog, facts)
     pinned = replace(statement, query=named.pin(statement.query), or_replace=False, if_not_exists=False)
+    if facts.replanned is not None:
+        pinned = replace(pinned, query=statement.query)
     # An earlier release could drop a source that only an unused CTE names.
     parents = tuple(sorted(named.names & {*catalog.plain_views, *(one.name for one in sources)}))
-    sink = _placed(_sink(statement, view, clause, text, facts), view, clause, catalog, number, facts)
-    layout = facts.topic(sink.topic) or TopicInfo(1, max((facts.existing_topic(one).replicas for one in view.topics), default=-1))
+    if name in catalog.sources:
+        sink = replacing_sink(statement, view, clause, text, catalog, facts, number)
+    else:
+        sink = placed(new_view_sink(statement, view, clause, text, facts), view, clause, catalog, number)
+    former_layout = facts.topic(catalog.sources[name].topic) if name in catalog.sources else None
+    layout = (
+        facts.topic(sink.topic)
+        or former_layout
+        or TopicInfo(1, max((facts.existing_topic(one).replicas for one in view.topics), default=-1))
+    )
     topic = topic_to_create(sink, clause, facts, layout)
     if view.transactions and (topic or layout).partitions > 1:
-        hint = "PARTITIONS cannot change, so create another view." if name in catalog.sources else "Its sources can have any number."
+        hint = (
+            "To change PARTITIONS, also set KAFKA_TOPIC to a new topic." if name in catalog.sources else "Its sources can have any number."
+        )
         raise SqlError("A view with CONSISTENCY = 'TRANSACTION' must have one partition.", hint=hint)
     shape = Shape(sink.schema.values, sink.schema.keys, sink.key_format, None, True)
     root = _Maintain("View", shape, tuple(plan_source_table(one).root for one in sources))
@@ -166,13 +201,23 @@ def _view_query(statement: CreateView, text: str, catalog: Catalog, facts: Facts
         partitions=(topic or layout).partitions,
         topic_ids=topic_ids,
         histories=facts.topic_histories(view.topics),
-        is_forced=clause.choice("FORCE", ("TRUE", "FALSE")) == "TRUE",
+        is_forced=clause.choice("FORCE", ("TRUE", "FALSE")) == "TRUE" and _may_force(catalog, facts),
         follows_input_types=FOLLOWS_INPUT_TYPES in facts.recorded,
         plan_warning=_plan_warning(pinned, catalog, facts),
         statement=pinned,
         source_names=tuple(one.name for one in sources),
     )
+    if facts.replanned is not None:
+        plan = replace(plan, bindings=inherited_bindings(view_plan_of(catalog.queries[facts.replanned]), sources))
     return PersistentQuery(f"VIEW_{id_part(name)}_{number}", "VIEW", text, plan.sources, name, plan, parents=parents), topic
+
+
+def _may_force(catalog: Catalog, facts: Facts) -> bool:
+    """FORCE accepts the losses up to its own switch, and no later ones."""
+    if facts.replanned is None:
+        return True
+    previous = catalog.queries[facts.replanned]
+    return previous.kind == "REPLACEMENT" and view_plan_of(previous).is_forced
 
 
 def _plan_warning(statement: CreateView, catalog: Catalog, facts: Facts) -> str | None:
@@ -185,38 +230,22 @@ def _plan_warning(statement: CreateView, catalog: Catalog, facts: Facts) -> str 
     return None
 
 
-def _placed(sink: Source, view: ViewPlan, clause: WithClause, catalog: Catalog, number: int, facts: Facts) -> Source:
-    """Decide the view's topic. A renamed view keeps its topic, so the next view with its former name needs another."""
-    renamed_topics = {one.topic for one in catalog.sources.values() if one.view and one.view.is_renamed}
-    if (old := catalog.sources.get(sink.name)) is not None:
-        topic = facts.topic(old.topic)
-        partitions = 1 if topic is None else topic.partitions
-        sink = inherited_sink(old, sink, clause, partitions, follows_input_types=FOLLOWS_INPUT_TYPES in facts.recorded)
-    elif "KAFKA_TOPIC" not in clause and sink.topic in renamed_topics:
-        sink = replace(sink, topic=f"{sink.topic}_{number}")
-    if old is not None and sink.topic in view.topics:
-        raise SqlError(f"The view {sink.name} cannot read its own topic, because it would depend on itself.")
-    declared_topics = {source.topic for source in catalog.sources.values() if not source.is_detached}
-    if old is None and (sink.topic in view.topics or sink.topic in declared_topics):
-        raise SqlError(f"A view needs its own topic, but {sink.topic} is in use.", hint="Choose another name, or set KAFKA_TOPIC.")
-    return sink
-
-
 def _new_plan(statement: CreateView, clause: WithClause, catalog: Catalog, facts: Facts) -> dict[str, Any]:
     """Return the stored plan, with the names of the declared sources. A replay does not call this."""
     replaced = catalog.materializing(statement.name)
     sources = ViewSources(catalog, facts, replaced)
     kept_key = [one.name for one in old.schema.keys] if (old := catalog.sources.get(statement.name)) else []
-    query = sources.expand(statement.query)
+    query = sources.expand(statement.query if facts.replanned is None else with_former_columns(statement.query, catalog))
     retention_ms, may_have_state = clause.duration_ms("RETENTION"), facts.view_may_have_state
     view = plan_view(query, sources.find, facts.functions, retention_ms=retention_ms, kept_key=kept_key, keeps_first_rules=may_have_state)
     require_collations(view)
-    if replaced is not None and (has_other_input_types(view_plan_of(replaced).view, view) or any(retyped_columns(replaced, catalog))):
+    if facts.replanned is not None or (replaced is not None and _has_new_input_types(replaced, view, catalog)):
         facts.recorded[FOLLOWS_INPUT_TYPES] = True
     reads = read_steps(view)
     for step in reads:
         step.source.definition.check_captured([column.name for column in step.columns])
-    view = with_consistency(view, old, clause, catalog, facts)
+    if facts.replanned is None or view_plan_of(catalog.queries[facts.replanned]).view.transactions:
+        view = with_consistency(view, old, clause, catalog, facts)
     labels = LabelCheck(query, [step.source.definition for step in reads], facts.functions)
     view = replace(view, notices=(*view.notices, *labels.warnings))
     stored = dump_plan(view) | {"sources": list(sources.declared), _HAS_TYPED_BINDER: True}
@@ -225,19 +254,8 @@ def _new_plan(statement: CreateView, clause: WithClause, catalog: Catalog, facts
     return stored
 
 
-def _sink(statement: CreateView, view: ViewPlan, clause: WithClause, text: str, facts: Facts) -> Source:
-    def spec(columns: Sequence[Column], is_key: bool) -> FormatSpec:
-        """These formats keep NULL. A key is always a record, because its only column can be NULL too."""
-        name = clause.choice("FORMAT" if "FORMAT" in clause else f"{part_name(is_key)}_FORMAT", ("JSON", "AVRO", "JSON_SR")) or "JSON"
-        quoting = {QUOTES_DOCUMENTS: "true"} if name == "JSON" and any(is_standard_only(one.type) for one in columns) else {}
-        found = FormatSpec(name, {**clause.format_properties(name, is_key, statement.name), **quoting})
-        facts.formats.validate(found, columns, is_key)
-        return found
-
-    check_column_names(view.schema.columns, PSEUDO_NAMES)
-    topic = clause.text("KAFKA_TOPIC") or (facts.setting("ksql.output.topic.name.prefix") or "") + statement.name
-    sink = Source(statement.name, "TABLE", view.schema, topic, spec(view.schema.keys, True), spec(view.columns, False), statement=text)
-    return replace(sink, is_read_only=True, is_derived=True, view=ViewInfo(format_query(statement.query), view.columns))
+def _has_new_input_types(replaced: PersistentQuery, view: ViewPlan, catalog: Catalog) -> bool:
+    return has_other_input_types(view_plan_of(replaced).view, view) or any(retyped_columns(replaced, catalog))
 
 
 @contextmanager

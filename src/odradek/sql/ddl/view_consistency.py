@@ -22,7 +22,7 @@ def with_consistency(view: ViewPlan, old: Source | None, clause: WithClause, cat
     """`old` is the view to replace. Raises SqlError."""
     inputs = [step.source.definition for step in read_steps(view)]
     existing = None if old is None else facts.topic(old.topic)
-    partitions = existing.partitions if existing else clause.integer("PARTITIONS", 1) or 1
+    partitions = clause.integer("PARTITIONS", 1) or (existing.partitions if existing else 1)
     stated = clause.choice("CONSISTENCY", ("EVENTUAL", "TRANSACTION"))
     if (stated or _default_consistency(inputs, partitions)) == "TRANSACTION":
         try:

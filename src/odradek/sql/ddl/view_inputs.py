@@ -9,13 +9,12 @@ from typing import NamedTuple
 from odradek.changes.source_types import split_database_collation, without_descriptions
 from odradek.sql.catalog.catalog import Catalog, PersistentQuery
 from odradek.sql.catalog.model import Source
-from odradek.sql.catalog.plan import Read
 from odradek.sql.ddl.view_query import view_plan_of
 from odradek.sql.errors import SqlError
 from odradek.sql.expressions.coercion import common_type
 from odradek.sql.planner.environment import Facts
 from odradek.sql.types.schema import Column, Schema
-from odradek.sql.types.sql_types import BIGINT, INTEGER, is_number
+from odradek.sql.types.sql_types import is_number
 from odradek.sql.views.plan import ReadStep, ViewPlan
 
 
@@ -32,16 +31,13 @@ def read_steps(view: ViewPlan) -> list[ReadStep]:
 def retyped_columns(query: PersistentQuery, catalog: Catalog) -> Iterator[RetypedColumn]:
     """The columns of declared inputs that have another type now, or other labels."""
     plan = view_plan_of(query)
-    for name, root in zip(plan.sources, plan.root.inputs, strict=True):
+    for name in plan.planned_inputs:
         current = catalog.sources.get(name)
         if current is None:
             continue
-        planned = next(step.source for step in root.walk() if isinstance(step, Read))
-        steps = [step for step in read_steps(plan.view) if step.source.is_declared and step.source.name == name]
-        used = {column.name for step in steps for column in step.columns}
-        for before in planned.schema.columns:
+        for before in plan.used_columns(name):
             after = current.schema.column(before.name)
-            if before.name in used and after is not None and _full_type(before) != _full_type(after):
+            if after is not None and _full_type(before) != _full_type(after):
                 yield RetypedColumn(current, before, after)
 
 
@@ -49,17 +45,6 @@ def _full_type(column: Column) -> tuple[object, str]:
     """`superseded_collations` compares the descriptions of collations."""
     source_type, _ = split_database_collation(column.source_type)
     return column.type, without_descriptions(source_type or "")
-
-
-def unreadable_view_columns(query: PersistentQuery, catalog: Catalog) -> Iterator[str]:
-    """Describe each column of another view that a replacement has retyped, so that this view would misread it.
-
-    A view can continue after INTEGER has become BIGINT in JSON, because it reports each value that does not fit.
-    """
-    for relation, planned, current in retyped_columns(query, catalog):
-        is_wider_integer = (planned.type, current.type) == (INTEGER, BIGINT) and not relation.subjects
-        if relation.view is not None and planned.type != current.type and not is_wider_integer:
-            yield f"the column {planned.standard_name} of {relation.name} has changed from {planned.type} to {current.type}"
 
 
 def has_wider_topic_column(query: PersistentQuery, facts: Facts) -> bool:

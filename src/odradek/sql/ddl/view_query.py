@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
+from functools import cached_property
 from typing import Any
 
 from odradek.sql.catalog.catalog import PersistentQuery
@@ -11,8 +12,10 @@ from odradek.sql.catalog.model import Source
 from odradek.sql.catalog.plan import QueryPlan, Read
 from odradek.sql.planner.environment import Environment, TopicHistory
 from odradek.sql.planner.processing_log import ProcessingFailure
+from odradek.sql.syntax.queries import TableBinding
 from odradek.sql.syntax.statements import CreateView
-from odradek.sql.views.plan import ViewPlan
+from odradek.sql.types.schema import Column
+from odradek.sql.views.plan import ReadStep, ViewPlan
 from odradek.sql.views.topology import RunnableView, build_view
 
 
@@ -35,6 +38,23 @@ class ViewQueryPlan(QueryPlan):
     follows_input_types: bool = False
     # Set if an earlier release has planned the view wrongly.
     plan_warning: str | None = field(default=None, compare=False)
+    # What the tables of database sources have become since it was planned, by their names at that time.
+    bindings: Mapping[str, TableBinding] = field(default_factory=dict, compare=False)
+    # Whether the database has renamed a label of an enum that it reads, and whether its statement may still have the former text.
+    has_renamed_labels: bool = False
+    has_unknown_labels: bool = False
+
+    @cached_property
+    def planned_inputs(self) -> dict[str, Source]:
+        """The declared inputs as they were when it was planned, by their names in `sources`."""
+        reads = (next(step for step in root.walk() if isinstance(step, Read)) for root in self.root.inputs)
+        return {name: step.source for name, step in zip(self.sources, reads, strict=True)}
+
+    def used_columns(self, name: str) -> list[Column]:
+        """The columns that it reads from one of `planned_inputs`."""
+        steps = [step for step in self.view.steps if isinstance(step, ReadStep) and step.source.is_declared and step.source.name == name]
+        used = {column.name for step in steps for column in step.columns}
+        return [column for column in self.planned_inputs[name].schema.columns if column.name in used]
 
     @property
     def sources(self) -> tuple[str, ...]:

@@ -26,6 +26,9 @@ class ObservedText(str):
     """The text of a literal that records the type that it is given."""
 
     inferred: SqlType | None = None
+    # Those of the enum whose label it is, or an array of whose labels.
+    labels: tuple[str, ...] = ()
+    is_label_array = False
 
 
 class UntypedParameter(ObservedText):

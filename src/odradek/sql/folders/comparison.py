@@ -8,6 +8,7 @@ from typing import Final
 
 from odradek.sql.catalog.model import Source
 from odradek.sql.catalog.plan import Read
+from odradek.sql.catalog.references import spelled_out
 from odradek.sql.ddl.commands import plan_command
 from odradek.sql.ddl.view_commands import replanning_reason
 from odradek.sql.ddl.view_sources import ViewSources
@@ -51,7 +52,7 @@ def difference(wanted: Definition, existing: Definition, trial: Trial) -> str | 
         catalog.check_attached(existing.name)
     facts = Facts(environment)
     if isinstance(new, s.CreateView):
-        queries = ViewSources(catalog, facts).pin(new.query), old.query
+        queries = ViewSources(catalog, facts).pin(new.query), spelled_out(old.query)
         columns = [[one.columns for one in nodes_of(query) if isinstance(one, SourceRef)] for query in queries]
         has_new_input = columns[0] != columns[1]
     else:

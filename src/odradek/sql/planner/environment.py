@@ -25,6 +25,8 @@ EXACT_PLAN: Final = "plan/exact"
 VIEW_PLAN: Final = "plan/view"
 # Set for the replacement of a view whose input types have changed.
 FOLLOWS_INPUT_TYPES: Final = "plan/follows-input-types"
+# Set for a replacement that moves its view to another topic.
+MOVES_VIEW: Final = "plan/moves-view"
 
 Offsets: TypeAlias = Mapping[TopicPartition, Sequence[int]]
 
@@ -71,6 +73,8 @@ class Environment:
     source_table: Callable[[str], SourceTable | None] = lambda name: None
     # Takes the id of a view's query.
     view_health: Callable[[str], ViewHealth] = lambda query_id: ViewHealth()
+    # Set if a server plans a view again: the id of the query whose statement this is.
+    replanned: str | None = None
     # Like `infer_stream`, with the records at these offsets in the sample.
     infer_stream_with: Callable[[str, Offsets], Source | None] = lambda name, offsets: None
     # Whether a view without a stored plan may have state from a release that stored none.
@@ -98,6 +102,7 @@ class Facts:
         # The records are not recorded, so only a plan that is stored may depend on them.
         self.newest_records = env.newest_records
         self.view_health = cache(env.view_health)
+        self.replanned = env.replanned
         self.is_replay = recorded is not None
         self.view_may_have_state = self.is_replay or env.has_views_without_plans
         # Set for the replacement of a running query, whose sources may have gained partitions since it was first planned.

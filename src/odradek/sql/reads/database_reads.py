@@ -14,14 +14,16 @@ from contextlib import suppress
 from itertools import zip_longest
 from typing import Final, NamedTuple, TypeAlias, final
 
+from odradek.base.backoff import Backoff
 from odradek.changes.catalog import ROW_KEY, CatalogTable, TableStatus
 from odradek.changes.readability import Action, Reader, Subject, TableReport, Verdict, action_of, decide, table_condition
 from odradek.client.admin.admin_client import wall_clock_ms
 from odradek.sql.binder.names import matching
+from odradek.sql.catalog.catalog import PersistentQuery
 from odradek.sql.catalog.databases import DatabaseSource
 from odradek.sql.catalog.model import Source
-from odradek.sql.ddl.database_tables import outdated_columns
 from odradek.sql.ddl.schema_names import name_taken
+from odradek.sql.ddl.view_migrations import outdated_columns
 from odradek.sql.ddl.view_query import view_plan_of
 from odradek.sql.errors import SqlError
 from odradek.sql.faults import INCOMPLETE, Finding
@@ -29,7 +31,7 @@ from odradek.sql.reads.used_columns import combined, used_columns
 from odradek.sql.running.persistent import PersistentQueries
 from odradek.sql.server.permissions import Permissions
 from odradek.sql.server.services import Services
-from odradek.sql.server.settings import ALLOW_INCOMPLETE, SqlSettings
+from odradek.sql.server.settings import ALLOW_INCOMPLETE, OWN_WRITES, SqlSettings
 from odradek.sql.server.visibility import reads_all
 from odradek.sql.sources.database_status import snapshot_percent
 from odradek.sql.sources.source_catalogs import SourceCatalog, SourceCatalogs
@@ -41,6 +43,9 @@ from odradek.web.access.caller import Caller
 _POLL_S: Final = 0.05
 # For this long after a server's start, a read waits for a source that was last heard of before it. The source is probably starting too.
 RESTART_WAIT_MS: Final = 30_000
+# How long a read waits for a view that is being planned again, if no source feeds it.
+_REPLAN_WAIT_MS: Final = 30_000
+_REPLAN_POLLS_S: Final = Backoff(_POLL_S, 0.4)
 _HIDDEN: Final = "A table that feeds the result differs from its database. The owner of the view can see why."
 _ACTIVITIES: Final = {
     TableStatus.SNAPSHOTTING: "its snapshot has not finished",
@@ -70,10 +75,10 @@ class TableRead(NamedTuple):
 
 
 class _Lineage(NamedTuple):
-    """The tables that feed one relation, and for each view on the way that a migration has outdated, its topics and the fault."""
+    """The tables that feed one relation, and for each view on the way that a migration has outdated, its query and the cause."""
 
     inputs: list[_Input]
-    outdated: list[tuple[tuple[str, ...], str]]
+    outdated: list[tuple[PersistentQuery, str]]
 
 
 @final
@@ -89,18 +94,56 @@ class DatabaseReads:
         self._started_ms = wall_clock_ms()
 
     async def prepare(self, query: Query, permissions: Permissions, settings: SqlSettings) -> None:
-        """Call this before planning. It declares the latest columns, and waits up to the staleness limit for the tables to be ready."""
-        if not self._services.state.catalog.databases:
+        """Call this before planning. It declares the latest columns, and waits up to the staleness limit for the tables to be ready.
+
+        It also waits for a view that is wrong until it has been planned again.
+        """
+        state = self._services.state
+        if not (state.catalog.databases or state.replacements or self._queries.replanner.due):
             return
         written = {node.full_name for node in nodes_of(query) if isinstance(node, SourceRef)}
         names = self._declared(written, permissions)
         databases = self._databases(written, names)
-        if not databases:
-            return
+        limit_ms = min((database.staleness_limit_ms for database in databases), default=_REPLAN_WAIT_MS)
+        deadline_s = self._services.loop.time() + limit_ms / 1_000
+        delays_s = _REPLAN_POLLS_S.delays()
+        while True:
+            deployments = self._services.state.deployments
+            if databases:
+                await self._await_tables(query, written, databases, permissions, settings, deadline_s)
+            if settings[ALLOW_INCOMPLETE] or self._services.loop.time() > deadline_s:
+                return
+            if await self._should_await_replacement(written, permissions, settings, deadline_s):
+                await asyncio.sleep(next(delays_s))
+            elif deployments is self._services.state.deployments:
+                # Otherwise a view may have switched, or its inputs may have changed.
+                return
+
+    async def _should_await_replacement(
+        self, written: set[str], permissions: Permissions, settings: SqlSettings, deadline_s: float
+    ) -> bool:
+        state = self._services.state
+        if not (state.replacements or self._queries.replanner.due):
+            return False
+        names = self._declared(written, permissions)
+        with suppress(TimeoutError):
+            async with asyncio.timeout_at(deadline_s):
+                return await self._queries.waits.should_await_switch(names, needs_latest=settings[OWN_WRITES])
+        return False
+
+    async def _await_tables(
+        self,
+        query: Query,
+        written: set[str],
+        databases: Sequence[DatabaseSource],
+        permissions: Permissions,
+        settings: SqlSettings,
+        deadline_s: float,
+    ) -> None:
+        names = self._declared(written, permissions)
         # A lookup in a view relies on the records that have arrived, so that it needs no request.
         sources = self._services.state.catalog.sources
         reads_tables = not names or any("." in name for name in written) or any(sources[name].upstream for name in names)
-        deadline_s = self._services.loop.time() + min(database.staleness_limit_ms for database in databases) / 1_000
         while True:
             for catalog in map(self._catalogs.of, databases):
                 if reads_tables or not catalog.is_listed:
@@ -224,12 +267,14 @@ class DatabaseReads:
                 inputs.append(
                     _Input(table, table.upstream.collection, catalog.databases[table.upstream.database], used if queries else None)
                 )
-        outdated = []
-        for query in queries:
-            for cause in dict.fromkeys(outdated_columns(query, catalog)):
-                remedy = f"Drop it and create it again or, if its key stays the same, run CREATE OR REPLACE MATERIALIZED VIEW {query.sink}."
-                outdated.append((query.plan.topics, f"The view {query.sink} no longer follows its database: {cause}. {remedy}"))
-        return _Lineage(inputs, outdated)
+        causes = [(query, dict.fromkeys(outdated_columns(query, catalog))) for query in queries]
+        return _Lineage(inputs, [(query, "; ".join(found)) for query, found in causes if found])
+
+    def is_following(self, query: PersistentQuery) -> bool:
+        return self._queries.replanner.is_following(str(query.sink))
+
+    def outdated_fault(self, query: PersistentQuery, cause: str) -> str:
+        return f"The view {query.sink} no longer follows its database: {cause}. {self._queries.replanner.remedy(str(query.sink))}"
 
     def catalog_of(self, table: _Input) -> SourceCatalog:
         return self._catalogs.of(table.database)
@@ -316,7 +361,10 @@ class TableWatch:
         """Yield the topics that each fault reveals, its text, and whether it ends without an operator."""
         lineages = [self._reads.lineage(name) for name in self._names]
         for lineage in lineages:
-            yield from ((topics, text, False) for topics, text in lineage.outdated)
+            yield from ((query.plan.topics, self._reads.outdated_fault(query, cause), False) for query, cause in lineage.outdated)
+        if any(self._reads.is_following(query) for lineage in lineages for query, _ in lineage.outdated):
+            # The tables of the former plan may be gone, which needs no action.
+            return
         current = {table.table.name: table.table for lineage in lineages for table in lineage.inputs}
         for table in self._inputs:
             name, topics, described = table.table.name, [table.table.topic], self._reads.described(table)

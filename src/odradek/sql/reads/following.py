@@ -124,6 +124,8 @@ class Follower:
     async def _check_source(self) -> None:
         """A view that has failed or was dropped must not look merely idle."""
         source, current = self._source, self._services.state.catalog.sources.get(self._source.name)
+        if current is not None and source.topic in current.other_topics:
+            raise SqlError(f"The view {source.name} was replaced, and has moved to another topic.", hint="Run the query again.")
         if current is None or current.topic != source.topic:
             raise SqlError(f"The {source.noun} {source.name} was dropped{' or renamed' if source.view else ''}.")
         if source.view and not set(source.schema.columns) <= set(current.schema.columns):

@@ -185,7 +185,10 @@ class FreshReads:
     async def await_rows(self, query: Query, permissions: Permissions, settings: SqlSettings, deadline_s: float) -> None:
         """Call this after `await_sources`, in place of `DatabaseReads.prepare`. Raises SqlError and ClientError."""
         async with _limited(
-            deadline_s, settings, "a table is being read from its database in full", "Its owner sees that in SHOW SOURCES."
+            deadline_s,
+            settings,
+            "a table is being read from its database in full, or a view is being planned again",
+            "Its owner sees that in SHOW SOURCES or SHOW VIEWS.",
         ):
             await self._databases.prepare(query, permissions, settings)
         async with _limited(deadline_s, settings, "a view has not processed the changes yet", "SHOW VIEWS has its progress."):

@@ -11,6 +11,7 @@ from typing import Final, TypeAlias, final
 from odradek.changes.readability import Action, Verdict, action_of
 from odradek.client import ClientError, TopicPartition
 from odradek.client.history.table_watch import stored_warnings
+from odradek.sql.ddl.view_migrations import replan_cause
 from odradek.sql.ddl.view_query import view_plan_of
 from odradek.sql.errors import SqlError
 from odradek.sql.faults import INCOMPLETE, Finding
@@ -220,12 +221,21 @@ class QueryWarnings:
         state = self._services.state
         deployment = state.deployments.get(query_id)
         if deployment is None or (replacement := state.replacements.get(deployment.query.sink)) is None:
-            return self._of_runner(query_id)
+            return self._of_replan(deployment) + self._of_runner(query_id)
         problem = self._queries.replacement_problem(replacement)
         if deployment is replacement:
             return [f"the replacement cannot finish: {problem}"] if problem else []
         progress = "cannot finish. SHOW VIEWS has the reason" if problem else "has not caught up yet"
+        if replacement.record.replanned is not None and not problem:
+            return self._of_replan(deployment) + self._of_runner(query_id)
         return [f"these are the rows of the view's previous query, because its replacement {progress}.", *self._of_runner(query_id)]
+
+    def _of_replan(self, deployment: Deployment | None) -> list[str]:
+        if deployment is None or deployment.query.kind != "VIEW":
+            return []
+        status = self._queries.replanner.status(str(deployment.query.sink))
+        cause = status and replan_cause(deployment.query, self._services.state.catalog)
+        return [f"{cause}, and the view {status}."] if cause else []
 
     def _of_runner(self, query_id: str) -> list[str]:
         runner = self._queries.runners.get(query_id)

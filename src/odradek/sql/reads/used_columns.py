@@ -134,6 +134,8 @@ class _Finder:
             self.visit(relation.query, None if is_renamed else used)
             return
         name = _table_name(relation)
+        if relation.binding is not None and used is not None:
+            used = frozenset(column.current for column in relation.binding.columns if {column.name, (column.label or "").upper()} & used)
         self.found[name] = combined(self.found.get(name, frozenset()), used)
         for view in {*matching(relation.name, self._plain_views), *matching(relation.full_name, self._plain_views)}:
             self.visit(self._plain_views[view].query, None)

@@ -39,6 +39,7 @@ from odradek.sql.running.view_metrics import view_families
 from odradek.sql.running.visible_commits import await_local_commits
 from odradek.sql.server.cluster import as_sql_errors
 from odradek.sql.server.settings import CATCH_UP_MS, IDLE_TIMEOUT_S, SERVICE_ID, SESSION_POSITION, is_overridable
+from odradek.sql.server.state import LATEST_RECORD_VERSION
 from odradek.sql.server.usage import sql_usage
 from odradek.sql.server.visibility import sees_query
 from odradek.sql.subscriptions.readers import Readers
@@ -116,6 +117,7 @@ class Application:
                 ("POST", "/internal/commits"): (Need.OWN_CHECK, self._commits_for_peer),
                 ("POST", "/internal/statuses"): (Need.OWN_CHECK, self._statuses_for_peer),
                 ("POST", "/internal/view-usage"): (Need.OWN_CHECK, self._view_usage_for_peer),
+                ("POST", "/internal/command-format"): (Need.OWN_CHECK, self._command_format_for_peer),
                 ("POST", "/internal/stop"): (Need.OWN_CHECK, self._stop_for_peer),
             }
 
@@ -401,6 +403,9 @@ class Application:
 
     async def _view_usage_for_peer(self, exchange: Exchange) -> object:
         return await self._engine.queries.local_view_usage()
+
+    async def _command_format_for_peer(self, exchange: Exchange) -> object:
+        return LATEST_RECORD_VERSION
 
     async def _stop_for_peer(self, exchange: Exchange) -> object:
         request = await exchange.body(_QueryId)

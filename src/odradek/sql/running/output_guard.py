@@ -16,9 +16,8 @@ from odradek.changes.readability import Action, Condition, Subject, table_condit
 from odradek.changes.view_status import ViewCondition
 from odradek.sql.catalog.catalog import PersistentQuery
 from odradek.sql.catalog.model import Source
-from odradek.sql.ddl.database_tables import outdated_columns
 from odradek.sql.ddl.replacing import switched
-from odradek.sql.ddl.view_inputs import unreadable_view_columns
+from odradek.sql.ddl.view_migrations import is_outdated
 from odradek.sql.ddl.view_query import view_plan_of
 from odradek.sql.dialect import Dialect
 from odradek.sql.running.view_progress import ViewProgress
@@ -106,6 +105,8 @@ class OutputGuard:
 
     def _known_obstacle(self) -> ViewCondition | None:
         if self._current_definition().is_outdated:
+            return ViewCondition.OUTDATED
+        if any(table.catalog.has_undeclared_migration(table.collection, table.used) for table in self._tables):
             return ViewCondition.OUTDATED
         conditions = {table_condition(table.catalog.table(table.collection), table.used) for table in self._tables}
         if Condition.DIFFERENT in conditions or any(table.catalog.problem for table in self._tables):
@@ -249,4 +250,4 @@ def _is_outdated(query: PersistentQuery, state: State) -> bool:
             catalog = switched(catalog, state.replacements[name].query)
     upstreams = [catalog.sources[name].upstream for name in query.sources if name in catalog.sources]
     is_gone = any(upstream is not None and upstream.problem for upstream in upstreams)
-    return is_gone or any(outdated_columns(query, catalog)) or any(unreadable_view_columns(query, catalog))
+    return is_gone or is_outdated(query, catalog)

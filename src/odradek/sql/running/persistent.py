@@ -23,6 +23,8 @@ from odradek.sql.running.lag_log import LagLog
 from odradek.sql.running.output_guard import OutputGuard
 from odradek.sql.running.peers import Peers
 from odradek.sql.running.replacement import Replacement
+from odradek.sql.running.replacement_waits import ReplacementWaits
+from odradek.sql.running.replanner import Replanner
 from odradek.sql.running.runner import QueryRunner
 from odradek.sql.running.view_reports import ViewReports
 from odradek.sql.running.view_usage import ViewUsage, total_usage
@@ -30,6 +32,7 @@ from odradek.sql.running.visible_commits import await_visible_commits
 from odradek.sql.server.cluster import ignoring
 from odradek.sql.server.permissions import Permissions
 from odradek.sql.server.services import Services
+from odradek.sql.server.settings import QUERIES_FILE
 from odradek.sql.server.state import Deployment
 from odradek.sql.sources.source_catalogs import SourceCatalogs
 from odradek.sql.sources.source_health import SourceHealth
@@ -58,6 +61,8 @@ _VIEW_CHECK_S: Final = 10.0
 _VIEW_POLL_S: Final = 0.5
 # A wait for other queries starts again after this time, because they may have been paused, replaced or terminated.
 _PRELOAD_ROUND_S: Final = 30.0
+# A server has usually joined the groups of its queries after this time.
+_JOIN_S: Final = 20.0
 
 
 @final
@@ -70,6 +75,10 @@ class PersistentQueries:
         self._services = services
         self.catalogs = catalogs
         self.source_health = SourceHealth(services.cluster, catalogs)
+        self.replanner = Replanner(services, self)
+        self.waits = ReplacementWaits(services, self)
+        self._replanning: asyncio.Task[None] | None = None
+        self._started_s = asyncio.get_running_loop().time()
         self._peers = peers
         self._endpoint = None if peers is None else peers.endpoint
         self._runs_all = runs_all
@@ -93,11 +102,17 @@ class PersistentQueries:
                 one for one in self._cleaned if not any(name.startswith(one) for name in names) and not self._directory(one).exists()
             }
         self._is_open = True
+        # A headless server has no command topic.
+        if not services.settings[QUERIES_FILE]:
+            self._replanning = asyncio.create_task(self.replanner.run(), name="sql replans")
         self.reconcile()
 
     async def close(self) -> None:
         """Stop the queries. The next start of a server resumes an unfinished cleanup."""
         self._is_open = False
+        if self._replanning is not None:
+            self._replanning.cancel()
+            await asyncio.wait([self._replanning])
         for application_id, task in self._tasks.items():
             if application_id in self._cleaned and self._endpoint is not None:
                 task.cancel()
@@ -113,6 +128,7 @@ class PersistentQueries:
         if not self._is_open:
             return
         state = self._services.state
+        self.replanner.wake()
         is_healthy = self._services.failure is None
         wanted = {name: one for name, one in state.deployments.items() if is_healthy and (self._runs_all or name in self._demanded)}
         self._reconcile_replacements([name for name, one in wanted.items() if one.phase != "LIVE"])
@@ -132,6 +148,7 @@ class PersistentQueries:
                 self.runners[name] = runner
                 if runner.view is not None:
                     runner.view.inputs_complete_ms = partial(self.freshness.of_inputs, runner)
+                    runner.remedy = partial(self._remedy, runner)
                     runner.output = OutputGuard(self._services, self, deployment, runner.view)
                 if runner.view is not None and deployment.phase == "LIVE" and name in starts_s:
                     runner.view.note_complete(starts_s[name])
@@ -139,6 +156,20 @@ class PersistentQueries:
         for application_id in state.retired.keys() - self._cleaned:
             self._cleaned.add(application_id)
             self._spawn(application_id, self._clean_up(application_id))
+
+    def _remedy(self, runner: QueryRunner) -> str:
+        return self.replanner.remedy(str(runner.deployment.query.sink))
+
+    def runs(self, view: str) -> bool:
+        """Whether this engine maintains a view, and has had the chance to learn which other servers do."""
+        query = self._services.state.catalog.materializing(view)
+        runner = None if query is None else self.runners.get(query.id)
+        if runner is None or runner.runs_elsewhere:
+            return False
+        if runner.has_failed or asyncio.get_running_loop().time() > self._started_s + _JOIN_S:
+            return True
+        candidates = [runner] if self._peers is None else self.runners.values()
+        return any(other.running is not None and other.running.instance.state is InstanceState.RUNNING for other in candidates)
 
     def _reconcile_replacements(self, query_ids: Collection[str]) -> None:
         for query_id in self._replacements.keys() - query_ids:
@@ -158,29 +189,15 @@ class PersistentQueries:
             return f"its result is wrong, because it {reason_of(obstacle)}. It switches when the result is right."
         return (self._replacements[query_id][0].failure if query_id in self._replacements else None) or replacement.switch_failure
 
-    async def _await_replacements(self, view: str, permissions: Permissions) -> None:
-        """Wait for the replacements of a view and of those that feed it. Only a failure of its own is an error."""
-        while True:
-            pending = self._services.state.replacements
-            if (own := pending.get(view)) is not None:
-                await self._examine_again(own)
-            if own is not None and (problem := self.replacement_problem(own)):
-                if not await permissions.may_read(own.query.plan.topics):
-                    problem = "its owner sees the reason in SHOW VIEWS."
-                hint = f"The view keeps its previous query. TERMINATE {own.query.id} cancels the replacement."
-                raise SqlError(f"The replacement of {view} cannot finish: {problem}", hint=hint)
-            feeding = [pending[one.query.sink] for one in self.upstream([view]) if one.query.sink in pending]
-            if all(map(self.replacement_problem, feeding)):
-                return
-            self.demand([view])
-            await asyncio.sleep(_POLL_S)
-
-    async def _examine_again(self, replacement: Deployment) -> None:
-        """The user may have just corrected the rows that made its result wrong."""
-        runner = self.runners.get(replacement.query.id)
-        if runner is not None and runner.is_active and runner.output is not None and runner.output.obstacle is not None:
-            await self._catch_up(runner)
-            await self.unless_retired(replacement, runner.output.examine(is_thorough=True))
+    async def check_servers(self, record_version: int) -> None:
+        """Raises SqlError unless the other servers can apply such a command. It would stop a server of an earlier release."""
+        for host in await self.other_servers():
+            assert self._peers is not None
+            try:
+                if await self._peers.post(host, "command-format", {}, int) < record_version:
+                    raise SqlError(f"The server at {host} has to be upgraded first.")
+            except StoreUnavailable as error:
+                raise SqlError(f"The server at {host} may have to be upgraded first: {error}") from error
 
     async def other_servers(self) -> set[HostInfo]:
         """The servers that are in the group of a persistent query."""
@@ -331,17 +348,17 @@ class PersistentQueries:
         for deployment in self.upstream(sources):
             runner = self.runners.get(deployment.query.id)
             if runner is not None and not deployment.is_paused:
-                await self._catch_up(runner, is_urgent=is_urgent)
+                await self.catch_up_query(runner, is_urgent=is_urgent)
 
     async def refresh(self, view: str, permissions: Permissions) -> None:
         """Like `catch_up`, but raise SqlError if a query cannot catch up. A failed one is retried, as its cause may be gone."""
         self.demand([view])
-        await self._await_replacements(view, permissions)
+        await self.waits.await_switches(view, permissions)
         started_s = asyncio.get_running_loop().time()
         for query in (one.query for one in self.upstream([view])):
             runner = self.runners.get(query.id)
             while runner is not None and await runner.recover(started_s):
-                await self._catch_up(runner)
+                await self.catch_up_query(runner)
                 if runner.is_active:
                     break
             if runner is None or not runner.is_active:
@@ -363,7 +380,7 @@ class PersistentQueries:
                 return
             runner.warnings = [f"the query starts when the queries that write {', '.join(tables)} have caught up (PRELOAD)."]
 
-    async def _catch_up(self, runner: QueryRunner, *, is_urgent: bool = False) -> None:
+    async def catch_up_query(self, runner: QueryRunner, *, is_urgent: bool = False) -> None:
         cluster, deployment = self._services.cluster, runner.deployment
         quick_delays_s = list(_URGENT_POLLS_S) if is_urgent else []
         clock = asyncio.get_running_loop().time

@@ -20,7 +20,7 @@ from odradek.client import ClientError, NewTopic
 from odradek.client.consumer.newest_records import newest_records
 from odradek.client.history.table_watch import stored_warnings
 from odradek.security.sentences import who
-from odradek.sql.ddl.view_inputs import unreadable_view_columns
+from odradek.sql.ddl.view_migrations import unreadable_view_columns
 from odradek.sql.ddl.view_query import ViewQueryPlan, view_plan_of
 from odradek.sql.errors import IncompleteChange, SqlError
 from odradek.sql.faults import INCOMPLETE, Finding
@@ -168,6 +168,8 @@ class QueryRunner:
         self.view = ViewProgress(services.cluster, deployment.application_id, plan) if isinstance(plan, ViewQueryPlan) else None
         # Set for a view.
         self.output: OutputGuard | None = None
+        # What is done, or can be done, about a view whose plan is wrong.
+        self.remedy: Callable[[], str] = str
         self.time_account = None if self.view is None else TimeAccount(services.view_time)
         self._state_path: Path | None = None
         self._services = services
@@ -344,7 +346,7 @@ class QueryRunner:
     def _retyped_inputs(self) -> list[str]:
         query = self.deployment.query
         causes = unreadable_view_columns(query, self._services.state.catalog)
-        return [f"the view no longer follows its input: {cause}. Run CREATE OR REPLACE MATERIALIZED VIEW {query.sink}." for cause in causes]
+        return [f"the view no longer follows its input: {cause}. {self.remedy()}" for cause in causes]
 
     async def _read_missed_records(self, topics: list[str]) -> None:
         """The committed offsets also cover the tasks of other servers."""

@@ -78,9 +78,9 @@ class ViewReports:
         return None
 
     async def remove_if_dropped(self) -> None:
-        """An empty group also expires, so a failure does no harm."""
+        """An empty group also expires, so a failure does no harm. The last status of a former topic stays, and shows that it is stale."""
         sources = self._services.state.catalog.sources.values()
-        if not any(source.view and source.topic == self._topic for source in sources):
+        if not any(source.view and self._topic in (source.topic, *source.other_topics) for source in sources):
             with suppress(ClientError, TimeoutError):
                 async with asyncio.timeout(LOOKUP_S_MAX):
                     await self._services.cluster.admin.delete_groups([view_heartbeat_group(self._topic)])

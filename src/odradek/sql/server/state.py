@@ -24,6 +24,7 @@ from odradek.sql.ddl.database_sources import DATABASE_STATEMENTS, plan_database_
 from odradek.sql.ddl.database_tables import changed_catalog
 from odradek.sql.ddl.replacing import switched
 from odradek.sql.ddl.upgrades import outgrown_sources
+from odradek.sql.ddl.view_query import view_plan_of
 from odradek.sql.dialect import Dialect
 from odradek.sql.errors import SqlError, nearest
 from odradek.sql.planner.environment import Environment
@@ -49,6 +50,9 @@ DATABASE_RECORD_VERSION: Final = 7
 SOURCE_NAMES_RECORD_VERSION: Final = 8
 # The version of an index on a table of a source. An older server could not parse the statement.
 TABLE_INDEX_RECORD_VERSION: Final = 9
+# The version of a command that plans a view again, or moves it to another topic. An older server could apply neither.
+REPLAN_RECORD_VERSION: Final = 10
+LATEST_RECORD_VERSION: Final = REPLAN_RECORD_VERSION
 TERMINATE_CLUSTER: Final = "TERMINATE CLUSTER;"
 TERMINATE_CLUSTER_ID: Final = "cluster/TerminateCluster/terminate"
 _CONTROL_MESSAGES: Final = {
@@ -86,6 +90,8 @@ class CommandRecord(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     suspended: dict[str, str] = {}
     # In place of a statement: how the tables of a database source have changed.
     source_change: SourceChange | None = None
+    # The id of the view's query whose stored statement a server has planned again. `statement` is then only for display.
+    replanned: str | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -157,7 +163,7 @@ def decode_record(data: bytes | None) -> CommandRecord:
         record = msgspec.json.decode(data or b"", type=CommandRecord)
     except msgspec.DecodeError as error:
         raise SqlError(f"it is not a command of Odradek ({error}); if ksqlDB uses this topic, choose another ksql.service.id") from None
-    if not RECORD_VERSION <= record.odradek_version <= TABLE_INDEX_RECORD_VERSION:
+    if not RECORD_VERSION <= record.odradek_version <= LATEST_RECORD_VERSION:
         raise SqlError(f"it has the format {record.odradek_version}; upgrade this server")
     return record
 
@@ -174,8 +180,16 @@ def replay(state: State, record: CommandRecord, environment: Environment, prefix
         ended = replace(_without(state, list(state.deployments)), is_terminated=True, command_count=state.command_count + 1)
         return Outcome(state=ended, command_id=TERMINATE_CLUSTER_ID, message="The KSQL server is being terminated.")
     state = with_detached(state, record.detached, record.suspended)
-    statement = parse_statement(record.statement, types=state.catalog.types, dialect=Dialect.of(record.original_properties))
+    statement: Statement
+    if record.replanned is None:
+        statement = parse_statement(record.statement, types=state.catalog.types, dialect=Dialect.of(record.original_properties))
+    else:
+        statement = replanned_statement(state, record.replanned)
     return decide(state, statement, record, replace(environment, settings=record.original_properties), prefix, record.facts)
+
+
+def replanned_statement(state: State, query_id: str) -> CreateView:
+    return replace(view_plan_of(state.catalog.queries[query_id]).statement, or_replace=True)
 
 
 def decide(
@@ -190,6 +204,7 @@ def decide(
     if isinstance(statement, DATABASE_STATEMENTS):
         command = plan_database_statement(statement, state.catalog, record.id)
     else:
+        environment = replace(environment, replanned=record.replanned)
         command = plan_command(statement, record.statement, state.catalog, environment, record.number, facts)
     if command.warning is not None:
         return Outcome(state=state, command_id=command.command_id, message=command.warning, command=command)
@@ -197,8 +212,7 @@ def decide(
     state = replace(_without(state, [one for one in command.stop if query is None or one != query.id]), catalog=command.catalog)
     state = _with_statement(state, command, statement, record)
     if command.renamed is not None:
-        renamed = {name: replace(one, query=state.catalog.queries[name]) for name, one in state.deployments.items()}
-        state = replace(state, deployments=renamed)
+        state = _with_current_queries(state)
     if query is not None:
         state = replace(state, deployments={**state.deployments, query.id: _deployed(state, query, record, prefix)})
     query_id = None if query is None else query.id
@@ -220,8 +234,18 @@ def transition(state: State, query_id: str, phase: Phase, failure: str | None) -
 def _follow_database(state: State, change: SourceChange) -> Outcome:
     catalog = changed_catalog(state.catalog, change)
     state = _with_database_owners(replace(state, catalog=catalog), {name: state.database_owners[name] for name in catalog.databases})
+    state = _with_current_queries(state)
     message = f"The source {change.source} {'was dropped' if change.is_final else 'follows its database'}."
     return Outcome(state=state, command_id=command_id("source", change.source, "alter"), message=message)
+
+
+def _with_current_queries(state: State) -> State:
+    """The stored queries of views follow renames, and keep running."""
+    changed = {}
+    for query_id, deployment in state.deployments.items():
+        if (query := state.catalog.queries[query_id]) is not deployment.query:
+            changed[query_id] = replace(deployment, query=query)
+    return replace(state, deployments={**state.deployments, **changed}) if changed else state
 
 
 def _with_database_owners(state: State, owners: Mapping[str, str | None]) -> State:
@@ -259,18 +283,23 @@ def _with_provenance(state: State, command: Command, owner: str | None) -> State
     types = {name: state.type_owners.get(name, owner) for name in catalog.types}
     origins = state.origins
     if query is not None and query.sink is not None:
-        topic = catalog.sources[query.sink].topic
+        topic = written_topic(query, catalog)
         earlier = () if command.create_topic else origins.get(topic, ())
         origins = {**origins, topic: frozenset([*earlier, *query.plan.topics])}
     databases = {name: state.database_owners.get(name, owner) for name in catalog.databases}
     return replace(state, source_owners=sources, type_owners=types, database_owners=databases, origins=origins)
 
 
+def written_topic(query: PersistentQuery, catalog: Catalog) -> str:
+    """For a query with a sink. A replacement can have another topic than its view."""
+    return view_plan_of(query).sink.topic if query.kind == "REPLACEMENT" else catalog.sources[str(query.sink)].topic
+
+
 def _deployed(state: State, query: PersistentQuery, record: CommandRecord, prefix: str) -> Deployment:
     sources = [state.catalog.sources[name] for name in (*query.sources, *filter(None, [query.sink]))]
     uses_registry = any(one.key_format.uses_registry or one.value_format.uses_registry for one in sources)
     needs = tuple((AclOperation.READ, one) for one in query.plan.topics)
-    needs += ((AclOperation.WRITE, sources[-1].topic),) if query.sink else ()
+    needs += ((AclOperation.WRITE, written_topic(query, state.catalog)),) if query.sink else ()
     if (replaced := state.deployments.get(query.id)) is not None:
         # A query restarts when its record changes.
         record = replaced.record if _definition(query, record) == _definition(replaced.query, replaced.record) else record

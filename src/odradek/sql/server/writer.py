@@ -24,7 +24,7 @@ from odradek.sql.ddl.database_sources import is_database_statement, with_kept_ex
 from odradek.sql.ddl.schema_names import check_source_name
 from odradek.sql.ddl.view_query import view_plan_of
 from odradek.sql.errors import LimitExceeded, SqlError
-from odradek.sql.planner.environment import EXACT_PLAN, FOLLOWS_INPUT_TYPES, Environment
+from odradek.sql.planner.environment import EXACT_PLAN, FOLLOWS_INPUT_TYPES, MOVES_VIEW, Environment
 from odradek.sql.server.change_rules import audit_change, audit_transfer, authorized_outcome
 from odradek.sql.server.cluster import Cluster, as_sql_errors
 from odradek.sql.server.command_log import is_fenced
@@ -47,6 +47,7 @@ from odradek.sql.server.state import (
     EXACT_RECORD_VERSION,
     OWNED_RECORD_VERSION,
     RECORD_VERSION,
+    REPLAN_RECORD_VERSION,
     SOURCE_NAMES_RECORD_VERSION,
     STORED_PLAN_RECORD_VERSION,
     TABLE_INDEX_RECORD_VERSION,
@@ -59,10 +60,13 @@ from odradek.sql.server.state import (
     State,
     check_readers,
     decide,
+    replanned_statement,
     replay,
+    written_topic,
 )
 from odradek.sql.syntax.formatting import format_statement
 from odradek.sql.syntax.statements import ControlQuery, CreateDatabaseSource, CreateIndex, Statement, TransferOwner
+from odradek.web.access.caller import principal_of
 
 if TYPE_CHECKING:
     from odradek.sql.server.services import Services
@@ -92,6 +96,8 @@ class Change:
     overrides: dict[str, str] = field(default_factory=dict)
     # A trial can precede the ACLs that another owner needs.
     checks_owner_acls: bool = True
+    # See `CommandRecord.replanned`.
+    replanned: str | None = None
     id: str = field(default_factory=lambda: uuid.uuid4().hex)
 
 
@@ -116,6 +122,12 @@ def plan_change(state: State, change: Change, number: int, environment: Environm
         change = replace(change, statement=stored)
         # This text has no password.
         text = format_statement(stored)
+    # Another server may have planned the view again, or a user may have replaced it.
+    replanned = None if change.replanned is None else state.deployments.get(change.replanned)
+    if change.replanned is not None:
+        if replanned is None:
+            raise SqlError("The view has changed meanwhile.")
+        change = replace(change, statement=replanned_statement(state, change.replanned))
     owner = recorded_owner(change.statement, state, settings, change.permissions)
     is_transfer = isinstance(change.statement, TransferOwner)
     version = OWNED_RECORD_VERSION if caller.has_acls or owner is not None else RECORD_VERSION
@@ -138,6 +150,13 @@ def plan_change(state: State, change: Change, number: int, environment: Environm
         owner=owner,
         query_ids=[name for name, one in state.deployments.items() if caller.may_manage(one.record.owner)] if is_scoped else None,
     )
+    if replanned is not None:
+        if replanned.record.owner is not None and principal_of(replanned.record.owner) != caller.principal:
+            raise SqlError("The view has another owner now.")
+        # The owner's stored identity stays, because the owner has not made this request.
+        record = msgspec.structs.replace(
+            record, odradek_version=REPLAN_RECORD_VERSION, owner=replanned.record.owner, replanned=change.replanned
+        )
     if change.statement is not None:
         plan = partial(decide, statement=change.statement, record=record, environment=environment, prefix=settings.topic_prefix, facts=None)
         readers = blocking_readers(change.statement, state, caller, plan)
@@ -166,6 +185,8 @@ def plan_change(state: State, change: Change, number: int, environment: Environm
                 version = STORED_PLAN_RECORD_VERSION
             if FOLLOWS_INPUT_TYPES in outcome.command.facts:
                 version = SOURCE_NAMES_RECORD_VERSION
+            if MOVES_VIEW in outcome.command.facts:
+                version = REPLAN_RECORD_VERSION
             record = msgspec.structs.replace(record, odradek_version=max(version, record.odradek_version), facts=outcome.command.facts)
             if not readers.is_empty:
                 version = max(TRANSFER_RECORD_VERSION, record.odradek_version)
@@ -194,7 +215,7 @@ def _check_limits(state: State, outcome: Outcome, settings: SqlSettings) -> None
             f"Configured limit: {settings[PERSISTENT_MAX]}.",
             hint=f"TERMINATE a query, or increase {PERSISTENT_MAX.name}.",
         )
-    sink = None if command.start is None or command.start.sink is None else command.catalog.sources[command.start.sink].topic
+    sink = None if command.start is None or command.start.sink is None else written_topic(command.start, command.catalog)
     if sink is not None and command.start is not None and command.start.kind != "SOURCE_TABLE":
         check_writable(settings, sink, "insert into")
     if command.create_topic is not None:
@@ -321,7 +342,7 @@ async def perform(services: Services, before: State, outcome: Outcome, change: C
     if command is None:
         return []
     is_view = command.start is not None and command.start.kind in ("VIEW", "REPLACEMENT")
-    if command.start and command.start.kind == "VIEW" and command.created:
+    if command.start and (command.start.kind == "VIEW" or MOVES_VIEW in command.facts) and command.created:
         await _check_view_topic(cluster, command.created.topic, outcome.state.deployments[command.start.id])
     await asyncio.to_thread(command.register_schemas, change.permissions.formats, dry_run=True)
     if (topic := command.create_topic) is not None:

@@ -11,7 +11,7 @@ from typing import Final
 
 from odradek.changes.source_types import SourceType
 from odradek.sql.errors import SqlError, nearest
-from odradek.sql.expressions.standard_casts import UntypedParameter
+from odradek.sql.expressions.standard_casts import ObservedText, UntypedParameter
 from odradek.sql.functions.source.behaviors import UNPRINTABLE, Convert, behavior_of, unchanged
 from odradek.sql.functions.standard import text_forms
 from odradek.sql.functions.standard.source_values import PREFIX
@@ -182,6 +182,8 @@ def _literal_in(node: Expression) -> Literal | None:
 
 def check_labels(value: Value, kind: SourceType) -> None:
     literal = _literal_in(value.node)
+    if literal is not None and isinstance(literal.value, ObservedText):
+        literal.value.labels, literal.value.is_label_array = kind.labels, value.is_array
     if not (kind.has_all_labels and kind.labels) or literal is None or isinstance(literal.value, UntypedParameter):
         return
     labels = [literal.value]

@@ -11,7 +11,7 @@ import logging
 import random
 import time
 import uuid
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable, Collection, Iterator
 from contextlib import contextmanager, suppress
 from typing import Final, final
 
@@ -26,6 +26,7 @@ from odradek.client.admin.admin_client import wall_clock_ms
 from odradek.client.history.source_watch import SourceReports
 from odradek.client.services.state_topics import StateTopics
 from odradek.sql.catalog.databases import DatabaseSource, SourceChange
+from odradek.sql.ddl.enum_labels import with_renamed_labels
 from odradek.sql.server.command_log import is_fenced
 from odradek.sql.server.errors import Unavailable
 from odradek.sql.server.services import Services
@@ -107,6 +108,18 @@ class SourceCatalog:
 
     def table(self, collection: str) -> CatalogTable | None:
         return self.published.tables.get(collection) if self.is_listed else None
+
+    def has_undeclared_migration(self, collection: str, used: Collection[str]) -> bool:
+        """Whether one of these upper-case names means another column than in the SQL catalog, whose command is still to come."""
+        database, table = self._services.state.catalog.databases.get(self._name), self.table(collection)
+        declared = None if database is None else database.tables.get(collection)
+        if table is None or declared is None or table.identity is None or declared.identity is None or table.identity == declared.identity:
+            return False
+        old, new = declared.identity, table.identity
+        fields = [field for field in old.columns if field.upper() in used]
+        has_other_column = any(old.columns[field] != new.columns.get(field) for field in fields)
+        has_other_label = any(not old.labels.get(field, {}).items() <= new.labels.get(field, {}).items() for field in fields)
+        return old.table != new.table or has_other_column or has_other_label
 
     async def refresh_report(self) -> None:
         """The last report stays if the brokers are unavailable."""
@@ -335,7 +348,8 @@ async def _append(services: Services, decide: Callable[[], Awaitable[SourceChang
         services.check_health()
         if (change := await decide()) is None:
             return
-        state = services.state
+        state, environment = services.state, services.environment(services.settings)
+        change = await asyncio.to_thread(with_renamed_labels, change, state.catalog, environment)
         record = CommandRecord(
             odradek_version=SOURCE_NAMES_RECORD_VERSION if change.qualifiers else DATABASE_RECORD_VERSION,
             id=uuid.uuid4().hex,
@@ -346,7 +360,7 @@ async def _append(services: Services, decide: Callable[[], Awaitable[SourceChang
             source_change=change,
         )
         # A record that cannot be replayed would stop every server.
-        outcome = await asyncio.to_thread(replay, state, record, services.environment(services.settings), services.settings.topic_prefix)
+        outcome = await asyncio.to_thread(replay, state, record, environment, services.settings.topic_prefix)
         await append.send(outcome.command_id, msgspec.json.encode(record))
         await append.commit()
     await services.commands.reached(append.number + 1)

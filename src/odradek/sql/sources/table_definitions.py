@@ -67,9 +67,9 @@ def next_change(
     for collection, table in sorted(current.items()):
         known = database.tables.get(collection)
         indexes = _indexes(table)
-        if known is not None and known.version == versions[collection] and known.indexes == indexes:
+        if known is not None and known.version == versions[collection] and (known.indexes, known.identity) == (indexes, table.identity):
             continue
-        definition = msgspec.structs.replace(_definition(table, versions[collection], described), indexes=indexes)
+        definition = msgspec.structs.replace(_definition(table, versions[collection], described), indexes=indexes, identity=table.identity)
         size_bytes += len(msgspec.json.encode(definition))
         if changed and size_bytes > _COMMAND_BYTES_MAX:
             break

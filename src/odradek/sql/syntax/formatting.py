@@ -194,6 +194,8 @@ def _relation(relation: q.Relation, quote: Quote) -> str:
         if relation.using:
             return f"{text} USING ({', '.join(map(quote, relation.using))})"
         return f"{text} ON {format_expression(relation.condition, quote)}" if relation.condition else text
+    if isinstance(relation, q.SourceRef):
+        relation = relation.spelled_out()
     if isinstance(relation, q.Subquery):
         text = f"{'LATERAL ' * relation.is_lateral}({format_query(relation.query, quote)})"
     else:

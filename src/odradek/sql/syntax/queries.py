@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Final, Literal, NamedTuple, TypeAlias
 
-from odradek.sql.syntax.expressions import Expression, Node
+from odradek.sql.syntax.expressions import ColumnRef, Expression, Node
 
 UNIT_MS: Final = {"DAYS": 86_400_000, "HOURS": 3_600_000, "MINUTES": 60_000, "SECONDS": 1000, "MILLISECONDS": 1}
 
@@ -67,6 +67,37 @@ class AllFields(Node):
 SelectItem: TypeAlias = SelectExpression | AllColumns | AllFields
 
 
+class BoundColumn(NamedTuple):
+    """`name` and `label` are those that the query was written with. `current` is its latest name."""
+
+    name: str
+    label: str | None
+    current: str
+    id: str = ""
+    is_dropped: bool = False
+
+
+class TableBinding(NamedTuple):
+    """What a table of a database source and its columns have become; see `odradek.sql.catalog.bindings`. `table` is its latest name."""
+
+    table: str
+    columns: tuple[BoundColumn, ...]
+    table_id: str = ""
+    # Only for MySQL, whose own views follow names: the earlier names of the table, and the one that another table has now.
+    former_names: tuple[str, ...] = ()
+    reused_name: str | None = None
+
+    @property
+    def has_changed_columns(self) -> bool:
+        return any(column.is_dropped or column.current != column.name for column in self.columns)
+
+    @property
+    def items(self) -> tuple[SelectExpression, ...]:
+        """A select list that gives the remaining columns their former names."""
+        remaining = (column for column in self.columns if not column.is_dropped)
+        return tuple(SelectExpression(ColumnRef(column.current), column.name, column.label) for column in remaining)
+
+
 @dataclass(frozen=True)
 class SourceRef(Node):
     """A stream, table, CTE or topic in FROM. `written` keeps the case of an unquoted name, and `schema` is the `x` of `x.name`."""
@@ -78,6 +109,14 @@ class SourceRef(Node):
     schema: str | None = None
     # In a stored query, what `*` stood for at its creation.
     columns: tuple[str, ...] = field(default=(), compare=False, kw_only=True)
+    # In a stored query, once its table has had a migration. The query then sees only these columns.
+    binding: TableBinding | None = field(default=None, compare=False, kw_only=True)
+
+    def spelled_out(self) -> SourceRef | Subquery:
+        """What means the same without a binding."""
+        if self.binding is None or not self.binding.has_changed_columns:
+            return self
+        return Subquery(Select(self.binding.items, SourceRef(self.name, schema="")), self.alias or self.name)
 
     @property
     def full_name(self) -> str:

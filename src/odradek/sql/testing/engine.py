@@ -15,6 +15,7 @@ from odradek.sql.catalog.catalog import Catalog, PersistentQuery
 from odradek.sql.catalog.model import Source
 from odradek.sql.ddl.commands import COMMAND_STATEMENTS, plan_command
 from odradek.sql.ddl.replacing import switched
+from odradek.sql.ddl.view_migrations import replan_cause
 from odradek.sql.ddl.view_query import ViewQueryPlan, view_plan_of
 from odradek.sql.dialect import Dialect
 from odradek.sql.errors import FormatError, LimitExceeded, SqlError
@@ -116,11 +117,11 @@ class MemoryEngine:
         else:
             raise SqlError("This statement needs a server, so a test cannot contain it.", statement.position)
 
-    def _command(self, statement: Statement) -> None:
+    def _command(self, statement: Statement, environment: Environment | None = None) -> None:
         properties = statement.properties if isinstance(statement, CreateSource) else {}
         if "KAFKA_TOPIC" in properties and "PARTITIONS" not in properties:
             self.topics.setdefault(str(properties["KAFKA_TOPIC"].value), MemoryTopic())
-        command = plan_command(statement, statement.text, self.catalog, self.environment, self._query_count)
+        command = plan_command(statement, statement.text, self.catalog, environment or self.environment, self._query_count)
         command.register_schemas(self.formats)
         self.catalog = command.catalog
         if (topic := command.create_topic) is not None:
@@ -146,15 +147,24 @@ class MemoryEngine:
         (previous,) = self.catalog.writers(sink.name)
         self.queries.pop(previous.id).driver.close()
         self.catalog = switched(self.catalog.without_query(previous.id), query)
+        followers = [reader for reader in self.catalog.readers(sink.name) if replan_cause(reader, self.catalog)]
+        for follower in followers:
+            self.queries[follower.id].inputs = ()
         old, new = ({record.key: record.value for record in one.records} for one in (topic, staged))
         for key in sorted(old | new, key=lambda key: new.get(key) is not None):
             if old.get(key) != new.get(key):
                 self.produce(sink.topic, key, new.get(key), self.now_ms)
+        # One that also reads another follower may have been planned again since.
+        for follower in followers:
+            if follower.id in self.catalog.queries:
+                environment = replace(self.environment, settings=follower.settings, replanned=follower.id)
+                self._command(replace(view_plan_of(follower).statement, or_replace=True), environment)
 
     def _start(self, query: PersistentQuery) -> None:
         application_id = f"_confluent-ksql-{self.settings.get('ksql.service.id', 'default_')}query_{query.id}"
         if isinstance(query.plan, ViewQueryPlan):
-            view = replace(query.plan, partitions=1).build(application_id, {}, self.environment, log=self.failures.append)
+            environment = replace(self.environment, settings=query.settings)
+            view = replace(query.plan, partitions=1).build(application_id, {}, environment, log=self.failures.append)
             running = self.queries[query.id] = RunningQuery(
                 view, view.app.test(start_time=self.now_ms), query.plan.topics, query.plan.sink.topic, query.plan.view.uses_clock
             )

@@ -94,7 +94,7 @@ CLASSES: Final[Mapping[str, type]] = {
     "ViewPlan": ViewPlan,
 }
 _NOT_STORED: Final[Mapping[type, tuple[str, ...]]] = {
-    model.Source: ("is_detached", "staleness_limit_ms", "has_source_order", "upstream"),
+    model.Source: ("is_detached", "staleness_limit_ms", "has_source_order", "upstream", "other_topics"),
     schema.Column: ("source_type", "has_all_labels"),
     expressions.Cast: ("is_text",),
     expressions.ColumnRef: ("may_be_row",),

@@ -16,6 +16,7 @@ from tests.connect.copies.statement.comparison import play
 from tests.connect.copies.statement.oracle import DATABASE_ERRORS, Oracle, Session
 from tests.connect.copies.statement.playback import HARMFUL_STATES
 from tests.connect.copies.statement.services import running
+from tests.sql.sources.migrations import comparison as view_migrations
 from tests.support.database_server import missing_reason
 
 pytestmark = [pytest.mark.timeout(900)]
@@ -168,3 +169,10 @@ def test_each_read_of_a_generated_history_is_right_or_an_error(services, seed):
     faults, counts = play(services, seed, errors=Counter(), is_verbose=True)
     assert faults == []
     assert counts["final states equal"] >= 5
+
+
+@pytest.mark.parametrize(("kind", "seed"), [("postgres", 1), ("mysql", 4)])
+def test_views_follow_a_history_of_migrations(services, kind, seed):
+    playback = view_migrations.play(services, seed, kind, steps=2)
+
+    assert (playback.faults, playback.counts["migrations"] >= 2) == ([], True)
