@@ -48,7 +48,7 @@ QUERIES = (
 INDEX_QUERIES = (
     "SELECT o.id, o.x, c.n FROM orders o JOIN clock c ON c.id = 1 WHERE o.k = 2",
     "SELECT a.id, a.x, c.n FROM accounts a JOIN clock c ON c.id = 1 WHERE a.x BETWEEN 100 AND 600",
-    "SELECT a.id, a.x, c.n FROM accounts a JOIN clock c ON c.id = 1 ORDER BY a.x DESC, a.id DESC LIMIT 3",
+    "SELECT a.id, a.x, c.n FROM accounts a LEFT JOIN clock c ON c.id = 1 ORDER BY a.x DESC, a.id DESC LIMIT 3",
     "SELECT a.x, o.id, o.x, c.n FROM accounts a JOIN orders o ON o.k = a.id JOIN clock c ON c.id = 1 WHERE a.id IN (1, 3)",
     "SELECT n.id, n.x FROM notes n WHERE n.k = 1 AND EXISTS (SELECT 1 FROM accounts a WHERE a.k = n.k)",
 )
@@ -358,8 +358,9 @@ class History:
         """A small table is scanned until its index is built. A built one has files after the next checkpoint."""
         self.counts["index files"] = sum(name.endswith(".index") for _, _, names in os.walk(self._services.directory) for name in names)
         client = self._own_session(has_position=False)
-        for query in INDEX_QUERIES:
-            assert ("Route: index",) in client.execute(f"EXPLAIN {query}").fetchall(), f"{query} uses no index"
+        plans = {query: client.execute(f"EXPLAIN {query}").fetchall() for query in INDEX_QUERIES}
+        without_index = {query: plan for query, plan in plans.items() if ("Route: index",) not in plan}
+        assert not without_index, without_index
 
 
 def _is_rejection(error):

@@ -194,6 +194,12 @@ class History:
         assert rows in self.commits, f"the rows at {cut} never existed"
         earliest = max(self.shown, 0 if covered is None else self.last_ends[covered.round_number])
         assert rows in self.commits[earliest:], f"the rows at {cut} are older than commit {earliest}"
+        ends = self.logs[BOUNDARIES]
+        if self.order.covered_end is not None:
+            included = max((record.transaction for record in ends[: self.order.covered_end] if record.counts), default=0)
+            assert rows in self.commits[included:], f"the rows at {cut} lack commit {included}, which their read position includes"
+        last = max((record.transaction for record in ends[: self.order.cut_end] if record.counts), default=0)
+        assert rows in self.commits[: last + 1], f"the rows at {cut} are newer than their read position, commit {last}"
         shown, self.shown = self.shown, self.commits.index(rows, earliest)
         self.counts["versions"] += shown != self.shown
         self.counts["cuts before the end"] += any(cut[partition] < len(self.fetched[partition]) for partition in self.partitions)

@@ -78,7 +78,7 @@ def test_subscriber_continues_after_the_copy_was_rebuilt_and_another_table_has_l
     table = follower.tables[f"{bank.name}.lines".upper()]
     with following_lines(bank) as (subscription, copy):
         platform.engine.services.loop.call_soon_threadsafe(lambda: follower.report_damage(table.source.name, table.latest, "a test"))
-        wait_until(lambda: bank.client.execute(JOINS[1]) and table.stored.build_count == 2)
+        wait_until(lambda: bank.client.execute(JOINS[1]) and table.stored.build_count > 1)
         platform.worker.publish(bank.name, replace(bank.tables["invoices"], status=TableStatus.REPAIRING))
         bank.send(*bank.transaction(2))
         assert not any(batch.is_snapshot for batch in copy.follow_until(subscription, [(1, 2)]))

@@ -2,11 +2,12 @@
 
 import pytest
 
-from odradek.sql.followed.commit_order import CommitOrder
+from odradek.sql.followed.commit_order import CommitOrder, Mark
 from odradek.sql.followed.read_positions import START
 from odradek.sql.followed.versions import PIN_MS_MAX, PINNED_VERSIONS_MAX, Pins, Version
+from odradek.sql.views.transactions.items import Boundary
 from tests.sampling import random_seed
-from tests.sql.followed.order_histories import search
+from tests.sql.followed.order_histories import BOUNDARIES, search
 
 
 def test_each_cut_is_a_commit_and_none_goes_back_in_generated_histories():
@@ -16,7 +17,9 @@ def test_each_cut_is_a_commit_and_none_goes_back_in_generated_histories():
 
 
 def test_histories_catch_an_order_that_cuts_at_the_end_offsets(monkeypatch):
-    monkeypatch.setattr(CommitOrder, "advance", lambda order: setattr(order, "cut", dict(order.offsets)))
+    monkeypatch.setattr(
+        CommitOrder, "advance", lambda order: vars(order).update(cut=dict(order.offsets), cut_end=order.offsets[BOUNDARIES])
+    )
     with pytest.raises(AssertionError, match="never existed"):
         search(1, 5)
 
@@ -41,3 +44,14 @@ def test_oldest_pin_expires_when_too_many_versions_are_pinned():
     assert [number for number, pin in enumerate(added) if pin.version is None] == [5]
     pins.add(Version({}, {}, START))
     assert [number for number, pin in enumerate(added) if pin.version is None] == [0, 5]
+
+
+@pytest.mark.parametrize(("complete_ms", "expected"), [(15, 900), (25, 500)])
+def test_progress_replaces_the_position_of_an_older_end_record(complete_ms, expected):
+    """The database was restored in between if the progress is both later and smaller."""
+    order = CommitOrder({BOUNDARIES: 0}, BOUNDARIES, horizon_ms=10)
+    order.add_boundaries([Boundary(0, 20, "7", 0, {}, False)], 1, {"wal": (900, 20)})
+    for round_number in range(3):
+        order.expect({BOUNDARIES: 1}, Mark(round_number, 30, complete_ms, {"wal": 500}))
+        order.advance()
+    assert order.covered.position == {"wal": expected}
