@@ -101,6 +101,26 @@ def test_no_route_shows_a_transaction_before_its_last_record(bank):
         assert bank.results(bank.client) == {(number, number)}
 
 
+def test_partial_round_shows_no_transaction_before_it_has_listed_all_its_tables(bank, monkeypatch):
+    run_partially, outcomes = rounds.Rounds._run_partially, []
+
+    async def noting_outcome(self, *arguments):
+        is_partial = await run_partially(self, *arguments)
+        outcomes.append((is_partial, self.has_more))
+        return is_partial
+
+    monkeypatch.setattr(rounds, "PARTIAL_TABLES_MIN", 0)
+    monkeypatch.setattr(rounds, "_LISTING_AGE_MS_MAX", 600_000)
+    monkeypatch.setattr(source_follower, "_REINSPECTION_MS", 600_000)
+    monkeypatch.setattr(rounds.Rounds, "_is_listed", lambda _, table, *__: table.name.endswith("INVOICES"))
+    monkeypatch.setattr(rounds.Rounds, "_run_partially", noting_outcome)
+    for number in count(2):
+        bank.send(*bank.transaction(number))
+        assert bank.results(bank.client) == {(number, number)}
+        if (True, True) in outcomes and (True, False) in outcomes:
+            break
+
+
 def test_repeatable_read_keeps_its_version_of_every_table(bank, monkeypatch):
     other = bank.connect()
     bank.client.execute("BEGIN ISOLATION LEVEL REPEATABLE READ")

@@ -125,6 +125,11 @@ class CommitOrder:
             return None
         return -1 if self._oldest is None else self._oldest
 
+    @property
+    def is_settled(self) -> bool:
+        """Whether the cut has all that was listed. The next listing answers no fence then, so it may have outdated end offsets."""
+        return self.waiting_since is None and self._fence is None and not self._unread
+
     def obstacle(self) -> str:
         """What the next cut waits for."""
         if self.gap_ms is not None:

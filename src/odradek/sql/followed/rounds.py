@@ -3,6 +3,9 @@
 The tables whose columns now change only through transactions, and whose copies are nearly current, are the *members* of the order.
 A new order starts whenever the members change, a backlog can be skipped, or the old one waits for records that will never come.
 The catalog is read after the end offsets. A source changes it before it writes the first event of a repair, so it is never too old.
+
+A *partial* round lists only the transaction topic and the tables that have changed recently, so that idle tables cost little. If an END
+record counts an event of another table, the order waits for it, and a full round follows immediately.
 """
 
 from __future__ import annotations
@@ -40,6 +43,9 @@ _UNREAD_INSPECTION_INTERVAL_MS: Final = 60_000
 _DESCRIPTION_INTERVAL_MS: Final = 1_900
 # For this long after a listing, an unchanged transaction topic stands for all topics.
 _LISTING_AGE_MS_MAX: Final = 1_000
+# With fewer tables, a partial round would save little. It lists the topics that have changed within this time.
+PARTIAL_TABLES_MIN: Final = 16
+_CHANGING_MS: Final = 30_000
 # For a source that has not reported its progress. Only readers who accept incomplete results get that far.
 _ASSUMED_DELAY_MS: Final = 60_000
 # How long one round may write checkpoints, with and without readers.
@@ -106,6 +112,8 @@ class Rounds:
         # The end offsets before which the catalog was last read.
         self._cataloged_ends: Mapping[TopicPartition, int] = {}
         self._has_news = False
+        # By topic, the time of the last listing that had new offsets.
+        self._changed_ms: dict[str, int] = {}
         self._described_ms = 0
         # The order's `waiting_since`, when it got that value, and the order's newest timestamp then.
         self._stall: tuple[int, int, int] | None = None
@@ -132,23 +140,64 @@ class Rounds:
         mark, tables = self._mark(published), self._set.tables
         was_unfinished, self.has_more = self.has_more, False
         await self._describe(requests.inspected, mark.time_ms)
+        if not was_unfinished and await self._run_partially(requests, published, mark):
+            return
         listing = await self._list(requests, mark.time_ms)
         due = self._set.due(listing)
         if requests.is_active or requests.is_urgent or due or was_unfinished or self._is_idle(listing):
-            if listing.ends != self._cataloged_ends:
-                await published.catch_up()
-                self._cataloged_ends = listing.ends
-            catalog = dict(published.published.tables) if published.is_listed else {}
-            self._catalog_offset = published.changed_offset if published.is_listed else 0
+            catalog = await self._read_catalog(published, listing)
             await self._set.inspect(self._to_inspect(requests, due, mark.time_ms), listing, self._formats())
             self._withdraw_discarded()
             await self._choose_order(catalog, listing, mark, is_active=requests.is_active)
             if self._reader is not None:
                 await self._read(self._reader, listing, mark)
-                await self._publish(self._reader, catalog, listing, mark)
+                await self._publish(self._reader, self._members(self._reader), catalog, listing, mark)
             await self._reach_ends([tables[name] for name in requests.unordered if name in tables], listing)
             self._load_others(requests, due, catalog, listing)
         self._withdraw_discarded()
+
+    async def _run_partially(self, requests: Requests, published: PublishedCatalog, mark: Mark) -> bool:
+        """Return False if this round has to be a full one. The listing keeps the time of the last full one."""
+        reader, version, previous = self._reader, self.version, self._listing
+        if reader is None or version is None or not self._may_be_partial(reader, version, requests, mark.time_ms):
+            return False
+        listed = [self._set.tables[name] for name, source in reader.tables.items() if self._is_listed(source, requests, mark.time_ms)]
+        topics = [self._boundaries.topic, *(table.source.topic for table in listed)]
+        ends = await self._topics.ends(topics)
+        # The next full round must not reuse this listing.
+        self._has_news = True
+        partitions = [partition for topic in topics for partition in self._topics.partitions(topic)]
+        new_counts = [ends.get(partition, -1) - previous.ends.get(partition, 0) for partition in partitions]
+        if not new_counts or min(new_counts) < 0 or sum(new_counts) > BACKLOG_OFFSETS:
+            return False
+        listing = Listing({**previous.ends, **ends}, previous.time_ms)
+        catalog = await self._read_catalog(published, listing)
+        if catalog != version.catalog:
+            return False
+        self._note_listing(listing, ends, mark.time_ms)
+        await self._read(reader, listing, mark)
+        await self._publish(reader, [table for table in listed if table.log is not None], catalog, listing, mark)
+        self.has_more |= not reader.order.is_settled
+        self._withdraw_discarded()
+        return True
+
+    def _may_be_partial(self, reader: OrderedReader, version: Version, requests: Requests, now_ms: int) -> bool:
+        tables = self._set.tables
+        if len(tables) < PARTIAL_TABLES_MIN or not 0 <= now_ms - self._listing.time_ms < _LISTING_AGE_MS_MAX:
+            return False
+        if not requests.is_active or requests.inspected or requests.unordered or not requests.awaited <= version.tables.keys():
+            return False
+        return reader.order.is_settled and not self._set.discarded and all(tables[name].log is not None for name in reader.tables)
+
+    def _is_listed(self, table: Source, requests: Requests, now_ms: int) -> bool:
+        return table.name in requests.awaited or now_ms - self._changed_ms.get(table.topic, -_CHANGING_MS) < _CHANGING_MS
+
+    async def _read_catalog(self, published: PublishedCatalog, listing: Listing) -> dict[str, CatalogTable]:
+        if listing.ends != self._cataloged_ends:
+            await published.catch_up()
+            self._cataloged_ends = listing.ends
+        self._catalog_offset = published.changed_offset if published.is_listed else 0
+        return dict(published.published.tables) if published.is_listed else {}
 
     async def tidy(self, *, is_active: bool) -> None:
         """Do what no reader waits for."""
@@ -185,9 +234,15 @@ class Rounds:
             ends = await self._topics.ends([self._boundaries.topic])
             if ends.get(self._boundaries) == previous.ends.get(self._boundaries):
                 return previous
-        self._listing = Listing(await self._topics.ends(self._all_topics()), now_ms)
-        self._has_news = self._listing.ends != previous.ends
+        ends = await self._topics.ends(self._all_topics())
+        self._has_news = ends != previous.ends
+        self._changed_ms = {topic: time_ms for topic, time_ms in self._changed_ms.items() if now_ms - time_ms < _CHANGING_MS}
+        self._note_listing(Listing(ends, now_ms), ends, now_ms)
         return self._listing
+
+    def _note_listing(self, listing: Listing, listed: Mapping[TopicPartition, int], now_ms: int) -> None:
+        previous, self._listing = self._listing.ends, listing
+        self._changed_ms.update({partition.topic: now_ms for partition, end in listed.items() if end != previous.get(partition, end)})
 
     def _is_idle(self, listing: Listing) -> bool:
         """Whether a round would only renew the version's mark."""
@@ -297,13 +352,16 @@ class Rounds:
         tables = (self._set.tables[name] for name in reader.tables)
         return [table for table in tables if table.log is not None]
 
-    async def _publish(self, reader: OrderedReader, catalog: Mapping[str, CatalogTable], listing: Listing, mark: Mark) -> None:
+    async def _publish(
+        self, reader: OrderedReader, listed: Collection[FollowedTable], catalog: Mapping[str, CatalogTable], listing: Listing, mark: Mark
+    ) -> None:
+        """`listed` has the members that can have new records."""
         order = reader.order
         cut = order.cut
         if cut is None:
             return
         targets = {}
-        for table in self._members(reader):
+        for table in listed:
             assert table.latest is not None, "a member is open"
             offsets = table.latest.snapshot.offsets
             until = {partition: max(offset, cut[TopicPartition(table.source.topic, partition)]) for partition, offset in offsets.items()}
