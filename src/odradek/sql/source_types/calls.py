@@ -24,7 +24,7 @@ from odradek.sql.source_types.operators import (
     Rule,
     name_of,
 )
-from odradek.sql.syntax.expressions import ArrayConstructor, Cast, Expression, FunctionCall, Literal
+from odradek.sql.syntax.expressions import TRUNCATE_EACH, ArrayConstructor, Cast, Expression, FunctionCall, Literal
 from odradek.sql.syntax.queries import AnalyticCall
 from odradek.sql.types.sql_types import DOUBLE, INTEGER, STRING, ArrayType
 
@@ -149,6 +149,8 @@ def _of_text_or_numbers(node: Call, rule: Rule | None, values: Sequence[Value], 
             raise unsupported_among(values, _USED)
         is_real = returns_real(node.name, values)
         return Value(_with_arguments(node, widened(values)), UNROUNDED_REAL if is_real else text_type([], default))
+    elif rule is Rule.READS_ADDRESS and name_of(values[0]) in ("inet", "cidr"):
+        nodes = [value.node for value in values]
     elif rule is Rule.READS_BYTES:
         nodes = [value.node if name_of(value) == "char" else casts.text_argument(value) for value in values]
     elif rule in (Rule.READS_TEXT, Rule.SEARCHES):
@@ -163,7 +165,8 @@ def _of_text_or_numbers(node: Call, rule: Rule | None, values: Sequence[Value], 
         return Value(_with_arguments(node, nodes), SourceType("uuid"))
     is_constant = isinstance(node, FunctionCall) and node.name != "STRING_AGG" and all(value.is_constant for value in values)
     # A cast to varchar(n) is a call of LEFT.
-    is_varchar = None if node.name == "LEFT" and isinstance(node.arguments[0], Cast) and values[0].is_varchar else False
+    may_be_cast = node.name in ("LEFT", TRUNCATE_EACH) and isinstance(node.arguments[0], Cast)
+    is_varchar = None if may_be_cast and values[0].is_varchar else False
     kind = None if is_constant else text_type(values, default)
     return Value(_with_arguments(node, nodes), kind, is_constant=is_constant, is_varchar=is_varchar)
 

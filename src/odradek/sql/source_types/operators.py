@@ -12,6 +12,7 @@ from enum import Enum, auto
 from typing import Final, NamedTuple
 
 from odradek.sql.source_types.operands import MYSQL_TEXTS, Value
+from odradek.sql.syntax.expressions import TRUNCATE_EACH
 from odradek.sql.syntax.json_rows import TO_JSON_FUNCTIONS
 from odradek.sql.types.sql_types import ArrayType, SqlType
 
@@ -140,6 +141,8 @@ class Rule(Enum):
     READS_BYTES = auto()
     # Casts its arguments to text, and looks for one in another. citext has other versions of most of these.
     SEARCHES = auto()
+    # Takes an inet or a cidr, as it prints.
+    READS_ADDRESS = auto()
     # Has a result for a real that differs from that for the double.
     FORMATS_NUMBER = auto()
 
@@ -160,13 +163,14 @@ _RULES: Final = {
     Rule.TO_JSON: " ".join(TO_JSON_FUNCTIONS),
     Rule.READS_TEXT: (
         "LOWER UPPER LCASE UCASE INITCAP LENGTH LEN CHAR_LENGTH CHARACTER_LENGTH BIT_LENGTH SUBSTRING SUBSTR LEFT RIGHT TRIM BTRIM LTRIM "
-        "RTRIM LPAD RPAD REPEAT REVERSE MD5 ASCII STRING_AGG LIKE_ESCAPE OVERLAY UUID_TEXT"
+        f"RTRIM LPAD RPAD REPEAT REVERSE MD5 ASCII STRING_AGG LIKE_ESCAPE OVERLAY UUID_TEXT {TRUNCATE_EACH}"
     ),
     Rule.READS_BYTES: "OCTET_LENGTH",
     Rule.SEARCHES: (
         "REPLACE SPLIT_PART STRPOS TRANSLATE STARTS_WITH STRING_TO_ARRAY STRING_TO_TABLE REGEXP_COUNT REGEXP_INSTR REGEXP_LIKE "
         "REGEXP_MATCH REGEXP_MATCHES REGEXP_REPLACE REGEXP_SPLIT_TO_ARRAY REGEXP_SPLIT_TO_TABLE REGEXP_SUBSTR"
     ),
+    Rule.READS_ADDRESS: "HOST",
     Rule.FORMATS_NUMBER: "TO_CHAR QUOTE_LITERAL QUOTE_NULLABLE",
 }
 FUNCTIONS: Final[Mapping[str, Rule]] = {name: rule for rule, names in _RULES.items() for name in names.split()}

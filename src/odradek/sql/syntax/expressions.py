@@ -18,6 +18,8 @@ COLLATE_DEFAULT: Final = "COLLATE_DEFAULT"
 COLLATE_IN: Final = "COLLATE_IN"
 # The function that a cast to a type of source databases becomes, such as `real`. Its second argument is a `SourceType` as text.
 SOURCE_CAST: Final = "CAST_TO"
+# The function that a cast to `varchar(n)[]` becomes. It truncates each element to its second argument.
+TRUNCATE_EACH: Final = "SOURCE_TRUNCATE_EACH"
 # A cast of a constant to a type that the engine does not know, which may be an enum. The other arguments are the error and its hint.
 UNKNOWN_CAST: Final = "CAST_TO_UNKNOWN"
 

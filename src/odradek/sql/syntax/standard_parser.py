@@ -289,7 +289,8 @@ class StandardParser(ExpressionParser):
             return self._source_cast(operand, name, str(kind))
         result: Expression = ast.Cast(operand, target, is_text=name == "text", position=position)
         if name == "varchar" and sizes:
-            result = FunctionCall("LEFT", (result, _integer(sizes[0])), position=position)
+            truncation = ast.TRUNCATE_EACH if isinstance(target, t.ArrayType) else "LEFT"
+            result = FunctionCall(truncation, (result, _integer(sizes[0])), position=position)
         elif name == "uuid":
             result = FunctionCall("UUID_TEXT", (result,), position=position)
         elif name == "int2" and target == t.INTEGER:

@@ -1,4 +1,4 @@
-"""The `SOURCE_` functions that only the binder's table of casts and operators needs."""
+"""The functions that only casts and the binder's table of source types need."""
 
 from __future__ import annotations
 
@@ -10,8 +10,9 @@ from typing import Any, Final
 
 from odradek.changes.source_types import parse_source_type
 from odradek.sql.functions.source.behaviors import behavior_of
-from odradek.sql.functions.standard.library import define
+from odradek.sql.functions.standard.library import define, latest_scalars
 from odradek.sql.functions.standard.source_values import PREFIX
+from odradek.sql.syntax.expressions import TRUNCATE_EACH
 
 # PostgreSQL prints a real without an exponent in this range of exponents.
 _PLAIN_EXPONENTS: Final = range(-4, 6)
@@ -50,6 +51,16 @@ def _each(function: Callable[[Any], str], values: list[Any]) -> list[str | None]
     return [None if value is None else function(value) for value in values]
 
 
+def _truncate_each(values: list[str | None], length: int) -> list[str | None]:
+    return _each(lambda text: text[:length], values)
+
+
+def _host(address: str) -> str:
+    return address.partition("/")[0]
+
+
+define(TRUNCATE_EACH, "text[], int -> text[]", _truncate_each, latest_scalars)
+define("host", "text -> text", _host, latest_scalars)
 define(f"{PREFIX}real_text", "float -> text", _real_text)
 define(f"{PREFIX}real_text", "float[] -> text[]", partial(_each, _real_text))
 define(f"{PREFIX}as_inet", "text -> text", _as_inet)
