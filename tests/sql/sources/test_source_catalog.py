@@ -251,6 +251,7 @@ def test_views_are_read_like_tables(shop):
         ("TABLE reports.stored", "it is a materialized view"),
         ("CREATE MATERIALIZED VIEW kept AS SELECT id FROM paying", "Only SELECT can read public.paying"),
         ("DROP VIEW paying", "a source is read-only"),
+        ("CREATE INDEX ON customers (country)", "only on this server, write ON shop.customers"),
     ],
 )
 def test_view_that_cannot_be_used_gives_the_reason(shop, statement, reason):
@@ -302,6 +303,26 @@ def test_open_session_follows_migrations(platform):
         assert outcome(connection, "TABLE fresh") == [("a",)]
         outcomes(urls.original, "DROP INDEX by_name")
         assert outcome(connection, kinds) == [("events", "p")]
+
+
+def test_own_writes_are_read_through_views_and_after_a_local_wait(platform):
+    script = "CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 0); CREATE VIEW v AS SELECT id, n FROM t"
+    urls = followed(platform, "counted", script)
+    notices = []
+    with psycopg.connect(urls.original, autocommit=True) as database, psycopg.connect(urls.copy, autocommit=True) as connection:
+        connection.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+        connection.execute("SET ksql.query.read.your.writes.timeout.ms = 200000")
+        for _ in range(5):
+            written = outcome(database, "UPDATE t SET n = n + 1 RETURNING n")
+            connection.execute("SET LOCAL ksql.query.read.your.writes = true; SELECT 1 FROM t WHERE id = 0")
+            assert outcome(connection, "SELECT n FROM t WHERE id = 1") == written
+        assert not any("SET LOCAL" in notice for notice in notices)
+
+        connection.execute("SET ksql.query.read.your.writes = true")
+        assert outcome(connection, "SHOW ksql.query.read.your.writes") == [("true",)]
+        for _ in range(10):
+            written = outcome(database, "UPDATE t SET n = n + 1 RETURNING n")
+            assert outcome(connection, "SELECT n FROM v WHERE id = 1") == written
 
 
 @pytest.mark.skipif(missing_reason("mariadb") is not None, reason="MariaDB is not installed")

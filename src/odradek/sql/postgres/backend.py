@@ -478,7 +478,7 @@ class Backend:
                 return Answer(tag="RESET")
             case SetSetting(name, value, is_local, tag):
                 self.settings.set(name, value, is_local=is_local)
-                is_lost = is_local and not self.transactions.is_in_block
+                is_lost = is_local and not (self.transactions.is_in_block or self.transactions.has_several_statements)
                 return Answer(tag=tag, warnings=["SET LOCAL can only be used in transaction blocks"] * is_lost)
             case TransactionCommand():
                 if command.tag in ("COMMIT", "ROLLBACK") and command.savepoint is None:

@@ -320,6 +320,7 @@ class Connection:
             if piece is not pieces[0]:
                 await asyncio.sleep(0)
                 self._start_statement()
+            self._backend.transactions.has_several_statements = len(pieces) > 1
             portal = Portal(Prepared(self._text, await self._backend.classify(piece)))
             await self._backend.add_portal("", portal)
             if isinstance(fetch := portal.prepared.command, Fetch):

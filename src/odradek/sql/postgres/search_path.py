@@ -188,6 +188,8 @@ class SearchPath:
             if not is_new_and_first and (schema := self._schema_of(name, searched)) != PUBLIC:
                 message = f'"{unfolded(name)}" means {schema}.{unfolded(name)} in this session, and a source is read-only'
                 hint = "Change it in its database. For an object of this server, connect to the database standard and write public.NAME."
+                if tokens[0].key == "CREATE" and "INDEX" in (token.key for token in tokens[1:3]):
+                    hint = f"Create the index in its database. For an index only on this server, write ON {schema}.{unfolded(name)}."
                 raise PostgresError(messages.NOT_SUPPORTED, message, hint=hint)
 
 

@@ -129,7 +129,7 @@ class Settings:
 
     def get(self, name: str) -> str:
         name = name.lower()
-        value = (self.dialect.settings if "." in name else self._values).get(name)
+        value = (self._session.properties | self.dialect.settings if "." in name else self._values).get(name)
         if value is None and name not in _MODES:
             raise PostgresError(UNKNOWN_OBJECT, f'unrecognized configuration parameter "{name}"')
         return self._values[f"default_{name}"] if value is None else value

@@ -38,6 +38,8 @@ class Transactions:
         self.rows = rows
         # Runs after a commit that had definitions.
         self.after_definitions: Callable[[], Awaitable[None]] | None = None
+        # PostgreSQL treats the statements of such a Query message as a block for SET LOCAL.
+        self.has_several_statements = False
         self._settings = settings
         self._warn = warn
         self._marks: list[_Mark] = []
@@ -201,6 +203,7 @@ class Transactions:
         self.rows.discard()
         self.rows.forget_reads()
         self._start_us = None
+        self.has_several_statements = False
         self._settings.end_transaction()
         self._committed_settings = self._settings.saved()
         self._marks, self._failure, self._change_count, self._changes = [], None, 0, []

@@ -157,7 +157,9 @@ class FreshReads:
         upstreams = [sources[name].upstream for name in names if name in sources]
         # A position belongs to one source, and shows neither that the source has noticed a new table nor that a view's topics have it.
         uses_position = bool(permissions.versions.position()) and len(databases) == 1 and None not in upstreams
-        uses_position = uses_position and not _has_unknown_name(query, permissions)
+        # An unknown name can mean any table of a searched source, through a view of its database.
+        has_unknown_name = _has_unknown_name(query, permissions)
+        uses_position = uses_position and not has_unknown_name
         for database in databases:
             follower = self._services.followers.of(database)
             cause = "a source has not confirmed that it has published all commits of its database"
@@ -167,7 +169,7 @@ class FreshReads:
                 if uses_position and await _reaches_position(follower, permissions.versions):
                     continue
                 await self._pass_barrier(database)
-            if any(upstream is not None and upstream.database == database.name for upstream in upstreams):
+            if has_unknown_name or any(upstream is not None and upstream.database == database.name for upstream in upstreams):
                 async with _limited(deadline_s, settings, "its tables have not reached the source's last commit", "Run the query again."):
                     await follower.await_topics(self._catalogs.of(database).confirmed_output)
                 permissions.versions.confirmed[follower.id] = permissions.versions.position()
