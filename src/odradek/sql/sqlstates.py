@@ -8,6 +8,7 @@ from typing import Final
 from odradek.sql.errors import SqlError
 
 DATA_EXCEPTION: Final = "22000"
+NOT_SUPPORTED: Final = "0A000"
 # The SQLSTATE, its condition in PostgreSQL's appendix, and the texts that mean it. The first match counts.
 _CONDITIONS: Final = (
     ("22012", "division by zero", r"by zero"),
@@ -87,5 +88,5 @@ def sqlstate_of(error: BaseException) -> str | None:
     text = error.message if isinstance(error, SqlError) else str(error)
     code = code or sqlstate_of_text(text)
     if code is None and _UNSUPPORTED.search(_QUOTED.sub("", text[-_TEXT_LENGTH_MAX:])):
-        return "0A000"
+        return NOT_SUPPORTED
     return code

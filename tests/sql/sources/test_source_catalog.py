@@ -163,6 +163,8 @@ COMPUTED = (
     'WITH c AS (SELECT c.* FROM customers c) SELECT n, (SELECT quantity FROM "order" WHERE id = 10) '
     "FROM (SELECT name FROM c) t (n) ORDER BY 1",
     "SELECT country FROM customers WHERE id = 1 UNION SELECT country FROM customers ORDER BY 1",
+    'SELECT sum(price) AS total, coalesce(max(price), 0) AS price, sum(price)::numeric(9, 1) AS doubled FROM "order"',
+    'SELECT coalesce(price, price) AS price, price * 2 AS total, CASE WHEN id > 1 THEN price END AS doubled FROM "order" ORDER BY id',
     "SELECT s.ints, s.score FROM samples s, generate_series(1, 70) WHERE id = 1",
     *["SELECT address, name FROM customers WHERE id = 1"] * 3,
 )
@@ -250,6 +252,7 @@ def test_views_are_read_like_tables(shop):
         ("TABLE reports.system", "the source does not follow pg_class"),
         ("TABLE reports.stored", "it is a materialized view"),
         ("CREATE MATERIALIZED VIEW kept AS SELECT id FROM paying", "Only SELECT can read public.paying"),
+        ("SELECT id FROM samples WHERE words @@ 'fat'", "Full-text search is not supported"),
         ("DROP VIEW paying", "a source is read-only"),
         ("CREATE INDEX ON customers (country)", "only on this server, write ON shop.customers"),
     ],

@@ -1,31 +1,34 @@
 """Traces the result columns of a query to the columns of tables that they copy, through subqueries, CTEs and set operations.
 
-An *origin* is whatever the caller knows about a table's column. The query must be valid. A result column has no origin if it is computed,
-or if that is not certain.
+An *origin* is whatever the caller knows about a table's column. The query must be valid. A result column has no origin if it is a cast,
+or if that is not certain. Any other computed value, to which PostgreSQL gives no length or precision, has the origin `computed`.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from typing import Generic, TypeAlias, TypeVar, final
+from typing import Final, Generic, TypeAlias, TypeVar, final
 
 from odradek.sql.syntax import queries as q
-from odradek.sql.syntax.expressions import ColumnRef, Expression
+from odradek.sql.syntax.expressions import Case, Cast, ColumnRef, Expression, FunctionCall
 
 Origin = TypeVar("Origin")
 # The upper-case name and the origin of each column. None if the columns are unknown.
 _Columns: TypeAlias = Sequence[tuple[str, Origin | None]] | None
+# These keep a precision that all their arguments have.
+_CHOICES: Final = ("COALESCE", "GREATEST", "LEAST")
 
 
-def result_origins(query: q.Query, columns_of: Callable[[q.SourceRef], _Columns[Origin]]) -> list[Origin | None] | None:
-    columns = _Tracer(columns_of).query(query, {})
+def result_origins(query: q.Query, columns_of: Callable[[q.SourceRef], _Columns[Origin]], computed: Origin) -> list[Origin | None] | None:
+    columns = _Tracer(columns_of, computed).query(query, {})
     return None if columns is None else [origin for _, origin in columns]
 
 
 @final
 class _Tracer(Generic[Origin]):
-    def __init__(self, columns_of: Callable[[q.SourceRef], _Columns[Origin]]) -> None:
+    def __init__(self, columns_of: Callable[[q.SourceRef], _Columns[Origin]], computed: Origin) -> None:
         self._columns_of = columns_of
+        self._computed = computed
 
     def query(self, query: q.Query, ctes: Mapping[str, _Columns[Origin]]) -> _Columns[Origin]:
         for cte in query.ctes:
@@ -79,13 +82,25 @@ class _Tracer(Generic[Origin]):
         if isinstance(expression, q.ScalarSubquery):
             selected = self.query(expression.query, ctes)
             return selected[0][1] if selected else None
-        if not isinstance(expression, ColumnRef):
+        if isinstance(expression, Cast):
             return None
+        if not isinstance(expression, ColumnRef):
+            origins = [self._expression(choice, scope, ctes, merges_columns) for choice in _choices(expression)]
+            return None if origins and self._computed not in origins else self._computed
         relations, name = _named(scope, expression.source), expression.name.upper()
         if merges_columns and None in relations:
             return None
         origins = [origin for columns in relations for own_name, origin in columns or () if own_name == name]
         return origins[0] if origins and origins.count(origins[0]) == len(origins) else None
+
+
+def _choices(expression: Expression) -> Sequence[Expression]:
+    """The operands whose precision the result can have."""
+    if isinstance(expression, Case) and expression.default is not None:
+        return [*(when.result for when in expression.whens), expression.default]
+    if isinstance(expression, FunctionCall) and expression.name == "NULLIF":
+        return expression.arguments[:1]
+    return expression.arguments if isinstance(expression, FunctionCall) and expression.name in _CHOICES else ()
 
 
 def _named(scope: Sequence[tuple[str, _Columns[Origin]]], alias: str | None) -> list[_Columns[Origin]]:

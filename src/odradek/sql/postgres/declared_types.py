@@ -2,6 +2,7 @@
 
 A column that comes straight from a table or a view has its declared type, with its length. A computed value has the type that the binder
 tracks, such as `inet` or an enum. Any other value has the engine's type, so a computed `smallint` is an `integer`.
+A computed `numeric` has no precision.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ from odradek.sql.postgres.source_views import SourceViews
 from odradek.sql.postgres.text_to_binary import base_type, binary_array, converter
 from odradek.sql.syntax.queries import Query, SourceRef
 from odradek.sql.types.schema import Column
-from odradek.sql.types.sql_types import BIGINT, DOUBLE, INTEGER, STRING, ArrayType, SqlType
+from odradek.sql.types.sql_types import BIGINT, DOUBLE, INTEGER, STRING, ArrayType, DecimalType, SqlType
 
 # The engine's type for each narrower number of PostgreSQL.
 _NUMBERS: Final = {"int2": INTEGER, "float4": DOUBLE, "oid": BIGINT}
@@ -31,6 +32,7 @@ _REAL_DIGITS: Final = 6
 
 # The OID and the modifier of a type.
 _TypeId: TypeAlias = tuple[int, int]
+_COMPUTED: Final = (0, -1)
 
 
 class _Relation(NamedTuple):
@@ -64,11 +66,11 @@ class DeclaredTypes:
             used.extend(relation.types if relation else ())
             return relation.columns if relation else None
 
-        origins = result_origins(query, columns_of)
+        origins = result_origins(query, columns_of, _COMPUTED)
         if origins is None or len(origins) != len(columns):
             origins = [None] * len(columns)
         typed = zip(columns, origins, strict=True)
-        return tuple(self._column(column, origin or self._tracked_type(column, used)) for column, origin in typed)
+        return tuple(self._column(column, origin, used) for column, origin in typed)
 
     def _new_relation(self, reference: SourceRef) -> _Relation | None:
         name = reference.full_name
@@ -111,7 +113,11 @@ class DeclaredTypes:
         self._types.setdefault(element.array_oid, DataType(element.array_oid, element.schema, "", "", "A", inner_oid=element.oid))
         return element.array_oid, -1
 
-    def _column(self, column: Column, origin: _TypeId | None) -> Column:
+    def _column(self, column: Column, origin: _TypeId | None, used: Sequence[DataType]) -> Column:
+        if origin == _COMPUTED and isinstance(column.type, DecimalType):
+            return DeclaredColumn.of(column, DeclaredType(postgres_type(column.type).oid, size=-1, modifier=-1))
+        if origin in (None, _COMPUTED):
+            origin = self._tracked_type(column, used)
         if origin is None:
             return column
         key = column.type, *origin

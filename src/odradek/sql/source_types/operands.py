@@ -10,6 +10,7 @@ from odradek.sql.dialect import COLLATIONS_SETTING
 from odradek.sql.errors import SqlError
 from odradek.sql.functions.source.behaviors import UNPRINTABLE, Behavior, behavior_of
 from odradek.sql.functions.standard.source_values import PREFIX
+from odradek.sql.sqlstates import NOT_SUPPORTED
 from odradek.sql.syntax.expressions import Cast, ColumnRef, Expression, FunctionCall, Literal, rewrite, walk
 from odradek.sql.types.sql_types import INTEGER, STRING, ArrayType, SqlType, unfolded
 
@@ -27,6 +28,7 @@ _HINTS: Final = {
     "hstore text": "Cast it to jsonb.",
     "money": "Cast it to numeric.",
     "money text": "Cast it to numeric.",
+    "tsvector": "Full-text search is not supported. Run this query in the database.",
     "oid": "Cast it to bigint.",
     "mysql bit bytes": "Cast it to bigint.",
     "float4": "Cast it to double precision.",
@@ -129,7 +131,9 @@ def unsupported(value: Value, use: str) -> SqlError:
     elif has_collation and kind.collation:
         hint = _COLLATION_HINT.replace("{name}", "{name}" if value.node is column else "(expression)")
     message = f"{subject} cannot be {use}: it has the type {shown_name(kind)} in its source database, whose result could differ."
-    return SqlError(message, value.node.position, hint.replace("{name}", name))
+    error = SqlError(message, value.node.position, hint.replace("{name}", name))
+    error.sqlstate = NOT_SUPPORTED
+    return error
 
 
 def unsupported_among(values: Sequence[Value], use: str) -> SqlError:
