@@ -29,7 +29,7 @@ ROWS = """INSERT INTO customers VALUES (1, 'DE'), (2, NULL), (3, 'FR');
     INSERT INTO orders SELECT n, 1 + n % 3, 1.25, '1999-01-02 03:04:05' FROM generate_series(1, 6) n"""
 CHANGES = """DELETE FROM orders WHERE customer = 2; UPDATE orders SET id = 9, amount = 7 WHERE id = 3;
     UPDATE customers SET country = 'DE' WHERE id = 3"""
-# It reads its own write from the replica, and then undoes that write.
+# It reads its own write from the replica and a rejected search from PostgreSQL, and then undoes that write.
 APPLICATION = """
 import django
 from django.db import models, transaction
@@ -42,9 +42,11 @@ class Order(models.Model):
     class Meta:
         app_label, db_table = "shop", "orders"
 
+Order.objects.get(id=1)
 Order.objects.filter(id=1).update(status="refunded")
 order = Order.objects.get(id=1)
 print(order._state.db, order.status)
+print(Order.objects.extra(where=["id = 1 AND to_tsvector('simple', status) @@ 'refunded'"]).get().status)
 with transaction.atomic():
     order.status = "paid"
     order.save()
@@ -89,12 +91,15 @@ def follow_page(pipeline, page):
 
 def check_replica_guide(pipeline):
     with_sqlalchemy, settings, router = map(pipeline.localized, code_blocks("read-replica.md", "python"))
+    # This database has had no migration.
+    router = router.replace("django_migrations", "orders")
     files = {"reflect.py": with_sqlalchemy, "settings.py": settings, "routers.py": router, "application.py": APPLICATION}
     for name, text in files.items():
         (pipeline.directory / name).write_text(text)
 
     assert pipeline.run("python reflect.py").strip() == "('paris', Decimal('42.10'))"
-    assert pipeline.run("DJANGO_SETTINGS_MODULE=settings python application.py").split() == ["replica", "refunded", "default", "paid"]
+    printed = pipeline.run("DJANGO_SETTINGS_MODULE=settings python application.py")
+    assert printed.splitlines() == ["replica refunded", "refunded", "default paid"]
 
 
 def test_guide_prints_what_the_page_shows(pipeline):
