@@ -17,13 +17,13 @@ from benchmarks.brokers.odradek_install import NotMeasurable
 CACHE: Final = Path.home() / ".cache" / "odradek"
 
 
-def python_with(requirement: str) -> str:
-    """The interpreter of a virtual environment that has only this requirement."""
-    environment = CACHE / re.sub(r"[^\w.]+", "-", requirement)
+def python_with(*requirements: str) -> str:
+    """The interpreter of a virtual environment that has only these requirements."""
+    environment = CACHE / re.sub(r"[^\w.]+", "-", " ".join(requirements))
     python, marker = str(environment / "bin" / "python"), environment / "complete"
     if not marker.exists():
         subprocess.run([sys.executable, "-m", "venv", "--clear", str(environment)], check=True)
-        subprocess.run([python, "-I", "-m", "pip", "install", "--quiet", requirement], check=True)
+        subprocess.run([python, "-I", "-m", "pip", "install", "--quiet", *requirements], check=True)
         marker.touch()
     return python
 
