@@ -16,7 +16,6 @@ APPLICATION_TABLES = ("items", "log", "parted")
 PROBES = ("SELECT count(*) FROM {table}", "UPDATE {table} SET n = 0 WHERE id = -1", "DELETE FROM {table} WHERE id = -1")
 # The errors of the application's statements that capture could cause: a missing replica identity, a deadlock and a lock timeout.
 HARMFUL_STATES = ("55000", "40P01", "55P03", 1213, 1205)
-OTHER_KEY = "A replacement cannot change the key"
 
 
 def database_of(seed):
@@ -81,26 +80,22 @@ class Playback:
         for query in oracle.queries:
             oracle.check_final(query)
 
-    def _create_view(self, view, suffix=""):
-        self._require(f"CREATE MATERIALIZED VIEW IF NOT EXISTS {self._definition(view, suffix)}")
-        self._oracle.queries[f"SELECT * FROM {self._name}_{view}{suffix}"] = VIEWS[view].format(items="items", log="log")
+    def _create_view(self, view):
+        self._require(f"CREATE MATERIALIZED VIEW IF NOT EXISTS {self._definition(view)}")
+        self._oracle.queries[f"SELECT * FROM {self._name}_{view}"] = VIEWS[view].format(items="items", log="log")
         self._oracle.note_state()
 
-    def _definition(self, view, suffix=""):
-        return f"{self._name}_{view}{suffix} AS " + VIEWS[view].format(items=f"{self._name}.items", log=f"{self._name}.log")
+    def _definition(self, view):
+        return f"{self._name}_{view} AS " + VIEWS[view].format(items=f"{self._name}.items", log=f"{self._name}.log")
 
     def _replace_rekeyed_views(self):
-        """A view cannot follow a table to another key. Its error has this remedy. If its own key changes, it needs a new name."""
+        """A view follows a table to another key only if it keeps its own. Otherwise its error has this remedy."""
         for view, query in VIEWS.items():
             if any(f"{{{table}}}" in query for table in self._generator.rekeyed):
                 for table in ("items", "log"):
                     self._oracle.check_final(f"SELECT * FROM {self._name}.{table}")
                 self._oracle.check_own_writes(f"SELECT * FROM {self._name}_{view}")
-                outcome = self._session.until_accepted(f"CREATE OR REPLACE MATERIALIZED VIEW {self._definition(view)}", final=OTHER_KEY)
-                if isinstance(outcome, psycopg.Error):
-                    assert OTHER_KEY in str(outcome), f"{view}: {outcome}"
-                    del self._oracle.queries[f"SELECT * FROM {self._name}_{view}"]
-                    self._create_view(view, suffix="_new")
+                self._require(f"CREATE OR REPLACE MATERIALIZED VIEW {self._definition(view)}")
                 self._oracle.counts["views replaced after a key change"] += 1
 
     def _apply(self, transactions):
