@@ -231,7 +231,7 @@ class Binder:
         """Bind the recursive part again until its types are those of the rows that it reads."""
         name = cte.definition.name
         union, aliases = recursive_union(cte.definition)
-        names, first, _ = self._subquery(Subquery(union.parts[0], name, aliases, position=union.position), cte.visible, cte.outer)
+        names, first, *_ = self._subquery(Subquery(union.parts[0], name, aliases, position=union.position), cte.visible, cte.outer)
         assert not isinstance(first, tree.Scan)
         scan_count = len(self.scans)
         types, kinds = list(first.types), first.source_types

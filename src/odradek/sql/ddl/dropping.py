@@ -55,7 +55,7 @@ def drop(statement: DropSource, catalog: Catalog) -> Command:
 
 def deleted_topics(dropped: Iterable[Source], remaining: Catalog) -> dict[str, tuple[str, ...]]:
     """The topics of these sources with their subjects. A former topic of a view stays if it has found another use."""
-    topics = {}
+    topics: dict[str, tuple[str, ...]] = {}
     for source in dropped:
         unused = [topic for topic in sorted(source.other_topics) if not remaining.users_of(topic)]
         topics |= {topic: replace(source, topic=topic).subjects for topic in (source.topic, *unused)}

@@ -19,7 +19,9 @@ class KeyChanged(IncompleteChange):
 
     def __init__(self, source: Source, new_key: Sequence[str], timestamp_ms: int) -> None:
         shown = "the whole row" if ROW_KEY in new_key else f"({', '.join(new_key)})"
-        remedy = "Unless it is planned again automatically, replace it" if source.upstream else "Recreate the table and its views with that key"
+        remedy = (
+            "Unless it is planned again automatically, replace it" if source.upstream else "Recreate the table and its views with that key"
+        )
         super().__init__(
             f"The source's key is {shown}, which is not the PRIMARY KEY that this view has for {source.name}. "
             f"The view has stopped before deleting its rows. {remedy}, or revert the migration."
