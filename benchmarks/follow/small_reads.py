@@ -213,7 +213,7 @@ def await_indexes(connection: psycopg.Connection[Any]) -> None:
     cursor = psycopg.ClientCursor(connection)
     for name, statement in SMALL_READS.items():
         explain = partial(cursor.execute, f"EXPLAIN ANALYZE {statement.text}", parameters_of(0))
-        wait_for(f"the index for {name}", lambda: "duckdb" not in str(explain().fetchall()).lower())  # noqa: B023
+        wait_for(f"the index for {name}", lambda: ("Route: DuckDB",) not in explain().fetchall())  # noqa: B023
 
 
 def compare(follower: Follower, url: str, options: argparse.Namespace) -> None:
