@@ -29,6 +29,7 @@ import pymysql
 from odradek.sql import SqlError, connect, subscribe
 from odradek.sql.client.server_address import ServerUnreachable
 from odradek.sql.faults import INCOMPLETE
+from odradek.sql.followed.rounds import PARTIAL_TABLES_MIN
 from odradek.sql.sqlstates import sqlstate_of
 from tests.sql.subscriptions.proxy import running_proxy
 from tests.sql.subscriptions.support import Copy
@@ -37,10 +38,11 @@ from tests.support.database_server import DatabaseServer
 from tests.support.odradek_node import free_port
 from tests.support.polling import Deadline, wait_until
 
-# The first two are answered without DuckDB. The last one changes with every commit.
+# The first three are answered without DuckDB. The last one changes with every commit.
 QUERIES = (
     "SELECT a.x, o.x, c.n FROM accounts a LEFT JOIN orders o ON o.id = a.id JOIN clock c ON c.id = 1 WHERE a.id = 3",
     "SELECT o.id, o.x, c.n FROM orders o JOIN clock c ON c.id = 1 WHERE o.id IN (1, 2, 4, 5, 6)",
+    "SELECT r.n, c.n FROM rare r JOIN clock c ON c.id = 1 WHERE r.id = 1",
     "SELECT (SELECT SUM(x) FROM accounts), (SELECT SUM(x) FROM orders), (SELECT SUM(x) FROM notes), (SELECT n FROM clock)",
     "SELECT n FROM clock WHERE id = 1",
 )
@@ -54,7 +56,7 @@ INDEX_QUERIES = (
 )
 INDEXES = {"accounts_k": "accounts (k)", "accounts_x": "accounts (x)", "orders_k": "orders (k)", "notes_k": "notes (k)"}
 SUBSCRIBED = "SELECT id, k, x FROM accounts"
-FAULTS = ("truncate", "add_column", "rewrite", "replace_index", "kill", "kill_second", "new_table")
+FAULTS = ("truncate", "add_column", "rewrite", "replace_index", "kill", "kill_second", "new_table", "change_rare")
 SESSION_POSITION = "ksql.session.position"
 OWN_WRITES = "ksql.query.read.your.writes"
 # A loaded machine must not end a wait.
@@ -143,7 +145,8 @@ def platform(kind):
 
 
 class History:
-    def __init__(self, services, seed, partitions=1):
+    def __init__(self, services, seed, partitions=1, idle_table_count=0):
+        self._idle_table_count = idle_table_count
         self._services, self._seed, self._partitions = services, seed, partitions
         self._rng, self._name = random.Random(seed), f"h{seed}"
         self._queries = [*(workload.query(self._rng) for _ in range(2)), *QUERIES, *INDEX_QUERIES]
@@ -184,7 +187,9 @@ class History:
             self._cursor.execute(f"CREATE TABLE {table} ({workload.COLUMNS})")
         for name, columns in INDEXES.items():
             self._cursor.execute(f"CREATE INDEX {name} ON {columns}")
-        self._cursor.execute("CREATE TABLE clock (id INT PRIMARY KEY, n INT)")
+        for table in ("clock", "rare", *(f"idle_{number}" for number in range(self._idle_table_count))):
+            self._cursor.execute(f"CREATE TABLE {table} (id INT PRIMARY KEY, n INT)")
+        self._cursor.execute("INSERT INTO rare VALUES (1, 0)")
         self._commit(["INSERT INTO clock VALUES (1, 0)", *map(workload.first_rows, workload.TABLES)])
         with self._services.connect("standard") as sql:
 
@@ -229,6 +234,10 @@ class History:
 
     def _rewrite(self):
         self._execute(MIGRATIONS[self._services.kind][1])
+
+    def _change_rare(self):
+        """A partial round does not list this table."""
+        self._commit(["UPDATE rare SET n = n + 1"])
 
     def _replace_index(self):
         self._execute("DROP INDEX orders_k" + (" ON orders" if self._services.kind == "mariadb" else ""))
@@ -314,7 +323,7 @@ class History:
         reads = []
         with running_proxy(lambda: rng.choice(self._services.urls), lambda: None) as proxy, connect(proxy.url, dialect="standard") as sql:
             while not self._is_done.wait(rng.choice((0, PAUSE_S))):
-                query = rng.choice((*QUERIES[:2], QUERIES[-1], *INDEX_QUERIES))
+                query = rng.choice((*QUERIES[:3], QUERIES[-1], *INDEX_QUERIES))
                 qualified = re.sub(r"(FROM|JOIN) ", rf"\1 {self._name}.", query)
                 with self._counting_rejections():
                     reads.append([(query, workload.result(sql.execute(qualified).fetchall()))])
@@ -336,7 +345,7 @@ class History:
         return reads
 
     def _read_once(self, client, rng):
-        queries = rng.choices(self._queries, (1, 1, 6, 6, 2, 2, *[4] * len(INDEX_QUERIES)), k=rng.choice((1, 1, 3)))
+        queries = rng.choices(self._queries, (1, 1, 6, 6, 3, 2, 2, *[4] * len(INDEX_QUERIES)), k=rng.choice((1, 1, 3)))
         if len(queries) == 1:
             return [(queries[0], workload.result(client.execute(queries[0])))]
         client.isolation_level = psycopg.IsolationLevel.REPEATABLE_READ
@@ -383,7 +392,9 @@ def main():
     with platform(options.database) as services:
         for seed in range(options.seed, options.seed + options.histories):
             print(f"seed {seed}:", end=" ", flush=True)
-            print(dict(History(services, seed, options.partitions or 1 + seed % 2).run(options.rounds)), flush=True)
+            # Every second pair of histories has enough tables for partial rounds.
+            history = History(services, seed, options.partitions or 1 + seed % 2, seed // 2 % 2 * PARTIAL_TABLES_MIN)
+            print(dict(history.run(options.rounds)), flush=True)
 
 
 if __name__ == "__main__":
