@@ -30,6 +30,8 @@ VIEW_COUNT = 3
 READ_PAUSE_S = 0.3
 # These errors end without a statement. Any other one is a fault, unless a server was killed.
 TRANSIENT = ("is being planned again", "Run the query again", "replaced during the query", "within", "is not complete", "has not caught up")
+# A read of own writes gives only this reason for a view that has also stopped, as after a rename of its key.
+HAS_FAILED = "is paused or has failed"
 
 
 class Playback:
@@ -157,7 +159,12 @@ class Playback:
     def _replace_lost_views(self, roles):
         lost = [view for view in self._views if any(f"{{{role}}}" in VIEWS[view].template for role in roles)]
         for view in lost + ["star"] * (bool(roles) and "star" in self._views):
-            outcome = self._read(f"SELECT * FROM {self._name}_{view}", final="was dropped")
+            query = f"SELECT * FROM {self._name}_{view}"
+            outcome = self._read(query, final=("was dropped", HAS_FAILED))
+            if HAS_FAILED in str(outcome):
+                self.log.append(f"{time.strftime('%T')} -- {str(outcome).splitlines()[0]}")
+                with closing(Session(self._services)) as session:
+                    outcome = session.until_accepted(query, final="was dropped")
             if "was dropped" not in str(outcome) or "CREATE OR REPLACE" not in str(outcome):
                 self.faults.append(f"{view} has lost a column, but gave: {outcome}")
             self._create(view)
@@ -165,11 +172,11 @@ class Playback:
             self.counts["views replaced by hand"] += 1
         self._note_states()
 
-    def _read(self, query, final=None):
+    def _read(self, query, final=()):
         deadline = Deadline(SETTLE_S)
         while isinstance(outcome := self._session.execute(query), psycopg.Error) and deadline.is_ahead:
             is_transient = self._kill_share or any(text in str(outcome) for text in TRANSIENT)
-            if not is_transient or (final is not None and final in str(outcome)):
+            if not is_transient or any(text in str(outcome) for text in final):
                 break
             self.log.append(f"{time.strftime('%T')} -- retrying after: {str(outcome).splitlines()[0]}")
             self.counts["retried reads"] += 1
