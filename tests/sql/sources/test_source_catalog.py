@@ -272,6 +272,15 @@ def test_own_view_replaces_a_materialized_view_of_the_database(shop):
         outcomes(shop.standard, "DROP VIEW stored")
 
 
+def test_own_view_replaces_a_plain_view_of_the_database_as_in_release_0_5(shop):
+    outcomes(shop.standard, "CREATE VIEW top AS SELECT 'own' AS origin")
+    try:
+        assert outcomes(shop.copy, "SET search_path = reports, public", "TABLE top") == ["SET", [("own",)]]
+        assert outcomes(shop.copy, "TABLE reports.top") == outcomes(shop.original, "TABLE reports.top")
+    finally:
+        outcomes(shop.standard, "DROP VIEW top")
+
+
 def test_released_names_still_find_the_tables(shop):
     engine = sqlalchemy.create_engine(shop.copy.replace(":", "+psycopg:", 1), poolclass=sqlalchemy.NullPool)
     inspector = sqlalchemy.inspect(engine)

@@ -120,11 +120,11 @@ class SearchPath:
         return PUBLIC if PUBLIC in searched else searched[0]
 
     def _is_replaced_view(self, schema: str, name: str) -> bool:
-        """Whether the database's view cannot be read here, like any materialized one, and this server has an object of that name."""
+        """This server's object takes precedence over the database's view of the same name, which release 0.5 did not show."""
         if self.home is None or self._session.catalog.noun(name) is None:
             return False
-        views = self.home.views.get(f"{schema}.{name}".upper(), ())
-        return bool(views) and all(view.problem for view in views)
+        full_name = f"{schema}.{name}"
+        return bool(self.home.views.get(full_name.upper())) and not matching(full_name, self._session.reads.state.catalog.sources)
 
     def _check_source(self, schema: str, name: str) -> None:
         """A schema of the session's database has only that database's tables. Before release 0.6, two sources could share its name."""
