@@ -154,14 +154,16 @@ def test_table_in_repair_holds_back_no_other(bank):
 def test_recent_snapshot_is_not_ordered_unless_a_transaction_is_recent_too(bank, monkeypatch):
     lines, decode, decoded = bank.tables["lines"], EventOrigins._event, []
     monkeypatch.setattr(rounds, "UNREAD_OFFSETS_MAX", 0)
+    monkeypatch.setattr(rounds, "_LISTING_AGE_MS_MAX", 0)
     monkeypatch.setattr(EventOrigins, "_event", lambda origins, record: decoded.append(record) or decode(origins, record))
     complete_ms = wall_clock_ms()
     wait_until(lambda: wall_clock_ms() > complete_ms + 2 * CLOCK_SKEW_MS)
     bank.report(wall_clock_ms())
     for ready_offset, records in ((2, []), (4, bank.transaction(2)[:-1])):
         bank.platform.worker.publish(bank.name, replace(lines, status=TableStatus.SNAPSHOTTING))
-        assert bank.client.execute("SELECT sum(cents) FROM invoices").fetchall() == [(1,)]
         bank.send(bank.events["lines"].record({"id": 2, "cents": 0}, "r"), *records)
+        # This read waits for a round, which lists the snapshot's row while the table is outside the order.
+        assert bank.client.execute("SELECT sum(cents) FROM invoices").fetchall() == [(1,)]
         bank.platform.worker.publish(bank.name, replace(lines, ready_offsets=(ready_offset,)))
         if not records:
             assert (bank.results(bank.client), decoded) == ({(1, 1)}, [])

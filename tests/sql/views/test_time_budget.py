@@ -46,7 +46,7 @@ def test_waiting_rows_are_lag_although_all_offsets_are_committed():
     cluster = SimpleNamespace(
         partitions=lambda topics: asyncio.sleep(0, [changes]),
         start_offsets=lambda partitions: asyncio.sleep(0, {changes: 0}),
-        end_offsets=lambda partitions: asyncio.sleep(0, {changes: 9}),
+        poll_end_offsets=lambda partitions: asyncio.sleep(0, {changes: 9}),
         admin=SimpleNamespace(committed_offsets=lambda groups: asyncio.sleep(0, committed)),
     )
 
