@@ -23,7 +23,7 @@ class Offsets:
     async def start_offsets(self, partitions):
         return dict.fromkeys(partitions, 0)
 
-    async def end_offsets(self, partitions):
+    async def poll_end_offsets(self, partitions):
         return {one: self.ends[one] for one in partitions}
 
     async def committed_offsets(self, groups):
