@@ -188,7 +188,7 @@ def test_replacement_adds_the_option_only_to_a_view_with_one_partition(sql, conn
     replace = CREATE.format("").replace("CREATE", "CREATE OR REPLACE")
     for name, partitions in (("v", 1), ("wide", 2)):
         sql.execute(f"CREATE MATERIALIZED VIEW {name} WITH (PARTITIONS = {partitions}) AS SELECT id, -cents AS cents FROM accounts")
-    with pytest.raises(SqlError, match=r"(?s)must have one partition.*create another view"):
+    with pytest.raises(SqlError, match=r"(?s)must have one partition.*set KAFKA_TOPIC to a new topic"):
         sql.execute(replace.replace(" v ", " wide "))
     sql.execute(f"{replace}; REFRESH MATERIALIZED VIEW v")
     assert amounts(sql) == {1}

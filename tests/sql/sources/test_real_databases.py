@@ -255,6 +255,10 @@ def test_older_rows_have_the_default_of_a_new_column_without_events(platform):
 
         assert_followed("ALTER TABLE t RENAME n TO former")
         assert_followed("ALTER TABLE t ADD n int")
+        # The view stays with the renamed column, whose older rows still have their default.
+        database.execute("INSERT INTO t (id) VALUES (4)")
+        eventually(lambda: outcome(sql, "SELECT * FROM gift_total"), [(214,)])
+        sql.execute("CREATE OR REPLACE MATERIALIZED VIEW gift_total AS SELECT sum(n) AS total FROM gifts.t")
         eventually(lambda: outcome(sql, "SELECT * FROM gift_total"), [(None,)])
         sql.execute("DROP SOURCE gifts CASCADE")
 

@@ -20,7 +20,7 @@ from odradek.changes.transactions import ALL_TOPICS, unsettled_text
 from odradek.client.admin.admin_client import AdminClient, wall_clock_ms
 from odradek.client.history.source_groups import offsets
 
-log = logging.getLogger("odradek.connect")
+log = logging.getLogger("odradek.client")
 
 T = TypeVar("T")
 # Readers look for warnings twice a minute, so that of a shorter repair would mostly be shown after it.
