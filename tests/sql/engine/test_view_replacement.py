@@ -147,7 +147,7 @@ def test_statement_timeout_ends_the_wait_for_another_switch(server, sql, monkeyp
 
 def test_a_view_is_not_backfilling_after_its_switch(sql, monkeypatch):
     async def write_and_stop_progress(self, producer):
-        monkeypatch.setattr(ViewProgress, "catch_up", lambda *_: asyncio.sleep(0, False))
+        monkeypatch.setattr(ViewProgress, "catch_up", lambda *_, **__: asyncio.sleep(0, False))
         await write(self, producer)
 
     write = TopicDifference.write
