@@ -12,14 +12,14 @@ import pytest
 import sqlalchemy
 from msgspec.structs import replace
 
-from odradek.changes.catalog import TableStatus
+from odradek.changes.catalog import CatalogProgress, SourcePhase, TableStatus
 from odradek.sql import SqlError, connect
 from odradek.sql.reads import client_queries
 from odradek.sql.reads.read_check import ReadCheck
 from odradek.sql.sources import database_sources
 from odradek.testing import Kafka
 from tests.registry.registry_server import RegistryServer
-from tests.sql.sources.scripted_connect import scripted_connect, table
+from tests.sql.sources.scripted_connect import FAR_FUTURE_MS, scripted_connect, table
 from tests.support.polling import eventually, wait_until
 from tests.support.sql_server import BROKER_SETTINGS, sql_server
 
@@ -246,6 +246,8 @@ def test_replacement_changes_the_password_and_the_tables(shop):
 def test_two_servers_declare_200_tables_and_each_migration_once(shop, platform):
     count = len(shop.commands())
     shop.create(*(table(shop.name, f"t{number}", COLUMNS) for number in range(199)))
+    # The lookup of a heartbeat can time out while the broker creates that many topics.
+    shop.publish(CatalogProgress(SourcePhase.STREAMING, FAR_FUTURE_MS, "0/0", FAR_FUTURE_MS))
     shop.publish(table(shop.name, "orders", COLUMNS | {"added": "int"}), replace(shop.orders, name="t0", status=TableStatus.DROPPED))
     eventually(lambda: [len(server.engine.services.state.catalog.tables_of(shop.name.upper())) for server in platform.servers], [199, 199])
     assert shop.columns("SELECT * FROM @.orders") == [*COLUMNS, "added"]
