@@ -252,8 +252,7 @@ class TopStep(Step):
         return self.function, self.first, self.last, self.shows_rank, *self.order
 
     def describe(self) -> str:
-        keys, order = _listed(self.inputs[0].keys), ", ".join(map(str, self.order))
-        return f"{self.function} {self.first} to {self.last}{keys and f' per {keys}'}{order and f' by {order}'}"
+        return f"{self.function} {self.first} to {self.last}{_window_text(self)}"
 
     def state(self) -> str:
         if not self.stores_only_top:
@@ -280,9 +279,8 @@ class WindowStep(Step):
             yield from (call.folded and format_expression(call.folded), call.is_standard, *frame, ignores_nulls)
 
     def describe(self) -> str:
-        keys, order = _listed(self.inputs[0].keys), ", ".join(map(str, self.order))
         names = ", ".join(one.name.partition(" OVER ")[0] for one in self.columns[-len(self.calls) :])
-        return f"{names}{keys and f' per {keys}'}{order and f' by {order}'}"
+        return f"{names}{_window_text(self)}"
 
     def state(self) -> str:
         if any(None in (one.frame.start, one.frame.end) and not one.is_running for one in self.calls):
@@ -309,8 +307,7 @@ class TileStep(Step):
         return self.count, *self.order
 
     def describe(self) -> str:
-        keys, order = _listed(self.inputs[0].keys), ", ".join(map(str, self.order))
-        return f"NTILE({self.count}){keys and f' per {keys}'}{order and f' by {order}'}"
+        return f"NTILE({self.count}){_window_text(self)}"
 
     def state(self) -> str:
         work = f"a change visits the rows that change their tile; limit: {WINDOW_ROW_BYTES_MAX >> 10} KiB per row"
@@ -451,6 +448,11 @@ class ViewPlan:
             return tree
         stores = "unfinished transactions, and the ids of recent ones"
         return f" > [ TRANSACTIONS ] whole and in commit order, from topic {self.transactions.topic} | stores: {stores}\n{tree}"
+
+
+def _window_text(step: TopStep | WindowStep | TileStep) -> str:
+    keys, order = _listed(step.inputs[0].keys), ", ".join(map(str, step.order))
+    return f"{keys and f' per {keys}'}{order and f' by {order}'}"
 
 
 def _listed(expressions: Iterable[Expression]) -> str:
