@@ -48,6 +48,8 @@ class ViewStatus(msgspec.Struct, frozen=True):
     view: str
     condition: str
     is_published: bool = False
+    # The topic has the result of every commit up to this time. Without it, a view that is CURRENT has those up to its heartbeat.
+    complete_ms: int | None = None
 
 
 def reason_of(condition: str) -> str:

@@ -16,12 +16,15 @@ Register it with an entry point in the group `odradek.connectors`. `odradek.conn
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
-from typing import Any, ClassVar, Final, Generic, Protocol, TypeVar, get_args
+from typing import TYPE_CHECKING, Any, ClassVar, Final, Generic, Protocol, TypeVar, get_args
 
 from odradek.base.identifiers import TopicPartition
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.plugin.compatibility import Unsupported
 from odradek.connect.plugin.settings import NoSettings
+
+if TYPE_CHECKING:
+    from odradek.connect.copying.target import RowTarget
 
 S = TypeVar("S")
 
@@ -132,6 +135,11 @@ class SinkConnector(Connector[S]):
     async def task_configs(cls, settings: S, task_count_max: int) -> Sequence[Mapping[str, str]]:
         """Return the additional configuration of each task. The consumer group distributes the partitions among the tasks."""
         return [{} for _ in range(task_count_max)]
+
+    @classmethod
+    def row_target(cls, settings: S) -> RowTarget | None:
+        """The target with which `CREATE SINK` keeps a copy, or None if the connector cannot keep one. It does no I/O."""
+        return None
 
     async def write(self, records: Sequence[ConnectRecord]) -> None:
         """Write the records, or buffer them until `flush`.

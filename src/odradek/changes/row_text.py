@@ -1,0 +1,180 @@
+"""Formats the values of `odradek.changes.rows` as ISO 8601 text and as JSON, and parses that text."""
+
+from __future__ import annotations
+
+import math
+import re
+from base64 import b64encode
+from collections.abc import Callable
+from datetime import UTC, date, datetime, timedelta
+from decimal import Decimal
+from typing import Any, Final
+
+import msgspec
+
+from odradek.changes.rows import Row, RowType, Table
+from odradek.values.conversion import Convert, nullable
+
+DAY_US: Final = 86_400_000_000
+INFINITIES: Final = {"infinity": math.inf, "-infinity": -math.inf}
+
+encode_json: Final = msgspec.json.Encoder(decimal_format="number").encode
+# No number passes through a float.
+decode_json: Final = msgspec.json.Decoder(float_hook=Decimal).decode
+
+# The Gregorian calendar repeats every 400 years.
+_CYCLE_DAYS: Final = 146_097
+_EPOCH: Final = datetime(1970, 1, 1)
+_UTC_EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
+_EPOCH_ORDINAL: Final = _EPOCH.toordinal()
+_MICROSECOND: Final = timedelta(microseconds=1)
+_DATE: Final = re.compile(r"([+-]?\d{4,})-(\d\d)-(\d\d)(?:[ T](.+?))??( BC)?")
+_TIME: Final = re.compile(r"(-?)(\d{2,}):(\d\d)(?::(\d\d)(?:\.(\d+))?)?(?:Z|([+-])(\d\d)(?::(\d\d))?(?::(\d\d))?)?")
+_ISO_INTERVAL: Final = re.compile(r"P(?:(-?\d+)Y)?(?:(-?\d+)M)?(?:(-?\d+)D)?(?:T(?:(-?\d+)H)?(?:(-?\d+)M)?(?:(-?[\d.]+)S)?)?")
+_POSTGRES_INTERVAL: Final = re.compile(r"(?:([+-]?\d+) years? ?)?(?:([+-]?\d+) mons? ?)?(?:([+-]?\d+) days? ?)?\+?(-?[\d:.]+)?")
+_NON_FINITE: Final = {"nan": "NaN", "inf": "Infinity", "-inf": "-Infinity"}
+
+
+def civil_date(days: int) -> tuple[int, int, int]:
+    """The year, month and day. The year 0 is 1 BC."""
+    cycles, day_in_cycle = divmod(days + _EPOCH_ORDINAL - 1, _CYCLE_DAYS)
+    day = date.fromordinal(day_in_cycle + 1)
+    return day.year + cycles * 400, day.month, day.day
+
+
+def date_text(days: float) -> str:
+    """A year outside 0 to 9999 has a sign, as in Java."""
+    if not isinstance(days, int):
+        return "infinity" if days > 0 else "-infinity"
+    year, month, day = civil_date(days)
+    if 0 <= year <= 9_999:
+        return f"{year:04}-{month:02}-{day:02}"
+    return f"{year:+05}-{month:02}-{day:02}"
+
+
+def time_text(microseconds: int) -> str:
+    seconds, fraction = divmod(abs(microseconds), 1_000_000)
+    text = f"{'-' if microseconds < 0 else ''}{seconds // 3_600:02}:{seconds // 60 % 60:02}:{seconds % 60:02}"
+    return f"{text}.{fraction:06}" if fraction else text
+
+
+def timestamp_text(microseconds: float) -> str:
+    try:
+        return (_EPOCH + timedelta(0, 0, microseconds)).isoformat()
+    except OverflowError:
+        if not isinstance(microseconds, int):
+            return date_text(microseconds)
+        days, time_us = divmod(microseconds, DAY_US)
+        return f"{date_text(days)}T{time_text(time_us)}"
+
+
+def timestamptz_text(microseconds: float) -> str:
+    text = timestamp_text(microseconds)
+    return f"{text}Z" if isinstance(microseconds, int) else text
+
+
+def parse_timestamp(text: str) -> Any:
+    """A date or a timestamp in ISO 8601 or in PostgreSQL's format. Without an offset, it is in UTC. Raises ValueError."""
+    try:
+        parsed = datetime.fromisoformat(text)
+    except ValueError:
+        return INFINITIES.get(text) or _parse_distant_timestamp(text)
+    return (parsed - (_EPOCH if parsed.tzinfo is None else _UTC_EPOCH)) // _MICROSECOND
+
+
+def _parse_distant_timestamp(text: str) -> int:
+    year, month, day, clock, era = _groups(_DATE, text, "a timestamp")
+    astronomical_year = 1 - int(year) if era else int(year)
+    cycles, year_in_cycle = divmod(astronomical_year - 1, 400)
+    days = date(year_in_cycle + 1, int(month), int(day)).toordinal() + cycles * _CYCLE_DAYS - _EPOCH_ORDINAL
+    return days * DAY_US + (parse_time(clock) if clock else 0)
+
+
+def parse_date(text: str) -> Any:
+    """Raises ValueError."""
+    return INFINITIES.get(text) or parse_timestamp(text) // DAY_US
+
+
+def parse_time(text: str) -> int:
+    """An offset can move the result before or past its day in UTC. Raises ValueError."""
+    minus, hours, minutes, seconds, fraction, offset_sign, *offset = _groups(_TIME, text, "a time")
+    offset_s = sum(int(part or 0) * unit for part, unit in zip(offset, (3_600, 60, 1), strict=True))
+    total_s = int(hours) * 3_600 + int(minutes) * 60 + int(seconds or 0) + (offset_s if offset_sign == "-" else -offset_s)
+    microseconds = total_s * 1_000_000 + int(fraction[:6].ljust(6, "0"))
+    return -microseconds if minus else microseconds
+
+
+def parse_interval(text: str) -> str:
+    """An interval in ISO 8601 or in PostgreSQL's default style. Equal parts give equal text. Raises ValueError."""
+    if text.startswith("P"):
+        years, months, days, hours, minutes, seconds = _groups(_ISO_INTERVAL, text, "a finite interval")
+        time_us = (int(hours or 0) * 60 + int(minutes or 0)) * 60_000_000 + int(Decimal(seconds or 0) * 1_000_000)
+    else:
+        years, months, days, clock = _groups(_POSTGRES_INTERVAL, text, "a finite interval")
+        time_us = parse_time(clock) if clock else 0
+    year_count, month_count = _split(int(years or 0) * 12 + int(months or 0), 12)
+    total_minutes, microseconds = _split(time_us, 60_000_000)
+    hour_count, minute_count = _split(total_minutes, 60)
+    exact_seconds = Decimal(microseconds).scaleb(-6).normalize()
+    return f"P{year_count}Y{month_count}M{int(days or 0)}DT{hour_count}H{minute_count}M{exact_seconds:f}S"
+
+
+def _split(number: int, unit: int) -> tuple[int, int]:
+    """Both parts have the sign of the number."""
+    whole, rest = divmod(abs(number), unit)
+    return (-whole, -rest) if number < 0 else (whole, rest)
+
+
+def _groups(pattern: re.Pattern[str], text: str, expected: str) -> tuple[str, ...]:
+    found = pattern.fullmatch(text)
+    if found is None:
+        raise ValueError(f"the value is not {expected}")
+    return found.groups("")
+
+
+def _json_decimal(number: Decimal) -> Any:
+    return msgspec.Raw(f"{number:f}") if number.is_finite() else str(number)
+
+
+_TO_JSON: Final[dict[str, Convert]] = {
+    "float": lambda number: number if number - number == 0 else _NON_FINITE[repr(number)],
+    "decimal": _json_decimal,
+    "bytes": lambda data: b64encode(data).decode(),
+    # Valid JSON has line breaks only between its tokens.
+    "json": lambda text: msgspec.Raw(text.replace("\n", " ").replace("\r", " ")),
+    "date": date_text,
+    "time": time_text,
+    "timestamp": timestamp_text,
+    "timestamptz": timestamptz_text,
+}
+
+
+def json_conversion(row_type: RowType) -> Convert | None:
+    """From a non-null value to an argument of `encode_json`; None if it needs no conversion.
+
+    Times become ISO 8601, bytes base64, and NaN and the infinities strings. Decimals stay numbers, and JSON is embedded.
+    """
+    if row_type.kind == "struct":
+        fields = [(field.name, nullable(json_conversion(field.type))) for field in row_type.fields]
+        return lambda struct: {name: convert(struct[name]) for name, convert in fields}
+    if row_type.item is None:
+        return _TO_JSON.get(row_type.kind)
+    convert_item = nullable(json_conversion(row_type.item))
+    if row_type.kind == "map":
+        return lambda entries: {name: convert_item(value) for name, value in entries.items()}
+    return lambda items: [convert_item(item) for item in items]
+
+
+def json_document(table: Table) -> Callable[[Row], dict[str, Any]]:
+    """From a row to an argument of `encode_json`, with all columns by name."""
+    names = [column.name for column in table.columns]
+    conversions = [(column.name, convert) for column in table.columns if (convert := json_conversion(column.type))]
+
+    def document_of(row: Row) -> dict[str, Any]:
+        document = dict(zip(names, row, strict=True))
+        for name, convert in conversions:
+            if (value := document[name]) is not None:
+                document[name] = convert(value)
+        return document
+
+    return document_of

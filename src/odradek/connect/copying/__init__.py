@@ -1,0 +1,1 @@
+"""Keeps a view, a followed table or a whole source equal in another system, as `CREATE SINK` requests."""
