@@ -77,7 +77,7 @@ class MySqlCapture(Capture):
     def shapes(self) -> list[Shape]:
         tables = [one for one in self._chunks.tables() if not self.selection.is_signal_table(one)]
         columns = defaultdict(list)
-        for schema, name, *column in self._server.query(_COLUMNS, (tuple({one.schema for one in tables}),)) if tables else ():
+        for schema, name, *column in self._server.listing(_COLUMNS, (tuple({one.schema for one in tables}),), tables) if tables else ():
             columns[schema, name].append(column)
         # The catalog hides what the user may not read.
         hidden = [one for one in sorted(self.seen.difference(tables)) if not self.selection.is_signal_table(one) and self._is_denied(one)]

@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 import re
 import time
-from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Generator, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack, closing, contextmanager, suppress
 from datetime import datetime
 from decimal import Decimal
@@ -30,6 +30,9 @@ from odradek.connect.connectors.mysql_changes.columns import (
     zero_date,
 )
 from odradek.connect.connectors.mysql_changes.defaults import default_value, unescaped
+from odradek.connect.connectors.mysql_changes.listings import Listings, rows_of_table
+from odradek.connect.connectors.mysql_changes.listings import query_rows as _query
+from odradek.connect.connectors.mysql_changes.listings import quoted as quoted
 from odradek.connect.connectors.mysql_changes.position import Position
 from odradek.connect.connectors.mysql_changes.secret_moves import expression_names
 from odradek.connect.connectors.mysql_changes.settings import MySqlSettings
@@ -119,6 +122,7 @@ class Server:
         self._settings, self._selection = settings, Selection(settings)
         tls_attempts(MYSQL_DRIVER, settings.tls)
         self.is_mariadb = False
+        self.listings = Listings()
         self._offers_tls = True
         self._value = _strict_value if settings.table_catalog else _snapshot_value
 
@@ -259,8 +263,12 @@ class Server:
 
     def tables(self) -> dict[Table, bool]:
         """All tables in name order, and whether each is system-versioned."""
+        return {Table(0, schema, name): kind != "BASE TABLE" for schema, name, kind in sorted(self.listing(_TABLES))}
+
+    def listing(self, sql: str, parameters: Sequence[Any] | None = None, expected: Collection[Table] = ()) -> list[Any]:
+        """See `Listings.rows`."""
         with closing(self.connect()) as connection:
-            return {Table(0, schema, name): kind != "BASE TABLE" for schema, name, kind in sorted(_query(connection, _TABLES))}
+            return self.listings.rows(connection, sql, parameters, expected)
 
     def definition(self, table: Table) -> Definition:
         """The current definition; it has no columns if the table was dropped."""
@@ -409,12 +417,6 @@ def orders_rows(data_type: str) -> bool:
     return _TYPE_NAMES.get(data_type, data_type) in _RESUMABLE
 
 
-def _query(connection: Any, sql: str, parameters: Sequence[Any] | None = None) -> list[Any]:
-    with connection.cursor() as cursor:
-        cursor.execute(sql, parameters)
-        return list(cursor.fetchall())
-
-
 def _binlog_status(connection: Any) -> Sequence[Any]:
     try:
         rows = _query(connection, "SHOW BINARY LOG STATUS")
@@ -443,7 +445,7 @@ def _is_permitted(connection: Any, sql: str) -> bool:
 
 
 def _definition(connection: Any, table: Table) -> Definition:
-    rows = _query(connection, _COLUMNS, (table.schema, table.name))
+    rows = rows_of_table(connection, _COLUMNS, table)
     columns, is_mariadb = {}, "MariaDB" in connection.get_server_info()
     for name, data_type, declared, nullable, precision, scale, length, charset, default, extra, collation, *_ in rows:
         kind = _TYPE_NAMES.get(data_type, data_type)
@@ -456,18 +458,13 @@ def _definition(connection: Any, table: Table) -> Definition:
             is_point=data_type == "point",
             collation=collation or "",
         )
-    indexes: dict[str, list[str]] = {}
-    for index, name in _query(connection, _UNIQUE_INDEXES, (table.schema, table.name)):
-        indexes.setdefault(index, []).append(name)
     # Without a primary key, the server promotes a unique index on non-null columns, in the binlog too.
     promoted = [row[0] for row in rows if row[-1] == "PRI"]
+    indexes: dict[str, list[str]] = {}
+    for index, name in rows_of_table(connection, _UNIQUE_INDEXES, table) if promoted else ():
+        indexes.setdefault(index, []).append(name)
     key = indexes.get("PRIMARY") or next((index for index in indexes.values() if set(index) == set(promoted)), promoted)
     return Definition(columns, key, {name: expression_names(expression) for name, *_, expression, _ in rows if expression})
-
-
-def quoted(name: str) -> str:
-    """An identifier for a statement with parameters."""
-    return "`" + name.replace("`", "``").replace("%", "%%") + "`"
 
 
 def _expression(name: str, kind: ColumnType) -> str:

@@ -13,6 +13,7 @@ from odradek.connect.connectors.cdc.prerequisites import Obstacle
 from odradek.connect.connectors.cdc.selection import Selection, Table
 from odradek.connect.connectors.cdc.shown_columns import ShownColumns
 from odradek.connect.connectors.mysql_changes.cascades import ForeignKey, cascading_keys
+from odradek.connect.connectors.mysql_changes.listings import Listings
 from odradek.connect.connectors.mysql_changes.secret_moves import expression_names
 from odradek.connect.connectors.mysql_changes.server import Server, orders_rows, pymysql, quoted
 from odradek.connect.connectors.mysql_changes.structures import INDEX_PARTS, IndexPart, table_structure
@@ -62,19 +63,18 @@ class TableTraits:
         self._definitions: dict[Table, str] = {}
         if tables:
             with closing(server.connect()) as connection, connection.cursor() as cursor:
-                self._read(cursor, (tuple({table.schema for table in tables}),))
+                self._read(server.listings, cursor, (tuple({table.schema for table in tables}),))
 
-    def _read(self, cursor: Any, databases: Sequence[object]) -> None:
-        cursor.execute(_TABLES, databases)
-        self._tables = {Table(0, schema, name): traits for schema, name, *traits in cursor.fetchall()}
-        cursor.execute(_COLUMNS, databases)
-        for schema, name, *column in cursor.fetchall():
+    def _read(self, listings: Listings, cursor: Any, databases: Sequence[object]) -> None:
+        def rows(sql: str, expected: Collection[Table] = ()) -> list[Any]:
+            return listings.rows(cursor.connection, sql, databases, expected)
+
+        self._tables = {Table(0, schema, name): traits for schema, name, *traits in rows(_TABLES, self._captured)}
+        for schema, name, *column in rows(_COLUMNS, self._captured):
             self._columns[Table(0, schema, name)].append(_Column(*column))
-        cursor.execute(INDEX_PARTS, databases)
-        for schema, name, *part in cursor.fetchall():
+        for schema, name, *part in rows(INDEX_PARTS):
             self._index_parts[Table(0, schema, name)].append(IndexPart(*part))
-        cursor.execute(_CHILDREN, databases)
-        for child in sorted(self._captured.intersection(Table(0, *row) for row in cursor.fetchall())):
+        for child in sorted(self._captured.intersection(Table(0, *row) for row in rows(_CHILDREN))):
             try:
                 cursor.execute(f"SHOW CREATE TABLE {quoted(child.schema)}.{quoted(child.name)}", ())
             except pymysql.MySQLError as error:

@@ -1,0 +1,53 @@
+"""MariaDB omits a table from information_schema between the two renames that end a copying ALTER TABLE."""
+
+import threading
+from contextlib import closing
+
+import pytest
+
+from odradek.connect.connectors.cdc.selection import Selection, Table
+from odradek.connect.connectors.mysql_changes.server import Server
+from odradek.connect.connectors.mysql_changes.settings import MySqlSettings
+from odradek.connect.connectors.mysql_changes.table_traits import TableTraits
+from odradek.connect.plugin.settings import settings_from
+from tests.connect.connectors.test_cdc_recovery import only_mariadb
+from tests.connect.connectors.test_cdc_recovery import server as server
+from tests.connect.connectors.test_cdc_recovery import servers as servers
+
+pytestmark = [pytest.mark.timeout(240)]
+
+ITEMS = Table(0, "altered", "items")
+ALTERATIONS = 60
+
+
+@only_mariadb
+def test_table_keeps_its_columns_and_keys_while_it_is_altered(server):
+    config = {"database.hostname": "127.0.0.1", "database.port": str(server.port), "database.user": "root", "topic.prefix": "altered"}
+    settings = settings_from(MySqlSettings, config | {"database.server.id": "77"})
+    database = Server(settings)
+    database.query("CREATE DATABASE altered")
+    database.query("CREATE TABLE altered.items (a int, b int, PRIMARY KEY (b, a))")
+
+    def observe():
+        is_listed = ITEMS in database.tables()
+        traits = TableTraits(database, Selection(settings), [ITEMS])
+        index_count = len(traits.structures(())[ITEMS].indexes)
+        return is_listed, tuple(database.definition(ITEMS).primary_key), traits.has_key(ITEMS), index_count
+
+    def alter():
+        with closing(database.connect()) as connection, connection.cursor() as cursor:
+            for _ in range(ALTERATIONS):
+                cursor.execute("ALTER TABLE altered.items FORCE, ALGORITHM = COPY")
+                # An application's migrations do not follow each other without any pause.
+                cursor.execute("DO SLEEP(0.02)")
+
+    observed = {observe()}
+    altering = threading.Thread(target=alter)
+    altering.start()
+    while altering.is_alive():
+        observed.add(observe())
+
+    assert observed == {(True, ("b", "a"), True, 1)}
+    database.query("DROP TABLE altered.items")
+    assert ITEMS not in database.tables()
+    assert not database.definition(ITEMS).columns
