@@ -4,6 +4,7 @@ import asyncio
 
 import pytest
 
+from odradek.base.error_codes import ErrorCode
 from odradek.broker.share.acknowledgements import ACCEPT
 from odradek.broker.share_state import rpcs
 from odradek.broker.share_state.persister import StatePersister
@@ -81,6 +82,34 @@ def test_recreated_group_skips_no_records_while_the_share_coordinator_is_slow(ma
     queue.produce(b"4")
 
     assert wait_until(new.poll)[0][0] == 0
+
+
+def test_completed_records_can_be_acknowledged_again_only_once_the_state_is_loaded(make, monkeypatch):  # noqa: F811
+    """Kafka does the same."""
+    queue = make()
+    queue.produce(b"0", b"1", b"2")
+    old = Member(queue, "first")
+    old.fetch()
+    old.poll((0, 2, ACCEPT), wait_ms=0)
+    read, is_slow = StatePersister.read, True
+
+    async def read_slowly(self, key, leader_epoch):
+        while is_slow:
+            await asyncio.sleep(0.01)
+        return await read(self, key, leader_epoch)
+
+    monkeypatch.setattr(StatePersister, "read", read_slowly)
+    queue.kafka.stop()
+    queue.kafka.start()
+    new = Member(queue, "first")
+
+    def acknowledgement_error():
+        return new.request((0, 1, ACCEPT), wait_ms=0).responses[0].partitions[0].acknowledge_error_code
+
+    assert new.poll() == []
+    assert acknowledgement_error() == ErrorCode.INVALID_RECORD_STATE
+    is_slow = False
+    wait_until(lambda: acknowledgement_error() == 0, "the loaded state")
 
 
 def test_member_that_never_waits_gets_records_from_an_added_partition(make):  # noqa: F811

@@ -3,6 +3,8 @@
 A session has one partition, because Kafka responds as soon as the first of several has loaded its state.
 """
 
+import asyncio
+
 from tests.system.generated_requests.messages import errors_in
 from tests.system.generated_requests.sequence import Generator, step
 from tests.system.generated_requests.steps.configs import GROUP, set_config
@@ -13,6 +15,8 @@ LATEST, EARLIEST = -1, -2
 GAP, ACCEPT, RELEASE, REJECT, RENEW = range(5)
 # With a delivery limit of 5, a record that was delivered this often is redelivered in smaller groups.
 ISOLATING_COUNT = 3
+UNHELD_BATCHES = [{"first_offset": 0, "last_offset": 1, "acknowledge_types": [ACCEPT]}]
+LOADING_PAUSES_S = (0.05, 0.3, 1.5, 5)
 
 
 def _partitions(response):
@@ -70,10 +74,31 @@ class ShareFetches(Generator):
         topics = [{"topic_id": self._target[0], "partitions": [{"acknowledgement_batches": batches}]}]
         return {"group_id": self.sequence.group, "member_id": member_id, "share_session_epoch": epoch, "topics": topics}
 
-    def _batches(self, member_id, types):
+    async def _wait_for_loaded_state(self, member_id):
+        """Both products reject an acknowledgement of completed records while a new leader loads the state, and confirm it afterwards.
+
+        Only a member that holds no records can send one that early, and it changes nothing.
+        """
+        if member_id not in self._epochs:
+            return
+        node = self._target[1]
+        for pause_s in LOADING_PAUSES_S:
+            epoch = self._epochs[member_id]
+            request = self._request(member_id, epoch, UNHELD_BATCHES)
+            responses = await self.sequence.on_both(lambda client, request=request: client.call("ShareAcknowledge", request, node, 2))
+            self._advance(member_id, epoch, responses[0])
+            if sorted(map(errors_in, responses)) != [[], ["INVALID_RECORD_STATE"]]:
+                break
+            await asyncio.sleep(pause_s)
+        self.sequence.record("ShareAcknowledge", 2, node, request, responses, _record_state_errors(*responses))
+
+    async def _batches(self, member_id, types):
         held = self._held[member_id]
         if not held:
-            return self.mostly([], [{"first_offset": 0, "last_offset": 1, "acknowledge_types": [ACCEPT]}])
+            batches = self.mostly([], UNHELD_BATCHES)
+            if batches:
+                await self._wait_for_loaded_state(member_id)
+            return batches
         first, last = held.pop(self.sequence.random.randrange(len(held)))
         if first < last and self.chance(0.3):
             held.append((first + 1, last))
@@ -93,9 +118,11 @@ class ShareFetches(Generator):
     async def fetch(self):
         await self._follow_partition()
         member_id, version, node = self.pick("a", "b"), self.version("ShareFetch"), self._target[1]
-        epoch = self.mostly(self._epochs.get(member_id, OPEN), 99)
+        wrong_epoch = self.mostly(None, 99)
+        is_opening = wrong_epoch is None and member_id not in self._epochs
         # Kafka fetches while it stores the acknowledgements, so a record that the same request releases may or may not be delivered.
-        batches = self._batches(member_id, (ACCEPT, REJECT)) if epoch != OPEN and self.chance(0.5) else []
+        batches = await self._batches(member_id, (ACCEPT, REJECT)) if not is_opening and self.chance(0.5) else []
+        epoch = wrong_epoch or self._epochs.get(member_id, OPEN)
         limits = {"max_wait_ms": 50, "min_bytes": 1, "max_records": self.pick(1, 3, 500), "batch_size": self.pick(2, 500)}
         limits["share_acquire_mode"] = self.pick(0, 1)
         request = self._request(member_id, epoch, batches) | limits
@@ -145,11 +172,14 @@ class ShareFetches(Generator):
     async def acknowledge(self):
         await self._follow_partition()
         member_id = self.pick(*self._epochs or "a")
-        await self._acknowledge(member_id, self.mostly(self._epochs.get(member_id, 1), OPEN, CLOSE, CLOSE, 99))
+        await self._acknowledge(member_id, self.mostly(None, OPEN, CLOSE, CLOSE, 99))
 
     async def _acknowledge(self, member_id, epoch):
+        """Without an epoch, it uses the session's next one."""
         is_renewal = self.chance(0.1)
-        batches = self._batches(member_id, (RENEW, ACCEPT) if is_renewal else (ACCEPT, RELEASE, RELEASE, REJECT))
+        batches = await self._batches(member_id, (RENEW, ACCEPT) if is_renewal else (ACCEPT, RELEASE, RELEASE, REJECT))
+        if epoch is None:
+            epoch = self._epochs.get(member_id, 1)
         request = self._request(member_id, epoch, batches) | {"is_renew_ack": is_renewal}
         self._advance(member_id, epoch, await self.send("ShareAcknowledge", request, self._target[1], situations=_record_state_errors))
 
