@@ -242,6 +242,8 @@ class CatalogProgress(msgspec.Struct, frozen=True, omit_defaults=True):
     confirmed: tuple[str, ...] = ()
     # If two confirmations have the same text here, the source has written no other record between them than its progress.
     confirmed_output: str = ""
+    # PostgreSQL's timeline at `position`. Release 0.5 did not write it.
+    timeline: int = 0
 
 
 @final

@@ -72,10 +72,10 @@ class SourceState:
         """The next records are those of a snapshot, or may follow a migration that has not been noticed."""
         self.is_settled = False
 
-    def on_caught_up(self, position: str, time_ms: int) -> None:
+    def on_caught_up(self, position: str, time_ms: int, timeline: int = 0) -> None:
         """Like `on_delivered`, for a mark after the last unsettling record, when the tables have been checked since."""
         self.is_settled = True
-        self.on_delivered(position, time_ms)
+        self.on_delivered(position, time_ms, timeline)
 
     def on_barrier_passed(self, tokens: tuple[str, ...], output: str = "") -> None:
         """Kafka has the events and the table records up to a mark that was sampled after these requests had arrived."""
@@ -93,12 +93,12 @@ class SourceState:
         self._marks = [mark for mark in valid if mark.position > position]
         return passed[-1] if passed else None
 
-    def on_delivered(self, position: str, time_ms: int) -> None:
+    def on_delivered(self, position: str, time_ms: int, timeline: int = 0) -> None:
         self._reselected_ms = {table: queried_ms for table, queried_ms in self._reselected_ms.items() if queried_ms >= time_ms}
         known_ms = self.progress.complete_ms
         # A time in the future comes from a clock that was wrong, and would hide every delay until then.
         if known_ms is None or time_ms > known_ms or known_ms > self.progress.polled_ms + _SILENCE_MS_MAX:
-            self.progress = replace(self.progress, position=position, complete_ms=time_ms)
+            self.progress = replace(self.progress, position=position, complete_ms=time_ms, timeline=timeline)
 
     def on_setback(self, setback: str) -> None:
         """An empty text ends it."""

@@ -1,7 +1,8 @@
 """Debezium's transaction metadata, and what Odradek's sources add to it.
 
 A topic is *unsettled* while a snapshot or a repair gives it rows that the database never had together. The source lists those topics in
-the status of its transaction topic, and during a repair also in a header of each END record.
+the status of its transaction topic, and during a repair also in a header of each END record. A long list becomes ALL_TOPICS. A source's
+catalog has no such limit, and shows a table's state before any record that depends on it.
 """
 
 from __future__ import annotations

@@ -66,7 +66,10 @@ MIGRATIONS = {
     "postgresql": ("ALTER TABLE accounts ADD COLUMN added float DEFAULT random()", "ALTER TABLE notes ALTER COLUMN k TYPE bigint"),
     "mariadb": ("ALTER TABLE accounts ADD COLUMN added int DEFAULT 7", "ALTER TABLE notes MODIFY k bigint"),
 }
-POSITIONS = {"postgresql": "SELECT pg_current_wal_lsn()::text", "mariadb": "SELECT @@last_gtid"}
+POSITIONS = {
+    "postgresql": "SELECT concat(left(pg_walfile_name(lsn), 8), ':', lsn) FROM pg_current_wal_lsn() lsn",
+    "mariadb": "SELECT @@last_gtid",
+}
 
 
 class Command:

@@ -5,11 +5,12 @@ import asyncio
 import psycopg
 import pytest
 
+from odradek.sql.followed import source_follower
 from odradek.sql.postgres.backend import Backend
 from odradek.sql.reads import fresh_reads
 from odradek.sql.reads.fresh_reads import FreshReads
 from tests.sql.followed.test_followed_tables import platform as platform
-from tests.sql.followed.test_versions import JOINS
+from tests.sql.followed.test_versions import JOINS, POSITION
 from tests.sql.followed.test_versions import bank as bank
 
 pytestmark = pytest.mark.timeout(600)
@@ -18,15 +19,16 @@ pytestmark = pytest.mark.timeout(600)
 @pytest.fixture
 def unpublished(bank, monkeypatch):
     """The source publishes these records only when it gets a barrier request. It does not respond to None."""
-    records = []
+    records, outputs = [], [""]
 
     async def pass_barrier(fresh, database):
         if None in records:
             await asyncio.Event().wait()
         if records:
             await asyncio.to_thread(bank.send, *records)
-            fresh._catalogs.of(database).confirmed_output += "+"
+            outputs.append(f"output {len(outputs)}")
         records.clear()
+        return outputs[-1]
 
     monkeypatch.setattr(FreshReads, "_pass_barrier", pass_barrier)
     bank.client.execute("SET ksql.query.read.your.writes = true")
@@ -46,6 +48,18 @@ def test_reused_plan_waits_for_each_write_without_parsing(bank, unpublished, mon
         if unparsed_count == 3:
             break
     assert unparsed_count == 3
+
+
+@pytest.mark.parametrize("position", ["00000002:0/8", "0/8"])
+def test_position_of_a_new_primary_is_not_reached_by_the_lsn_of_the_former_one(bank, unpublished, monkeypatch, position):
+    """The follower has reached 0/10 on timeline 1."""
+    monkeypatch.setattr(source_follower, "POSITION_LEASE_MS", 600_000)
+    unpublished += bank.transaction(2)
+    bank.client.execute(f"SET {POSITION} = '{position}'")
+    assert bank.client.execute(JOINS[0]).fetchall() == [(2, 2)]
+    # The session's position is confirmed now, so the source need not respond again.
+    unpublished.append(None)
+    assert bank.client.execute(JOINS[0]).fetchall() == [(2, 2)]
 
 
 @pytest.mark.parametrize("is_prepared", [False, True])

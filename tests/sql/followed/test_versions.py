@@ -45,8 +45,8 @@ class Bank:
         self.report(wall_clock_ms())
         self.send(*self.transaction(1))
 
-    def report(self, complete_ms, **fields):
-        self.platform.worker.publish(self.name, CatalogProgress(SourcePhase.STREAMING, complete_ms, "0/0", complete_ms, **fields))
+    def report(self, complete_ms, timeline=1):
+        self.platform.worker.publish(self.name, CatalogProgress(SourcePhase.STREAMING, complete_ms, "0/0", complete_ms, timeline=timeline))
 
     def transaction(self, number):
         """Its BEGIN record, its two events and its END record."""
@@ -224,7 +224,7 @@ def test_given_position_needs_no_barrier(bank, monkeypatch):
     monkeypatch.setattr(source_follower, "POSITION_LEASE_MS", 600_000)
     bank.client.execute("SET ksql.query.read.your.writes.timeout.ms = 600000")
     for number in (2, 3, 4):
-        bank.client.execute(f"SET {POSITION} = '0/{16 * number:X}'")
+        bank.client.execute(f"SET {POSITION} = '00000001:0/{16 * number:X}'")
         sender = threading.Timer(0.2, bank.send, bank.transaction(number))
         sender.start()
         assert bank.client.execute(JOINS[0]).fetchall() == [(number, number)]

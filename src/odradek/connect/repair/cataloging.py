@@ -63,6 +63,10 @@ class Cataloging:
                 rows[record.topic] = rows.get(record.topic, 0) + 1
         await self._catalog.publish(may_become_ready=False)
 
+    async def on_suspended(self) -> None:
+        """Call this within a send. A reader must know of a withheld change before it gets the END record that omits that change."""
+        await self._catalog.publish(may_become_ready=False)
+
     async def after_send(self) -> None:
         self._barriers.on_polled()
         # The polls report an outage of the database, and the watch one of Kafka.
@@ -70,7 +74,8 @@ class Cataloging:
             reached = await self._reached_goal()
             if reached is not None:
                 await self._await_records(reached)
-                self._state.on_caught_up(self._capture.position_text(reached.mark.position), reached.mark.time_ms)
+                position = self._capture.position_text(reached.mark.position)
+                self._state.on_caught_up(position, reached.mark.time_ms, self._capture.timeline)
                 await self._progress.publish()
             if await self._catalog.publish(may_become_ready=True) and reached is not None:
                 await self._await_records(reached)

@@ -13,7 +13,7 @@ import time
 from collections import deque
 from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
-from typing import Final, Protocol, final
+from typing import Final, NamedTuple, Protocol, final
 
 from msgspec.structs import replace
 
@@ -43,6 +43,15 @@ _RUN_ID_BYTES: Final = 8
 _WRITE_TIMEOUT_S: Final = 10.0
 _CLOSE_TIMEOUT_MS: Final = 1_000
 _WRITING: Final = {"acks": "all", "linger.ms": "0", "allow.auto.create.topics": "false"}
+
+
+class _PassedMark(NamedTuple):
+    """A mark that the stream has passed. `is_delivered` returns whether Kafka has the records before it."""
+
+    position: str
+    time_ms: int
+    timeline: int
+    is_delivered: Callable[[], bool]
 
 
 class Reporter(Protocol):
@@ -75,8 +84,7 @@ class Progress:
         self._has_no_log = plan.config.get("snapshot.mode", "").lower() == "initial_only"
         self._plan, self._task, self._writing, self._capture = plan, task, writing, capture
         self._redacted = error_redactor(plan.connector, plan.config, plan.providers)
-        # The position and the time of each mark that the stream has passed, and whether Kafka has the records before it.
-        self._undelivered: deque[tuple[str, int, Callable[[], bool]]] = deque()
+        self._undelivered: deque[_PassedMark] = deque()
         self._sample_due_s = 0.0
         self._is_after_snapshot = False
         self._snapshot_check_due_s = time.monotonic() + SNAPSHOT_CHECK_INTERVAL_S
@@ -91,7 +99,7 @@ class Progress:
         """Call this once the catalog topic exists and the connector may write to it. Raises ClientError."""
         self.published, previous = published, published.progress
         if previous is not None and previous.complete_ms is not None and not self._capture.starts_with_snapshot:
-            self.state.on_delivered(previous.position, previous.complete_ms)
+            self.state.on_delivered(previous.position, previous.complete_ms, previous.timeline)
         self._producer = Producer(settings=self._plan.client.producer({}) | _WRITING)
         async with self._publishing:
             await self._producer.start()
@@ -133,7 +141,7 @@ class Progress:
             self._sample_due_s, self._is_after_snapshot = 0.0, True
             return
         if self._has_no_log and not self._undelivered:
-            self._undelivered.append(("", wall_clock_ms(), self._writing.receipt()))
+            self._undelivered.append(_PassedMark("", wall_clock_ms(), 0, self._writing.receipt()))
         if capture.stream_position() is None:
             return
         self._pass_marks()
@@ -169,7 +177,8 @@ class Progress:
             return
         mark = self.state.on_streamed(self._capture.connection_count, position)
         if mark is not None and len(self._undelivered) < MARKS_MAX:
-            self._undelivered.append((self._capture.position_text(mark.position), mark.time_ms, self._writing.receipt()))
+            text = self._capture.position_text(mark.position)
+            self._undelivered.append(_PassedMark(text, mark.time_ms, self._capture.timeline, self._writing.receipt()))
 
     async def confirm(self, tokens: tuple[str, ...]) -> None:
         """It needs the turn. See `SourceState.on_barrier_passed`."""
@@ -204,12 +213,9 @@ class Progress:
     def _update_state(self) -> None:
         if self._task.polled_ms is not None:
             self.state.on_polled(self._task.polled_ms, is_snapshotting=self._capture.is_snapshotting)
-        while self._undelivered:
-            position, time_ms, is_delivered = self._undelivered[0]
-            if not is_delivered():
-                return
-            self._undelivered.popleft()
-            self.state.on_delivered(position, time_ms)
+        while self._undelivered and self._undelivered[0].is_delivered():
+            mark = self._undelivered.popleft()
+            self.state.on_delivered(mark.position, mark.time_ms, mark.timeline)
 
     async def _keep_publishing(self) -> None:
         while True:

@@ -300,6 +300,8 @@ class Repairs:
             raise ToleranceExceeded(error, STOP_REASON) from error
         count_loss(Loss.CHANGE)
         await self._suspend(name, str(error))
+        if self._cataloging:
+            await self._cataloging.on_suspended()
 
     async def _suspend(self, name: str, problem: str) -> None:
         self._watch.recountable.discard(name)

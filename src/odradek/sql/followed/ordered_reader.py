@@ -69,8 +69,8 @@ class OrderedReader:
     def unsettled_tables(self, horizon_ms: int) -> set[str]:
         """The tables that an END record after the horizon lists as unsettled.
 
-        A source that cannot write a row ends its transaction without it, and changes the catalog only then. If it has too many
-        unsettled tables to list them, the catalog has to suffice, or those tables would hold back all others.
+        A worker of release 0.5 ends a transaction without a row that it cannot write, and changes the catalog only then. Later releases
+        change the catalog first. So ALL_TOPICS is ignored, with which the tables in repair would hold back all others.
         """
         if self._boundaries is None:
             return set()

@@ -21,7 +21,7 @@ from odradek.client.consumer.partition_reader import ReadBatches
 from odradek.sql.catalog.model import Source
 from odradek.sql.followed.commit_order import TRANSACTIONS_MAX, CommitOrder, Mark
 from odradek.sql.followed.ordered_reader import OrderedReader
-from odradek.sql.followed.positions import parse_position
+from odradek.sql.followed.positions import Position, on_timeline, parse_position
 from odradek.sql.followed.read_positions import START, ReadPosition
 from odradek.sql.followed.source_topics import Listing, SourceTopics
 from odradek.sql.followed.table_set import FollowedTable, TableSet
@@ -209,8 +209,8 @@ class Rounds:
         now_ms, report, progress = self._now_ms(), catalog.report, catalog.published.progress
         # The worker's clock may be ahead.
         complete_ms = None if report is None or report.complete_ms is None else min(report.complete_ms, now_ms)
-        position = None if progress is None else parse_position(progress.position)
-        return Mark(self._set.round_number, now_ms, complete_ms, position or {})
+        position: Position = {} if progress is None else on_timeline(parse_position(progress.position) or {}, progress.timeline)
+        return Mark(self._set.round_number, now_ms, complete_ms, position)
 
     def _all_topics(self) -> list[str]:
         return [self._boundaries.topic, *(table.source.topic for table in self._set.tables.values())]

@@ -22,7 +22,7 @@ from odradek.sql.catalog.catalog import Catalog
 from odradek.sql.catalog.databases import DatabaseSource
 from odradek.sql.catalog.model import Source
 from odradek.sql.errors import SqlError
-from odradek.sql.followed.positions import Position, includes
+from odradek.sql.followed.positions import Position, identifies_server, includes
 from odradek.sql.followed.read_positions import START, ReadPosition
 from odradek.sql.followed.rounds import INSPECTION_INTERVAL_MS, PublishedCatalog, Requests, Rounds
 from odradek.sql.followed.source_topics import SourceTopics
@@ -41,8 +41,8 @@ _ACTIVE_MS: Final = 5_000
 _EAGER_MS: Final = 1_000
 # `recent` returns a version that was the latest one this long ago at most.
 RECENT_MS: Final = 1_000
-# A restored database uses its positions again. So a source's position counts only for this long after it was the end of the database's
-# log. A source reports a new one every two seconds.
+# A database that is restored from a disk snapshot uses its positions again, with the same timeline or server id. So a source's position
+# counts only for this long after it was the end of the database's log. A source reports a new one every two seconds.
 POSITION_LEASE_MS: Final = 4_000
 # An inspection takes seven requests, so a reader that waits for a round accepts one of this age.
 _REINSPECTION_MS: Final = 1_000
@@ -147,7 +147,7 @@ class SourceFollower:
         covered = self._rounds.covered
         if covered is None or covered.complete_ms is None or self._engine.now_ms() - covered.complete_ms > POSITION_LEASE_MS:
             return False
-        return includes(covered.position, position)
+        return identifies_server(position) and includes(covered.position, position)
 
     async def await_position(self, position: Position) -> None:
         """The caller limits the time."""

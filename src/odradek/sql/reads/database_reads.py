@@ -32,6 +32,7 @@ from odradek.sql.running.persistent import PersistentQueries
 from odradek.sql.server.permissions import Permissions
 from odradek.sql.server.services import Services
 from odradek.sql.server.settings import ALLOW_INCOMPLETE, OWN_WRITES, SqlSettings
+from odradek.sql.server.state import State
 from odradek.sql.server.visibility import reads_all
 from odradek.sql.sources.database_status import snapshot_percent
 from odradek.sql.sources.source_catalogs import SourceCatalog, SourceCatalogs
@@ -82,6 +83,29 @@ class _Lineage(NamedTuple):
 
 
 @final
+class _QueryNames:
+    """The names in a query's FROM clauses. They are resolved again only if the catalog has changed."""
+
+    def __init__(self, query: Query, services: Services, permissions: Permissions) -> None:
+        self.query = query
+        self.written = {node.full_name for node in nodes_of(query) if isinstance(node, SourceRef)}
+        self._services, self._permissions = services, permissions
+        self._resolved: tuple[State, list[str]] | None = None
+
+    @property
+    def declared(self) -> list[str]:
+        """The tables, streams and materialized views that the query reads, also through plain views."""
+        state = self._services.state
+        if self._resolved is None or self._resolved[0] is not state:
+            catalog = self._permissions.visible().catalog
+            names = {name for name in self.written if catalog.noun(name)}
+            for name in self.written - names:
+                names.update(matching(name, [*catalog.sources, *catalog.plain_views]))
+            self._resolved = state, [name for name in catalog.underlying(names) if name in state.catalog.sources]
+        return self._resolved[1]
+
+
+@final
 class DatabaseReads:
     """The methods raise SqlError and ClientError."""
 
@@ -101,62 +125,50 @@ class DatabaseReads:
         state = self._services.state
         if not (state.catalog.databases or state.replacements or self._queries.replanner.due):
             return
-        written = {node.full_name for node in nodes_of(query) if isinstance(node, SourceRef)}
-        names = self._declared(written, permissions)
-        databases = self._databases(written, names)
+        names = _QueryNames(query, self._services, permissions)
+        databases = self._databases(names)
         limit_ms = min((database.staleness_limit_ms for database in databases), default=_REPLAN_WAIT_MS)
         deadline_s = self._services.loop.time() + limit_ms / 1_000
         delays_s = _REPLAN_POLLS_S.delays()
         while True:
             deployments = self._services.state.deployments
             if databases:
-                await self._await_tables(query, written, databases, permissions, settings, deadline_s)
+                await self._await_tables(names, databases, permissions, settings, deadline_s)
             if settings[ALLOW_INCOMPLETE] or self._services.loop.time() > deadline_s:
                 return
-            if await self._should_await_replacement(written, permissions, settings, deadline_s):
+            if await self._should_await_replacement(names, settings, deadline_s):
                 await asyncio.sleep(next(delays_s))
             elif deployments is self._services.state.deployments:
                 # Otherwise a view may have switched, or its inputs may have changed.
                 return
 
-    async def _should_await_replacement(
-        self, written: set[str], permissions: Permissions, settings: SqlSettings, deadline_s: float
-    ) -> bool:
+    async def _should_await_replacement(self, names: _QueryNames, settings: SqlSettings, deadline_s: float) -> bool:
         state = self._services.state
         if not (state.replacements or self._queries.replanner.due):
             return False
-        names = self._declared(written, permissions)
         with suppress(TimeoutError):
             async with asyncio.timeout_at(deadline_s):
-                return await self._queries.waits.should_await_switch(names, needs_latest=settings[OWN_WRITES])
+                return await self._queries.waits.should_await_switch(names.declared, needs_latest=settings[OWN_WRITES])
         return False
 
     async def _await_tables(
-        self,
-        query: Query,
-        written: set[str],
-        databases: Sequence[DatabaseSource],
-        permissions: Permissions,
-        settings: SqlSettings,
-        deadline_s: float,
+        self, names: _QueryNames, databases: Sequence[DatabaseSource], permissions: Permissions, settings: SqlSettings, deadline_s: float
     ) -> None:
-        names = self._declared(written, permissions)
         # A lookup in a view relies on the records that have arrived, so that it needs no request.
-        sources = self._services.state.catalog.sources
-        reads_tables = not names or any("." in name for name in written) or any(sources[name].upstream for name in names)
+        sources, declared = self._services.state.catalog.sources, names.declared
+        reads_tables = not declared or any("." in name for name in names.written) or any(sources[name].upstream for name in declared)
         while True:
             for catalog in map(self._catalogs.of, databases):
                 if reads_tables or not catalog.is_listed:
                     await catalog.catch_up()
                 await catalog.declare_tables()
-            names = self._declared(written, permissions)
-            inputs = self._read_inputs(names, query)
+            inputs = self._read_inputs(names.declared, names.query)
             is_settling = any(action_of(self.verdicts(table)) is Action.WAIT or self._is_restarting(table) for table in inputs)
             if not is_settling or settings[ALLOW_INCOMPLETE] or self._services.loop.time() > deadline_s:
                 break
             await asyncio.sleep(_POLL_S)
-        self._check_declarable(written, permissions)
-        for name in () if is_settling else names:
+        self._check_declarable(names.written, permissions)
+        for name in () if is_settling else names.declared:
             await self._await_view(name, 0 if settings[ALLOW_INCOMPLETE] else deadline_s)
 
     def _is_restarting(self, table: _Input) -> bool:
@@ -169,9 +181,8 @@ class DatabaseReads:
 
     def inputs(self, query: Query, permissions: Permissions) -> tuple[list[str], list[DatabaseSource]]:
         """The tables, streams and materialized views that a query names, and the database sources that feed it."""
-        written = {node.full_name for node in nodes_of(query) if isinstance(node, SourceRef)}
-        names = self._declared(written, permissions)
-        return names, self._databases(written, names)
+        names = _QueryNames(query, self._services, permissions)
+        return names.declared, self._databases(names)
 
     def _read_inputs(self, names: Sequence[str], query: Query | None) -> list[_Input]:
         """Each table behind a read, with the columns that its views and the query itself use."""
@@ -198,18 +209,11 @@ class DatabaseReads:
             return None
         return tuple(column.name.upper() for column in tables[0].schema.columns)
 
-    def _declared(self, written: set[str], permissions: Permissions) -> list[str]:
-        catalog = permissions.visible().catalog
-        names = {name for name in written if catalog.noun(name)}
-        for name in written - names:
-            names.update(matching(name, [*catalog.sources, *catalog.plain_views]))
-        return [name for name in catalog.underlying(names) if name in self._services.state.catalog.sources]
-
-    def _databases(self, written: set[str], names: Sequence[str]) -> list[DatabaseSource]:
+    def _databases(self, names: _QueryNames) -> list[DatabaseSource]:
         """A name can also be that of a table which is not declared yet."""
-        used = {table.database.name for name in names for table in self.lineage(name).inputs}
+        used = {table.database.name for name in names.declared for table in self.lineage(name).inputs}
         candidates = (database for database in self._services.state.catalog.databases.values() if not database.is_dropping)
-        return [database for database in candidates if database.name in used or any(map(database.may_have_table, written))]
+        return [database for database in candidates if database.name in used or any(map(database.may_have_table, names.written))]
 
     def _check_declarable(self, written: set[str], permissions: Permissions) -> None:
         catalog = self._services.state.catalog

@@ -2,6 +2,7 @@
 
 A *barrier* has the source confirm that its topics have every commit so far. A client that gives its commit's position needs none, unless
 the follower does not soon see that position: the database's log may have advanced without a change to any followed table.
+An LSN without a timeline needs one barrier, because another server may have had the same LSN before a failover.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ from odradek.sql.catalog.databases import DatabaseSource
 from odradek.sql.catalog.model import Source
 from odradek.sql.errors import SqlError
 from odradek.sql.faults import INCOMPLETE
-from odradek.sql.followed.positions import parse_position
+from odradek.sql.followed.positions import identifies_server, parse_position
 from odradek.sql.followed.session_versions import SessionVersions
 from odradek.sql.followed.source_follower import SourceFollower
 from odradek.sql.reads.database_reads import DatabaseReads
@@ -50,13 +51,13 @@ class _Barrier:
 
     def __init__(self, cluster: Cluster, prefix: str, catalog: SourceCatalog) -> None:
         self._cluster, self._prefix, self.catalog = cluster, prefix, catalog
-        self._waiters: set[asyncio.Future[None]] = set()
+        self._waiters: set[asyncio.Future[str]] = set()
         self._has_waiters = asyncio.Event()
         self.task: asyncio.Task[None] | None = None
 
-    async def wait(self) -> None:
-        """Raises ClientError."""
-        waiter: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+    async def wait(self) -> str:
+        """Return the source's `confirmed_output`. Raises ClientError."""
+        waiter: asyncio.Future[str] = asyncio.get_running_loop().create_future()
         self._waiters.add(waiter)
         self._has_waiters.set()
         try:
@@ -69,7 +70,7 @@ class _Barrier:
                     if task.cancelled():
                         raise Unavailable("The server is shutting down.")
                     task.result()
-            waiter.result()
+            return waiter.result()
         finally:
             self._waiters.discard(waiter)
 
@@ -78,35 +79,36 @@ class _Barrier:
             async with self._cluster.new_producer() as producer:
                 while await self._has_work():
                     covered = set(self._waiters)
-                    if await self._pass(producer, covered):
+                    output = await self._pass(producer, covered)
+                    if output is not None:
                         for waiter in covered:
-                            waiter.set_result(None)
+                            waiter.set_result(output)
                         self._waiters -= covered
         except ClientError as error:
             for waiter in self._waiters:
                 waiter.set_exception(error)
             self._waiters.clear()
 
-    async def _pass(self, producer: Producer, covered: set[asyncio.Future[None]]) -> bool:
-        """Return False if these readers have stopped waiting. A repeated request keeps its token, so a late response still counts."""
+    async def _pass(self, producer: Producer, covered: set[asyncio.Future[str]]) -> str | None:
+        """Return None if these readers have stopped waiting. A repeated request keeps its token, so a late response still counts."""
         catalog, token = self.catalog, secrets.token_urlsafe(_TOKEN_RANDOM_BYTES)
         with catalog.confirmation(token) as confirmation:
             while not covered.isdisjoint(self._waiters) and catalog is self.catalog:
                 with suppress(TimeoutError):
                     async with asyncio.timeout(_RESEND_S):
-                        await self._request(producer, token, confirmation)
-                    return True
-        return False
+                        return await self._request(producer, token, confirmation)
+        return None
 
-    async def _request(self, producer: Producer, token: str, confirmation: asyncio.Event) -> None:
+    async def _request(self, producer: Producer, token: str, confirmation: asyncio.Future[str]) -> str:
         if not self.catalog.is_listed:
             await self.catalog.catch_up()
         if self.catalog.is_of_earlier_release:
             async with self._cluster.new_consumer(extra=dict(READING)) as consumer:
                 await await_barrier(producer, consumer, self._prefix)
-        else:
-            await producer.send(barrier_topic(self._prefix), token.encode(), key=REQUEST_KEY, partition=0)
-            await confirmation.wait()
+            return ""
+        await producer.send(barrier_topic(self._prefix), token.encode(), key=REQUEST_KEY, partition=0)
+        # A timeout must not cancel the confirmation.
+        return await asyncio.shield(confirmation)
 
     async def _has_work(self) -> bool:
         if not self._waiters:
@@ -168,21 +170,23 @@ class FreshReads:
             ):
                 if uses_position and await _reaches_position(follower, permissions.versions):
                     continue
-                await self._pass_barrier(database)
+                output = await self._pass_barrier(database)
             if has_unknown_name or any(upstream is not None and upstream.database == database.name for upstream in upstreams):
                 async with _limited(deadline_s, settings, "its tables have not reached the source's last commit", "Run the query again."):
-                    await follower.await_topics(self._catalogs.of(database).confirmed_output)
+                    await follower.await_topics(output)
                 permissions.versions.confirmed[follower.id] = permissions.versions.position()
         return deadline_s
 
-    async def _pass_barrier(self, database: DatabaseSource) -> None:
-        await self._barrier(database).wait()
+    async def _pass_barrier(self, database: DatabaseSource) -> str:
+        """Return the source's `confirmed_output`, or an empty text if that is unknown."""
+        output = await self._barrier(database).wait()
         catalog = self._catalogs.of(database)
         # Otherwise the confirmation was itself a record of the catalog.
         if catalog.is_of_earlier_release:
-            catalog.confirmed_output = ""
+            output = ""
             await catalog.catch_up()
         await catalog.declare_tables()
+        return output
 
     async def await_rows(self, query: Query, permissions: Permissions, settings: SqlSettings, deadline_s: float) -> None:
         """Call this after `await_sources`, in place of `DatabaseReads.prepare`. Raises SqlError and ClientError."""
@@ -229,7 +233,7 @@ def check_position(text: str, server_settings: SqlSettings) -> None:
     if OWN_WRITES_POSITION.name in server_settings[DENIED_OVERRIDES]:
         server_settings.with_overrides({OWN_WRITES_POSITION.name: text})
     if parse_position(text) is None:
-        hint = "Use the result of pg_current_wal_lsn() in PostgreSQL, @@last_gtid in MariaDB, or @@gtid_executed in MySQL."
+        hint = "Use TIMELINE:LSN in PostgreSQL, as in 00000001:0/16B3748, @@last_gtid in MariaDB, or @@gtid_executed in MySQL."
         raise SqlError(f"Invalid property: {OWN_WRITES_POSITION.name} is neither an LSN nor a GTID.", hint=hint)
 
 
@@ -245,7 +249,7 @@ def _has_position(follower: SourceFollower, session: SessionVersions) -> bool:
 
 async def _reaches_position(follower: SourceFollower, session: SessionVersions) -> bool:
     position = parse_position(session.position())
-    if position is not None and not _has_position(follower, session):
+    if position is not None and identifies_server(position) and not _has_position(follower, session):
         with suppress(TimeoutError):
             async with asyncio.timeout(POSITION_WAIT_S):
                 await follower.await_position(position)

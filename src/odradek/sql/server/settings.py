@@ -132,7 +132,7 @@ OWN_WRITES_TIMEOUT_MS = long("ksql.query.read.your.writes.timeout.ms", 30_000, "
 OWN_WRITES_POSITION = string(
     "ksql.query.read.your.writes.position",
     "",
-    "The LSN or GTID of a commit. A query waits only until it includes that commit. A server cannot set it.",
+    "The `TIMELINE:LSN` or GTID of a commit. A query waits only until it includes that commit. A server cannot set it.",
 )
 SESSION_POSITION = string(
     "ksql.session.position",

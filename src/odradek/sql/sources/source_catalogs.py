@@ -62,8 +62,6 @@ class SourceCatalog:
         # The offset after its last record other than the progress.
         self.changed_offset = 0
         self.problem: str | None = None
-        # That of the last progress record that has confirmed a request of this server.
-        self.confirmed_output = ""
         self.id = database.id
         self._services = services
         self._name, self._topic = database.name, database.catalog_topic
@@ -75,7 +73,7 @@ class SourceCatalog:
         self._versions: dict[str, tuple[CatalogTable, str]] = {}
         self._record_count = 0
         # By the token of a barrier request.
-        self._confirmations: dict[str, asyncio.Event] = {}
+        self._confirmations: dict[str, asyncio.Future[str]] = {}
         # The record count and the state for which no command was needed.
         self._compared: tuple[int, object] = (-1, None)
         self.task = asyncio.create_task(self._run(), name=f"sql source {database.name}")
@@ -134,9 +132,9 @@ class SourceCatalog:
             await asyncio.sleep(_HEARTBEAT_POLL_S)
 
     @contextmanager
-    def confirmation(self, token: str) -> Iterator[asyncio.Event]:
-        """The event is set when a progress record confirms the barrier request with this token."""
-        self._confirmations[token] = asyncio.Event()
+    def confirmation(self, token: str) -> Iterator[asyncio.Future[str]]:
+        """The future gets the `confirmed_output` of the progress record that confirms the barrier request with this token."""
+        self._confirmations[token] = asyncio.get_running_loop().create_future()
         try:
             yield self._confirmations[token]
         finally:
@@ -203,8 +201,8 @@ class SourceCatalog:
             self._is_due.set()
         elif self.published.progress is not None:
             for token in self._confirmations.keys() & self.published.progress.confirmed:
-                self.confirmed_output = self.published.progress.confirmed_output
-                self._confirmations[token].set()
+                if not self._confirmations[token].done():
+                    self._confirmations[token].set_result(self.published.progress.confirmed_output)
 
     def _on_unreadable(self, error: Exception) -> None:
         log.warning("a source's catalog cannot be followed; retrying", extra={"source": self._name, "reason": str(error)})

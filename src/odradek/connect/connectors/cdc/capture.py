@@ -156,6 +156,8 @@ class Capture(ABC):
         # Whether the last poll read from a snapshot.
         self.is_snapshotting = False
         self.connection_count = 0
+        # That of the connected PostgreSQL server.
+        self.timeline = 0
         # The number of DDL statements in the log so far.
         self.ddl_count = 0
         # `commit_end` may set this. Two equal values other than None mean that no transaction has become visible in between.

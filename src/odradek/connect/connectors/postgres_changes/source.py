@@ -419,7 +419,8 @@ class PostgresChanges(CdcSource[ChangesSettings]):
         replication = self._replication
         self._was_standby = replication.is_standby()
         self._stream = stream = self._stream_class(self.settings, replication.lock)
-        self._check_position(stream.history())
+        history = stream.history()
+        self._check_position(history)
         confirmed_lsn = replication.confirmed_lsn()
         rows = CurrentRows(self._tables, replication, self.capture.visibility if self.settings.topic_repair else None)
         self.capture.large_values.on_connected(rows)
@@ -439,6 +440,7 @@ class PostgresChanges(CdcSource[ChangesSettings]):
         stream.confirm(confirmed_lsn)  # an older offset must not move the slot back
         self.capture.stream = stream, self._wal
         self.capture.control.interrupt = stream.interrupt
+        self.capture.timeline = history.timeline
         self.capture.connection_count += 1
         self._interval_s = (self.settings.status_update_interval_ms or ChangesSettings.status_update_interval_ms) / 1_000
         self._check_due_s, self._check_count, self._idle_offset_due_s = time.monotonic() + self._interval_s, 0, 0.0
