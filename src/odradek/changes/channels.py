@@ -17,6 +17,8 @@ from typing import Final
 REPAIR_HEADER: Final = "__odradek.repair"
 # Its value for a row that differs from the key's previous record only in columns that were added, dropped or renamed.
 FILL_MARK: Final = "fill"
+# A header converter may write JSON.
+FILL_VALUES: Final = (FILL_MARK.encode(), f'"{FILL_MARK}"'.encode())
 # On an END record: the topics that were under repair at that transaction. See `odradek.changes.transactions`.
 UNSETTLED_HEADER: Final = "__odradek.unsettled"
 # On the deletes after a key change: the columns of the new key. See `odradek.changes.key_changes`.

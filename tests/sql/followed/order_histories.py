@@ -8,11 +8,11 @@ import sys
 from collections import Counter, deque
 from typing import NamedTuple
 
+from odradek.changes.commits import items
+from odradek.changes.commits.commit_order import CommitOrder, Mark
+from odradek.changes.commits.items import Boundary, Event
+from odradek.changes.commits.sequencer import CLOCK_SKEW_MS
 from odradek.client import TopicPartition
-from odradek.sql.followed.commit_order import CommitOrder, Mark
-from odradek.sql.views.transactions import items
-from odradek.sql.views.transactions.items import Boundary, Event
-from odradek.sql.views.transactions.sequencer import CLOCK_SKEW_MS
 
 BOUNDARIES = TopicPartition("transactions", 0)
 KEYS = 6

@@ -2,10 +2,10 @@
 
 import pytest
 
-from odradek.sql.followed.commit_order import CommitOrder, Mark
+from odradek.changes.commits.commit_order import CommitOrder, Mark
+from odradek.changes.commits.items import Boundary
 from odradek.sql.followed.read_positions import START
 from odradek.sql.followed.versions import PIN_MS_MAX, PINNED_VERSIONS_MAX, Pins, Version
-from odradek.sql.views.transactions.items import Boundary
 from tests.sampling import random_seed
 from tests.sql.followed.order_histories import BOUNDARIES, search
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from odradek.sql.followed.positions import includes, parse_position, position_of_commit
+from odradek.changes.commits.positions import includes, parse_position, position_of_commit
 
 SERVER = "3e11fa47-71ca-11e1-9e33-c80aa9429562"
 

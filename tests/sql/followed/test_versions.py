@@ -9,12 +9,13 @@ from msgspec.structs import replace
 
 from odradek.changes.catalog import CatalogProgress, SourcePhase, TableStatus
 from odradek.changes.channels import REPAIR_HEADER, UNSETTLED_HEADER
+from odradek.changes.commits import commit_order
+from odradek.changes.commits.sequencer import CLOCK_SKEW_MS
 from odradek.changes.transactions import unsettled_text
 from odradek.client.admin.admin_client import wall_clock_ms
-from odradek.sql.followed import commit_order, rounds, source_follower, versions
-from odradek.sql.followed.transaction_records import EventOrigins
+from odradek.client.history.transaction_records import EventOrigins
+from odradek.sql.followed import rounds, source_follower, versions
 from odradek.sql.reads import database_reads, fresh_reads, statement_tables
-from odradek.sql.views.transactions.sequencer import CLOCK_SKEW_MS
 from tests.sql.copies.avro_events import Events, Transactions
 from tests.sql.followed.test_followed_tables import platform as platform
 from tests.sql.sources import scripted_connect

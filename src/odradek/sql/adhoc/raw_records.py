@@ -13,6 +13,7 @@ from numpy.typing import NDArray
 from odradek.base.errors import CorruptRecords
 from odradek.client.consumer.core.fetched_part import ConsumerRecord, FetchedPart
 from odradek.client.consumer.partition_reader import ReadBatches
+from odradek.client.history.source_topics import record_lists
 from odradek.sql.adhoc.conditions import Span
 from odradek.sql.adhoc.run import BATCH_ROWS
 from odradek.tables.gathering import gather
@@ -26,14 +27,7 @@ def _part(read: ReadBatches, first_offset: int) -> FetchedPart:
 
 
 def records_of(read: ReadBatches, first_offset: int = 0) -> Iterator[list[ConsumerRecord]]:
-    part, until = _part(read, max(first_offset, read.wanted.first)), read.wanted.until
-    while not part.is_empty and part.next_offset < until:
-        records = part.peek(BATCH_ROWS)
-        part.advance(len(records))
-        if records and records[-1].offset >= until:
-            records = [record for record in records if record.offset < until]
-        if records:
-            yield records
+    return record_lists(read, BATCH_ROWS, first_offset)
 
 
 def values_of(read: ReadBatches) -> Iterator[list[bytes | None]]:

@@ -17,16 +17,16 @@ from dataclasses import replace
 from typing import Final, NamedTuple, final
 
 from odradek.base.identifiers import TopicPartition
+from odradek.changes.commits.commit_order import Offsets
 from odradek.client import ClientError, ConsumerRecord
 from odradek.client.consumer.core.reading_plan import OffsetRange
 from odradek.client.consumer.partition_reader import ReadBatches
+from odradek.client.history.source_topics import has_gaps, next_offset_of
 from odradek.serde.errors import RegistryUnavailable
 from odradek.sql.adhoc.raw_records import records_of
 from odradek.sql.catalog.model import Source
 from odradek.sql.errors import SqlError
-from odradek.sql.followed.commit_order import Offsets
 from odradek.sql.followed.source_follower import NoVersion, SourceFollower
-from odradek.sql.followed.source_topics import has_gaps, next_offset_of
 from odradek.sql.followed.table_log import HistoryLost
 from odradek.sql.followed.versions import Version
 

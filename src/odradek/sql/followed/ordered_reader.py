@@ -1,86 +1,38 @@
-"""Fetches the newest records of some tables and of their transaction topic, and gives them to a `CommitOrder`.
-
-It keeps the fetched batches until the tables have applied them. So a record is fetched once, and compaction cannot remove it in between.
-"""
+"""Orders the transactions of a follower's tables, whose records it decodes with the server's formats."""
 
 from __future__ import annotations
 
-from collections import defaultdict, deque
-from collections.abc import Mapping, Sequence
-from itertools import chain
-from typing import Final, final
+from collections.abc import Mapping
+from typing import final
 
 from odradek.base.identifiers import TopicPartition
-from odradek.changes.transactions import ALL_TOPICS, is_unsettled
-from odradek.client.consumer.partition_reader import ReadBatches
-from odradek.sql.adhoc.raw_records import records_of
+from odradek.changes.commits.commit_order import Offsets
+from odradek.client.history.ordered_topics import OrderedTopics
+from odradek.client.history.transaction_records import ValueDecoder
 from odradek.sql.catalog.model import Source
-from odradek.sql.followed.commit_order import CommitOrder, Offsets
-from odradek.sql.followed.source_topics import has_gaps, next_offset_of
-from odradek.sql.followed.transaction_records import Boundaries, EventOrigins
+from odradek.sql.errors import FormatError
 from odradek.sql.formats.codecs import Formats
 from odradek.sql.formats.spec import FormatSpec
 
-KEPT_BYTES_MAX: Final = 32 << 20
-
 
 @final
-class OrderedReader:
-    """One thread at a time may use it. `tables` is by name. See `CommitOrder` for the other arguments."""
+class OrderedReader(OrderedTopics):
+    """`tables` is by name."""
 
     def __init__(
         self, tables: Mapping[str, Source], starts: Offsets, boundaries: TopicPartition, horizon_ms: int, formats: Formats
     ) -> None:
         self.tables = tables
-        self.order = CommitOrder(starts, boundaries, horizon_ms)
-        self.kept: defaultdict[TopicPartition, deque[ReadBatches]] = defaultdict(deque)
-        self._formats = formats
-        self._by_topic = {table.topic: table for table in tables.values()}
-        self._origins: dict[str, EventOrigins] = {}
-        self._steps = {table.upstream.collection: self.order.steps[table.topic] for table in tables.values() if table.upstream}
-        self._boundaries: Boundaries | None = None
+        specs = {table.topic: table.value_format for table in tables.values()}
+        specs[boundaries.topic] = FormatSpec(next((spec.name for spec in specs.values()), "AVRO"))
 
-    def add(self, reads: Sequence[ReadBatches]) -> None:
-        """Decode the fetches, and advance the order. Raises the errors of a registry that is unavailable."""
-        for read in reads:
-            if read.partition.topic in self._by_topic:
-                self._add_events(read)
-            else:
-                self._add_boundaries(read)
-        self.order.advance()
-        if sum(len(read.fetched.batches) for kept in self.kept.values() for read in kept) > KEPT_BYTES_MAX:
-            self.kept.clear()
+        def decoder_of(topic: str) -> ValueDecoder:
+            read_part = formats.part_reader(specs[topic], topic, False)
+            return ValueDecoder(lambda data, headers: read_part(data, headers)[1], FormatError)
 
-    def _add_events(self, read: ReadBatches) -> None:
-        topic = read.partition.topic
-        if topic not in self._origins:
-            self._origins[topic] = EventOrigins(self._by_topic[topic], self._formats)
-        events = self._origins[topic].events(chain.from_iterable(records_of(read)))
-        self.order.add_events(read.partition, events, next_offset_of(read), has_gaps=has_gaps(read))
-        self.kept[read.partition].append(read)
-
-    def _add_boundaries(self, read: ReadBatches) -> None:
-        if self._boundaries is None:
-            name = next((table.value_format.name for table in self.tables.values()), "AVRO")
-            self._boundaries = Boundaries(read.partition.topic, FormatSpec(name), self._formats)
-        boundaries, last_commits = self._boundaries.read(chain.from_iterable(records_of(read)), self._steps)
-        self.order.add_boundaries(boundaries, next_offset_of(read), last_commits)
+        collections = {table.topic: table.upstream.collection for table in tables.values() if table.upstream}
+        super().__init__(collections, starts, boundaries, horizon_ms, decoder_of)
 
     def unsettled_tables(self, horizon_ms: int) -> set[str]:
-        """The tables that an END record after the horizon lists as unsettled.
-
-        A worker of release 0.5 ends a transaction without a row that it cannot write, and changes the catalog only then. Later releases
-        change the catalog first. So ALL_TOPICS is ignored, with which the tables in repair would hold back all others.
-        """
-        if self._boundaries is None:
-            return set()
-        texts = {text: time_ms for text, time_ms in self._boundaries.unsettled_ms.items() if time_ms > horizon_ms and text != ALL_TOPICS}
-        self._boundaries.unsettled_ms = texts
-        return {table.name for text in texts for table in self.tables.values() if is_unsettled(text, [table.topic])}
-
-    def forget_applied(self, cut: Offsets) -> None:
-        for partition, kept in list(self.kept.items()):
-            while kept and next_offset_of(kept[0]) <= cut[partition]:
-                kept.popleft()
-            if not kept:
-                del self.kept[partition]
+        topics = self.unsettled_topics(horizon_ms)
+        return {table.name for table in self.tables.values() if table.topic in topics}

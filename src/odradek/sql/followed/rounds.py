@@ -16,18 +16,18 @@ from typing import Final, Protocol, final
 
 from odradek.base.identifiers import TopicPartition
 from odradek.changes.catalog import Catalog, CatalogTable
+from odradek.changes.commits.commit_order import TRANSACTIONS_MAX, CommitOrder, Mark
+from odradek.changes.commits.positions import Position, on_timeline, parse_position
+from odradek.changes.commits.sequencer import CLOCK_SKEW_MS
 from odradek.changes.readability import SourceReport
 from odradek.client.consumer.partition_reader import ReadBatches
+from odradek.client.history.source_topics import Listing, SourceTopics
 from odradek.sql.catalog.model import Source
-from odradek.sql.followed.commit_order import TRANSACTIONS_MAX, CommitOrder, Mark
 from odradek.sql.followed.ordered_reader import OrderedReader
-from odradek.sql.followed.positions import Position, on_timeline, parse_position
 from odradek.sql.followed.read_positions import START, ReadPosition
-from odradek.sql.followed.source_topics import Listing, SourceTopics
 from odradek.sql.followed.table_set import FollowedTable, TableSet
 from odradek.sql.followed.versions import Version
 from odradek.sql.formats.codecs import Formats
-from odradek.sql.views.transactions.sequencer import CLOCK_SKEW_MS
 
 # A table with a longer backlog is loaded before it becomes a member.
 JOINING_OFFSETS_MAX: Final = 50_000

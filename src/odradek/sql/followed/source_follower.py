@@ -16,16 +16,16 @@ from typing import Final, NamedTuple, TypeAlias, final
 
 from odradek.base.backoff import Backoff
 from odradek.base.errors import OdradekError
+from odradek.changes.commits.positions import Position, identifies_server, includes
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.consumer.partition_reader import ReadBatches
+from odradek.client.history.source_topics import SourceTopics
 from odradek.sql.catalog.catalog import Catalog
 from odradek.sql.catalog.databases import DatabaseSource
 from odradek.sql.catalog.model import Source
 from odradek.sql.errors import SqlError
-from odradek.sql.followed.positions import Position, identifies_server, includes
 from odradek.sql.followed.read_positions import START, ReadPosition
 from odradek.sql.followed.rounds import INSPECTION_INTERVAL_MS, PublishedCatalog, Requests, Rounds
-from odradek.sql.followed.source_topics import SourceTopics
 from odradek.sql.followed.table_directories import TableDirectories
 from odradek.sql.followed.table_set import FollowedTable, TableSet
 from odradek.sql.followed.versions import Pins, TableState, Version

@@ -16,6 +16,7 @@ from odradek.client.consumer.partition_reader import ReadBatches
 from odradek.client.history.completeness import TableTopic
 from odradek.client.history.core.divergence import LogDiverged
 from odradek.client.history.core.position import LogPosition
+from odradek.client.history.source_topics import FETCH_BYTES, next_offset_of
 from odradek.sql.adhoc.raw_records import raw_batches, records_of
 from odradek.sql.adhoc.run import Run
 from odradek.sql.adhoc.topics import Topics
@@ -24,7 +25,6 @@ from odradek.sql.copies import bulk_events
 from odradek.sql.copies.arrays import concatenated
 from odradek.sql.copies.checkpoints import Following
 from odradek.sql.copies.table_writer import TableWriter
-from odradek.sql.followed.source_topics import FETCH_BYTES, next_offset_of
 
 # Records are decoded together up to about this size.
 _DECODED_BYTES: Final = 6 << 20

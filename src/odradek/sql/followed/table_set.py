@@ -22,13 +22,13 @@ from odradek.client.consumer.partition_reader import ReadBatches
 from odradek.client.errors import BrokerError
 from odradek.client.history.completeness import TableTopic
 from odradek.client.history.core.position import LogPosition
+from odradek.client.history.source_topics import Listing, SourceTopics, after_last_batch
 from odradek.sql.adhoc.loop_bridge import LoopBridge
 from odradek.sql.adhoc.run import QueryCancelled, Run
 from odradek.sql.adhoc.topics import Topics
 from odradek.sql.catalog.model import Source
 from odradek.sql.copies.block_files import DamagedCopy
 from odradek.sql.errors import SqlError
-from odradek.sql.followed.source_topics import Listing, SourceTopics, after_last_batch
 from odradek.sql.followed.stored_table import StoredTable, TopicFacts
 from odradek.sql.followed.table_directories import TableDirectories
 from odradek.sql.followed.table_log import HistoryLost, TableLog, TopicAccess

@@ -14,6 +14,7 @@ from contextlib import asynccontextmanager, suppress
 from typing import Final, final
 
 from odradek.changes.channels import REQUEST_KEY, barrier_topic
+from odradek.changes.commits.positions import identifies_server, parse_position
 from odradek.client import Producer
 from odradek.client.errors import ClientError
 from odradek.client.history.source_barrier import READING, await_barrier
@@ -22,7 +23,6 @@ from odradek.sql.catalog.databases import DatabaseSource
 from odradek.sql.catalog.model import Source
 from odradek.sql.errors import SqlError
 from odradek.sql.faults import INCOMPLETE
-from odradek.sql.followed.positions import identifies_server, parse_position
 from odradek.sql.followed.session_versions import SessionVersions
 from odradek.sql.followed.source_follower import SourceFollower
 from odradek.sql.reads.database_reads import DatabaseReads

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from typing import Final, final
 
 from odradek.base.backoff import Backoff
+from odradek.changes.commits.fence import Fence
 from odradek.changes.readability import is_in_commit_order
 from odradek.client import ClientError, TopicPartition
 from odradek.client.history.source_watch import has_unsettled_topic
@@ -14,7 +15,6 @@ from odradek.sql.server.cluster import Cluster
 from odradek.sql.sources.source_catalogs import SourceCatalogs
 from odradek.sql.views.exchange import TOPIC
 from odradek.sql.views.plan import ReadStep, ViewPlan
-from odradek.sql.views.transactions.fence import Fence
 
 _POLL_S: Final = Backoff(0.05, 1.0)
 

@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from typing import Final, final
 
 from odradek.base.errors import OdradekError
+from odradek.changes.commits.sequencer import CLOCK_SKEW_MS
 from odradek.client import TopicPartition
 from odradek.client.consumer.newest_records import newest_records
 from odradek.sql.catalog.model import Source
@@ -22,7 +23,6 @@ from odradek.sql.views.bulk_start import CopyRequest
 from odradek.sql.views.exchange import View
 from odradek.sql.views.plan import ReadStep, TransactionLog
 from odradek.sql.views.sources import with_wide_decimals
-from odradek.sql.views.transactions.sequencer import CLOCK_SKEW_MS
 
 log = logging.getLogger("odradek.sql")
 

@@ -14,17 +14,6 @@ from odradek.sql.views.plan import ReadStep
 SKIPPED_INPUT: Final = -2
 
 
-class Skipped(NamedTuple):
-    """A reader's report that it has started at `offset`. This is part of the stored format.
-
-    In a view with whole transactions, the earlier records were written up to `history_ms`.
-    """
-
-    partition: int
-    offset: int
-    history_ms: int
-
-
 class TableSlice(NamedTuple):
     """Parallel lists of packed keys, their versions as a reader would send them, and their rows. A deletion has no row."""
 

@@ -9,8 +9,9 @@ from collections.abc import Iterator
 from functools import partial
 from typing import Final, final
 
+from odradek.changes.commits.items import SEQUENCED, Skipped
 from odradek.sql.rows.change_rows import declared_copy
-from odradek.sql.views.bulk_start import SKIPPED_INPUT, Skipped
+from odradek.sql.views.bulk_start import SKIPPED_INPUT
 from odradek.sql.views.collations import check_collation_keys
 from odradek.sql.views.doubts import DOUBT
 from odradek.sql.views.encoding import unpack
@@ -48,7 +49,6 @@ from odradek.sql.views.source_starts import note_starts
 from odradek.sql.views.state import TaskSection, ViewState
 from odradek.sql.views.time_zones import check_zone_rules
 from odradek.sql.views.transactions.gate import Gate
-from odradek.sql.views.transactions.items import SEQUENCED
 from odradek.streams.errors import FatalError
 from odradek.streams.processors.node import NodeContext
 from odradek.streams.processors.punctuation import Schedule

@@ -10,7 +10,7 @@ from collections.abc import Callable, Collection, MutableMapping
 from dataclasses import dataclass
 from typing import Final, final
 
-from odradek.changes.channels import FILL_MARK, REPAIR_HEADER, SUBSTITUTES_HEADER
+from odradek.changes.channels import FILL_VALUES, REPAIR_HEADER, SUBSTITUTES_HEADER
 from odradek.changes.differences import version_of
 from odradek.changes.versions import Versions
 from odradek.records.record import Header
@@ -18,8 +18,6 @@ from odradek.sql.catalog.model import Source
 from odradek.streams.records import RawRecord
 
 DOUBT: Final = Header("view:doubt", b"")
-# A header converter may write JSON.
-FILL_VALUES: Final = (FILL_MARK.encode(), f'"{FILL_MARK}"'.encode())
 # The id of the table version of a reader task's latest event.
 _VERSION: Final = "view:version"
 

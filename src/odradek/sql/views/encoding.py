@@ -14,8 +14,10 @@ from operator import itemgetter
 from types import GenericAlias
 from typing import Any, Final, TypeAlias
 
-import msgspec
-
+from odradek.changes.packing import pack as pack
+from odradek.changes.packing import pack_all as pack_all
+from odradek.changes.packing import typed_decoder as typed_decoder
+from odradek.changes.packing import unpack as unpack
 from odradek.sql.functions.java_numbers import EXACT, rescale
 from odradek.sql.planner.serdes import state_annotation
 from odradek.sql.types.sql_types import BYTES, DOUBLE, STRING, ArrayType, DecimalType, MapType, Primitive, Row, SqlType
@@ -25,50 +27,9 @@ from odradek.sql.views.relations import SortKey, Variable
 Change: TypeAlias = tuple[Row, int]
 
 END: Final = b"\xff"
-# MessagePack extension types, for integers beyond 64 bits and for text with half a surrogate pair.
-_LARGE_INTEGER: Final = 1
-_INVALID_TEXT: Final = 2
 _SIGN: Final = 1 << 63
 _INVERTED: Final = bytes(reversed(range(256)))
-_encode: Final = msgspec.msgpack.Encoder().encode
 _pack_double: Final = struct.Struct(">d").pack
-
-
-def pack(value: object) -> bytes:
-    try:
-        return _encode(value)
-    except (UnicodeEncodeError, OverflowError):
-        return _encode(_extended(value))
-
-
-def pack_all(values: Sequence[object]) -> list[bytes]:
-    try:
-        return list(map(_encode, values))
-    except (UnicodeEncodeError, OverflowError):
-        return list(map(pack, values))
-
-
-def _extended(value: object) -> object:
-    if isinstance(value, int) and not -_SIGN <= value < 2 * _SIGN:
-        return msgspec.msgpack.Ext(_LARGE_INTEGER, b"%d" % value)
-    if isinstance(value, str) and (data := value.encode(errors="surrogatepass")) != value.encode(errors="ignore"):
-        return msgspec.msgpack.Ext(_INVALID_TEXT, data)
-    if isinstance(value, dict):
-        # An extension value is not hashable, so it cannot be the key of a dict.
-        entries = b"".join(pack(key) + pack(item) for key, item in value.items())
-        return msgspec.Raw(b"\xdf" + len(value).to_bytes(4) + entries)
-    return list(map(_extended, value)) if isinstance(value, list | tuple) else value
-
-
-def _from_extension(code: int, data: memoryview) -> int | str:
-    return int(bytes(data)) if code == _LARGE_INTEGER else bytes(data).decode(errors="surrogatepass")
-
-
-def typed_decoder(annotation: Any) -> Callable[[bytes], Any]:
-    return msgspec.msgpack.Decoder(annotation, ext_hook=_from_extension).decode
-
-
-unpack: Final = typed_decoder(Any)
 
 
 def _row_annotation(types: Iterable[SqlType]) -> Any:

@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final, final
 from zlib import crc32
 
+from odradek.changes.commits.fence import FenceService
 from odradek.records.record import Header
 from odradek.sql.planner.environment import Environment
 from odradek.sql.planner.processing_log import ProcessingFailure
@@ -27,7 +28,6 @@ from odradek.sql.views.record_limits import RecordLimits
 from odradek.sql.views.shared_decoding import Decoding
 from odradek.sql.views.stages import compile_flow
 from odradek.sql.views.state import Section
-from odradek.sql.views.transactions.fence import FenceService
 from odradek.streams.processors.node import NodeContext
 
 TOPIC: Final = "changes-repartition"

@@ -13,7 +13,8 @@ from zlib import crc32
 
 import msgspec
 
-from odradek.sql.views.bulk_start import CopyRequest, Skipped, TableContents, TableSlice
+from odradek.changes.commits.items import Skipped
+from odradek.sql.views.bulk_start import CopyRequest, TableContents, TableSlice
 from odradek.sql.views.encoding import pack, typed_decoder
 from odradek.sql.views.exchange import View
 from odradek.sql.views.operators.change_table import VERSIONS_KEY, ChangeTable

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from enum import IntEnum
 from typing import Final, final
 
+from odradek.changes.commits import sequencer
 from odradek.sql.views.encoding import END, pack, unpack
 from odradek.sql.views.large_entries import LargeEntries, restore
 from odradek.streams.records import RawRecord
@@ -27,10 +28,10 @@ class TaskSection(IntEnum):
     SOURCE_STARTS = 2
     PIECES = 10
     OVERSIZED_ROWS = 11
-    SEQUENCER = 12
-    QUEUED = 13
-    FINISHED = 14
-    FINISHED_ORDER = 15
+    SEQUENCER = sequencer.STATE_SECTION
+    QUEUED = sequencer.QUEUED_SECTION
+    FINISHED = sequencer.FINISHED_SECTION
+    FINISHED_ORDER = sequencer.FINISHED_ORDER_SECTION
     GATE = 16
     HELD_ROWS = 17
     LOADS = 18

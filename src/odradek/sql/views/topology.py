@@ -7,11 +7,12 @@ from dataclasses import dataclass, replace
 from functools import cache, partial
 from typing import Any, Final
 
+from odradek.changes.commits.items import Skipped
 from odradek.sql.catalog.model import WINDOW_COLUMNS, Source
 from odradek.sql.planner.environment import Environment
 from odradek.sql.planner.processing_log import ProcessingFailure
 from odradek.sql.planner.topology import TableAccess
-from odradek.sql.views.bulk_start import SKIPPED_INPUT, Skipped
+from odradek.sql.views.bulk_start import SKIPPED_INPUT
 from odradek.sql.views.circuit import Circuit
 from odradek.sql.views.encoding import are_plain, normalized, pack, row_decoder
 from odradek.sql.views.exchange import TOPIC, Exchange, View

@@ -8,6 +8,7 @@ from itertools import compress, repeat
 from operator import itemgetter
 from typing import Any, Final, final
 
+from odradek.changes.commits.items import VERSIONS_KEY as VERSIONS_KEY
 from odradek.changes.differences import Copy, differences, version_of
 from odradek.changes.versions import Versions
 from odradek.sql.types.sql_types import Row
@@ -17,8 +18,6 @@ from odradek.sql.views.operators.table import Table
 from odradek.sql.views.plan import TableStep
 from odradek.streams.stores.backend import iterate
 
-# The key of an item that has the table versions of the preceding items. Every task receives it.
-VERSIONS_KEY: Final = b""
 # A larger table is not scanned until the same count is needed twice, because each batch of a backlog can need another.
 _EAGER_SCAN_ROWS_MAX: Final = 10_000
 

@@ -8,6 +8,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any, Final, final
 
+from odradek.changes.commits.items import Boundary, Events
+from odradek.changes.commits.sequencer import LogStart, Sequencer
 from odradek.sql.types.sql_types import Row
 from odradek.sql.views.encoding import END, pack, row_decoder, typed_decoder, unpack
 from odradek.sql.views.exchange import View
@@ -15,8 +17,6 @@ from odradek.sql.views.operators.result import Publish
 from odradek.sql.views.plan import ReadStep, TransactionLog
 from odradek.sql.views.problems import NO_COMMIT_YET, note_waiting
 from odradek.sql.views.state import TaskSection, ViewState
-from odradek.sql.views.transactions.items import Boundary, Events
-from odradek.sql.views.transactions.sequencer import Sequencer
 from odradek.streams.processors.node import NodeContext
 from odradek.streams.processors.punctuation import Schedule
 
@@ -42,7 +42,7 @@ class Gate:
         assert view.fences.request is not None, "the server answers fences"
         self._node, self._context, self._publish = node, node.context, publish
         self._topics = {step.number + 1: step.source.topic for step in view.plan.steps if isinstance(step, ReadStep)}
-        self.sequencer = Sequencer(state, self._topics, log, view.fences.request)
+        self.sequencer = Sequencer(state, self._topics, LogStart(log.history_ms, log.is_original), view.fences.request)
         self._decode_key = row_decoder(column.type for column in view.plan.schema.keys)
         self._decode_values = row_decoder(column.type for column in view.plan.schema.values)
         # The unpublished changes by packed key: those of this Kafka transaction, and the earlier ones.

@@ -5,19 +5,18 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final, final
 
-from odradek.changes.channels import REPAIR_HEADER, UNSETTLED_HEADER
+from odradek.changes.channels import FILL_VALUES, REPAIR_HEADER, UNSETTLED_HEADER
+from odradek.changes.commits import items
+from odradek.changes.commits.items import SEQUENCED, Boundary, Event, Events
 from odradek.changes.transactions import collection_of, is_unsettled, transaction_id
 from odradek.sql.catalog.model import Source
 from odradek.sql.errors import FormatError
-from odradek.sql.views.doubts import FILL_VALUES
 from odradek.sql.views.encoding import pack
 from odradek.sql.views.exchange import Exchange, View
 from odradek.sql.views.operators.base import chunks
 from odradek.sql.views.plan import ReadStep, TransactionLog
 from odradek.sql.views.reader import ChangeTableReader, Reader
-from odradek.sql.views.transactions import items
 from odradek.sql.views.transactions.discovery import ONE_PARTITION
-from odradek.sql.views.transactions.items import SEQUENCED, Boundary, Event, Events
 from odradek.streams.errors import FatalError
 from odradek.streams.processors.node import NodeContext
 from odradek.streams.records import RawRecord

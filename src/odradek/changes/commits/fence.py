@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 
-from odradek.client import TopicPartition
+from odradek.base.identifiers import TopicPartition
 
 
 @dataclass

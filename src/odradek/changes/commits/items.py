@@ -10,6 +10,9 @@ from odradek.changes.transactions import transaction_id
 # The input that these items are addressed to. Boundaries name the result step, and events their table step.
 SEQUENCED: Final = -1
 
+# The key of an item that has the table versions of the preceding items. Every task receives it.
+VERSIONS_KEY: Final = b""
+
 # The id in the END record of a transaction that may repeat one from before the view's start.
 UNRECOGNIZABLE: Final = ""
 
@@ -45,6 +48,17 @@ class Events(NamedTuple):
     partition: int
     versions: str
     events: list[Event]
+
+
+class Skipped(NamedTuple):
+    """A reader's report that it has started at `offset`. This is part of the stored format.
+
+    In a view with whole transactions, the earlier records were written up to `history_ms`.
+    """
+
+    partition: int
+    offset: int
+    history_ms: int
 
 
 class Boundary(NamedTuple):

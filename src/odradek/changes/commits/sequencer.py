@@ -16,14 +16,11 @@ from typing import Any, Final, NamedTuple, Protocol, final
 
 import msgspec
 
-from odradek.sql.views.encoding import pack, typed_decoder
-from odradek.sql.views.operators.change_table import VERSIONS_KEY
-from odradek.sql.views.plan import TransactionLog
-from odradek.sql.views.state import Section, TaskSection
-from odradek.sql.views.transactions.arrivals import Arrivals, ArrivalState, Lane
-from odradek.sql.views.transactions.fence import Fence
-from odradek.sql.views.transactions.items import FILLED, UNRECOGNIZABLE, Commit, Event
-from odradek.sql.views.transactions.queues import FinishedTransactions
+from odradek.changes.commits.arrivals import Arrivals, ArrivalState, Lane
+from odradek.changes.commits.fence import Fence
+from odradek.changes.commits.items import FILLED, UNRECOGNIZABLE, VERSIONS_KEY, Commit, Event
+from odradek.changes.commits.queues import FinishedTransactions, Section
+from odradek.changes.packing import pack, typed_decoder
 
 BATCH_EVENTS: Final = 8_192
 # Wide rows count as several events, so that a batch's memory stays bounded.
@@ -32,6 +29,18 @@ _BYTES_PER_EVENT: Final = 256
 _NO_FENCE: Final = -2
 # With LogAppendTime, the timestamps of two topics come from different clocks.
 CLOCK_SKEW_MS: Final = 1_000
+# The purposes of its sections. They are part of the stored format.
+STATE_SECTION: Final = 12
+QUEUED_SECTION: Final = 13
+FINISHED_SECTION: Final = 14
+FINISHED_ORDER_SECTION: Final = 15
+
+
+class LogStart(NamedTuple):
+    """Events up to `history_ms` are not counted. `is_original` is whether no transaction precedes offset 0 of the transaction topic."""
+
+    history_ms: int
+    is_original: bool
 
 
 class Sections(Protocol):
@@ -65,21 +74,21 @@ class _State(msgspec.Struct, array_like=True):
 _decode_state: Final = typed_decoder(_State)
 
 
-def _first_state(log: TransactionLog) -> _State:
+def _first_state(log: LogStart) -> _State:
     """Without a known start, the first record counts as the end of a gap, and older events do not wait for their END."""
     return _State(log.history_ms + 1, ArrivalState(next_offset=0 if log.is_original else None))
 
 
 @final
 class Sequencer:
-    def __init__(self, state: Sections, topics: Mapping[int, str], log: TransactionLog, request_fence: Callable[[Fence], object]) -> None:
+    def __init__(self, state: Sections, topics: Mapping[int, str], log: LogStart, request_fence: Callable[[Fence], object]) -> None:
         """`topics` has the topic of each table step."""
         self._topics, self._request_fence = topics, request_fence
-        self._saved = state.section(0, TaskSection.SEQUENCER)
+        self._saved = state.section(0, STATE_SECTION)
         self._stored = self._saved.get(self._saved.prefix)
         self._state: _State = _decode_state(self._stored) if self._stored else _first_state(log)
-        self.arrivals = Arrivals(self._state.arrivals, state.section(0, TaskSection.QUEUED), topics)
-        self._finished = FinishedTransactions(state.section(0, TaskSection.FINISHED), state.section(0, TaskSection.FINISHED_ORDER))
+        self.arrivals = Arrivals(self._state.arrivals, state.section(0, QUEUED_SECTION), topics)
+        self._finished = FinishedTransactions(state.section(0, FINISHED_SECTION), state.section(0, FINISHED_ORDER_SECTION))
         self._rewound = sum(lane.state.is_rewound for lanes in self.arrivals.lanes.values() for lane in lanes.values())
         # Numbers of arrivals. The last fence proves that whatever existed when `_fenced` arrived has arrived by `_fence_end`.
         self._fenced = self._fence_end = _NO_FENCE

@@ -2,31 +2,34 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
-from typing import Any, Final, final
+from typing import Any, Final, NamedTuple, final
 
-from odradek.changes.channels import REPAIR_HEADER, UNSETTLED_HEADER
+from odradek.changes.channels import FILL_VALUES, REPAIR_HEADER, UNSETTLED_HEADER
+from odradek.changes.commits import items
+from odradek.changes.commits.items import Boundary, Event
+from odradek.changes.commits.positions import position_of_commit
 from odradek.changes.transactions import transaction_id
-from odradek.client import ConsumerRecord
-from odradek.sql.catalog.model import Source
-from odradek.sql.errors import FormatError
-from odradek.sql.followed.positions import position_of_commit
-from odradek.sql.formats.codecs import Formats
-from odradek.sql.formats.spec import FormatSpec
-from odradek.sql.views.doubts import FILL_VALUES
-from odradek.sql.views.transactions import items
-from odradek.sql.views.transactions.items import Boundary, Event
+from odradek.client.consumer.core.fetched_part import ConsumerRecord
+from odradek.records.record import Header
 
-_INVALID: Final = (FormatError, AttributeError, KeyError, TypeError, ValueError)
+_INVALID: Final = (AttributeError, KeyError, TypeError, ValueError)
+
+
+class ValueDecoder(NamedTuple):
+    """`decode` takes a record's value and headers. It raises `format_error` for an invalid one."""
+
+    decode: Callable[[bytes, Sequence[Header]], Any]
+    format_error: type[Exception]
 
 
 @final
 class EventOrigins:
     """For one table. The methods raise the errors of a registry that is unavailable."""
 
-    def __init__(self, table: Source, formats: Formats) -> None:
-        self._decode = formats.part_reader(table.value_format, table.topic, False)
+    def __init__(self, decoder: ValueDecoder) -> None:
+        self._decode, self._format_error = decoder
 
     def events(self, records: Iterable[ConsumerRecord]) -> list[Event]:
         """The rows of a repair are not decoded, and only the last of similar ones is returned, because there can be millions."""
@@ -47,8 +50,8 @@ class EventOrigins:
         if record.value is None:
             return _outside_transaction(record, items.TOMBSTONE)
         # The table's writer reports an invalid record.
-        with suppress(*_INVALID):
-            event: Any = self._decode(record.value, record.headers)[1]
+        with suppress(self._format_error, *_INVALID):
+            event: Any = self._decode(record.value, record.headers)
             if event.get("transaction"):
                 origin = items.place_in_transaction(event)
                 return Event(record.offset, record.timestamp_ms, items.CHANGE, *origin, record.key or b"", event.get("after") is not None)
@@ -71,10 +74,10 @@ def _outside_transaction(record: ConsumerRecord, kind: int) -> Event:
 class Boundaries:
     """For a transaction topic. The methods raise the errors of a registry that is unavailable."""
 
-    def __init__(self, topic: str, spec: FormatSpec, formats: Formats) -> None:
+    def __init__(self, decoder: ValueDecoder) -> None:
         # For each list of unsettled topics, the timestamp of the last END record with it. The caller removes old ones.
         self.unsettled_ms: dict[str, int] = {}
-        self._decode = formats.part_reader(spec, topic, False)
+        self._decode, self._format_error = decoder
 
     def read(self, records: Iterable[ConsumerRecord], steps: Mapping[str, int]) -> tuple[list[Boundary], dict[str, tuple[int, int]]]:
         """`steps` has the number of each counted collection. See `CommitOrder.add_boundaries` for the result.
@@ -87,8 +90,8 @@ class Boundaries:
             for header in record.headers:
                 if header.key == UNSETTLED_HEADER and header.value:
                     self.unsettled_ms[header.value.decode(errors="replace").strip('"')] = record.timestamp_ms
-            with suppress(*_INVALID):
-                value: Any = self._decode(record.value or b"", record.headers)[1]
+            with suppress(self._format_error, *_INVALID):
+                value: Any = self._decode(record.value or b"", record.headers)
                 counts = None
                 if value["status"] != "BEGIN":
                     counts = {steps[name]: count for name, count in items.event_counts(value).items() if name in steps}

@@ -3,17 +3,31 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, Final, Generic, TypeVar, final
+from typing import Any, Final, Generic, Protocol, TypeVar, final
 
 import msgspec
 
-from odradek.sql.views.encoding import pack, unpack
-from odradek.sql.views.state import Section
+from odradek.changes.packing import pack, unpack
 
 T = TypeVar("T")
 
 # A restarted connector repeats the transactions since its last stored offset, which is at most a minute old by default.
 REMEMBERED_TRANSACTIONS: Final = 1_000_000
+
+
+class SortedEntries(Protocol):
+    def scan(self, start: bytes, end: bytes, limit: int, /) -> list[tuple[bytes, bytes]]: ...
+
+
+class Section(Protocol):
+    """The entries of one purpose. All keys start with `prefix`. To write, set a key of `writes`; None deletes."""
+
+    prefix: bytes
+    writes: dict[bytes, bytes | None]
+
+    def get(self, key: bytes) -> bytes | None: ...
+
+    def synced(self) -> SortedEntries: ...
 
 
 class Cursor(msgspec.Struct, array_like=True):

@@ -1,9 +1,9 @@
-"""The requests of one follower to Kafka. Each covers all the partitions that it needs, so their number does not grow with the tables."""
+"""The requests of a follower or a sink to Kafka. Each covers all partitions that it needs, so their number does not grow with them."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 from typing import Final, NamedTuple, final
 
@@ -15,6 +15,7 @@ from odradek.client.connection.core.cluster import TopicDescription
 from odradek.client.connection.core.lookups import RecentLeaders
 from odradek.client.connection.requester import Deadline
 from odradek.client.consumer.core.fetch_calls import FetchBatches, IsolationLevel, RememberedLeaders
+from odradek.client.consumer.core.fetched_part import ConsumerRecord, FetchedPart
 from odradek.client.consumer.core.reading_plan import OffsetRange
 from odradek.client.consumer.partition_reader import ReadBatches
 from odradek.client.errors import BrokerError
@@ -22,8 +23,8 @@ from odradek.client.history.checking import check_positions
 from odradek.client.history.core.divergence import LogDiverged
 from odradek.client.history.core.position import Landmark, LogPosition
 from odradek.records.batch import iterate_batches
-from odradek.sql.adhoc.topics import TIMEOUT_S
 
+TIMEOUT_S: Final = 30
 # A fetch is decompressed as a whole, and change events can expand 15 times.
 FETCH_BYTES: Final = 512 << 10
 
@@ -129,6 +130,18 @@ def after_last_batch(read: ReadBatches, position: LogPosition) -> tuple[ReadBatc
         read.partition, OffsetRange(position.offset, read.wanted.until), replace(read.fetched, batches=batches[headers[1][0] :])
     )
     return rest, position.with_batches(header for _, header in headers[1:]).at(next_offset_of(rest))
+
+
+def record_lists(read: ReadBatches, count_max: int, first_offset: int = 0) -> Iterator[list[ConsumerRecord]]:
+    part = FetchedPart(read.partition, read.fetched.batches, max(first_offset, read.wanted.first), read.fetched.aborted, is_checked=True)
+    until = read.wanted.until
+    while not part.is_empty and part.next_offset < until:
+        records = part.peek(count_max)
+        part.advance(len(records))
+        if records and records[-1].offset >= until:
+            records = [record for record in records if record.offset < until]
+        if records:
+            yield records
 
 
 def next_offset_of(read: ReadBatches) -> int:

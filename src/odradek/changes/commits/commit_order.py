@@ -12,20 +12,13 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Mapping, Sequence
-from typing import Final, NamedTuple, final
+from typing import Final, NamedTuple, NoReturn, final
 
 from odradek.base.identifiers import TopicPartition
-from odradek.sql.followed.positions import Position, later_of
-from odradek.sql.formats.spec import FormatSpec
-from odradek.sql.views.bulk_start import Skipped
-from odradek.sql.views.encoding import pack
-from odradek.sql.views.operators.change_table import VERSIONS_KEY
-from odradek.sql.views.plan import TransactionLog
-from odradek.sql.views.state import Section
-from odradek.sql.views.transactions.fence import Fence
-from odradek.sql.views.transactions.items import Boundary, Event, Events
-from odradek.sql.views.transactions.sequencer import Sequencer
-from odradek.streams.stores.backend import MemoryBackend
+from odradek.changes.commits.fence import Fence
+from odradek.changes.commits.items import VERSIONS_KEY, Boundary, Event, Events, Skipped
+from odradek.changes.commits.positions import Position, later_of
+from odradek.changes.commits.sequencer import LogStart, Sequencer
 
 Offsets = Mapping[TopicPartition, int]
 
@@ -47,9 +40,21 @@ class Mark(NamedTuple):
     position: Position
 
 
+class _MemorySection:
+    def __init__(self) -> None:
+        self.prefix = b""
+        self.writes: dict[bytes, bytes | None] = {}
+
+    def get(self, key: bytes) -> bytes | None:
+        return self.writes.get(key)
+
+    def synced(self) -> NoReturn:
+        raise AssertionError("an order is never saved")
+
+
 class _Memory:
-    def section(self, step: int, purpose: int) -> Section:
-        return Section(pack(purpose), MemoryBackend(), {})
+    def section(self, step: int, purpose: int) -> _MemorySection:
+        return _MemorySection()
 
 
 @final
@@ -96,7 +101,7 @@ class CommitOrder:
         # The number of the first listing after its request.
         self._fence_from = 0
         self._oldest: int | None = None
-        log = TransactionLog(boundaries.topic, FormatSpec("AVRO"), {}, horizon_ms, is_original=True)
+        log = LogStart(horizon_ms, is_original=True)
         self._sequencer = Sequencer(_Memory(), self._topics, log, self._on_fence)
         for partition in self._released:
             self._sequencer.arrivals.add_skipped(

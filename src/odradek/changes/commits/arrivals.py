@@ -8,13 +8,11 @@ from typing import Final, NamedTuple, final
 
 import msgspec
 
-from odradek.client import TopicPartition
-from odradek.sql.views.bulk_start import Skipped
-from odradek.sql.views.encoding import typed_decoder
-from odradek.sql.views.state import Section
-from odradek.sql.views.transactions import items
-from odradek.sql.views.transactions.items import Boundary, Commit, Event, Events
-from odradek.sql.views.transactions.queues import Cursor, Queue
+from odradek.base.identifiers import TopicPartition
+from odradek.changes.commits import items
+from odradek.changes.commits.items import Boundary, Commit, Event, Events, Skipped
+from odradek.changes.commits.queues import Cursor, Queue, Section
+from odradek.changes.packing import typed_decoder
 
 _decode_events: Final = typed_decoder(tuple[int, str, list[Event]])
 _decode_commits: Final = typed_decoder(tuple[int, str, list[Commit]])
