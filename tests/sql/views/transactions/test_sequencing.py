@@ -7,11 +7,12 @@ from itertools import accumulate
 import pytest
 
 from odradek.changes.channels import FILL_MARK, REPAIR_HEADER, UNSETTLED_HEADER
+from odradek.changes.commits import queues, sequencer
 from odradek.changes.transactions import unsettled_text
 from odradek.client import Header, TopicPartition
 from odradek.sql.sources import copied_rows
 from odradek.sql.views import scheduling
-from odradek.sql.views.transactions import gate, queues, sequencer
+from odradek.sql.views.transactions import gate
 from tests.sampling import random_seed
 from tests.sql.views.transactions import workload
 from tests.sql.views.transactions.simulation import COMPUTE, LOG, PARTITIONS, Simulation, capture
