@@ -8,6 +8,7 @@ import pytest
 
 from odradek.changes.catalog import TableIdentity
 from odradek.sql import SqlError
+from odradek.sql.ddl import commands, view_commands
 from odradek.sql.rest import application
 from tests.sql.sources.scripted_connect import table
 from tests.sql.sources.test_source_statements import COLUMNS, platform, shop  # noqa: F401
@@ -41,8 +42,8 @@ def declare(shop, *tables):
 
 
 def replans(shop):
-    commands = map(json.loads, shop.commands())
-    return [command["replanned"] for command in commands if shop.name.upper() in (command.get("replanned") or "")]
+    stored = map(json.loads, shop.commands())
+    return [command["replanned"] for command in stored if shop.name.upper() in (command.get("replanned") or "")]
 
 
 def read_columns(shop, view):
@@ -79,7 +80,7 @@ def test_view_whose_records_would_move_between_partitions_fails_until_it_is_repl
     assert (key_type(shop, "@_open"), list(shop.run("SELECT * FROM @_open"))) == ("STRING (key)", [])
 
 
-def test_view_of_a_release_without_identities_follows_a_swap_and_a_renamed_table(shop):
+def test_view_created_before_its_source_had_identities_follows_a_swap_and_a_renamed_table(shop):
     statement = "CREATE OR REPLACE MATERIALIZED VIEW @_open AS SELECT id, cents FROM @.orders"
     shop.worker.tables[shop.name] = [table(shop.name, "orders", {"id": "int", "cents": "long", "tax": "long"})]
     shop.create(clauses=PATIENT)
@@ -98,6 +99,45 @@ def test_view_of_a_release_without_identities_follows_a_swap_and_a_renamed_table
     # As in PostgreSQL, the statement means the present names.
     shop.run(f"{statement}; REFRESH MATERIALIZED VIEW @_open")
     assert read_columns(shop, "open") == {"ORDERS": {"ID", "CENTS"}}
+
+
+def omit_identity_marks(patch):
+    new_plan, create_plain_view = view_commands._new_plan, commands.create_plain_view
+
+    def unmarked_plan(*arguments):
+        return {name: value for name, value in new_plan(*arguments).items() if name != "binds_identities"}
+
+    def unmarked_view(statement, catalog, facts):
+        create_plain_view(statement, catalog, facts)
+        facts.recorded.pop("plan/binds-identities", None)
+        return create_plain_view(statement, catalog, facts)
+
+    patch.setattr(view_commands, "_new_plan", unmarked_plan)
+    patch.setattr(commands, "create_plain_view", unmarked_view)
+
+
+def test_views_of_an_earlier_release_keep_following_names(shop, monkeypatch):
+    shop.worker.tables[shop.name] = [identified(shop, id=("int", 1), cents=("int", 2), exact=("int", 3))]
+    shop.create(clauses=PATIENT)
+    with monkeypatch.context() as patch:
+        omit_identity_marks(patch)
+        shop.run("CREATE MATERIALIZED VIEW @_open AS SELECT id, cents FROM @.orders; CREATE VIEW @_plain AS SELECT cents FROM @.orders")
+    shop.run("CREATE VIEW @_bound AS SELECT cents FROM @.orders")
+
+    def plain_views_reading(column):
+        views = shop.catalog().plain_views.values()
+        return [view.name.rpartition("_")[2] for view in views if view.name.startswith(shop.name.upper()) and column in view.definition]
+
+    declare(shop, identified(shop, id=("int", 1), former=("int", 2), exact=("int", 3)))
+    with pytest.raises(SqlError, match=r"cents .* was dropped or renamed"):
+        shop.run("SELECT * FROM @_open")
+    declare(shop, identified(shop, id=("int", 1), former=("int", 2), cents=("long", 3)))
+    shop.run("REFRESH MATERIALIZED VIEW @_open")
+    assert (read_columns(shop, "open"), plain_views_reading("FORMER")) == ({"ORDERS": {"ID", "CENTS"}}, ["BOUND"])
+    assert len(replans(shop)) == 1
+
+    declare(shop, identified(shop, id=("int", 1), cents=("long", 4), former=("long", 3)))
+    assert (shop.columns("SELECT * FROM @_open"), read_columns(shop, "open")) == (["id", "cents"], {"ORDERS": {"ID", "CENTS"}})
 
 
 def test_paused_view_is_planned_again_when_it_resumes(shop):

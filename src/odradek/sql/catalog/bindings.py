@@ -1,7 +1,7 @@
 """Follows the table and the columns that a stored query has named through the migrations of their database. Everything here is pure.
 
 A binding starts without ids. It takes them from the table's definition just before the first migration, when its names are still right.
-So no command stores them, and the views of an earlier release have them too.
+So no command stores them. The views of release 0.5 and earlier take no ids, because their owners may replace a column by swapping names.
 
 A column without an id is found by its name. So is a table whose id no table has any more, because it was restored from a dump or
 replaced with a copy. Its columns then take the ids of the new table.
@@ -51,8 +51,9 @@ class Migration:
     def may_affect(self, tables: Iterable[str]) -> bool:
         return self._has_new_table or not self._changed.isdisjoint(tables)
 
-    def followed(self, binding: TableBinding) -> TableBinding:
-        binding = self._with_ids(binding)
+    def followed(self, binding: TableBinding, *, follows_names: bool = False) -> TableBinding:
+        if not follows_names:
+            binding = self._with_ids(binding)
         names = self._names_by_id.get(binding.table_id, [])
         # Two tables have one id while the catalog has only a part of a swap.
         is_renamed = names and binding.table not in names and not (self._prefers_names and binding.table in self._after)

@@ -48,6 +48,8 @@ class PlainView:
     dialect: Dialect
     # Why it cannot be read until it is replaced.
     problem: str | None = None
+    # Whether it was created by release 0.5 or earlier, whose views are bound to names.
+    follows_names: bool = False
 
     @property
     def definition(self) -> str:

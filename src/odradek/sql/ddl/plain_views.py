@@ -23,6 +23,7 @@ from odradek.sql.views.planning import result_columns
 
 _COLUMNS: Final = "plan/columns"
 _TEXTS: Final = "plan/literals"
+_BINDS_IDENTITIES: Final = "plan/binds-identities"
 
 
 def create_plain_view(statement: CreatePlainView, catalog: Catalog, facts: Facts) -> Command:
@@ -33,11 +34,13 @@ def create_plain_view(statement: CreatePlainView, catalog: Catalog, facts: Facts
         return result_columns(sources.expand(query), sources.find, facts.functions)
 
     if _COLUMNS not in facts.recorded:
+        facts.recorded[_BINDS_IDENTITIES] = True
         texts = facts.recorded[_TEXTS] = texts_with_offsets(statement.query, check, facts.dialect)
         facts.recorded[_COLUMNS] = [[one.name, str(one.type), one.label] for one in check(with_texts(statement.query, texts))]
     query = sources.pin(with_texts(statement.query, facts.recorded.get(_TEXTS, {})))
     columns = tuple(Column(column, parse_type(text), label=label) for column, text, label in facts.recorded[_COLUMNS])
-    view = PlainView(name, query, columns, tuple(sorted(sources.topics)), facts.dialect)
+    follows_names = _BINDS_IDENTITIES not in facts.recorded
+    view = PlainView(name, query, columns, tuple(sorted(sources.topics)), facts.dialect, follows_names=follows_names)
     if (old := catalog.plain_views.get(name)) is not None:
         is_same = not old.problem and spelled_out(old.query) == view.query and old.dialect.is_standard == view.dialect.is_standard
         # With OR REPLACE, `*` gets the columns that the sources have now.

@@ -28,7 +28,7 @@ def with_followed_views(before: Catalog, after: Catalog, database: str) -> Catal
     for name, view in before.plain_views.items():
         own_tables = tables.keys() & before.parents.get(name, ())
         if own_tables and migration.may_affect(own_tables):
-            after = _with_plain_view(after, view, _followed_query(view.query, tables, migration))
+            after = _with_plain_view(after, view, _followed_query(view.query, tables, migration, view.follows_names))
     for query in before.queries.values():
         if isinstance(query.plan, ViewQueryPlan):
             after = _with_followed_plan(after, query, database, tables, migration)
@@ -64,9 +64,9 @@ def _with_followed_plan(
     }
     if not bindings or not migration.may_affect(binding.table for binding in bindings.values()):
         return catalog
-    followed = {name: migration.followed(binding) for name, binding in bindings.items()}
+    followed = {name: migration.followed(binding, follows_names=plan.follows_names) for name, binding in bindings.items()}
     query = replace(query, plan=replace(plan, bindings={**plan.bindings, **followed}))
-    return with_stored_query(catalog, query, lambda stored: _followed_query(stored, tables, migration))
+    return with_stored_query(catalog, query, lambda stored: _followed_query(stored, tables, migration, plan.follows_names))
 
 
 def inherited_bindings(previous: ViewQueryPlan, inputs: Iterable[Source]) -> dict[str, TableBinding]:
@@ -93,12 +93,12 @@ def _with_definition(view: Source, definition: str) -> Source:
     return replace(view, view=replace(view.view, definition=definition))
 
 
-def _followed_query(query: Query, tables: Mapping[str, Source], migration: Migration) -> Query:
+def _followed_query(query: Query, tables: Mapping[str, Source], migration: Migration, follows_names: bool) -> Query:
     def follow(reference: SourceRef) -> SourceRef:
         if reference.is_topic or reference.name not in tables:
             return reference
         binding = reference.binding or new_binding(reference.name, _nameable_columns(query, reference, tables[reference.name]))
-        binding = migration.followed(binding)
+        binding = migration.followed(binding, follows_names=follows_names)
         return replace(pinned(reference, binding.table), binding=binding)
 
     return map_references(query, follow)

@@ -37,6 +37,8 @@ from odradek.sql.views.stored_plan import dump_plan, load_plan
 
 # Marks the stored plans since release 0.5, whose binder knows the source types.
 _HAS_TYPED_BINDER: Final = "has_typed_binder"
+# Marks those whose view is bound to the identities of tables and columns.
+_BINDS_IDENTITIES: Final = "binds_identities"
 _REPLAN: Final = "Run its statement again with CREATE OR REPLACE."
 
 
@@ -204,6 +206,7 @@ def _view_query(statement: CreateView, text: str, catalog: Catalog, facts: Facts
         is_forced=clause.choice("FORCE", ("TRUE", "FALSE")) == "TRUE" and _may_force(catalog, facts),
         follows_input_types=FOLLOWS_INPUT_TYPES in facts.recorded,
         plan_warning=_plan_warning(pinned, catalog, facts),
+        follows_names=_BINDS_IDENTITIES not in facts.recorded[VIEW_PLAN],
         statement=pinned,
         source_names=tuple(one.name for one in sources),
     )
@@ -249,6 +252,8 @@ def _new_plan(statement: CreateView, clause: WithClause, catalog: Catalog, facts
     labels = LabelCheck(query, [step.source.definition for step in reads], facts.functions)
     view = replace(view, notices=(*view.notices, *labels.warnings))
     stored = dump_plan(view) | {"sources": list(sources.declared), _HAS_TYPED_BINDER: True}
+    if facts.replanned is None or not view_plan_of(catalog.queries[facts.replanned]).follows_names:
+        stored[_BINDS_IDENTITIES] = True
     if source_types := {column.name: column.source_type for column in view.columns if column.source_type}:
         stored["source_types"] = source_types
     return stored

@@ -40,6 +40,8 @@ class ViewQueryPlan(QueryPlan):
     plan_warning: str | None = field(default=None, compare=False)
     # What the tables of database sources have become since it was planned, by their names at that time.
     bindings: Mapping[str, TableBinding] = field(default_factory=dict, compare=False)
+    # Whether it was created by release 0.5 or earlier, whose views are bound to names.
+    follows_names: bool = field(default=False, compare=False)
     # Whether the database has renamed a label of an enum that it reads, and whether its statement may still have the former text.
     has_renamed_labels: bool = False
     has_unknown_labels: bool = False
