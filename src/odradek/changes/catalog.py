@@ -211,6 +211,8 @@ class CatalogSource(msgspec.Struct, frozen=True):
     # The time zone in which the database's sessions start, as the database names it. MySQL can give an offset or an abbreviation.
     # Release 0.4 left it empty.
     time_zone: str = ""
+    # See `database_identity`. Earlier releases left it empty.
+    identity: str = ""
 
 
 class CatalogCollation(msgspec.Struct, frozen=True, omit_defaults=True):

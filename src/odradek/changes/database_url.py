@@ -58,6 +58,12 @@ def parse_url(text: str) -> DatabaseUrl:
     return url_of(*url_parts(text))
 
 
+def is_database_url(text: str) -> bool:
+    """Whether it starts like a text that `parse_url` accepts."""
+    found = _URL.match(text.strip())
+    return _KEYWORD_PAIR.match(text.strip()) is not None or (found is not None and found[1].lower() in _KINDS)
+
+
 def url_parts(text: str) -> tuple[str, dict[str, str]]:
     """The kind of database, and what a URL or libpq's `host=... dbname=...` specifies, by libpq's names. Raises SettingError."""
     if _KEYWORD_PAIR.match(text.strip()):

@@ -15,7 +15,7 @@ Entity: TypeAlias = dict[str, Any]
 _Table: TypeAlias = tuple[str, Iterable[Sequence[object]]]
 
 # Programs unpack whole rows, so a released statement keeps its columns. Further ones appear with EXTENDED.
-_PLAIN_COLUMN_COUNTS: Final = {"views": 5, "database_sources": 7, "database_source": 5}
+_PLAIN_COLUMN_COUNTS: Final = {"views": 5, "database_sources": 7, "database_source": 5, "sinks": 6}
 
 
 def answer_of(tag: str, entity: Entity | None) -> Answer:
@@ -78,6 +78,7 @@ def _source(source: Entity) -> Iterable[Sequence[object]]:
         "valueFormat",
         "timestamp",
         "sourceConstraints",
+        "sinks",
     ):
         if source.get(key):
             yield f"({key})", source[key]
@@ -156,6 +157,14 @@ def _database_source(entity: Entity) -> _Table:
     return "NAME STATE SNAPSHOT_PERCENT DETAILS PROBLEM STALENESS_SECONDS", rows
 
 
+def _sink(entity: Entity) -> _Table:
+    """The first row is the sink itself."""
+    sink = entity["sink"]
+    rows = [(sink["name"], sink["url"], sink["state"], sink["stalenessSeconds"], sink["lag"], sink["problem"])]
+    rows += [(table["relation"], table["target"], table["state"], None, table["lag"], table["problem"]) for table in sink["tables"]]
+    return "NAME TARGET STATE STALENESS_SECONDS LAG PROBLEM", rows
+
+
 _SOURCES: Final = ("NAME TOPIC KEY_FORMAT VALUE_FORMAT WINDOWED", "name", "topic", "keyFormat", "valueFormat", "isWindowed")
 _TABLES: Final[dict[str, Callable[[Entity], _Table]]] = {
     "streams": _listed("streams", *_SOURCES),
@@ -167,6 +176,12 @@ _TABLES: Final[dict[str, Callable[[Entity], _Table]]] = {
         *("name", "url", "state", "tableCount", "snapshotPercent", "retainedWalBytes", "problem", "stalenessSeconds"),
     ),
     "database_source": _database_source,
+    "sinks": _listed(
+        "sinks",
+        "NAME RELATION URL STATE STALENESS_SECONDS PROBLEM TABLES LAG CONNECTOR OWNER",
+        *("name", "relation", "url", "state", "stalenessSeconds", "problem", "tableCount", "lag", "connector", "owner"),
+    ),
+    "sink": _sink,
     "plain_view": lambda entity: ("FIELD TYPE", [*_fields(entity["fields"]), ("(query)", entity["definition"])]),
     "indexes": _listed("indexes", "NAME VIEW COLUMNS", "name", "view", "columns"),
     "queries": _listed("queries", "ID TYPE STATE SINK STATEMENT", "id", "queryType", "state", "sinks", "queryString"),

@@ -76,7 +76,7 @@ class ScriptedConnect:
 
 
 @contextmanager
-def scripted_connect(bootstrap):
+def scripted_connect(bootstrap, worker_class=ScriptedConnect):
     class Handler(BaseHTTPRequestHandler):
         def do_GET(self):
             url, data = urlsplit(self.path), self.rfile.read(int(self.headers.get("content-length", 0)))
@@ -92,7 +92,7 @@ def scripted_connect(bootstrap):
             pass
 
     with blocking.Producer(bootstrap) as producer, ThreadingHTTPServer(("127.0.0.1", 0), Handler) as http:
-        worker = ScriptedConnect(bootstrap, producer)
+        worker = worker_class(bootstrap, producer)
         worker.url = f"http://127.0.0.1:{http.server_port}"
         threading.Thread(target=http.serve_forever, daemon=True).start()
         yield worker

@@ -93,7 +93,7 @@ class CatalogTopic:
                     with suppress(ValueError):
                         self._published.apply(record.key, record.value)
         if self._published.source is not None:
-            self._source = replace(self._source, time_zone=self._published.source.time_zone)
+            self._source = replace(self._source, time_zone=self._published.source.time_zone, identity=self._published.source.identity)
         if not self._capture.starts_with_snapshot:
             self.snapshot_rows = {table.topic: table.rows for table in self._published.tables.values()}
         await self._progress.use_catalog(self._published)
@@ -131,6 +131,7 @@ class CatalogTopic:
         # The polls report an outage.
         with suppress(RetriableError):
             self._source = replace(self._source, time_zone=await self._capture.in_thread(self._capture.time_zone))
+            self._source = replace(self._source, identity=await self._capture.in_thread(self._capture.identity))
             self._zone_connection = self._capture.connection_count
 
     def _becomes_ready(self, table: CatalogTable) -> bool:

@@ -9,6 +9,7 @@ from typing import Any, Literal
 from odradek.sql.catalog.databases import DatabaseSource
 from odradek.sql.catalog.model import Source
 from odradek.sql.catalog.plan import QueryPlan
+from odradek.sql.catalog.sinks import Sink
 from odradek.sql.dialect import Dialect
 from odradek.sql.errors import Position, SqlError, nearest
 from odradek.sql.syntax.formatting import format_query
@@ -74,6 +75,7 @@ class Catalog:
     plain_views: Mapping[str, PlainView] = field(default_factory=dict)
     indexes: Mapping[str, Index] = field(default_factory=dict)
     databases: Mapping[str, DatabaseSource] = field(default_factory=dict)
+    sinks: Mapping[str, Sink] = field(default_factory=dict)
 
     def noun(self, name: str) -> str | None:
         """What has this name. Sources and plain views share their names."""
@@ -127,6 +129,16 @@ class Catalog:
 
     def tables_of(self, database: str) -> list[Source]:
         return [source for source in self.sources.values() if source.database == database]
+
+    def sinks_of(self, relations: Collection[str], database: str | None = None) -> list[Sink]:
+        """The sinks of these views and tables, and with `database` also those of that source and of its tables."""
+        found = []
+        for _, sink in sorted(self.sinks.items()):
+            reads_relation = sink.kind != "source" and sink.relation in relations
+            reads_database = database is not None and sink.database == database
+            if sink.problem is None and (reads_relation or reads_database):
+                found.append(sink)
+        return found
 
     def database_table(self, name: str) -> Source | None:
         """Find a database source's table, also by its name in another case."""
@@ -198,6 +210,12 @@ class Catalog:
 
     def with_database(self, database: DatabaseSource) -> Catalog:
         return replace(self, databases={**self.databases, database.name: database})
+
+    def with_sink(self, sink: Sink) -> Catalog:
+        return replace(self, sinks={**self.sinks, sink.name: sink})
+
+    def without_sinks(self, names: Collection[str]) -> Catalog:
+        return replace(self, sinks={name: sink for name, sink in self.sinks.items() if name not in names})
 
     def with_query(self, query: PersistentQuery) -> Catalog:
         return replace(self, queries={**self.queries, query.id: query})

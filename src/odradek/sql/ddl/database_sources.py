@@ -11,6 +11,7 @@ from odradek.sql.catalog.databases import DatabaseSource
 from odradek.sql.ddl.command import Command, command_id
 from odradek.sql.ddl.database_tables import with_tables
 from odradek.sql.ddl.dropping import deleted_topics
+from odradek.sql.ddl.sink_commands import sink_notices
 from odradek.sql.errors import SqlError, nearest
 from odradek.sql.planner.properties import WithClause
 from odradek.sql.syntax.formatting import format_statement
@@ -139,6 +140,10 @@ def _check_replacement(old: DatabaseSource, new: DatabaseSource, catalog: Catalo
         if table.upstream is not None and table.upstream.collection in omitted and (readers := catalog.downstream(table.name)):
             clause = "FOR SCHEMAS" if new.selection is None else "FOR TABLES"
             raise SqlError(f"{clause} omits {table.name}, but {_listed(readers)} depend on it.", hint="List it, or drop them first.")
+    if sinks := [sink.name for sink in catalog.sinks_of((), old.name) if sink.collection in omitted]:
+        raise SqlError(
+            f"The source would omit the tables of these sinks: {_listed(sinks)}.", hint="List the tables, or drop the sinks first."
+        )
 
 
 def _drop(statement: DropDatabaseSource, catalog: Catalog) -> Command:
@@ -158,12 +163,16 @@ def _drop(statement: DropDatabaseSource, catalog: Catalog) -> Command:
     dependents = sorted(dropped - tables)
     stopped = [query for query in catalog.queries.values() if not dropped.isdisjoint([query.sink, *query.sources, *query.parents])]
     inserts = [query.id for query in stopped if query.kind == "INSERT"]
-    if (dependents or inserts) and not statement.cascade:
-        message = f"Cannot drop the source {name}, because these depend on it: {_listed([*dependents, *inserts])}."
+    sinks = catalog.sinks_of(dropped, name)
+    blockers = [*dependents, *inserts, *(f"the sink {sink.name}" for sink in sinks)]
+    if blockers and not statement.cascade:
+        message = f"Cannot drop the source {name}, because these depend on it: {_listed(blockers)}."
         raise SqlError(message, hint=f"DROP SOURCE {name} CASCADE drops them too.")
 
     notices = [f"CASCADE dropped the {catalog.noun(dependent)} {dependent}." for dependent in dependents]
     notices += [f"CASCADE terminated the query {query_id}." for query_id in inserts]
+    notices += sink_notices(sinks)
+    catalog = catalog.without_sinks([sink.name for sink in sinks])
     views = [catalog.sources[dependent] for dependent in dependents if dependent in catalog.sources and catalog.sources[dependent].view]
     for query in stopped:
         catalog = catalog.without_query(query.id)

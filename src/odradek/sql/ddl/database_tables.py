@@ -16,6 +16,7 @@ from odradek.sql.ddl.change_notices import with_source_types
 from odradek.sql.ddl.declarations import check_column_names
 from odradek.sql.ddl.enum_labels import with_added_labels, with_new_texts
 from odradek.sql.ddl.schema_names import name_taken
+from odradek.sql.ddl.sink_commands import with_renamed_tables
 from odradek.sql.ddl.source_collations import described_source, with_collations
 from odradek.sql.ddl.view_bindings import with_followed_views
 from odradek.sql.errors import SqlError
@@ -34,6 +35,7 @@ def changed_catalog(catalog: Catalog, change: SourceChange) -> Catalog:
     database = replace(database, qualifiers={**database.qualifiers, **change.qualifiers})
     tables = {collection: table for collection, table in database.tables.items() if collection not in change.removed}
     changed = with_tables(catalog, database, tables | {table.collection: table for table in change.changed})
+    changed = with_renamed_tables(changed, database.name)
     return with_added_labels(catalog, with_followed_views(catalog, changed, database.name), database.name)
 
 

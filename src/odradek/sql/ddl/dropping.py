@@ -8,6 +8,7 @@ from dataclasses import replace
 from odradek.sql.catalog.catalog import Catalog, PersistentQuery
 from odradek.sql.catalog.model import Source
 from odradek.sql.ddl.command import Command, command_id
+from odradek.sql.ddl.sink_commands import check_no_sinks, sink_notices
 from odradek.sql.errors import SqlError
 from odradek.sql.syntax.statements import DropSource
 from odradek.sql.types.sql_types import backquoted
@@ -35,10 +36,14 @@ def drop(statement: DropSource, catalog: Catalog) -> Command:
         if others := [other for other in catalog.users_of(one.topic) if other not in (name, *dependents)]:
             raise SqlError(f"Refusing to delete topic. Found other data sources ({', '.join(others)}) using topic {one.topic}")
     stopped = [query for query in catalog.queries.values() if not names.isdisjoint([query.sink, *query.sources, *query.parents])]
+    sinks = catalog.sinks_of(names)
     if not statement.cascade:
         _check_unused(name, stopped, catalog)
+        check_no_sinks(name, sinks)
     notices = [f"CASCADE dropped the {catalog.noun(one)} {one}." for one in dependents]
     notices += [f"CASCADE terminated the query {one.id}." for one in stopped if one.sink is not None and one.sink not in names]
+    notices += sink_notices(sinks)
+    catalog = catalog.without_sinks([sink.name for sink in sinks])
     for query in stopped:
         catalog = catalog.without_query(query.id)
     for dropped in names:

@@ -59,6 +59,8 @@ class _Renaming:
             plain_views[name] = replace(plain_views[name], name=name, query=self._query(plain_views[name].query))
         parents = {self._name(name): self._names(read) for name, read in catalog.parents.items()}
         indexes = {name: replace(index, view=self._name(index.view)) for name, index in catalog.indexes.items()}
+        for sink in catalog.sinks_of([self.old]):
+            catalog = catalog.with_sink(replace(sink, relation=self.new))
         return replace(catalog, sources=sources, queries=queries, plain_views=plain_views, parents=parents, indexes=indexes)
 
     def _name(self, name: str) -> str:

@@ -31,6 +31,7 @@ from odradek.sql.server.permissions import Permissions, Reads
 from odradek.sql.server.services import Services
 from odradek.sql.server.settings import HIDDEN_TOPICS, SqlSettings, is_overridable
 from odradek.sql.server.state import Deployment, find_deployment
+from odradek.sql.sinks.sink_status import SinkStatus
 from odradek.sql.syntax.formatting import format_statement
 from odradek.sql.syntax.statements import CreateAsSelect, CreateView, Describe, Explain, InsertSelect, QueryStatement, Show
 from odradek.streams.assignment.task_id import HostInfo
@@ -123,6 +124,8 @@ class Descriptions:
             return entity | {"sources": [await self._source(one, is_extended=False) for one in sources]}
         if (view := self._catalog.plain_views.get(name)) is not None:
             return {"@type": "plain_view", "name": name, "fields": list(map(field_json, view.columns)), "definition": view.definition}
+        if name not in self._catalog.sources and name in self._catalog.sinks:
+            return await SinkStatus(settings, self._permissions).describe(name)
         if name not in self._catalog.sources:
             raise SqlError(f"Could not find STREAM/TABLE '{name}' in the Metastore", statement.position, self._catalog.suggestion(name))
         source = await self._source(self._catalog.sources[name], is_extended=statement.extended)
@@ -210,6 +213,7 @@ class Descriptions:
             "statement": source.statement,
             "queryOffsetSummaries": [await self._offsets(one) for one in writers if is_extended],
             "sourceConstraints": self._catalog.dependents(source.name),
+            **({"sinks": sinks} if (sinks := [sink.name for sink in self._catalog.sinks_of([source.name])]) else {}),
             "clusterStatistics": [],
             "clusterErrorStats": [],
         }

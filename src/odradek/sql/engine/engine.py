@@ -26,6 +26,7 @@ from odradek.client.services.core.progress import PartPositions
 from odradek.client.services.health import ServiceHealth
 from odradek.security.acl import AclOperation
 from odradek.sql.adhoc.column_cache import EXPIRY_INTERVAL_S
+from odradek.sql.catalog.databases import DatabaseSource
 from odradek.sql.copies.block_files import FileBudget
 from odradek.sql.copies.index_upkeep import IndexBuilder
 from odradek.sql.ddl.commands import COMMAND_STATEMENTS
@@ -55,6 +56,7 @@ from odradek.sql.server.settings import (
     SqlSettings,
 )
 from odradek.sql.server.state import Outcome
+from odradek.sql.server.view_descriptions import REFRESH_S, refresh_descriptions
 from odradek.sql.server.writer import Change, Writer, perform, plan_change
 from odradek.sql.sources.source_catalogs import SourceCatalogs
 from odradek.sql.syntax.parser import parse, parse_statement
@@ -95,6 +97,7 @@ class Engine:
         self.catalogs = SourceCatalogs(services)
         self.queries: PersistentQueries = PersistentQueries(services, self.catalogs, peers, runs_all=self._runs_all)
         services.view_health = partial(view_health, services, self.queries.runners)
+        services.source_identity = self._source_identity
         self.tables = Tables(services, self.queries, peers)
         self.client_queries = ClientQueries(services, self.queries, self.tables, self.catalogs)
         self.parts = Parts(services, Writer(services), self.queries, self.client_queries, peers, self.catalogs)
@@ -132,6 +135,8 @@ class Engine:
             stack.push_async_callback(self.queries.close)
             await self.queries.start()
             self.catalogs.start(follows_all=self._runs_all)
+            if self._runs_all:
+                await stack.enter_async_context(repeating(partial(refresh_descriptions, services), REFRESH_S))
             if is_server and not self.is_headless and not services.state.command_count:
                 await self._create_log_stream()
             stack.callback(services.copies.clear)
@@ -178,6 +183,13 @@ class Engine:
     def _on_change(self) -> None:
         self.queries.reconcile()
         self.catalogs.reconcile()
+
+    async def _source_identity(self, database: DatabaseSource) -> str:
+        catalog = self.catalogs.named(database.name)
+        if catalog is None:
+            return ""
+        await catalog.catch_up()
+        return "" if catalog.published.source is None else catalog.published.source.identity
 
     async def _sweep_copies(self) -> None:
         self.services.copies.sweep(self.services.state.catalog.sources)
@@ -299,6 +311,8 @@ class Engine:
         services = self.services
         if names := sorted(services.state.catalog.databases):
             raise SqlError(f"The connectors of these sources would keep running: {', '.join(names)}.", hint="Run DROP SOURCE first.")
+        if names := sorted(services.state.catalog.sinks):
+            raise SqlError(f"The connectors of these sinks would keep running: {', '.join(names)}.", hint="Run DROP SINK first.")
         derived = {one.topic for one in services.state.catalog.sources.values() if one.is_derived}
         topics = [name for name in derived if any(one.fullmatch(name) for one in patterns)]
         topics = [name for name in topics if not self.settings.matches(READ_ONLY_TOPICS, name)]

@@ -20,6 +20,7 @@ from odradek.sql.catalog.databases import DatabaseSource
 from odradek.sql.catalog.model import Source
 from odradek.sql.ddl.commands import COMMAND_STATEMENTS
 from odradek.sql.ddl.database_sources import DATABASE_STATEMENTS, is_database_statement
+from odradek.sql.ddl.sink_commands import SINK_STATEMENTS, is_sink_statement
 from odradek.sql.engine.assertions import assert_schema, assert_topic
 from odradek.sql.engine.definitions import Definitions
 from odradek.sql.engine.descriptions import Descriptions
@@ -57,6 +58,8 @@ from odradek.sql.server.settings import (
 from odradek.sql.server.state import Outcome, State, find_deployment
 from odradek.sql.server.visibility import visible_types
 from odradek.sql.server.writer import TRIAL_NUMBERS, Change, Interruptible, Writer, check_writable, plan_change
+from odradek.sql.sinks.sink_statements import SinkStatements
+from odradek.sql.sinks.sink_status import SinkStatus
 from odradek.sql.sources.database_sources import DatabaseSources
 from odradek.sql.sources.database_status import DatabaseStatus
 from odradek.sql.sources.source_catalogs import SourceCatalog, SourceCatalogs
@@ -76,6 +79,8 @@ _REFRESH_TIMEOUT_S = 300
 _CHANGING = (
     *COMMAND_STATEMENTS,
     *DATABASE_STATEMENTS,
+    *SINK_STATEMENTS,
+    s.ControlSink,
     s.InsertValues,
     s.ControlQuery,
     s.TransferOwner,
@@ -97,6 +102,7 @@ _FIXED_TAGS = {
     s.CreatePlainView: "CREATE VIEW",
     s.CreateIndex: "CREATE INDEX",
     s.CreateDatabaseSource: "CREATE SOURCE",
+    s.CreateSink: "CREATE SINK",
     s.RefreshView: "REFRESH MATERIALIZED VIEW",
 }
 
@@ -363,6 +369,10 @@ class EngineSession:
                 return await DatabaseStatus(parts.catalogs, settings, self.permissions).show() | {"extended": statement.extended}
             case s.Describe(what="DATABASE", name=str(name)):
                 return await DatabaseStatus(parts.catalogs, settings, self.permissions).describe(name) | {"extended": statement.extended}
+            case s.Show(what="SINKS"):
+                return await SinkStatus(settings, self.permissions).show() | {"extended": statement.extended}
+            case s.Describe(what="SINK", name=str(name)):
+                return await SinkStatus(settings, self.permissions).describe(name)
             case s.Show():
                 return await parts.descriptions(self.permissions).show(statement, settings)
             case s.Describe():
@@ -387,6 +397,8 @@ class EngineSession:
         change = Change(statement=statement, text=text, settings=settings, permissions=self.permissions, overrides=self.properties)
         if is_database_statement(statement):
             written = await DatabaseSources(self._services, parts.writer, parts.catalogs, change).run(self.interruptible)
+        elif is_sink_statement(statement):
+            written = await SinkStatements(self._services, parts.writer, change).run(self.interruptible)
         else:
             # Other statements can be one of several steps, as in TRUNCATE, which must not stop halfway.
             written = await parts.writer.write(change, self.interruptible if isinstance(statement, s.CreateView) else nullcontext)
@@ -527,6 +539,7 @@ class EngineSession:
                 if isinstance(statement, s.SetProperty | s.Define):
                     trial._set(statement)
                 is_planning &= not isinstance(statement, (s.CreateConnector, s.AssertTopic, s.AssertSchema, *DATABASE_STATEMENTS))
+                is_planning &= not isinstance(statement, SINK_STATEMENTS)
                 if isinstance(statement, s.CreateType | s.DropType) or (is_planning and isinstance(statement, COMMAND_STATEMENTS)):
                     real = permissions.environment(trial.settings)
                     environment = replace(real, topic=lambda name, real=real: created[name] if name in created else real.topic(name))  # type: ignore[misc]

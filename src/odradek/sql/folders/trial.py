@@ -189,7 +189,7 @@ class Trial:
         )
         record, outcome = plan_change(self.state, change, TRIAL_NUMBERS + self.state.command_count, self.environment(settings))
         self.state = outcome.state
-        self._has_detached = bool(record.detached or record.suspended)
+        self._has_detached = bool(record.detached or record.suspended or record.detached_sinks)
         if (command := outcome.command) is not None:
             command.register_schemas(self._formats)
             if topic := command.create_topic:

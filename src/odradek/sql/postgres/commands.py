@@ -27,7 +27,7 @@ from odradek.sql.types.sql_types import backquoted
 # What SHOW lists in the engine's dialect. Any other word names a PostgreSQL setting.
 _LISTINGS: Final = frozenset(
     ["STREAMS", "TABLES", "TOPICS", "QUERIES", "FUNCTIONS", "CONNECTORS", "CONNECTOR", "TYPES", "VARIABLES", "PROPERTIES", "SOURCE", "SINK"]
-) | {"VIEWS", "MATERIALIZED", "INDEXES", "SOURCES"}
+) | {"VIEWS", "MATERIALIZED", "INDEXES", "SOURCES", "SINKS"}
 _SYSTEM_FUNCTIONS: Final = frozenset(
     ["VERSION", "CURRENT_DATABASE", "CURRENT_SCHEMAS", "CURRENT_SETTING", "TO_REGCLASS", "TO_REGTYPE", "SET_CONFIG"]
 )

@@ -31,7 +31,7 @@ PUBLIC: Final = "public"
 _OWN_SCHEMAS: Final = (PUBLIC, "pg_catalog")
 _WITH_QUERY: Final = (statements.CreateView, statements.CreatePlainView, statements.CreateAsSelect, statements.InsertSelect)
 _BEFORE_TARGET: Final = ("TABLE", "STREAM", "VIEW", "INTO", "TRUNCATE", "COPY", "EXISTS", "ON", ",")
-_AFTER_TARGETS: Final = ("(", "AS", "SELECT", "VALUES", "WITH", "FROM", "SOURCE", "CONNECTOR", "TYPE")
+_AFTER_TARGETS: Final = ("(", "AS", "SELECT", "VALUES", "WITH", "FROM", "SOURCE", "SINK", "CONNECTOR", "TYPE")
 
 
 def source_named(session: EngineSession, name: str) -> DatabaseSource | None:
@@ -145,7 +145,7 @@ class SearchPath:
     ) -> statements.Statement:
         """Qualify the tables of sources that a statement reads. `qualified` has the names that followed `public.` in `piece`."""
         inner = statement.statement if isinstance(statement, statements.Explain) else statement
-        if self.is_default or not isinstance(inner, (statements.QueryStatement, *_WITH_QUERY)):
+        if self.is_default or not isinstance(inner, (statements.QueryStatement, statements.CreateSink, *_WITH_QUERY)):
             return statement
         tokens = _tokens(piece)
         in_public = {token.position for token, occurrence in name_occurrences(tokens) if occurrence in qualified}
@@ -165,12 +165,15 @@ class SearchPath:
             self._check_source(stored_schema, reference.name)
             return replace(reference, schema=stored_schema)
 
-        query = map_references(inner.query, qualify)
+        if not isinstance(inner, statements.CreateSink):
+            query = map_references(inner.query, qualify)
+            if new_schemas and isinstance(statement, statements.QueryStatement):
+                # Unlike a new text, this keeps the positions of errors.
+                return replace(statement, query=query, text="")
+        elif not inner.is_source:
+            qualify(inner.relation)
         if not new_schemas:
             return statement
-        if isinstance(statement, statements.QueryStatement):
-            # Unlike a new text, this keeps the positions of errors.
-            return replace(statement, query=query, text="")
         return self._session.parse(piece._replace(text=_with_schemas(piece.text, tokens, new_schemas)))
 
     def check_targets(self, piece: StatementText, qualified: Collection[Occurrence]) -> None:

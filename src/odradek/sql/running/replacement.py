@@ -30,6 +30,7 @@ from odradek.sql.running.topic_difference import TopicDifference, topic_differen
 from odradek.sql.server.command_log import is_fenced
 from odradek.sql.server.services import Services
 from odradek.sql.server.state import STORED_PLAN_RECORD_VERSION, CommandRecord, Deployment, Phase
+from odradek.sql.server.view_descriptions import send_with_switch
 from odradek.sql.views.publisher import ROWS
 
 if TYPE_CHECKING:
@@ -212,6 +213,7 @@ class Replacement:
                 await asyncio.wait_for(difference.read(awaits_transactions=True), _PHASE_S_MAX)
                 append.begin()
                 await difference.write(append.producer)
+                await send_with_switch(append.producer, services.state, expected)
             record = CommandRecord(
                 odradek_version=STORED_PLAN_RECORD_VERSION,
                 id=uuid.uuid4().hex,

@@ -78,6 +78,7 @@ def _owners(state: State) -> dict[tuple[str, str], str | None]:
     """The owner of each definition, by its resource type and name in the audit log."""
     owners: dict[tuple[str, str], str | None] = {("TYPE", name): owner for name, owner in state.type_owners.items()}
     owners |= {("SOURCE", name): owner for name, owner in state.database_owners.items()}
+    owners |= {("SINK", name): owner for name, owner in state.sink_owners.items()}
     for name, owner in state.source_owners.items():
         source = state.catalog.sources.get(name)
         owners["VIEW" if source is None or source.view else source.kind, name] = owner
@@ -93,6 +94,7 @@ def _effects(before: State, outcome: Outcome) -> Iterator[_Effect]:
         yield from (_Effect("ALTER", "VIEW", old_name, before.source_owners.get(old_name)), _Effect("CREATE", "VIEW", new_name))
         return
     yield from _database_effects(before, new)
+    yield from _sink_effects(before, new)
     yield from _view_effects(before, new)
     for name, source in sorted({**old.sources, **new.sources}.items()):
         if operation := _operation(old.sources.get(name), new.sources.get(name)):
@@ -122,6 +124,21 @@ def _database_effects(before: State, new: Catalog) -> Iterator[_Effect]:
         elif previous is not database:
             yield _Effect("DELETE" if database.is_dropping else "ALTER", "SOURCE", name, before.database_owners[name])
             yield from (_Effect("DELETE", "TOPIC", topic) for topic in (database.topics if database.is_dropping else ()))
+
+
+def _sink_effects(before: State, new: Catalog) -> Iterator[_Effect]:
+    """Connect checks that the sink's owner may read its topics, also while it runs."""
+    old = before.catalog
+    for name in sorted({*old.sinks, *new.sinks}):
+        sink = new.sinks.get(name)
+        operation = _operation(old.sinks.get(name), sink)
+        if operation is None:
+            continue
+        yield _Effect(operation, "SINK", name, before.sink_owners.get(name))
+        if sink is not None and sink.kind == "source":
+            yield _Effect("READ", "TOPIC", new.databases[sink.relation].catalog_topic)
+        elif sink is not None:
+            yield _Effect("READ", "TOPIC", new.sources[sink.relation].topic)
 
 
 def _view_effects(before: State, new: Catalog) -> Iterator[_Effect]:

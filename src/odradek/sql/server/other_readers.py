@@ -26,19 +26,20 @@ TESTED_READERS_MAX: Final = 50
 
 
 class Readers(NamedTuple):
-    """The reason why each definition and each query stops working."""
+    """The reason why each definition, each query and each sink stops working."""
 
     definitions: dict[str, str]
     queries: dict[str, str]
+    sinks: dict[str, str]
 
     @property
     def is_empty(self) -> bool:
-        return not self.definitions and not self.queries
+        return not self.definitions and not self.queries and not self.sinks
 
 
-def with_detached(state: State, definitions: Mapping[str, str], queries: Mapping[str, str]) -> State:
-    """Return the state in which these definitions and queries depend on nothing."""
-    if not definitions and not queries:
+def with_detached(state: State, definitions: Mapping[str, str], queries: Mapping[str, str], sinks: Mapping[str, str]) -> State:
+    """Return the state in which these definitions, queries and sinks depend on nothing."""
+    if not definitions and not queries and not sinks:
         return state
     catalog = state.catalog
     parents, plain_views, sources = dict(catalog.parents), dict(catalog.plain_views), dict(catalog.sources)
@@ -50,6 +51,8 @@ def with_detached(state: State, definitions: Mapping[str, str], queries: Mapping
         elif not (sources[name].is_derived or sources[name].view):
             sources[name] = replace(sources[name], is_detached=True)
     catalog = replace(catalog, parents=parents, plain_views=plain_views, sources=sources)
+    for name, reason in sinks.items():
+        catalog = catalog.with_sink(replace(catalog.sinks[name], problem=reason))
 
     deployments = dict(state.deployments)
     for query_id, reason in queries.items():
@@ -65,7 +68,7 @@ def with_detached(state: State, definitions: Mapping[str, str], queries: Mapping
 
 def blocking_readers(statement: s.Statement | None, state: State, caller: Caller, plan: Callable[[State], object]) -> Readers:
     """The other users' definitions and queries that a statement has to detach. `plan` raises SqlError if the statement is rejected."""
-    nobody = Readers({}, {})
+    nobody = Readers({}, {}, {})
     if isinstance(statement, s.DropDatabaseSource | s.CreateDatabaseSource) and caller.has_acls:
         is_own = statement.name in state.database_owners and caller.may_manage(state.database_owners[statement.name])
         return _readers_of_database(statement, state, caller) if is_own else nobody
@@ -76,6 +79,8 @@ def blocking_readers(statement: s.Statement | None, state: State, caller: Caller
     if isinstance(statement, s.DropSource):
         return _readers_of_dropped(statement, state, caller)
     readers = readers_of(state, {statement.name}, (), caller, "changed") if statement.or_replace else nobody
+    # A sink follows a replacement.
+    readers = readers._replace(sinks={})
     if readers.is_empty or _is_accepted(plan, state, nobody) or not _is_accepted(plan, state, readers):
         return nobody
     return _without_unaffected(readers, state, plan)
@@ -83,7 +88,7 @@ def blocking_readers(statement: s.Statement | None, state: State, caller: Caller
 
 def readers_of(state: State, names: Collection[str], topics: Collection[str], caller: Caller, verb: str = "dropped") -> Readers:
     """What the caller may not manage, and reads one of these definitions or one of the topics that are deleted with them."""
-    catalog, found = state.catalog, Readers({}, {})
+    catalog, found = state.catalog, Readers({}, {}, {})
 
     def reason(read_names: Iterable[str], read_topics: Iterable[str]) -> str | None:
         if name := next((name for name in read_names if name in names), None):
@@ -103,6 +108,9 @@ def readers_of(state: State, names: Collection[str], topics: Collection[str], ca
             continue
         if text := reason([*query.parents, *query.sources], query.plan.topics):
             found.queries[query_id] = text
+    for sink in catalog.sinks_of(names):
+        if not caller.may_manage(state.sink_owners[sink.name]):
+            found.sinks[sink.name] = f"it reads {sink.relation}, which its owner has {verb}"
     return found
 
 
@@ -133,7 +141,11 @@ def _readers_of_database(statement: s.DropDatabaseSource | s.CreateDatabaseSourc
     if statement.cascade:
         dropped = _with_own_dependents(dropped, state, caller)
     view_topics = [catalog.sources[name].topic for name in dropped if name in catalog.sources and catalog.sources[name].view]
-    return readers_of(state, set(dropped), {*database.topics, *view_topics}, caller)
+    readers = readers_of(state, set(dropped), {*database.topics, *view_topics}, caller)
+    for sink in catalog.sinks_of((), database.name):
+        if not caller.may_manage(state.sink_owners[sink.name]):
+            readers.sinks[sink.name] = f"it reads {sink.relation}, which its owner has dropped"
+    return readers
 
 
 def _with_own_dependents(names: list[str], state: State, caller: Caller) -> list[str]:
@@ -154,6 +166,7 @@ def _without_unaffected(readers: Readers, state: State, plan: Callable[[State], 
         fewer = Readers(
             {other: text for other, text in readers.definitions.items() if other != name},
             {query_id: text for query_id, text in readers.queries.items() if sink_by_query[query_id] != name},
+            readers.sinks,
         )
         if _is_accepted(plan, state, fewer):
             readers = fewer

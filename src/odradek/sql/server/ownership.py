@@ -15,7 +15,7 @@ from odradek.sql.syntax import statements as s
 from odradek.web.access.caller import as_principal, principal_of
 
 _RELATIONS: Final = (s.CreateSource, s.CreateAsSelect, s.CreateView, s.CreatePlainView)
-_OWNED: Final = (*_RELATIONS, s.InsertSelect, s.CreateType, s.CreateDatabaseSource)
+_OWNED: Final = (*_RELATIONS, s.InsertSelect, s.CreateType, s.CreateDatabaseSource, s.CreateSink)
 _TRANSFER_HINT: Final = "An administrator transfers a definition with ALTER ... OWNER TO."
 
 
@@ -34,6 +34,8 @@ def _edited(statement: s.Statement | None, state: State) -> _Edited | None:
         return _Edited(statement.name, state.source_owners[statement.name])
     if isinstance(statement, s.CreateDatabaseSource) and statement.name in state.database_owners:
         return _Edited(statement.name, state.database_owners[statement.name])
+    if isinstance(statement, s.CreateSink) and statement.name in state.sink_owners:
+        return _Edited(statement.name, state.sink_owners[statement.name])
     return None
 
 

@@ -12,6 +12,7 @@ from odradek.client.consumer.newest_records import newest_records
 from odradek.security.acl import AclOperation, ResourceKind
 from odradek.security.sentences import action, who
 from odradek.sql.adhoc.topic_access import TopicGuard, infer_stream
+from odradek.sql.catalog.databases import DatabaseSource
 from odradek.sql.catalog.model import Source
 from odradek.sql.errors import SqlError
 from odradek.sql.followed.session_versions import SessionVersions
@@ -131,6 +132,10 @@ class Permissions(TopicGuard):
                 return asyncio.run_coroutine_threadsafe(read_newest(name), loop).result()
 
         return replace(whole, formats=formats, topic=topic, infer_stream=inferred, infer_stream_with=inferred, newest_records=newest)
+
+    def source_identity(self, database: DatabaseSource) -> str:
+        """It waits for the event loop. The result is only for comparisons, so it needs no permission."""
+        return self._services.blocking(self._services.source_identity(database))
 
     def note_hidden(self, statement: s.Statement, error: SqlError) -> None:
         """Audit a statement that failed on a name which the caller may not see. The hint does not depend on whether that exists."""

@@ -13,6 +13,7 @@ from typing import Any, Final, TypeVar, final
 from odradek.base.errors import SettingError
 from odradek.client import ConsumerRecord
 from odradek.sql.adhoc.column_cache import ColumnCache
+from odradek.sql.catalog.databases import DatabaseSource
 from odradek.sql.copies.space import CopySpace
 from odradek.sql.errors import SqlError
 from odradek.sql.followed.followers import Followers
@@ -92,6 +93,8 @@ class Services:
         self.on_written = on_written
         # Takes a query id. The engine sets this once it has its queries.
         self.view_health: Callable[[str], Coroutine[Any, Any, ViewHealth]]
+        # The identity of a source's database, or an empty text. The engine sets this too.
+        self.source_identity: Callable[[DatabaseSource], Coroutine[Any, Any, str]]
         # Clients repeat the same properties with every request, and validating them costs more than a pull query.
         self.overridden = lru_cache(_OVERRIDES_CACHED)(lambda pairs: settings.with_overrides(dict(pairs)))
         self._on_change = on_change

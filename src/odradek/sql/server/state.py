@@ -18,11 +18,13 @@ from odradek.security.acl import AclOperation
 from odradek.sql.catalog.catalog import Catalog, PersistentQuery
 from odradek.sql.catalog.databases import SourceChange
 from odradek.sql.catalog.plan import Read
+from odradek.sql.catalog.sinks import TargetTables
 from odradek.sql.ddl.command import Command, command_id
 from odradek.sql.ddl.commands import plan_command
 from odradek.sql.ddl.database_sources import DATABASE_STATEMENTS, plan_database_statement
 from odradek.sql.ddl.database_tables import changed_catalog
 from odradek.sql.ddl.replacing import switched
+from odradek.sql.ddl.sink_commands import SINK_STATEMENTS, plan_sink_statement
 from odradek.sql.ddl.upgrades import outgrown_sources
 from odradek.sql.ddl.view_query import view_plan_of
 from odradek.sql.dialect import Dialect
@@ -52,7 +54,9 @@ SOURCE_NAMES_RECORD_VERSION: Final = 8
 TABLE_INDEX_RECORD_VERSION: Final = 9
 # The version of a command that plans a view again, or moves it to another topic. An older server could apply neither.
 REPLAN_RECORD_VERSION: Final = 10
-LATEST_RECORD_VERSION: Final = REPLAN_RECORD_VERSION
+# The version of a command for a sink. An older server could not parse the statement.
+SINK_RECORD_VERSION: Final = 11
+LATEST_RECORD_VERSION: Final = SINK_RECORD_VERSION
 TERMINATE_CLUSTER: Final = "TERMINATE CLUSTER;"
 TERMINATE_CLUSTER_ID: Final = "cluster/TerminateCluster/terminate"
 _CONTROL_MESSAGES: Final = {
@@ -92,6 +96,10 @@ class CommandRecord(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     source_change: SourceChange | None = None
     # The id of the view's query whose stored statement a server has planned again. `statement` is then only for display.
     replanned: str | None = None
+    # For CREATE SINK: what Connect's check has reported about the target.
+    sink_target: TargetTables | None = None
+    # The other users' sinks that the statement detaches, each with the reason.
+    detached_sinks: dict[str, str] = {}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -127,6 +135,7 @@ class State:
     source_owners: Mapping[str, str | None] = field(default_factory=dict)
     type_owners: Mapping[str, str | None] = field(default_factory=dict)
     database_owners: Mapping[str, str | None] = field(default_factory=dict)
+    sink_owners: Mapping[str, str | None] = field(default_factory=dict)
     # For each topic that a query has ever written, the topics that it read.
     origins: Mapping[str, frozenset[str]] = field(default_factory=dict)
     # What last defined each ("relation", name), and each ("query", id) of INSERT INTO. The tree has the custom types of that time.
@@ -179,7 +188,7 @@ def replay(state: State, record: CommandRecord, environment: Environment, prefix
     if record.statement == TERMINATE_CLUSTER:
         ended = replace(_without(state, list(state.deployments)), is_terminated=True, command_count=state.command_count + 1)
         return Outcome(state=ended, command_id=TERMINATE_CLUSTER_ID, message="The KSQL server is being terminated.")
-    state = with_detached(state, record.detached, record.suspended)
+    state = with_detached(state, record.detached, record.suspended, record.detached_sinks)
     statement: Statement
     if record.replanned is None:
         statement = parse_statement(record.statement, types=state.catalog.types, dialect=Dialect.of(record.original_properties))
@@ -203,6 +212,8 @@ def decide(
         return _transfer(state, statement, record.owner)
     if isinstance(statement, DATABASE_STATEMENTS):
         command = plan_database_statement(statement, state.catalog, record.id)
+    elif isinstance(statement, SINK_STATEMENTS):
+        command = plan_sink_statement(statement, state.catalog, record.id, record.sink_target)
     else:
         environment = replace(environment, replanned=record.replanned)
         command = plan_command(statement, record.statement, state.catalog, environment, record.number, facts)
@@ -287,7 +298,8 @@ def _with_provenance(state: State, command: Command, owner: str | None) -> State
         earlier = () if command.create_topic else origins.get(topic, ())
         origins = {**origins, topic: frozenset([*earlier, *query.plan.topics])}
     databases = {name: state.database_owners.get(name, owner) for name in catalog.databases}
-    return replace(state, source_owners=sources, type_owners=types, database_owners=databases, origins=origins)
+    sinks = {name: state.sink_owners.get(name, owner) for name in catalog.sinks}
+    return replace(state, source_owners=sources, type_owners=types, database_owners=databases, sink_owners=sinks, origins=origins)
 
 
 def written_topic(query: PersistentQuery, catalog: Catalog) -> str:
@@ -375,6 +387,7 @@ def _transfer(state: State, statement: TransferOwner, owner: str | None) -> Outc
     identifier = command_id(noun.removeprefix("materialized "), name, "transfer")
     deployment = find_deployment(state, name) if noun == "query" else None
     exists = {"query": deployment is not None, "type": name in catalog.types, "source": name in catalog.databases}
+    exists["sink"] = name in catalog.sinks
     if not exists.get(noun, catalog.noun(name) is not None):
         message = f"The {noun} {name} does not exist."
         if not statement.if_exists:
@@ -386,6 +399,8 @@ def _transfer(state: State, statement: TransferOwner, owner: str | None) -> Outc
         state = replace(state, type_owners={**state.type_owners, name: owner})
     elif noun == "source":
         state = _with_database_owners(state, {**state.database_owners, name: owner})
+    elif noun == "sink":
+        state = replace(state, sink_owners={**state.sink_owners, name: owner})
     elif deployment is not None and deployment.query.kind == "INSERT":
         query_ids = [deployment.query.id]
     else:

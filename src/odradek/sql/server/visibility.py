@@ -86,6 +86,7 @@ def visible_state(caller: Caller, state: State, access: Access) -> State:
         plain_views,
         _Selection(state.catalog.indexes, lambda _, one: one if one.view in sources else None),
         _Selection(state.catalog.databases, lambda name, database: database if caller.may_manage(state.database_owners[name]) else None),
+        _Selection(state.catalog.sinks, lambda name, sink: sink if caller.may_manage(state.sink_owners[name]) else None),
     )
     return replace(state, catalog=catalog, deployments=deployments)
 

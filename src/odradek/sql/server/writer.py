@@ -19,15 +19,19 @@ import msgspec
 from odradek.client import ClientError, NewTopic
 from odradek.client.history.core.divergence import LogDiverged
 from odradek.sql.catalog.model import Source
+from odradek.sql.catalog.sinks import TargetTables
 from odradek.sql.ddl.commands import VIEW_STATEMENTS
 from odradek.sql.ddl.database_sources import is_database_statement, with_kept_exclusions
 from odradek.sql.ddl.schema_names import check_source_name
+from odradek.sql.ddl.sink_commands import is_sink_statement
+from odradek.sql.ddl.sink_options import stored_sink
 from odradek.sql.ddl.view_query import view_plan_of
 from odradek.sql.errors import LimitExceeded, SqlError
 from odradek.sql.planner.environment import EXACT_PLAN, FOLLOWS_INPUT_TYPES, MOVES_VIEW, Environment
 from odradek.sql.server.change_rules import audit_change, audit_transfer, authorized_outcome
 from odradek.sql.server.cluster import Cluster, as_sql_errors
 from odradek.sql.server.command_log import is_fenced
+from odradek.sql.server.dropped_sinks import delete_connectors
 from odradek.sql.server.errors import Unavailable
 from odradek.sql.server.other_readers import blocking_readers, with_detached
 from odradek.sql.server.ownership import check_owner_acls, check_owners_kept, intended_owner, recorded_owner
@@ -41,6 +45,7 @@ from odradek.sql.server.settings import (
     SqlSettings,
     normalized,
 )
+from odradek.sql.server.sink_cycles import check_no_new_cycle
 from odradek.sql.server.sink_warnings import sink_warnings
 from odradek.sql.server.state import (
     DATABASE_RECORD_VERSION,
@@ -48,6 +53,7 @@ from odradek.sql.server.state import (
     OWNED_RECORD_VERSION,
     RECORD_VERSION,
     REPLAN_RECORD_VERSION,
+    SINK_RECORD_VERSION,
     SOURCE_NAMES_RECORD_VERSION,
     STORED_PLAN_RECORD_VERSION,
     TABLE_INDEX_RECORD_VERSION,
@@ -65,7 +71,7 @@ from odradek.sql.server.state import (
     written_topic,
 )
 from odradek.sql.syntax.formatting import format_statement
-from odradek.sql.syntax.statements import ControlQuery, CreateDatabaseSource, CreateIndex, Statement, TransferOwner
+from odradek.sql.syntax.statements import ControlQuery, CreateDatabaseSource, CreateIndex, CreateSink, DropSink, Statement, TransferOwner
 from odradek.web.access.caller import principal_of
 
 if TYPE_CHECKING:
@@ -98,6 +104,7 @@ class Change:
     checks_owner_acls: bool = True
     # See `CommandRecord.replanned`.
     replanned: str | None = None
+    sink_target: TargetTables | None = None
     id: str = field(default_factory=lambda: uuid.uuid4().hex)
 
 
@@ -122,6 +129,9 @@ def plan_change(state: State, change: Change, number: int, environment: Environm
         change = replace(change, statement=stored)
         # This text has no password.
         text = format_statement(stored)
+    if isinstance(change.statement, CreateSink):
+        without_secrets = stored_sink(change.statement)
+        change, text = replace(change, statement=without_secrets), format_statement(without_secrets)
     # Another server may have planned the view again, or a user may have replaced it.
     replanned = None if change.replanned is None else state.deployments.get(change.replanned)
     if change.replanned is not None:
@@ -139,6 +149,8 @@ def plan_change(state: State, change: Change, number: int, environment: Environm
         version = SOURCE_NAMES_RECORD_VERSION
     if isinstance(change.statement, CreateIndex) and "." in change.statement.view:
         version = TABLE_INDEX_RECORD_VERSION
+    if is_sink_statement(change.statement):
+        version = SINK_RECORD_VERSION
     record = CommandRecord(
         odradek_version=version,
         id=change.id,
@@ -149,6 +161,7 @@ def plan_change(state: State, change: Change, number: int, environment: Environm
         original_properties=settings.planning,
         owner=owner,
         query_ids=[name for name, one in state.deployments.items() if caller.may_manage(one.record.owner)] if is_scoped else None,
+        sink_target=change.sink_target,
     )
     if replanned is not None:
         if replanned.record.owner is not None and principal_of(replanned.record.owner) != caller.principal:
@@ -173,6 +186,8 @@ def plan_change(state: State, change: Change, number: int, environment: Environm
             if outcome.command.warning is not None:
                 return record, replace(outcome, state=state)
             _check_limits(state, outcome, settings)
+            if outcome.command.start is not None or isinstance(change.statement, CreateSink | CreateDatabaseSource):
+                check_no_new_cycle(state, outcome.state, change.permissions.visible(outcome.state), change.permissions.source_identity)
             version = EXACT_RECORD_VERSION if EXACT_PLAN in outcome.command.facts else RECORD_VERSION
             if (created := outcome.command.created) is not None and created.is_view_or_captured:
                 version = VIEW_RECORD_VERSION
@@ -191,6 +206,7 @@ def plan_change(state: State, change: Change, number: int, environment: Environm
             if not readers.is_empty:
                 version = max(TRANSFER_RECORD_VERSION, record.odradek_version)
                 record = msgspec.structs.replace(record, odradek_version=version, detached=readers.definitions, suspended=readers.queries)
+                record = msgspec.structs.replace(record, detached_sinks=readers.sinks)
                 outcome = replace(outcome, command=replace(outcome.command, notices=(*outcome.command.notices, _DETACHED_NOTICE)))
     # A record that cannot be replayed would stop every server, so it is tried in its serialized form first.
     record = msgspec.json.decode(msgspec.json.encode(record), type=CommandRecord)
@@ -322,8 +338,10 @@ class Writer:
                     audit_transfer(change.permissions, state, outcome.state)
                 else:
                     audit_change(change.permissions, state, outcome)
+                warnings = await self._delete_connectors(state, outcome.state, change)
                 await append.send(outcome.command_id, msgspec.json.encode(record))
-                results.append(Written(outcome, number, await perform(services, state, outcome, change)))
+                warnings += await perform(services, state, outcome, change)
+                results.append(Written(outcome, number, warnings))
                 state, number = outcome.state, number + 1
             if number == append.number:
                 return results
@@ -334,6 +352,12 @@ class Writer:
             await append.commit()
         await services.commands.reached(number)
         return results
+
+    async def _delete_connectors(self, before: State, after: State, change: Change) -> list[str]:
+        """It leaves a part of the attempt's time for the command."""
+        force = isinstance(change.statement, DropSink) and change.statement.force
+        timeout_s = self._services.cluster.timeout_s * 2 / 3
+        return await delete_connectors(before, after, change.settings, change.permissions, force=force, timeout_s=timeout_s)
 
 
 async def perform(services: Services, before: State, outcome: Outcome, change: Change) -> list[str]:

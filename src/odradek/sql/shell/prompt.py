@@ -41,14 +41,15 @@ GRACE GROUP HAVING HOPPING HOURS IF IN INNER INSERT INT INTO IS JOIN KAFKA_TOPIC
 OFFSET ON OR ORDER PARTITION PARTITIONS PAUSE PERIOD PRIMARY PRINT PROPERTIES QUERIES REPLACE RESUME RETENTION RIGHT ROWTIME RUN SCRIPT
 SECONDS SELECT SESSION SET SHOW SINK SIZE SOURCE STREAM STREAMS STRING STRUCT TABLE TABLES TERMINATE THEN TIME TIMESTAMP TOPIC TOPICS TRUE
 TUMBLING TYPE TYPES UNION UNSET VALUES VALUE_FORMAT VARIABLES WHEN WHERE WINDOW WINDOWEND WINDOWSTART WITH WITHIN
-ENVELOPE MATERIALIZED REFRESH ROWWEIGHT VIEW VIEWS
+ENVELOPE MATERIALIZED REFRESH ROWWEIGHT SINKS VIEW VIEWS
 """
 _KEYWORDS: Final = frozenset(_KEYWORD_TEXT.split())
 _COMMAND: Final = re.compile(r"\s*(help|exit|quit|\\q|clear|history|output(?:\s+(?:json|table|tabular))?)\s*;?\s*", re.IGNORECASE)
 _PIECE: Final = re.compile(r"(?P<comment>--[^\n]*|/\*.*?(?:\*/|\Z))|(?P<string>'[^']*'?)|(?P<number>\d[\d.]*)|`[^`]*`?|\w+|.", re.DOTALL)
 _STYLES: Final = {"comment": "fg:ansibrightblack", "string": "fg:ansigreen", "number": "fg:ansicyan"}
 _SECRET: Final = re.compile(
-    r"passw|secret|token|jaas|credential|user\.info|private.key|://\S*@|\bDEFINE\b|\bCREATE\b.*\bCONNECTOR\b", re.IGNORECASE | re.DOTALL
+    r"passw|secret|token|jaas|credential|user\.info|private.key|://\S*@|\bDEFINE\b|\bCREATE\b.*\b(?:CONNECTOR\b|SINK\b.*://)",
+    re.IGNORECASE | re.DOTALL,
 )
 
 

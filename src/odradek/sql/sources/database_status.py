@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Collection
 from http import HTTPStatus
-from typing import Any, Final, final
+from typing import Final, final
 
 from odradek.changes.catalog import CatalogTable, TableStatus
 from odradek.config.redaction import HIDDEN
@@ -15,6 +15,7 @@ from odradek.sql.ddl.database_sources import find_database
 from odradek.sql.errors import SqlError
 from odradek.sql.server.connectors import Connectors
 from odradek.sql.server.errors import ConnectFailed
+from odradek.sql.server.managed_connector import connector_state
 from odradek.sql.server.permissions import Permissions
 from odradek.sql.server.settings import SqlSettings
 from odradek.sql.sources.source_catalogs import SourceCatalogs, staleness_s
@@ -38,17 +39,6 @@ def snapshot_percent(tables: Collection[CatalogTable]) -> int | None:
 def snapshot_seconds_left(tables: Collection[CatalogTable]) -> int | None:
     """The source's estimate for the first snapshots. Each table's time includes the tables before it."""
     return max((table.seconds_left for table in tables if table.seconds_left is not None), default=None)
-
-
-def connector_state(status: Any) -> tuple[str, str | None]:
-    """The state in a connector's status, and the reason if it has failed or keeps retrying."""
-    parts = [status["connector"], *status["tasks"]]
-    states = [part["state"] for part in parts]
-    state = next((name for name in ("FAILED", "STOPPED", "PAUSED") if name in states), None)
-    if state is None:
-        state = "RUNNING" if status["tasks"] and set(states) == {"RUNNING"} else "STARTING"
-    traces = [part["trace"].strip() for part in parts if part.get("trace")]
-    return state, traces[0].partition("\n")[0] if traces else None
 
 
 @final

@@ -227,6 +227,8 @@ def format_statement(statement: s.Statement, quote: Quote = quoted_if_needed) ->
             )
         case s.CreateDatabaseSource():
             return _database_source(statement)
+        case s.CreateSink():
+            return _sink(statement)
         case s.CreateAsSelect():
             return f"{_create(statement, '', quote)}{format_properties(statement.properties)} AS {format_query(statement.query, quote)};"
         case s.CreateView(name, query, properties):
@@ -254,6 +256,15 @@ def _database_source(statement: s.CreateDatabaseSource) -> str:
             tables += f" {keyword} COLUMNS ({', '.join('.'.join(map(backquoted, column)) for column in columns)})"
     url = string_literal(str(statement.url))
     return f"{head}{quoted_if_needed(statement.name)} FROM {url} FOR {tables}{format_properties(statement.properties)};"
+
+
+def _sink(statement: s.CreateSink) -> str:
+    """It has the secrets that the statement has, and means the same in both dialects."""
+    head = f"CREATE {'OR REPLACE ' * statement.or_replace}SINK {'IF NOT EXISTS ' * statement.if_not_exists}"
+    parts = filter(None, (statement.relation.schema, statement.relation.name))
+    relation = "SOURCE " * statement.is_source + ".".join(map(quoted_if_needed, parts))
+    target = string_literal(statement.url) + format_properties(statement.properties)
+    return f"{head}{quoted_if_needed(statement.name)} FROM {relation} INTO {target};"
 
 
 def _create(statement: s.CreateSource | s.CreateAsSelect, source: str, quote: Quote) -> str:

@@ -11,7 +11,7 @@ from odradek.sql.syntax.tokens import scan
 
 # It names a secret that the Connect worker resolves, as in ${env:DB_PASSWORD}.
 SECRET_REFERENCE: Final = re.compile(r"\$\{[\w.-]+:[^}]*\}")
-_CANDIDATE: Final = re.compile(r"CONNECTOR|SOURCE|://", re.IGNORECASE)
+_CANDIDATE: Final = re.compile(r"CONNECTOR|SOURCE|SINK|://", re.IGNORECASE)
 _DATABASE_URL: Final = re.compile(r"(postgres|mysql|mariadb)[\w+]{0,30}://", re.IGNORECASE)
 _QUERY_WORDS: Final = frozenset(["SELECT", "WITH", "VALUES", "TABLE", "(", "PRINT", "EXPLAIN", "DECLARE", "COPY"])
 
@@ -43,7 +43,7 @@ def without_secrets(text: str) -> str:
 
 
 def masked(text: str) -> str:
-    """Omit a connector's properties, and a source's URL and properties. The text need not be valid, and can have several statements."""
+    """Omit a connector's properties, and the URL and properties of a source or sink. The text can be invalid, or a script."""
     if not _CANDIDATE.search(text):
         return text
     words = [token.text for token in scan(text) if token.kind != "comment"]
@@ -54,6 +54,10 @@ def masked(text: str) -> str:
         head = list(takewhile(lambda word: word.isidentifier() and word.upper() not in ("FROM", "WITH"), words[index : index + 8]))
         head_keys, following = keys[index : index + len(head)], words[index + len(head) : index + len(head) + 3]
         is_source = "SOURCE" in head_keys[1:4] and {"STREAM", "TABLE", "VIEW", "TYPE", "INDEX"}.isdisjoint(head_keys)
-        if is_source or any(_DATABASE_URL.match(word, 1) for word in following[:2]):
+        is_sink = keys[index + 1 : index + 2] == ["SINK"] or keys[index + 1 : index + 4] == ["OR", "REPLACE", "SINK"]
+        if is_source or is_sink or any(_DATABASE_URL.match(word, 1) for word in following[:2]):
             return " ".join(head) + " FROM ...;"
+    # This is a sink's statement with a misspelled start.
+    if any(key == "INTO" and "://" in word for key, word in zip(keys, words[1:], strict=False)):
+        return f"{words[0] if words[0].isidentifier() else ''} ... INTO ...;"
     return text

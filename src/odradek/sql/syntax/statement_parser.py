@@ -16,6 +16,7 @@ from odradek.sql.syntax.explain_options import explain_options
 from odradek.sql.syntax.expressions import Expression, Literal
 from odradek.sql.syntax.queries import AllColumns, Duration, Select, Subquery
 from odradek.sql.syntax.query_parser import QueryParser
+from odradek.sql.syntax.sink_parser import at_sink, parse_sink
 from odradek.sql.syntax.standard_types import at_narrow_type
 from odradek.sql.syntax.statements import SourceKind, Statement
 from odradek.sql.types import sql_types
@@ -38,11 +39,11 @@ class StatementParser:
             "EXPLAIN": self._explain,
             "INSERT": self._insert,
             "LIST": self._show,
-            "PAUSE": lambda: ast.ControlQuery("PAUSE", self._query_id()),
+            "PAUSE": lambda: self._control("PAUSE"),
             "PRINT": self._print,
             "REFRESH": self._refresh,
             "REPARTITION": lambda: ast.ControlQuery("REPARTITION", self._query_id()),
-            "RESUME": lambda: ast.ControlQuery("RESUME", self._query_id()),
+            "RESUME": lambda: self._control("RESUME"),
             "SET": lambda: ast.SetProperty(cursor.string(), self._assigned_string()),
             "SHOW": self._show,
             "TERMINATE": lambda: ast.ControlQuery("TERMINATE", self._query_id()),
@@ -72,6 +73,13 @@ class StatementParser:
 
     def _query_id(self) -> str | None:
         return None if self._cursor.accept("ALL") else self._cursor.name(keep_case=True)
+
+    def _control(self, action: typing.Literal["PAUSE", "RESUME"]) -> Statement:
+        """A query or a view can be named SINK."""
+        cursor = self._cursor
+        if cursor.at_name(1) and cursor.accept("SINK"):
+            return ast.ControlSink(action, cursor.name().upper())
+        return ast.ControlQuery(action, self._query_id())
 
     def _resource_name(self) -> str:
         cursor = self._cursor
@@ -135,6 +143,8 @@ class StatementParser:
         or_replace = cursor.accept("OR", "REPLACE")
         if at_database_source(cursor):
             return parse_database_source(cursor, self._properties, or_replace=or_replace)
+        if at_sink(cursor):
+            return parse_sink(cursor, self._properties, or_replace=or_replace)
         if not or_replace and cursor.peek(1).key == "CONNECTOR":
             return self._create_connector()
         if not or_replace and cursor.accept("TYPE"):
@@ -257,6 +267,12 @@ class StatementParser:
             if_exists, name = cursor.accept("IF", "EXISTS"), cursor.name().upper()
             cascade = not cursor.accept("RESTRICT") and cursor.accept("CASCADE")
             return ast.DropDatabaseSource(name, if_exists, cascade, cursor.accept("FORCE"))
+        if cursor.accept("SINK"):
+            if_exists, name = cursor.accept("IF", "EXISTS"), cursor.name().upper()
+            # Nothing depends on a sink.
+            if not cursor.accept("RESTRICT"):
+                cursor.accept("CASCADE")
+            return ast.DropSink(name, if_exists, cursor.accept("FORCE"))
         is_view = self._accept_view()
         what = "TABLE" if is_view else cursor.one_of("STREAM", "TABLE", "CONNECTOR", "TYPE", "VIEW", "INDEX")
         if what == "INDEX":
@@ -280,6 +296,11 @@ class StatementParser:
             if not cursor.accept("OWNER", "TO"):
                 raise cursor.error("Expecting OWNER TO", "To change a source's URL, password or tables, use CREATE OR REPLACE SOURCE.")
             return ast.TransferOwner("source", name, self._user_name(), if_exists)
+        if cursor.accept("SINK"):
+            if_exists, name = cursor.accept("IF", "EXISTS"), cursor.name().upper()
+            if not cursor.accept("OWNER", "TO"):
+                raise cursor.error("Expecting OWNER TO", "To change a sink's address or password, use CREATE OR REPLACE SINK.")
+            return ast.TransferOwner("sink", name, self._user_name(), if_exists)
         what = "MATERIALIZED VIEW" if self._accept_view() else cursor.one_of("STREAM", "TABLE", "SYSTEM", "VIEW", "TYPE", "QUERY")
         if what == "SYSTEM":
             return ast.AlterSystem(cursor.string(), self._assigned_string())
@@ -317,6 +338,8 @@ class StatementParser:
             return ast.Show("CONNECTOR PLUGINS")
         if cursor.accept("SOURCES"):
             return ast.Show("SOURCES", cursor.accept("EXTENDED"))
+        if cursor.accept("SINKS"):
+            return ast.Show("SINKS", cursor.accept("EXTENDED"))
         if cursor.accept("INDEXES"):
             return ast.Show("INDEXES")
         if cursor.accept("VIEWS") or cursor.accept("MATERIALIZED", "VIEWS"):
@@ -335,6 +358,9 @@ class StatementParser:
         if cursor.at("SOURCE") and cursor.at_name(1) and cursor.peek(1).key != "EXTENDED":
             cursor.take()
             return ast.Describe("DATABASE", cursor.name().upper(), cursor.accept("EXTENDED"))
+        if cursor.at("SINK") and cursor.at_name(1) and cursor.peek(1).key != "EXTENDED":
+            cursor.take()
+            return ast.Describe("SINK", cursor.name().upper(), cursor.accept("EXTENDED"))
         if cursor.peek().key in ("STREAMS", "TABLES"):
             return ast.Describe(cursor.take().key, None, cursor.accept("EXTENDED"))
         # Older ksqlDB releases put EXTENDED first.

@@ -10,7 +10,7 @@ from typing import TypeAlias
 from odradek.changes.database_url import DatabaseUrl
 from odradek.changes.source_config import WHOLE_DATABASE, SourceScope
 from odradek.sql.syntax.expressions import Expression, Literal, Node
-from odradek.sql.syntax.queries import Duration, Query
+from odradek.sql.syntax.queries import Duration, Query, SourceRef
 from odradek.sql.types.sql_types import SqlType
 
 SourceKind: TypeAlias = typing.Literal["STREAM", "TABLE"]
@@ -85,6 +85,34 @@ class DropDatabaseSource(Statement):
 
 
 @dataclass(frozen=True)
+class CreateSink(Statement):
+    """`CREATE SINK name FROM [SOURCE] relation INTO 'url'`. Unless it is a stored statement, `url` and `properties` can have secrets."""
+
+    name: str
+    relation: SourceRef
+    url: str = field(repr=False)
+    properties: Properties = field(repr=False)
+    or_replace: bool = False
+    if_not_exists: bool = False
+    is_source: bool = False
+
+
+@dataclass(frozen=True)
+class DropSink(Statement):
+    """With `force`, the sink is dropped even if Connect does not delete its connector."""
+
+    name: str
+    if_exists: bool = False
+    force: bool = False
+
+
+@dataclass(frozen=True)
+class ControlSink(Statement):
+    action: typing.Literal["PAUSE", "RESUME"]
+    name: str
+
+
+@dataclass(frozen=True)
 class CreateAsSelect(Statement):
     kind: SourceKind
     name: str
@@ -127,7 +155,7 @@ class RenameView(Statement):
 
 @dataclass(frozen=True)
 class TransferOwner(Statement):
-    """`ALTER noun name OWNER TO owner`. `noun` is stream, table, view, materialized view, type, query or source."""
+    """`ALTER noun name OWNER TO owner`. `noun` is stream, table, view, materialized view, type, query, source or sink."""
 
     noun: str
     name: str
@@ -224,7 +252,7 @@ class Show(Statement):
 
 @dataclass(frozen=True)
 class Describe(Statement):
-    """`what` is SOURCE, FUNCTION or CONNECTOR with a name, or STREAMS or TABLES without one. DESCRIBE SOURCE has DATABASE."""
+    """`what` is SOURCE, SINK, FUNCTION or CONNECTOR with a name, or STREAMS or TABLES without one. DESCRIBE SOURCE has DATABASE."""
 
     what: str
     name: str | None

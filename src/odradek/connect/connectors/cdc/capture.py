@@ -243,6 +243,10 @@ class Capture(ABC):
         """The time zone in which the database's sessions start."""
 
     @abstractmethod
+    def identity(self) -> str:
+        """See `odradek.changes.database_identity`."""
+
+    @abstractmethod
     def examine_collations(self, names: Collection[str], known: Mapping[str, CatalogCollation]) -> list[CatalogCollation]:
         """Describe those that are not `known` from this server. It blocks, but uses its own connection, and raises ConnectError."""
 

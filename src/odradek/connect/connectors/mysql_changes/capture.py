@@ -8,6 +8,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, final
 
 from odradek.changes.catalog import CatalogCollation
+from odradek.changes.database_identity import mysql_identity
 from odradek.connect.connectors.cdc.capture import Capture, Details, InThread, LogPosition, Shape, WholeTable, wait_briefly
 from odradek.connect.connectors.cdc.column_chunks import NOT_VISIBLE, ColumnChunk, TableBusy
 from odradek.connect.connectors.cdc.declarations import Declaration
@@ -248,6 +249,9 @@ class MySqlCapture(Capture):
     def time_zone(self) -> str:
         ((configured, of_system),) = self._server.query("SELECT @@GLOBAL.time_zone, @@GLOBAL.system_time_zone")
         return str(of_system if configured == "SYSTEM" else configured)
+
+    def identity(self) -> str:
+        return mysql_identity(self._server.query)
 
     def examine_collations(self, names: Collection[str], known: Mapping[str, CatalogCollation]) -> list[CatalogCollation]:
         return examine_collations(self._server, names, known)

@@ -7,6 +7,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, final
 
 from odradek.changes.catalog import CatalogCollation, CatalogView
+from odradek.changes.database_identity import postgresql_identity
 from odradek.connect.connectors.cdc.capture import Capture, InThread, LogPosition, Shape, WholeTable, wait_briefly
 from odradek.connect.connectors.cdc.column_chunks import NOT_VISIBLE, ColumnChunk, TableBusy
 from odradek.connect.connectors.cdc.envelope import ChangeEvents
@@ -241,6 +242,9 @@ class PostgresCapture(Capture):
     def time_zone(self) -> str:
         """This session has set another one."""
         return str(self._replication.run("SELECT reset_val FROM pg_settings WHERE name = 'TimeZone'")[0][0])
+
+    def identity(self) -> str:
+        return postgresql_identity(self._replication.run)
 
     def examine_collations(self, names: Collection[str], known: Mapping[str, CatalogCollation]) -> list[CatalogCollation]:
         return examine_collations(self._replication, names, known)
