@@ -37,6 +37,7 @@ RANDOM_ROUNDS = 2
 COMPARE = f"POST /connector/tables?name={OTHER}&verb=compare"
 # This SQL server has no registry, and so no source. tests/sql/sources/test_source_owners.py has real ones.
 FOLLOW, SOURCE = "POST /sql/follow", "GET /sql/source?name=WORK"
+CREATE_SINK, SINK = "POST /sql/sink", "GET /sql/sink?name=WORK"
 # No client's query is open. tests/console/test_views.py cancels a real one.
 CANCEL = "POST /sql/cancel"
 # The round's topic has no dead letters. tests/console/test_over_http.py has real ones.
@@ -107,6 +108,8 @@ CONSOLE = {
     "GET /sql/query?id=QUERY": ("other", None),
     FOLLOW: ("other", {"url": f"postgresql://user@127.0.0.1:{free_port()}/WORK"}),
     SOURCE: ("other", None),
+    CREATE_SINK: ("other", {"name": "copy", "relation": "nothing", "url": f"redis://127.0.0.1:{free_port()}"}),
+    SINK: ("other", None),
     "POST /connect/try": ("", CONNECTOR),
     "POST /connect/save": ("group:READ", CONNECTOR),
     **{f"GET /{path}": ("", None) for path in ("connect", "connect/mirrors")},
@@ -348,7 +351,8 @@ def test_every_route_succeeds_with_all_permissions(site, table, request):
         # The request is authorized, but the connector is a sink.
         assert "has no captured tables" in results.pop(COMPARE)[1]
         assert "Schema Registry is not configured" in results.pop(FOLLOW)[1]
-        assert "does not exist" in results.pop(SOURCE)[1]
+        for row in (SOURCE, CREATE_SINK, SINK):
+            assert "does not exist" in results.pop(row)[1]
         assert "No query with id" in results.pop(CANCEL)[1]
         for row in (RETRY, DISCARD):
             assert "The list of dead letters has changed" in results.pop(row)[1]

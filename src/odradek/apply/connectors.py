@@ -81,7 +81,7 @@ def connector_owner(worker: WorkerClient, name: str) -> str | None:
 
 
 def plan_connectors(plan: Plan, cluster: Cluster, folder: Folder, of_sql: Collection[str]) -> ConnectorTopics:
-    """Return the topics of the connectors that remain. `of_sql` are the connectors that SQL sources create and delete."""
+    """Return the topics of the connectors that remain. `of_sql` are the connectors that SQL sources and sinks create and delete."""
     worker, topics = cluster.connect, ConnectorTopics()
     existing = {name: config for name, config in connector_configs(worker).items() if name not in of_sql}
     statuses = connector_statuses(worker)
@@ -90,7 +90,7 @@ def plan_connectors(plan: Plan, cluster: Cluster, folder: Folder, of_sql: Collec
         topics.add(name, connector.config)
         with plan.checking():
             if name in of_sql:
-                raise connector.node.error(f"connector {name} belongs to a SQL source", "remove it here, or give it another name")
+                raise connector.node.error(f"connector {name} belongs to a SQL source or sink", "remove it here, or give it another name")
             owner = None if plan.ignores_owners else connector.owner or folder.owner
             change = _configuration_change(plan, worker, name, connector, existing.get(name, {}), owner)
             if name in existing:

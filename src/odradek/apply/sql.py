@@ -25,6 +25,7 @@ from odradek.sql.syntax.formatting import string_literal
 _PROGRESS_S: Final = 2.0
 # An update of these can be a DROP and a CREATE.
 _RECREATED_KINDS: Final = ("stream", "table", "view", "index", "type")
+_WORKING_STATES: Final = ("RUNNING", "SNAPSHOTTING", "COPYING", "REPAIRING", "WAITING")
 
 
 def plan_sql(
@@ -103,20 +104,22 @@ def _report_failures(plan: Plan, connection: Connection, found: FolderPlan) -> N
     if plan.requires_running:
         plan.failures += [f"{name} has no running query" for name in found.terminated]
     if found.sources:
-        _report_source_failures(plan, connection, found.sources)
+        _report_connector_failures(plan, connection, "source", found.sources)
+    if found.sinks:
+        _report_connector_failures(plan, connection, "sink", found.sinks)
 
 
-def _report_source_failures(plan: Plan, connection: Connection, names: Sequence[str]) -> None:
-    """A source also has a problem while it runs, if it cannot reach its database or capture a table."""
-    for source in connection.execute("SHOW SOURCES").dicts():
-        name, state = source["NAME"], source["STATE"]
+def _report_connector_failures(plan: Plan, connection: Connection, kind: str, names: Sequence[str]) -> None:
+    """A source or sink also has a problem while it runs, if it cannot reach its database or copy a table."""
+    for row in connection.execute(f"SHOW {kind.upper()}S").dicts():
+        name, state = row["NAME"], row["STATE"]
         if name not in names:
             continue
-        is_working = state in ("RUNNING", "SNAPSHOTTING") or (state == "STARTING" and not plan.requires_running)
+        is_working = state in _WORKING_STATES or (state == "STARTING" and not plan.requires_running)
         if not is_working:
-            plan.report_failure(f"source {name} has the state {state}; see `DESCRIBE SOURCE {name}`")
-        elif source["PROBLEM"]:
-            plan.report_failure(f"source {name} has a problem: {source['PROBLEM']}")
+            plan.report_failure(f"{kind} {name} has the state {state}; see `DESCRIBE {kind.upper()} {name}`")
+        elif row["PROBLEM"]:
+            plan.report_failure(f"{kind} {name} has a problem: {row['PROBLEM']}")
 
 
 def _pause(plan: Plan, connection: Connection, planned: Step, current_plan: Callable[[], FolderPlan]) -> None:

@@ -28,6 +28,7 @@ GROUPS: Final = {
     "pipelines": {
         "schema": ("schema", "COMMAND"),
         "connect": ("connect", "COMMAND"),
+        "sink": ("sink", "COMMAND"),
         "streams": ("streams", "COMMAND"),
         "worker": ("worker", "COMMAND"),
         "dlq": ("dlq", "COMMAND"),

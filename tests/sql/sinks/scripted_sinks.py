@@ -13,14 +13,19 @@ class ScriptedSinks(ScriptedConnect):
     def __init__(self, bootstrap, producer):
         super().__init__(bootstrap, producer)
         self.sinks, self.paused, self.requests = {}, set(), []
+        self._next_states = []
         self.reset()
 
     def reset(self):
         self.problems, self.failures, self.sink_problems = [], {}, []
         self.sink_task = {"id": 0, "state": "RUNNING"}
         self.copy = {"phase": "streaming", "staleness_seconds": 1.234}
+        # The states that the next job reports, one for each request.
+        self.job_states, self.job_tables = ["running", "done"], []
 
     def respond(self, method, path, query, body):
+        if path == ["connectors"]:
+            return 200, [*self.connectors, *self.sinks]
         if "copy.id" not in (body or {}) and "-sink-" not in "".join(path[1:2]):
             status, response = super().respond(method, path, query, body)
             if (method, path[-1], status) == ("PUT", "config", 200):
@@ -55,5 +60,11 @@ class ScriptedSinks(ScriptedConnect):
             self.paused.add(name)
         if action == ("PUT", "resume"):
             self.paused.discard(name)
+        if action[:2] == ("POST", "copy"):
+            self.copy["job"] = {"id": "7", "kind": action[2], "state": "waiting", "tables": self.job_tables}
+            self._next_states = list(self.job_states)
+            return 202, {"id": "7"}
+        if action == ("GET", "copy") and self._next_states:
+            self.copy["job"]["state"] = self._next_states.pop(0)
         status = {"connector": {"state": "PAUSED" if name in self.paused else "RUNNING"}, "tasks": [self.sink_task]}
         return 200, {"config": self.sinks[name], "status": status, "copy": self.copy}.get(action[1], {})

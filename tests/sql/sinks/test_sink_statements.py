@@ -2,6 +2,7 @@
 
 import asyncio
 import itertools
+import json
 from contextlib import ExitStack
 from types import SimpleNamespace
 
@@ -12,6 +13,7 @@ from msgspec.structs import replace
 
 from odradek.changes.catalog import TableIdentity, TableStatus
 from odradek.changes.view_description import ViewColumn, ViewDescription
+from odradek.cli.sink import jobs
 from odradek.client.history.view_descriptions import description_group, read_view_description, write_view_description
 from odradek.sql import SqlError, connect
 from odradek.sql.folders.messages import Folder
@@ -21,6 +23,7 @@ from tests.registry.registry_server import RegistryServer
 from tests.sql.sinks.scripted_sinks import ScriptedSinks
 from tests.sql.sources.scripted_connect import scripted_connect, table
 from tests.support.polling import wait_until
+from tests.support.shell_line import run_line
 from tests.support.sql_server import BROKER_SETTINGS, sql_server
 
 pytestmark = pytest.mark.timeout(300)
@@ -287,3 +290,77 @@ def test_sink_follows_a_renamed_table_and_is_replayed(shop, tmp_path):
     wait_until(lambda: shop.sinks()["SINK"]["RELATION"].endswith(".SALES"))
     with connect(bootstrap=shop.platform.bootstrap, settings=shop.platform.settings) as other:
         assert other.execute("DESCRIBE SINK sink").entity["sink"] == shop.run("DESCRIBE SINK sink").entity["sink"]
+
+
+def test_folder_creates_exports_and_prunes_sinks(shop, tmp_path):
+    shop.worker.tables[shop.name] = [table(shop.name, "orders", COLUMNS)]
+    definitions = [
+        "CREATE SINK #_hook FROM #.orders INTO 'https://hooks.example/s3cret';",
+        f"CREATE SINK #_all FROM # INTO '{TARGET}';",
+        "CREATE SOURCE # FROM 'postgresql://app@db.example/#';",
+    ]
+
+    def apply(*texts, options="--yes"):
+        folder = tmp_path / "folder"
+        folder.mkdir(exist_ok=True)
+        (folder / "odradek.yaml").write_text(f"prefixes: {{sql: [{shop.name}_]}}")
+        (folder / "all.sql").write_text("\n".join(texts).replace("#", shop.name))
+        ran = run_line(f"odradek apply {folder} -b {shop.platform.bootstrap} --sql {shop.platform.server.url} {options}")
+        assert "s3cret" not in ran.out + ran.err
+        return ran
+
+    created = apply(*definitions)
+    assert (created.code, created.out.count("its target is checked only when it runs")) == (0, 2), created
+    configs = dict(shop.worker.sinks)
+    assert ["s3cret" in str(config) for config in configs.values()] == [True, True]
+
+    exported = shop.sql.backend.export_folder()
+    assert exported.footprint.connectors > configs.keys()
+    for texts in (definitions, exported.files.values()):
+        plan = shop.plan("\n".join(texts))
+        assert (plan.steps, plan.problems) == ([], [])
+
+    (step,) = shop.plan("\n".join(definitions).replace("s3cret@", "next@")).steps
+    assert (step.action, step.costs, "next" in str(step.statements)) == (
+        "update",
+        ["restarts its connector, which continues where it was"],
+        False,
+    )
+    ((message, _, _),) = shop.plan("CREATE SINK loop FROM # INTO 'postgresql://app@alias.example/#';").problems
+    assert "would feed its own source" in message
+    pruned = apply(*definitions[1:], options="--yes --prune")
+    assert (pruned.code, "its data stays in https://hooks.example/..." in pruned.out, len(shop.worker.sinks)) == (0, True, 1), pruned
+
+
+def test_commands_compare_and_repair(shop, monkeypatch):
+    shop.follow()
+    shop.run(f"CREATE SINK copy FROM # INTO '{TARGET}' WITH (CONNECTOR_PREFIX = 'team')")
+    connector, worker = shop.config()["name"], shop.worker
+
+    def command(words):
+        return run_line(f"odradek {words} --url {worker.url}")
+
+    worker.job_tables = [{"relation": "public.orders", "topic": "t", "rows": 1_200}]
+    equal = command("sink compare copy")
+    assert (equal.code, "public.orders: 1,200 rows, 0 missing, 0 extra, 0 different" in equal.err) == (0, True), equal
+
+    worker.job_tables[0] |= {"missing": 2, "keys": ['missing {"id":7}']}
+    for words in ("sink compare COPY", f"connect compare {connector}"):
+        different = command(f"{words} -o json")
+        assert (different.code, json.loads(different.out)) == (1, {"table": "public.orders", "difference": "missing", "key": '{"id":7}'})
+        assert f"odradek sink repair {connector}" in different.err
+    assert command("sink repair copy").code == 2
+    assert ("POST", "copy", "repair") not in worker.requests
+    repaired = command("sink repair copy --yes")
+    assert (repaired.code, "repaired 2 rows" in repaired.err) == (0, True), repaired
+
+    worker.job_tables[0] = {"relation": "public.orders", "topic": "t", "problem": "a webhook cannot be read"}
+    unreadable = command("sink compare copy")
+    assert (unreadable.code, "no differences" in unreadable.err) == (1, False)
+    assert "has no sink named other" in command("sink compare other").err
+
+    def interrupt(*_):
+        raise KeyboardInterrupt
+
+    monkeypatch.setattr(jobs, "_progress", interrupt)
+    assert (command("sink compare copy").code, worker.requests[-1]) == (130, ("POST", "copy", "cancel"))

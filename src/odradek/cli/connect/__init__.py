@@ -81,7 +81,7 @@ COMMAND: Final = Entry(
             examples=("odradek connect offsets orders-to-search", "odradek connect offsets orders-to-search --reset --yes"),
         ),
         "compare": Entry(
-            "compare captured tables with their topics, and repair the topics",
+            "compare and repair the topics of a CDC source, or the target of a sink",
             "odradek.cli.connect.compare",
             examples=("odradek connect compare orders-cdc", "odradek connect compare orders-cdc public.orders --repair --yes"),
         ),

@@ -58,6 +58,16 @@ class ConnectClient(WorkerClient):
             return super().find(*path)
 
 
+def running_trace(client: ConnectClient, name: str) -> str:
+    """Why the task is waiting, if it is. Raises CommandFailed if it will not answer."""
+    status, trace = client.ask("GET", "connectors", name, "status"), ""
+    for one in (status["connector"], *status["tasks"]):
+        trace = one.get("trace", "").partition("\n")[0]
+        if one["state"] in ("FAILED", "PAUSED", "STOPPED"):
+            raise CommandFailed(f"{name} is in the state {one['state']}", why=trace or None, help_line=f"odradek connect status {name}")
+    return trace
+
+
 def warning_lines(infos: Any) -> list[str]:
     """The warnings of a validation result. Apache Kafka's workers return none."""
     return [f"warning: {one['message']}" for one in infos.get("warnings", ())]

@@ -1,4 +1,7 @@
-"""`odradek connect compare`: lists the keys in which a CDC connector's topics differ from their tables. Exits with 1 if any do."""
+"""`odradek connect compare`: lists the keys in which a CDC connector's topics differ from their tables. Exits with 1 if any do.
+
+For the connector of a CREATE SINK, it does what `odradek sink compare` and `odradek sink repair` do.
+"""
 
 from __future__ import annotations
 
@@ -8,11 +11,13 @@ import time
 from collections.abc import Sequence
 from typing import Any, Final
 
+from odradek.changes.copy_config import COPY_ID
 from odradek.cli.common.cluster_command import add_change_arguments
 from odradek.cli.common.confirmation import confirm
-from odradek.cli.connect.client import ConnectClient, add_worker_arguments
+from odradek.cli.connect.client import ConnectClient, add_worker_arguments, running_trace
 from odradek.cli.output.report import Report, add_output_argument, listing
 from odradek.cli.problems import CommandFailed, ExitCode
+from odradek.cli.sink import jobs
 
 COLUMNS: Final = ("table", "key", "difference", "partition", "offset")
 _KINDS: Final = ("missing", "extra", "different")
@@ -33,6 +38,10 @@ def run(options: argparse.Namespace) -> int:
     if options.force and not options.repair:
         raise CommandFailed("--force needs --repair", code=ExitCode.WRONG_USAGE)
     client, name = ConnectClient(options), options.connector
+    if COPY_ID in (client.find("connectors", name, "config") or {}):
+        if options.force:
+            raise CommandFailed("--force is only for a CDC source", help_line="omit it", code=ExitCode.WRONG_USAGE)
+        return (jobs.repair if options.repair else jobs.compare)(client, name, options).show()
     tables = _compare(client, name, options.tables)
     keys = [{"table": one["table"], **key} for one in tables for key in one["comparison"]["keys"]]
     report = listing(options.output, COLUMNS, keys, none="no differences were found", dispensable=("offset", "partition"))
@@ -68,20 +77,10 @@ def _request(client: ConnectClient, name: str, action: str, tables: Sequence[str
             raise CommandFailed(f"{name} cannot {action} its tables", why=answer["problem"])
         if answer["state"] == "done":
             return found["tables"]
-        trace = _running_trace(client, name)
+        trace = running_trace(client, name)
         if (progress := _progress(found["tables"], answer) or trace) not in ("", shown):
             print(shown := progress, file=sys.stderr)
         time.sleep(_PAUSE_S)
-
-
-def _running_trace(client: ConnectClient, name: str) -> str:
-    """Why the task is waiting, if it is. Raises CommandFailed if it will not answer."""
-    status, trace = client.ask("GET", "connectors", name, "status"), ""
-    for one in (status["connector"], *status["tasks"]):
-        trace = one.get("trace", "").partition("\n")[0]
-        if one["state"] in ("FAILED", "PAUSED", "STOPPED"):
-            raise CommandFailed(f"{name} is in the state {one['state']}", why=trace or None, help_line=f"odradek connect status {name}")
-    return trace
 
 
 def _progress(tables: Sequence[Any], answer: Any) -> str:

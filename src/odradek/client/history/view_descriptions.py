@@ -19,7 +19,7 @@ from odradek.base.identifiers import TopicPartition
 from odradek.changes.view_description import ViewDescription
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.core.group_lag import VIEW_HEARTBEAT_GROUP_SUFFIX
-from odradek.client.admin.core.offset_calls import CommitOffsets, FetchOffsets
+from odradek.client.admin.core.offset_calls import CommitOffsets, Committed, FetchOffsets
 from odradek.client.connection.requester import Deadline
 from odradek.client.consumer.core.offsets import OffsetAndMetadata
 
@@ -80,7 +80,7 @@ async def read_stored_description(admin: AdminClient, topic: str) -> StoredDescr
     return None
 
 
-async def _read_parts(admin: AdminClient, topic: str, indexes: range) -> list[OffsetAndMetadata | None]:
+async def _read_parts(admin: AdminClient, topic: str, indexes: range) -> list[Committed | None]:
     """This waits for the transaction of a replacement, whose marker can reach the topic before it reaches the group."""
     if not indexes:
         return []

@@ -123,7 +123,7 @@ def _script(page: Page) -> tuple[list[syntax.Statement], dict[str, str]]:
 
 
 def _command(page: Page, statements: Sequence[syntax.Statement], properties: dict[str, str]) -> str:
-    if any(isinstance(one, syntax.CreateConnector | syntax.CreateDatabaseSource) for one in statements):
+    if any(isinstance(one, syntax.CreateConnector | syntax.CreateDatabaseSource | syntax.CreateSink) for one in statements):
         # A connector's settings can have secrets, which belong neither on the page nor in a shell's history.
         return command_line("sql", "--server", sql_server(page).url, "-f", "script.sql")
     settings = ["SET '{}'='{}';".format(name.replace("'", "''"), value.replace("'", "''")) for name, value in properties.items()]
@@ -140,7 +140,7 @@ def _name_to_confirm(page: Page, statements: Sequence[syntax.Statement]) -> str 
     names = [
         one.name
         for one in statements
-        if isinstance(one, syntax.DropSource | syntax.DropDatabaseSource | syntax.DropConnector | syntax.DropType)
+        if isinstance(one, syntax.DropSource | syntax.DropDatabaseSource | syntax.DropSink | syntax.DropConnector | syntax.DropType)
     ]
     names += [one.query_id or "ALL" for one in statements if isinstance(one, syntax.ControlQuery) and one.action == "TERMINATE"]
     return page.cluster.name if len(names) > 1 else next(iter(names), None)

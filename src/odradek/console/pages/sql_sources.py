@@ -1,4 +1,4 @@
-"""The list of database sources and materialized views, the page of a source, and the form that follows a database.
+"""The list of database sources, materialized views and sinks, the pages of a source and a sink, and the forms that create those.
 
 All of them run statements on the SQL server.
 """
@@ -15,7 +15,11 @@ from odradek.console.errors import Failure
 from odradek.console.http.page import Change, Page, Routes, command_line, option
 from odradek.console.pages.sql import sql_server, unconfigured
 from odradek.console.redaction import hiding
+from odradek.sql.errors import SqlError
+from odradek.sql.syntax.formatting import format_statement
+from odradek.sql.syntax.sink_parser import new_sink
 from odradek.sql.syntax.source_statement import create_source, default_name, describe_source, table_names
+from odradek.sql.types.sql_types import backquoted
 
 routes: Final = Routes()
 
@@ -39,7 +43,7 @@ async def sources_and_views(page: Page) -> Response:
     databases, views = await _listed(page, "sources"), await _listed(page, "views") or []
     if order != "name":
         views.sort(key=lambda view: view.get(_VIEW_ORDERS[order]) or 0, reverse=True)
-    return page.render("sql/sources.html", databases=databases, sorted_views=page.sliced(views))
+    return page.render("sql/sources.html", databases=databases, sorted_views=page.sliced(views), sinks=await _listed(page, "sinks"))
 
 
 async def _listed(page: Page, what: str) -> list[dict[str, Any]] | None:
@@ -57,6 +61,39 @@ async def source_page(page: Page) -> Response:
     (found,) = await sql_server(page).call("POST", "ksql", body={"ksql": statement})
     source = found["source"]
     return page.render("sql/source.html", source=source, tables=page.sliced(source["tables"]), warnings=found.get("warnings", ()))
+
+
+@routes.get("/sql/sink")
+async def sink_page(page: Page) -> Response:
+    statement = f"DESCRIBE SINK {backquoted(page.query.required('name').upper())};"
+    (found,) = await sql_server(page).call("POST", "ksql", body={"ksql": statement})
+    sink = found["sink"]
+    connect_url = None if page.cluster.connect is None else page.access.service("Connect", page.cluster.connect).url
+    compare_command = command_line("sink", "compare", sink["connector"], *option("--url", connect_url))
+    return page.render("sql/sink.html", sink=sink, tables=page.sliced(sink["tables"]), compare_command=compare_command)
+
+
+@routes.action("/sql/sink")
+def create_sink(page: Page) -> Change:
+    server, name = sql_server(page), page.form.text("name")
+    password, url = page.form.exact("password"), page.form.text("url")
+
+    async def run() -> str:
+        try:
+            statement = new_sink(name, page.form.text("relation"), url, password or None)
+        except SqlError as error:
+            raise Failure("The relation is invalid", error.message) from None
+        with hiding([secret for secret in (password, url) if secret]):
+            (created,) = await server.call("POST", "ksql", body={"ksql": format_statement(statement)})
+        return " ".join([f"Created the sink {name}.", *(warning["message"] for warning in created.get("warnings", ()))])
+
+    return Change(
+        # The URL can have a secret, which belongs neither on the page nor in a shell's history.
+        command=command_line("sql", "--server", server.url, "-f", "create-sink.sql"),
+        audit=("EXECUTE", "SQL", f"CreateSink {name}"),
+        run=run,
+        next_url=page.url("sql", "sink", name=name),
+    )
 
 
 @routes.action("/sql/follow")

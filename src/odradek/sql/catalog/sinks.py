@@ -46,7 +46,8 @@ class Sink:
 
     @property
     def connector(self) -> str:
-        return f"{self.options.get('CONNECTOR_PREFIX', self.name.lower())}-sink-{self.id}"
+        name = f"{self.name.lower()}-sink-{self.id}"
+        return f"{self.options['CONNECTOR_PREFIX']}-{name}" if "CONNECTOR_PREFIX" in self.options else name
 
     @property
     def table_name(self) -> str | None:

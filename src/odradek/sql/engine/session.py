@@ -398,7 +398,7 @@ class EngineSession:
         if is_database_statement(statement):
             written = await DatabaseSources(self._services, parts.writer, parts.catalogs, change).run(self.interruptible)
         elif is_sink_statement(statement):
-            written = await SinkStatements(self._services, parts.writer, change).run(self.interruptible)
+            written = await SinkStatements(self._services, parts.writer, change, parts.queries.check_servers).run(self.interruptible)
         else:
             # Other statements can be one of several steps, as in TRUNCATE, which must not stop halfway.
             written = await parts.writer.write(change, self.interruptible if isinstance(statement, s.CreateView) else nullcontext)

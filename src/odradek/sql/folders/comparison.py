@@ -45,7 +45,7 @@ def difference(wanted: Definition, existing: Definition, trial: Trial) -> str | 
     if isinstance(new, s.CreateIndex):
         fresh = plan_command(new, "", replace(catalog, indexes={}), environment, 0)
         return None if fresh.catalog.indexes[new.name] == catalog.indexes[new.name] else "columns"
-    if isinstance(new, s.CreateType | s.CreateDatabaseSource):
+    if isinstance(new, s.CreateType | s.CreateDatabaseSource | s.CreateSink):
         return None if new == old else wanted.kind
     assert isinstance(old, s.CreateAsSelect | s.CreateView | s.InsertSelect)
     if not isinstance(old, s.InsertSelect):

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import Coroutine, Iterator
 from dataclasses import replace
-from typing import Any, NamedTuple, TypeVar
+from typing import NamedTuple
 
 from odradek.sql.errors import SqlError
 from odradek.sql.folders.messages import Step
@@ -15,8 +13,6 @@ from odradek.sql.sources.source_connector import SourceConnector, changes_passwo
 from odradek.sql.syntax.formatting import format_statement
 from odradek.sql.syntax.source_statement import with_properties
 from odradek.sql.syntax.statements import CreateDatabaseSource
-
-T = TypeVar("T")
 
 
 class SourcePlan(NamedTuple):
@@ -38,7 +34,7 @@ def plan_source(statement: CreateDatabaseSource, settings: dict[str, str], trial
     command = trial.run(statement, settings)
     database = trial.state.catalog.databases[statement.name]
     connector = SourceConnector(database, trial.settings(settings), trial.permissions)
-    current = None if existing is None else _wait(connector.config(), trial)
+    current = None if existing is None else trial.wait(connector.config())
     config = connector.wanted_config(statement, current)
     if command is not None and command.warning is not None and config == current:
         return SourcePlan(None, set())
@@ -51,40 +47,16 @@ def plan_source(statement: CreateDatabaseSource, settings: dict[str, str], trial
         with_passwords = with_properties(statement, PASSWORD=statement.password, SSL_PASSWORD=statement.key_password)
         step.private_statements = [format_statement(with_passwords)]
     if existing is None:
-        _wait(check_topics_unused(trial.services, database), trial)
+        trial.wait(check_topics_unused(trial.services, database))
     if config == current:
         return SourcePlan(step, set())
-    collections = _wait(connector.check(config, current), trial).tables
+    collections = trial.wait(connector.check(config, current)).tables
     names = {database.table_name(*collection.split(".", 1)).upper() for collection in collections if collection not in database.tables}
     if changes_password(current, config):
         step.costs.append("restarts its connector with another password")
     if names:
         step.costs.append(f"takes a snapshot of {len(names):,} table{'s' * (len(names) != 1)}")
     return SourcePlan(step, names)
-
-
-def connector_owner(name: str, trial: Trial) -> str | None:
-    """It differs from the source's after `odradek connect transfer`, or after an interrupted ALTER SOURCE. Raises SqlError."""
-    return _wait(_existing_connector(name, trial).owner(), trial)
-
-
-def connector_notes(name: str, owner: str | None, trial: Trial) -> Iterator[str]:
-    """What an export of the source cannot state about its connector."""
-    connector = _existing_connector(name, trial)
-    try:
-        state, _ = _wait(connector.state(), trial)
-        actual_owner = None if owner is None else _wait(connector.owner(), trial)
-    except SqlError as error:
-        yield f"it is not known whether the source {name} is paused; elsewhere it will run: {error.message}"
-        return
-    if state in ("PAUSED", "STOPPED"):
-        yield f"the connector of the source {name} is {state.lower()}, which a folder cannot state; elsewhere it will run"
-    if actual_owner not in (None, owner):
-        yield f"the connector of the source {name} belongs to {actual_owner}; elsewhere it will belong to {owner}"
-
-
-def _existing_connector(name: str, trial: Trial) -> SourceConnector:
-    return SourceConnector(trial.state.catalog.databases[name], trial.services.settings, trial.permissions)
 
 
 def note_deletion(step: Step, trial: Trial) -> None:
@@ -95,8 +67,3 @@ def note_deletion(step: Step, trial: Trial) -> None:
     step.costs.append(f"deletes its connector{slot}, and its topics with up to {count:,} records")
     step.loses_records = count > 0
     trial.topics.update(dict.fromkeys(database.topics))
-
-
-def _wait(request: Coroutine[Any, Any, T], trial: Trial) -> T:
-    """A request to Connect has its own timeout."""
-    return asyncio.run_coroutine_threadsafe(request, trial.services.loop).result()

@@ -10,6 +10,7 @@ from typing import Final, NamedTuple, TypeAlias, TypeVar
 
 from odradek.sql.catalog.references import map_references
 from odradek.sql.ddl.index_commands import default_index_name
+from odradek.sql.ddl.sink_options import stored_sink
 from odradek.sql.ddl.view_query import view_plan_of
 from odradek.sql.dialect import KSQLDB, Dialect
 from odradek.sql.errors import LimitExceeded, SqlError
@@ -32,7 +33,7 @@ STATEMENTS_MAX: Final = 2_000
 QUERY_STATE: Final = "ksql.query.state"
 _QUERY_STATES: Final = ("running", "paused")
 Relation: TypeAlias = s.CreateSource | s.CreateAsSelect | s.CreateView | s.CreatePlainView
-Defining: TypeAlias = Relation | s.CreateIndex | s.CreateType | s.InsertSelect | s.CreateDatabaseSource
+Defining: TypeAlias = Relation | s.CreateIndex | s.CreateType | s.InsertSelect | s.CreateDatabaseSource | s.CreateSink
 # Streams, tables and views share the namespace "relation".
 Key: TypeAlias = tuple[str, str]
 _KINDS: Final = {
@@ -42,6 +43,7 @@ _KINDS: Final = {
     s.CreateType: "type",
     s.InsertSelect: "query",
     s.CreateDatabaseSource: "source",
+    s.CreateSink: "sink",
 }
 
 
@@ -92,7 +94,7 @@ class Piece(NamedTuple):
             raise SqlError("A folder cannot have this statement, because it does not define a SQL object.", hint=hint)
         settings = dict(self.settings)
         owner = settings.pop(OWNER.name, "")
-        if isinstance(statement, Relation | s.CreateDatabaseSource):
+        if isinstance(statement, Relation | s.CreateDatabaseSource | s.CreateSink):
             statement = replace(statement, or_replace=False, if_not_exists=False)
         elif isinstance(statement, s.CreateType):
             # `text_of` writes types in ksqlDB's dialect.
@@ -208,6 +210,10 @@ def read_catalog(state: State, server: SqlSettings, only: str | None = None) -> 
         for name, database in chosen(catalog.databases).items()
         if isinstance(source := parse_statement(database.statement), s.CreateDatabaseSource)
     ]
+    found += [
+        Definition(sink.definition, KSQLDB.settings, owner=principal_of(state.sink_owners[name]))
+        for name, sink in chosen(catalog.sinks).items()
+    ]
     writers = {query.sink: query for query in catalog.queries.values() if query.kind != "INSERT"}
     sources = [name for name, one in chosen(catalog.sources).items() if one.statement and name != server[LOG_STREAM]]
     for name in (*sources, *chosen(catalog.plain_views)):
@@ -242,6 +248,8 @@ def text_of(statement: s.Statement, dialect: Dialect) -> str:
         return f"CREATE {'UNIQUE ' * statement.is_unique}INDEX {name} ON {view} ({', '.join(columns)});"
     if isinstance(statement, s.CreateDatabaseSource):
         return format_statement(statement)
+    if isinstance(statement, s.CreateSink):
+        return format_statement(stored_sink(statement))
     if not isinstance(statement, Relation):
         return statement.text
     text, tokens = statement.text, tokenize(StatementText(statement.text), is_standard=dialect.is_standard)

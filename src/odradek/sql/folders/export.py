@@ -11,9 +11,10 @@ from odradek.sql.ddl.view_query import view_plan_of
 from odradek.sql.dialect import KSQLDB
 from odradek.sql.errors import SqlError
 from odradek.sql.folders.comparison import DEFAULT_SETTINGS, TOPIC_PROPERTIES, difference, unstated_properties
-from odradek.sql.folders.database_sources import connector_notes
+from odradek.sql.folders.connectors import connector_notes
 from odradek.sql.folders.definitions import QUERY_STATE, Defining, Definition, Key, Piece, read_catalog, text_of
 from odradek.sql.folders.messages import Export
+from odradek.sql.folders.sinks import export_notes
 from odradek.sql.folders.trial import Trial
 from odradek.sql.server.settings import OWNER, SERVICE_ID, SqlSettings
 from odradek.sql.syntax import statements as s
@@ -47,9 +48,11 @@ def export_folder(trial: Trial) -> Export:
         for source in definitions
         if isinstance(source.statement, s.CreateDatabaseSource) and source.statement.password is None
     ]
-    for source in definitions:
-        if isinstance(source.statement, s.CreateDatabaseSource):
-            notes += connector_notes(source.name, source.owner, trial)
+    for definition in definitions:
+        if isinstance(definition.statement, s.CreateSink):
+            notes += export_notes(definition.name, trial)
+        if isinstance(definition.statement, s.CreateDatabaseSource | s.CreateSink):
+            notes += connector_notes(definition, trial)
     unowned = [one.name for one in definitions if one.owner is None and one.kind != "index"]
     if unowned and trial.permissions.caller.has_acls:
         notes.append(f"these definitions have no owner, so elsewhere they will belong to the user who applies them: {', '.join(unowned)}")

@@ -57,7 +57,7 @@ class Footprint(Struct):
     # Two subsets of `owned`: what queries write, and what the plan deletes.
     sinks: set[str]
     deleted: set[str]
-    # The connectors of database sources, and their topic prefixes.
+    # The connectors of database sources and of sinks, and the topic prefixes of the sources.
     connectors: set[str] = set()
     source_prefixes: set[str] = set()
 
@@ -79,8 +79,9 @@ class FolderPlan(Struct):
     queries: dict[str, str | None] | None = None
     # The definitions whose query was terminated.
     terminated: list[str] = []
-    # The folder's existing database sources.
+    # The folder's existing database sources and sinks.
     sources: list[str] = []
+    sinks: list[str] = []
 
 
 class Export(Struct):

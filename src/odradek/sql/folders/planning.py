@@ -16,7 +16,8 @@ from odradek.sql.ddl.topics import topic_to_create
 from odradek.sql.ddl.view_query import view_plan_of
 from odradek.sql.errors import SqlError
 from odradek.sql.folders.comparison import OFFSET_RESET, difference
-from odradek.sql.folders.database_sources import connector_owner, note_deletion, plan_source
+from odradek.sql.folders.connectors import connector_owner
+from odradek.sql.folders.database_sources import note_deletion, plan_source
 from odradek.sql.folders.definitions import (
     QUERY_STATE,
     Conflict,
@@ -30,6 +31,7 @@ from odradek.sql.folders.definitions import (
     text_of,
 )
 from odradek.sql.folders.messages import FolderPlan, Step
+from odradek.sql.folders.sinks import UNCHECKED, plan_sink, sink_step
 from odradek.sql.folders.trial import Trial
 from odradek.sql.planner.environment import Facts
 from odradek.sql.planner.properties import WithClause
@@ -103,6 +105,7 @@ class _Planner:
             queries=self._queries,
             terminated=terminated,
             sources=[existing.name for key, existing in self._existing.items() if key[0] == "source" and key in self._wanted],
+            sinks=[existing.name for key, existing in self._existing.items() if key[0] == "sink" and key in self._wanted],
         )
 
     def _pause_queries(self) -> list[SqlError]:
@@ -200,6 +203,8 @@ class _Planner:
             return None
         if isinstance(wanted.statement, s.CreateDatabaseSource):
             return self._define_source(wanted, wanted.statement, owner)
+        if isinstance(wanted.statement, s.CreateSink):
+            return self._define_sink(wanted, wanted.statement, owner)
         if any(name.upper() in self._future_names for _, name in _references(wanted)):
             return self._define_untried(wanted, settings, owner)
         if (existing := self._existing.get(wanted.key)) is None:
@@ -211,7 +216,7 @@ class _Planner:
     def _define_source(self, wanted: Definition, statement: s.CreateDatabaseSource, owner: str | None) -> SqlError | None:
         existing = self._existing.get(wanted.key)
         try:
-            if existing is not None and (problem := self._transfer_source(existing, owner)):
+            if existing is not None and (problem := self._transfer_with_connector(existing, owner)):
                 return problem
             with self._trial.undoing_on_error():
                 step, new_tables = plan_source(statement, wanted.settings | ({} if existing else self._creating_for(owner)), self._trial)
@@ -227,16 +232,44 @@ class _Planner:
             self._steps.append(step)
         return None
 
-    def _transfer_source(self, existing: Definition, owner: str | None) -> SqlError | None:
-        """The statement transfers the source and its connector, either of which can have another owner than the stated one."""
+    def _define_sink(self, wanted: Definition, statement: s.CreateSink, owner: str | None) -> SqlError | None:
+        existing = self._existing.get(wanted.key)
+        settings = wanted.settings | ({} if existing else self._creating_for(owner))
+        try:
+            step: Step | None = sink_step(statement, settings, is_new=existing is None)
+        except SqlError as error:
+            return error
+        try:
+            if existing is not None and (problem := self._transfer_with_connector(existing, owner)):
+                return problem
+            if step is not None and existing is None and statement.relation.full_name.upper() in self._future_names:
+                step.owner = owner or principal_of(self._trial.permissions.caller.owner)
+                step.costs.append(UNCHECKED)
+            else:
+                with self._trial.undoing_on_error():
+                    step = plan_sink(statement, settings, self._trial)
+        except Unavailable:
+            raise
+        except SqlError as error:
+            # The target or the catalog is the cause, and not the file's syntax.
+            return error if isinstance(error, Forbidden) else Conflict(error.message, hint=error.hint)
+        self._settled.add(wanted.key)
+        if step is not None:
+            self._steps.append(step)
+        return None
+
+    def _transfer_with_connector(self, existing: Definition, owner: str | None) -> SqlError | None:
+        """The statement transfers a source or sink and its connector, either of which can have another owner than the stated one."""
         if owner not in (None, existing.owner):
             return self._transfer(existing, owner)
-        actual_owner = None if existing.owner is None else connector_owner(existing.name, self._trial)
+        actual_owner = None if existing.owner is None else connector_owner(existing, self._trial)
         if actual_owner in (None, existing.owner):
             return None
         if owner is not None:
             return self._transfer(replace(existing, owner=actual_owner), owner)
-        self._notes.append(f"the source {existing.name} belongs to {existing.owner}, but its connector has the ACLs of {actual_owner}")
+        self._notes.append(
+            f"the {existing.kind} {existing.name} belongs to {existing.owner}, but its connector has the ACLs of {actual_owner}"
+        )
         return None
 
     def _define_untried(self, wanted: Definition, settings: dict[str, str], owner: str | None) -> SqlError | None:
@@ -381,6 +414,8 @@ class _Planner:
             step.loses_records = count > 0
         if isinstance(statement, s.DropDatabaseSource):
             note_deletion(step, trial)
+        if isinstance(statement, s.DropSink):
+            step.costs.append(f"deletes its connector; its data stays in {before.sinks[statement.name].url}")
         command = trial.run(statement, step.settings)
         step.costs += trial.reader_costs()
         step.statements.append(text_of(statement, trial.settings(step.settings).dialect))
@@ -451,6 +486,9 @@ def _references(definition: Definition) -> list[Key]:
         names.append(reference.full_name)
         return reference
 
+    if isinstance(statement, s.CreateSink):
+        name = statement.relation.full_name
+        return [("relation", name), ("source", name.upper())]
     if isinstance(statement, s.CreateIndex | s.InsertSelect):
         names.append(statement.view if isinstance(statement, s.CreateIndex) else statement.name)
     if query := getattr(statement, "query", None):

@@ -6,16 +6,17 @@ The methods wait for the event loop, so they work only in another thread.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Coroutine, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from functools import cache, partial
-from typing import TypeVar, final
+from typing import Any, TypeVar, final
 
 from odradek.security.acl import AclOperation
 from odradek.serde.registered_schema import RegisteredSchema, Schema
 from odradek.sql.binder.names import matching
 from odradek.sql.catalog.model import Source
+from odradek.sql.catalog.sinks import TargetTables
 from odradek.sql.ddl.command import Command
 from odradek.sql.errors import SqlError
 from odradek.sql.folders.definitions import text_of
@@ -118,6 +119,10 @@ class Trial:
             topic_histories=self.histories,
         )
 
+    def wait(self, request: Coroutine[Any, Any, T]) -> T:
+        """For a request that has its own timeout, as those to Connect do."""
+        return asyncio.run_coroutine_threadsafe(request, self.services.loop).result()
+
     def histories(self, topics: Collection[str]) -> dict[str, TopicHistory]:
         found = self.services.blocking(self.services.cluster.topic_histories(list(filter(self.is_real, topics))))
         for name, now in found.items():
@@ -174,7 +179,7 @@ class Trial:
             self._schemas.update(schemas)
             raise
 
-    def run(self, statement: Statement, overrides: dict[str, str]) -> Command | None:
+    def run(self, statement: Statement, overrides: dict[str, str], sink_target: TargetTables | None = None) -> Command | None:
         if self.permissions.is_read_only:
             raise self.permissions.denial("WRITE", "STATEMENT", None, "change definitions without the Write permission")
         settings = self.settings(overrides)
@@ -186,6 +191,7 @@ class Trial:
             permissions=self.permissions,
             overrides=overrides,
             checks_owner_acls=self.folder.checks_owner_acls,
+            sink_target=sink_target,
         )
         record, outcome = plan_change(self.state, change, TRIAL_NUMBERS + self.state.command_count, self.environment(settings))
         self.state = outcome.state
@@ -224,4 +230,6 @@ class Trial:
         owned.update(topic for database in databases for topic in database.topics if sees(topic))
         deleted = {name for name, info in self.topics.items() if info is None}
         connectors, prefixes = {database.connector for database in databases}, {database.topic_prefix for database in databases}
+        for state in (self.services.state, self.state):
+            connectors.update(sink.connector for sink in self.permissions.visible(state).catalog.sinks.values())
         return Footprint(INTERNAL_PREFIX, owned, readers, sinks, deleted, connectors, prefixes)

@@ -50,10 +50,9 @@ async def send_with_switch(producer: Producer, state: State, replacement: Deploy
     new = view_plan_of(replacement.query).sink
     if not state.catalog.sinks_of([new.name]):
         return
-    offsets = {}
     for topic in {state.catalog.sources[new.name].topic, new.topic}:
-        offsets |= description_offsets(topic, description_of(new), wall_clock_ms())
-    await producer.send_groups_to_transaction([(committed, group) for group, committed in offsets.items()])
+        offsets = description_offsets(topic, description_of(new), wall_clock_ms())
+        await producer.send_groups_to_transaction([(committed, group) for group, committed in offsets.items()])
 
 
 async def publish_description(services: Services, name: str) -> None:

@@ -74,7 +74,7 @@ class SinkConnector(ManagedConnector):
         except ConnectFailed as error:
             if error.status == HTTPStatus.FORBIDDEN and self._name in error.message:
                 team = (owner or self._caller.principal).removeprefix("User:")
-                error.hint = f"To use a name that your ACLs cover, add WITH (CONNECTOR_PREFIX = '{team}-{self._sink.name.lower()}')."
+                error.hint = f"To use a name that your ACLs cover, add WITH (CONNECTOR_PREFIX = '{team}')."
             raise
         if problems := found["problems"]:
             message = f"The sink {self._sink.name} cannot write to its target: " + "\n".join(item["problem"] for item in problems)

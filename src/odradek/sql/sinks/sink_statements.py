@@ -7,6 +7,7 @@ by SHOW SINKS, and running the statement again completes it.
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from typing import Final, final
 
@@ -16,7 +17,7 @@ from odradek.sql.ddl.sink_commands import find_sink
 from odradek.sql.ddl.sink_options import is_check_only, stored_sink
 from odradek.sql.errors import SqlError
 from odradek.sql.server.services import Services
-from odradek.sql.server.state import Outcome
+from odradek.sql.server.state import SINK_RECORD_VERSION, Outcome
 from odradek.sql.server.view_descriptions import publish_description
 from odradek.sql.server.writer import TRIAL_NUMBERS, Change, Interruptible, Writer, Written, plan_change
 from odradek.sql.sinks.sink_connector import SinkConnector, wanted_config
@@ -31,10 +32,13 @@ _POLL_S: Final = 0.1
 
 @final
 class SinkStatements:
-    """Runs one statement. The methods raise SqlError and ClientError."""
+    """Runs one statement. `check_servers` rejects a command's version that would stop another server.
 
-    def __init__(self, services: Services, writer: Writer, change: Change) -> None:
-        self._services, self._writer, self._change = services, writer, change
+    The methods raise SqlError and ClientError.
+    """
+
+    def __init__(self, services: Services, writer: Writer, change: Change, check_servers: Callable[[int], Awaitable[None]]) -> None:
+        self._services, self._writer, self._change, self._check_servers = services, writer, change, check_servers
 
     async def run(self, interruptible: Interruptible) -> Written:
         services, change, statement = self._services, self._change, self._change.statement
@@ -102,6 +106,8 @@ class SinkStatements:
                 await self._trial(change)
                 return Written(replace(trial, message=CHECK_PASSED), None, [*checked.effects, *warnings])
 
+        if not before.sinks:
+            await self._check_servers(SINK_RECORD_VERSION)
         written = await self._writer.write(change)
         if is_new and written.offset is None:
             # Another session has created the sink meanwhile, and creates its connector.

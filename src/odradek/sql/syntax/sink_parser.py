@@ -11,6 +11,8 @@ from odradek.sql.syntax.cursor import Cursor
 from odradek.sql.syntax.expressions import Literal
 from odradek.sql.syntax.queries import SourceRef
 from odradek.sql.syntax.statements import CreateSink
+from odradek.sql.syntax.tokens import StatementText, tokenize
+from odradek.sql.types.sql_types import STRING
 
 _NAME: Final = re.compile(r"[A-Z][A-Z0-9_]{0,62}")
 _FORM_HINT: Final = "Write CREATE SINK name FROM relation INTO 'url'."
@@ -46,6 +48,16 @@ def parse_sink(cursor: Cursor, read_properties: Callable[[], dict[str, Literal]]
         raise cursor.error("Expecting 'INTO'", _FORM_HINT)
     url = cursor.string()
     return CreateSink(name, relation, url, read_properties(), or_replace, if_not_exists, is_source)
+
+
+def new_sink(name: str, relation: str, url: str, password: str | None) -> CreateSink:
+    """The statement for the fields of the console's form. `relation` is a name in the standard dialect. Raises SqlError."""
+    cursor = Cursor(tokenize(StatementText(relation), is_standard=True), {}, is_standard=True)
+    reference = _relation(cursor)
+    if cursor.peek().kind != "end":
+        raise cursor.unexpected("Expected the name of a materialized view, a source, or a source's table.")
+    properties = {} if password is None else {"PASSWORD": Literal(password, STRING)}
+    return CreateSink(name.upper(), reference, url, properties)
 
 
 def _relation(cursor: Cursor) -> SourceRef:
