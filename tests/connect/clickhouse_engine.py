@@ -44,6 +44,8 @@ def clickhouse() -> Iterator[str]:
 def _answer(session: Any, asked: Asked) -> Answer:
     given = dict(parse_qsl(urlsplit(asked.path).query))
     statement = given.pop("query", "").encode() + b"\n" + asked.body
+    # The HTTP handler takes this one, and the engine's results are always complete.
+    given.pop("wait_end_of_query", None)
     begun = []
     try:
         for name, value in given.items():

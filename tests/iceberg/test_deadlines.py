@@ -14,8 +14,9 @@ from odradek.broker.tables.assignment import AssignedTable
 from odradek.client.admin.admin_client import connected
 from odradek.client.connection.broker_connection import ClientIdentity
 from odradek.client.connection.core.address import parse_addresses
-from odradek.iceberg import catalog_timeouts, process, rounds
+from odradek.iceberg import process, rounds
 from odradek.iceberg.rounds import Rounds
+from odradek.tables import catalog_timeouts
 from odradek.tables.catalog import catalog_properties
 from odradek.tables.iceberg_table import IcebergTable
 from odradek.testing import Kafka

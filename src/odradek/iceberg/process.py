@@ -36,12 +36,12 @@ from odradek.client.connection.core.address import parse_addresses
 from odradek.client.consumer.partition_reader import PartitionReader
 from odradek.config.client.load import load_client_settings
 from odradek.config.client.security_settings import SECURITY_SETTINGS
-from odradek.iceberg.catalog_timeouts import set_catalog_timeouts
 from odradek.iceberg.registered_values import RegisteredValues
 from odradek.iceberg.rounds import ROUNDS_MAX, Rounds
 from odradek.iceberg.topic_writer import TopicKeeping
 from odradek.serde.registry_client import RegistryClient
 from odradek.tables.catalog import catalog_properties
+from odradek.tables.catalog_timeouts import set_catalog_timeouts
 from odradek.tables.iceberg_table import IcebergTable, OffsetsMoved
 from odradek.tables.layout import Form
 from odradek.tables.snapshot_expiry import MAX_AGE_PROPERTY

@@ -94,7 +94,8 @@ class IcebergTable:
         self._first_properties: Mapping[str, str] = {}
         self._topic_id = topic_id
         self._identifier = (namespace, name)
-        self._catalog = _opened(properties, namespace)
+        self._catalog = open_catalog(properties)
+        ensure_namespace(self._catalog, namespace)
         self.table: Table | None = None
 
     def positions(self) -> dict[int, LogPosition]:
@@ -256,8 +257,8 @@ def s3_retry_strategy() -> fs.S3RetryStrategy:
     return fs.AwsDefaultS3RetryStrategy(max_attempts=S3_ATTEMPTS_MAX)
 
 
-def _opened(properties: Mapping[str, str], namespace: str) -> Catalog:
-    warehouse = properties["warehouse"]
+def open_catalog(properties: Mapping[str, str]) -> Catalog:
+    warehouse = properties.get("warehouse", "")
     if warehouse.startswith(LOCAL_SCHEME):
         make_directories(Path(warehouse.removeprefix(LOCAL_SCHEME)))
         properties = {**properties, **DURABLE_IO_PROPERTIES}
@@ -270,9 +271,12 @@ def _opened(properties: Mapping[str, str], namespace: str) -> Catalog:
     elif "://" not in warehouse:
         # Only the catalog knows whether a named warehouse is local or in S3.
         catalog.properties = DURABLE_IO_PROPERTIES | catalog.properties
+    return catalog
+
+
+def ensure_namespace(catalog: Catalog, namespace: str) -> None:
     try:
         catalog.create_namespace_if_not_exists(namespace)
     except ForbiddenError:
         if not catalog.namespace_exists(namespace):
             raise
-    return catalog

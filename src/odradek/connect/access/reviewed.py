@@ -34,7 +34,7 @@ PLUGIN_SETTINGS: Final = _words("""
     add.fields add.fields.prefix add.headers add.headers.prefix aws.access.key.id aws.secret.access.key basic.auth.credentials.source
     basic.auth.user.info batch.prefix batch.separator batch.suffix bearer.auth.identity.pool.id bearer.auth.logical.cluster
     bearer.auth.token blacklist catalog.pattern clickhouseSettings collection.name.format column.blacklist column.exclude.list
-    column.publish.list column.text.list database.libpq.options
+    column.publish.list column.text.list connection.api.key database.libpq.options http.bearer.token
     column.include.list column.mask.hash.* column.mask.with.* column.truncate.to.* column.whitelist connection.password connection.user
     connection.username converted.timezone converter.encoding data.stream.dataset data.stream.namespace data.stream.timestamp.field
     database database.blacklist database.exclude.list database.include.list database.password database.server.name database.sslpassword

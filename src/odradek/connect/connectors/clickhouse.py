@@ -12,7 +12,7 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, ClassVar, Final, final
+from typing import TYPE_CHECKING, Any, ClassVar, Final, final
 from urllib.parse import urlencode
 from uuid import uuid4
 
@@ -30,6 +30,9 @@ from odradek.connect.plugin.compatibility import Unsupported, each
 from odradek.connect.plugin.connector import SinkConnector
 from odradek.connect.plugin.errors import ConnectError, RetriableError
 from odradek.connect.plugin.settings import Password, setting
+
+if TYPE_CHECKING:
+    from odradek.connect.copying.target import RowTarget
 
 # The first version with insert_deduplication_token.
 _TOKEN_VERSION: Final = (22, 2)
@@ -113,7 +116,7 @@ class ClickHouseSink(SinkConnector[ClickHouseSettings]):
         if (problems := tls_problems(settings, settings.stores, [settings.url])) or not settings.exactlyOnce:
             return problems
         try:
-            async with _server_of(settings, retries=0) as server:
+            async with server_of(settings, retries=0) as server:
                 response = await server.ask("POST", f"/?{urlencode({'query': 'SELECT version()'})}", b"")
         except (ServerUnreachable, SettingError):
             return {}  # the task reports it
@@ -122,18 +125,25 @@ class ClickHouseSink(SinkConnector[ClickHouseSettings]):
             return {"exactlyOnce": f"exactlyOnce=true needs ClickHouse 22.2 or later, but the server's version is {response.shown!r}"}
         return {}
 
+    @classmethod
+    def row_target(cls, settings: ClickHouseSettings) -> RowTarget:
+        """A copy is a view of a ReplacingMergeTree."""
+        from odradek.connect.connectors.row_targets.clickhouse import ClickHouseTarget
+
+        return ClickHouseTarget(settings)
+
     async def open(self) -> None:
         """Prepare the requests."""
         settings = self.settings
         self._tables = _pairs(settings.topic2TableMap)
-        self._server = _server_of(settings, retries=settings.retryCount)
+        self._server = server_of(settings, retries=settings.retryCount)
         self._rows: dict[str, TableRows] = {}
         self._deletes = RecentDeletes()
         self._states: InsertStates | None = None
         # DLQ records are retried out of order, and were never inserted.
         if settings.exactlyOnce and not self.context.is_dlq_retry:
-            cluster = settings.keeperOnCluster and _quoted(settings.keeperOnCluster)
-            table = _quoted(settings.database, settings.zkDatabase)
+            cluster = settings.keeperOnCluster and quoted(settings.keeperOnCluster)
+            table = quoted(settings.database, settings.zkDatabase)
             self._states = InsertStates(self._execute, table, f"{settings.zkPath}/{settings.database}", cluster)
         # The rows of unfinished inserts, by table and partition, and then by offset.
         self._held: dict[tuple[str, TopicPartition], dict[int, ConnectRecord]] = {}
@@ -177,7 +187,7 @@ class ClickHouseSink(SinkConnector[ClickHouseSettings]):
             return
         if any(record.value is None or is_delete_event(record.value) for record in records):
             # No row has shown yet whether the records have versions, so the stored rows decide. A denied query assumes that they do not.
-            query = f"SELECT 1 FROM {_quoted(self.settings.database, table)} WHERE toUInt64({_quoted(version.name)}) != 0 LIMIT 1"
+            query = f"SELECT 1 FROM {quoted(self.settings.database, table)} WHERE toUInt64({quoted(version.name)}) != 0 LIMIT 1"
             response = await self._execute(query, {}, b"")
             rows.has_own_versions = response.status == 200 and bool(response.content.strip())
 
@@ -258,7 +268,7 @@ class ClickHouseSink(SinkConnector[ClickHouseSettings]):
             body = b"".join([_line(one.value) for one in rows])
         except DataError as error:
             return error
-        response = await self._execute(f"INSERT INTO {_quoted(self.settings.database, table)} FORMAT JSONEachRow", options, body)
+        response = await self._execute(f"INSERT INTO {quoted(self.settings.database, table)} FORMAT JSONEachRow", options, body)
         if response.status < 300:
             return None
         reason = f"HTTP status {response.status} {response.shown}"
@@ -270,10 +280,15 @@ class ClickHouseSink(SinkConnector[ClickHouseSettings]):
         return RefusedRows(reason)
 
     async def _execute(self, statement: str, options: Mapping[str, str], body: bytes) -> Response:
-        try:
-            return await self._server.ask("POST", f"/?{urlencode({'query': statement, **options})}", body)
-        except ServerUnreachable as error:
-            raise RetriableError(str(error)) from error
+        return await execute(self._server, statement, options, body)
+
+
+async def execute(server: HttpServer, statement: str, options: Mapping[str, str], body: bytes) -> Response:
+    """The body continues the statement. Raises RetriableError while the server is unreachable or busy."""
+    try:
+        return await server.ask("POST", f"/?{urlencode({'query': statement, **options})}", body)
+    except ServerUnreachable as error:
+        raise RetriableError(str(error)) from error
 
 
 def _line(row: Mapping[str, Any]) -> bytes:
@@ -295,7 +310,7 @@ def _with_raw_bytes(value: Any) -> Any:
     return with_quoted_floats(value) if isinstance(value, float) else value
 
 
-def _server_of(settings: ClickHouseSettings, *, retries: int) -> HttpServer:
+def server_of(settings: ClickHouseSettings, *, retries: int) -> HttpServer:
     return HttpServer(
         [settings.url],
         patience=Patience(read_s=settings.timeoutSeconds, retries=retries),
@@ -306,7 +321,7 @@ def _server_of(settings: ClickHouseSettings, *, retries: int) -> HttpServer:
     )
 
 
-def _quoted(*names: str) -> str:
+def quoted(*names: str) -> str:
     return ".".join("`" + name.replace("\\", "\\\\").replace("`", "\\`") + "`" for name in names)
 
 

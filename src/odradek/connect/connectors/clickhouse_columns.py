@@ -33,8 +33,8 @@ _DAY_S: Final = 86_400
 _FLOAT32_MAX: Final = 3.4028235677973366e38
 _TYPES_CACHED: Final = 1_024
 # In seconds since 1970. The wide types have the years 1900 to 2299.
-_WIDE_RANGE_S: Final = range(-2_208_988_800, 10_413_792_000)
-_RANGES_S: Final = {"Date": range(65_536 * _DAY_S), "Date32": _WIDE_RANGE_S, "DateTime": range(1 << 32), "DateTime64": _WIDE_RANGE_S}
+WIDE_RANGE_S: Final = range(-2_208_988_800, 10_413_792_000)
+_RANGES_S: Final = {"Date": range(65_536 * _DAY_S), "Date32": WIDE_RANGE_S, "DateTime": range(1 << 32), "DateTime64": WIDE_RANGE_S}
 
 
 @final

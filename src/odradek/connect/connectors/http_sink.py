@@ -9,7 +9,7 @@ from __future__ import annotations
 import ssl
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import ClassVar, Final, final
+from typing import TYPE_CHECKING, ClassVar, Final, final
 from urllib.parse import urlsplit
 
 from odradek.base.errors import OdradekError, SettingError
@@ -28,6 +28,9 @@ from odradek.connect.plugin.errors import ConnectError
 from odradek.connect.plugin.settings import Password, setting
 from odradek.net.renewing_tls import RenewingContext
 
+if TYPE_CHECKING:
+    from odradek.connect.copying.target import RowTarget
+
 LOW: Final = Importance.LOW
 _FAILED: Final = BUSY | {408, 500}
 
@@ -39,6 +42,7 @@ class HttpSinkSettings(DecodingSettings, TlsSettings):
     http_url: str = setting("The URL to post to.")
     http_authorization_type: str = setting("How to authenticate.", default="none", one_of=("none", "static", "oauth2"))
     http_headers_authorization: Password | None = setting("The complete Authorization header, for static.", default=None)
+    http_bearer_token: Password | None = setting("A token for the header Authorization: Bearer, in place of static.", default=None)
     http_headers_content_type: str | None = setting("The Content-Type header; application/json if unset.", default=None)
     http_headers_additional: tuple[str, ...] = setting("Additional headers, as name:value.", default=())
     http_timeout: int = setting("How long to wait for a response, in seconds.", default=30, minimum=1)
@@ -107,11 +111,16 @@ class HttpSink(SinkConnector[HttpSinkSettings]):
             problems["http.url"] = f"{shown_url(settings.http_url)} is not an HTTP URL, such as https://example.org/path"
         return problems | tls_problems(settings, settings.stores, [settings.http_url])
 
+    @classmethod
+    def row_target(cls, settings: HttpSinkSettings) -> RowTarget:
+        """A copy is posted as arrays of upserts and deletes."""
+        from odradek.connect.connectors.row_targets.webhook import WebhookTarget
+
+        return WebhookTarget(settings)
+
     async def open(self) -> None:
         """Prepare the requests."""
-        settings, parts = self.settings, urlsplit(self.settings.http_url)
-        self._path = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
-        tls = tls_of(settings, settings.stores, [settings.http_url])
+        settings = self.settings
         # Parsed settings are trimmed, but a line break is a common separator.
         self._prefix, self._separator, self._suffix = (
             self.context.config.get(f"batch.{name}", parsed).encode()
@@ -123,24 +132,12 @@ class HttpSink(SinkConnector[HttpSinkSettings]):
         )
         self._rows = ChangeRows(is_enabled=settings.decode_debezium_types)
         self._deletes = RecentDeletes()
-        self._token = token_of(settings) if settings.http_authorization_type.lower() == "oauth2" else None
-        headers = {"Content-Type": settings.http_headers_content_type or "application/json", **pairs_of(settings.http_headers_additional)}
-        if settings.http_authorization_type.lower() == "static":
-            headers["Authorization"] = str(settings.http_headers_authorization or "")
-        self._server = HttpServer(
-            [f"{parts.scheme}://{parts.netloc}"],
-            patience=Patience(read_s=settings.http_timeout, retries=settings.max_retries, pause_s=settings.retry_backoff_ms / 1_000),
-            headers=headers,
-            tls=tls,
-            busy=_FAILED,
-        )
+        self._endpoint = HttpEndpoint(settings)
 
     async def close(self) -> None:
         """Close the connections."""
-        if hasattr(self, "_server"):
-            await self._server.close()
-            if self._token is not None:
-                await self._token.close()
+        if hasattr(self, "_endpoint"):
+            await self._endpoint.close()
 
     async def write(self, records: Sequence[ConnectRecord]) -> None:
         """Post the records in order."""
@@ -154,7 +151,7 @@ class HttpSink(SinkConnector[HttpSinkSettings]):
             except DataError as error:
                 await self.context.report(record, error)
         for batch in self._batches(present):
-            response = await self._post(self._body([part for _, part in batch]))
+            response = await self._endpoint.post(self._body([part for _, part in batch]))
             if response.status >= 300:
                 url = shown_url(self.settings.http_url)
                 rejection = RefusedRequest(f"{url} rejected the request: HTTP status {response.status} {response.shown}")
@@ -184,7 +181,36 @@ class HttpSink(SinkConnector[HttpSinkSettings]):
     def _body(self, parts: Sequence[bytes]) -> bytes:
         return self._prefix + self._separator.join(parts) + self._suffix if self.settings.batching_enabled else parts[0]
 
-    async def _post(self, body: bytes) -> Response:
+
+@final
+class HttpEndpoint:
+    """The URL of the settings, with their authentication, headers and retries."""
+
+    def __init__(self, settings: HttpSinkSettings) -> None:
+        parts = urlsplit(settings.http_url)
+        self._path = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
+        tls = tls_of(settings, settings.stores, [settings.http_url])
+        self._token = token_of(settings) if settings.http_authorization_type.lower() == "oauth2" else None
+        headers = {"Content-Type": settings.http_headers_content_type or "application/json", **pairs_of(settings.http_headers_additional)}
+        if settings.http_authorization_type.lower() == "static":
+            headers["Authorization"] = str(settings.http_headers_authorization or "")
+        if settings.http_bearer_token:
+            headers["Authorization"] = f"Bearer {settings.http_bearer_token}"
+        self._server = HttpServer(
+            [f"{parts.scheme}://{parts.netloc}"],
+            patience=Patience(read_s=settings.http_timeout, retries=settings.max_retries, pause_s=settings.retry_backoff_ms / 1_000),
+            headers=headers,
+            tls=tls,
+            busy=_FAILED,
+        )
+
+    async def close(self) -> None:
+        await self._server.close()
+        if self._token is not None:
+            await self._token.close()
+
+    async def post(self, body: bytes) -> Response:
+        """Raises ServerUnreachable."""
         if self._token is None:
             return await self._server.ask("POST", self._path, body)
         response = await self._server.ask("POST", self._path, body, headers={"Authorization": f"Bearer {await self._token.value()}"})

@@ -48,6 +48,7 @@ BUILT_IN: Final[Mapping[str, BuiltIn]] = {
         ("confluent-http-sink", "confluent_http_sink:ConfluentHttpSink", "io.confluent.connect.http.HttpSinkConnector"),
         ("debezium-jdbc-sink", "jdbc.debezium_sink:DebeziumJdbcSink", "io.debezium.connector.jdbc.JdbcSinkConnector"),
         ("http-source", "http_source:HttpSource", "com.github.castorm.kafka.connect.http.HttpSourceConnector"),
+        ("iceberg-sink", "iceberg_sink:IcebergSink"),
         ("jdbc-sink", "jdbc.sink:JdbcSink", "io.confluent.connect.jdbc.JdbcSinkConnector", "io.aiven.connect.jdbc.JdbcSinkConnector"),
         (
             "jdbc-source",

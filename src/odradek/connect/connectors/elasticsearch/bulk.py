@@ -22,13 +22,14 @@ from odradek.connect.plugin.errors import ConnectError
 
 log = logging.getLogger("odradek.connect.elasticsearch")
 
-_CURRENT_VERSION: Final = re.compile(r"current version \[(\d+)\] is higher")
+CURRENT_VERSION: Final = re.compile(r"current version \[(\d+)\] is higher")
 PATH: Final = "/_bulk?timeout=1m"
 # Error types that indicate a malformed document rather than a cluster problem.
 MALFORMED: Final = frozenset(
     f"{kind}_exception"
     for kind in ("mapper_parsing", "document_parsing", "strict_dynamic_mapping", "illegal_argument", "action_request_validation")
 )
+TOO_LARGE: Final = "request_entity_too_large"
 _UNUSABLE_INDEX: Final = frozenset({"index_closed_exception", "index_not_found_exception", "cluster_block_exception"})
 _JSON_LINES: Final = {"Content-Type": "application/x-ndjson"}
 _INVALID_REQUEST: Final = b"action_request_validation_exception"
@@ -67,7 +68,7 @@ class BulkRequests:
         skipped = []
         for action, outcome in zip(actions, outcomes, strict=True):
             if outcome.get("status") == 409 and action.is_versioned:
-                record, version = action.record, _CURRENT_VERSION.search(str(outcome.get("error")))
+                record, version = action.record, CURRENT_VERSION.search(str(outcome.get("error")))
                 partition = record.original_topic, record.original_partition
                 stored_offset = -1 if version is None else int(version[1]) - action.version_base
                 if not (record.offset or 0) < stored_offset <= self.last_offsets.get(partition, -1):
@@ -87,7 +88,7 @@ class BulkRequests:
         """
         rejected: list[Rejected] = []
         for attempt in range(self._retries + 1):
-            outcomes = await self._items(actions)
+            outcomes = await self.outcomes([action.lines for action in actions])
             self._report_conflicts(actions, outcomes)
             busy: list[Action] = []
             for action, outcome in zip(actions, outcomes, strict=True):
@@ -98,7 +99,7 @@ class BulkRequests:
                 elif status in BUSY:
                     busy.append(action)
                 else:
-                    kind, reason = _reason_of(error)
+                    kind, reason = reason_of(error)
                     if kind not in MALFORMED and (status in (401, 403) or status >= 500 or kind in _UNUSABLE_INDEX):
                         raise ConnectError(f"the search cluster cannot write to the index {action.target}: {kind}: {reason}")
                     rejected.append(Rejected(action, kind, reason))
@@ -109,20 +110,20 @@ class BulkRequests:
             await asyncio.sleep(self._server.pause_s(attempt))
         raise ConnectError(f"the search cluster was too busy for {len(actions)} documents, {self._retries + 1} times in a row")
 
-    async def _items(self, actions: Sequence[Action]) -> Sequence[Mapping[str, Any]]:
-        """The outcome of each action."""
-        body, headers = b"".join([action.lines for action in actions]), _JSON_LINES
+    async def outcomes(self, actions: Sequence[bytes], path: str = PATH) -> Sequence[Mapping[str, Any]]:
+        """Send the lines of each action once, and return its outcome. Raises as `send`."""
+        body, headers = b"".join(actions), _JSON_LINES
         if self._is_compressed:
             body, headers = await asyncio.to_thread(gzip.compress, body, 1), {**_JSON_LINES, "Content-Encoding": "gzip"}
-        response = await self._server.ask("POST", PATH, body, headers=headers)
+        response = await self._server.ask("POST", path, body, headers=headers)
         # A single document can fail the whole request, by its size or by an id of more than 512 bytes. Bisecting finds it.
         is_invalid = response.status == 400 and _INVALID_REQUEST in response.content
         if (is_invalid or response.status == 413) and len(actions) == 1:
-            kind = _INVALID_REQUEST.decode() if is_invalid else "request_entity_too_large"
+            kind = _INVALID_REQUEST.decode() if is_invalid else TOO_LARGE
             return [{"status": response.status, "error": {"type": kind, "reason": response.shown}}]
         if is_invalid or response.status == 413:
             half = len(actions) // 2
-            return [*await self._items(actions[:half]), *await self._items(actions[half:])]
+            return [*await self.outcomes(actions[:half], path), *await self.outcomes(actions[half:], path)]
         if response.status != 200:
             raise ConnectError(f"the search cluster rejected the documents: HTTP status {response.status} {response.shown}")
         if _ALL_WELL in response.content[:100]:
@@ -131,7 +132,7 @@ class BulkRequests:
         return [next(iter(item.values())) for item in answer["items"]] if answer["errors"] else [{}] * len(actions)
 
 
-def _reason_of(error: Any) -> tuple[str, str]:
+def reason_of(error: Any) -> tuple[str, str]:
     if not isinstance(error, dict):
         return "", str(error)
     cause = error.get("caused_by") or {}

@@ -26,14 +26,14 @@ _TYPES: Final = {
     "bytes": "binary",
 }
 # PostgreSQL's infinities and distant years stay in the document, and are only not indexed.
-_DATE: Final = {"type": "date", "ignore_malformed": True}
+DATE_FIELD: Final = {"type": "date", "ignore_malformed": True}
 _DEBEZIUM: Final[Mapping[str | None, Mapping[str, Any]]] = {
-    **{name: {"type": "keyword"} if meaning.kind == "time" else _DATE for name, meaning in DEBEZIUM_TIMES.items()},
-    ZONED_TIMESTAMP.name: _DATE,
+    **{name: {"type": "keyword"} if meaning.kind == "time" else DATE_FIELD for name, meaning in DEBEZIUM_TIMES.items()},
+    ZONED_TIMESTAMP.name: DATE_FIELD,
     BITS.name: {"type": "keyword"},
 }
 _ENCODED_TYPES: Final = frozenset({"integer", "long", "binary"})
-_TEXT: Final = {"type": "text", "fields": {"keyword": {"type": "keyword", "ignore_above": KEYWORD_LENGTH_MAX}}}
+TEXT_FIELD: Final = {"type": "text", "fields": {"keyword": {"type": "keyword", "ignore_above": KEYWORD_LENGTH_MAX}}}
 
 
 def mapping_of(schema: Schema, *, has_compact_maps: bool) -> dict[str, Any]:
@@ -60,7 +60,7 @@ def mapping_of(schema: Schema, *, has_compact_maps: bool) -> dict[str, Any]:
         parts = {"key": schema.keys, "value": schema.items}
         return {"properties": {name: mapping_of(part, has_compact_maps=has_compact_maps) for name, part in parts.items()}}
     if schema.type == "string":
-        return dict(_TEXT)
+        return dict(TEXT_FIELD)
     return _with_null_value({"type": _TYPES[schema.type]}, schema)
 
 

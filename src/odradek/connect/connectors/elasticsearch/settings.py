@@ -24,6 +24,7 @@ class ElasticsearchSettings(DecodingSettings, TlsSettings):
     connection_url: tuple[str, ...] = setting("The URLs of the cluster, such as http://127.0.0.1:9200.")
     connection_username: str | None = setting("The user.", default=None)
     connection_password: Password | None = setting("The user's password.", default=None)
+    connection_api_key: Password | None = setting("An encoded API key of Elasticsearch, in place of a user.", default=None)
     connection_timeout_ms: int = setting("How long to wait for a connection.", default=1_000, minimum=1, importance=LOW)
     read_timeout_ms: int = setting("How long to wait for a response.", default=3_000, minimum=1, importance=LOW)
     connection_compression: bool = setting("Compress requests with gzip.", default=False, importance=LOW)

@@ -10,7 +10,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Awaitable, Collection, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, ClassVar, Final, final
+from typing import TYPE_CHECKING, Any, ClassVar, Final, final
 
 from odradek.connect.connectors.change_rows import ChangeRows, DecodingSettings
 from odradek.connect.connectors.redis.commands import APPENDING, COMMAND_BY_TYPE, COMMANDS, TOPIC, Command, Layout, commands_of
@@ -31,6 +31,9 @@ from odradek.connect.plugin.compatibility import Unsupported
 from odradek.connect.plugin.connector import SinkConnector
 from odradek.connect.plugin.errors import ConnectError, RetriableError
 from odradek.connect.plugin.settings import setting
+
+if TYPE_CHECKING:
+    from odradek.connect.copying.target import RowTarget
 
 # The type that a command's key must have, if it exists.
 _KEY_TYPES: Final = {
@@ -89,6 +92,13 @@ class RedisSink(SinkConnector[RedisSinkSettings]):
             problems["redis.wait.replicas"] = "a Redis Cluster has no common replicas to wait for"
         return problems
 
+    @classmethod
+    def row_target(cls, settings: RedisSinkSettings) -> RowTarget:
+        """A copy has a hash for each row."""
+        from odradek.connect.connectors.row_targets.redis import RedisTarget
+
+        return RedisTarget(settings)
+
     async def open(self) -> None:
         """Connect."""
         # A DLQ record is older than the stored offset. It must neither be skipped nor move that offset back.
@@ -117,7 +127,7 @@ class RedisSink(SinkConnector[RedisSinkSettings]):
                 pipeline.multi()
             for command in (*(command for _, command in writes), *offsets):
                 pipeline.execute_command(*command)
-            results = await _answered(pipeline.execute(raise_on_error=False))
+            results = await answered(pipeline.execute(raise_on_error=False))
         # Several commands of one record can fail.
         rejected = {id(record): (record, one) for (record, _), one in zip(writes, results, strict=False) if isinstance(one, Exception)}
         await self._report(list(rejected.values()), records)
@@ -137,8 +147,8 @@ class RedisSink(SinkConnector[RedisSinkSettings]):
         for key, record in zip(keys, records, strict=True):
             partitions.setdefault(key, []).append(record)
         names = [key + suffix for key in partitions for suffix in ("", _NEWEST, _CHECKED)]
-        await _answered(pipeline.watch(*partitions))
-        stored = {name: int(one) for name, one in zip(names, await _answered(pipeline.mget(names)), strict=True) if one is not None}
+        await answered(pipeline.watch(*partitions))
+        stored = {name: int(one) for name, one in zip(names, await answered(pipeline.mget(names)), strict=True) if one is not None}
         commands: list[Command] = []
         for key, group in partitions.items():
             start, end, newest_ms = stored.get(key, 0), (group[-1].offset or 0) + 1, stored.get(key + _NEWEST)
@@ -195,7 +205,7 @@ class RedisSink(SinkConnector[RedisSinkSettings]):
         async with self._client.pipeline(transaction=False) as pipeline:
             for key in keys:
                 pipeline.type(key)
-            return dict(zip(keys, await _answered(pipeline.execute()), strict=True))
+            return dict(zip(keys, await answered(pipeline.execute()), strict=True))
 
     async def _report(self, rejected: Sequence[tuple[ConnectRecord, Exception]], records: Sequence[ConnectRecord]) -> None:
         """Report the `records` that Redis rejected. Raises RetriableError or ConnectError if the server is at fault, not the record."""
@@ -208,7 +218,7 @@ class RedisSink(SinkConnector[RedisSinkSettings]):
                 if self._counts_once:
                     # The transaction has marked these records as written, so rewind each partition to the first of them.
                     firsts = {self._offset_key(one): one.offset or 0 for one, _ in reversed(rejected[index:])}
-                    await _answered(self._client.mset(firsts))
+                    await answered(self._client.mset(firsts))
                     await self._mark_checked(records)
                 raise
 
@@ -216,7 +226,7 @@ class RedisSink(SinkConnector[RedisSinkSettings]):
         async with self._client.pipeline(transaction=False) as pipeline:
             for key, end in {self._offset_key(one): (one.offset or 0) + 1 for one in records}.items():
                 pipeline.set(key + _CHECKED, end)
-            await _answered(pipeline.execute())
+            await answered(pipeline.execute())
 
     async def _wait(self) -> None:
         """Send WAIT on the connection that wrote the batch, because WAIT covers only the writes of its own connection."""
@@ -226,13 +236,13 @@ class RedisSink(SinkConnector[RedisSinkSettings]):
             raise RetriableError(f"only {found} of {wanted} Redis replicas acknowledged the records")
 
     async def _ask(self, command: Command) -> Any:
-        return await _answered(self._client.execute_command(*command))
+        return await answered(self._client.execute_command(*command))
 
     def _offset_key(self, record: ConnectRecord) -> str:
         return f"odradek:connect:{self.context.connector}:{record.original_topic}:{record.original_partition or 0}"
 
 
-async def _answered(request: Awaitable[Any]) -> Any:
+async def answered(request: Awaitable[Any]) -> Any:
     try:
         return await request
     except Exception as error:  # a redis library error

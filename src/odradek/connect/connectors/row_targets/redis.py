@@ -1,0 +1,270 @@
+"""Keeps copies in Redis. Each row is a hash named PREFIX:KEY, which has a field for each column that is not NULL.
+
+A copy's state is in the hash `odradek:sink:PREFIX`, together with the last target that wrote the copy. Each batch is a transaction that
+watches this hash, so a replaced task writes nothing, and a flushed or rolled-back server is noticed. A cluster has no transactions over
+several keys: it is checked before each batch, and a script replaces each row.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, Final, final
+from uuid import uuid4
+
+from odradek.changes.row_text import encode_json, json_conversion
+from odradek.changes.rows import Key, Row, RowBatch, RowType, Table, TableChange, TableName
+from odradek.connect.connectors.cdc.prerequisites import Obstacle
+from odradek.connect.connectors.redis.commands import Command
+from odradek.connect.connectors.redis.server import RedisServerSettings, failure_of, redis_client
+from odradek.connect.connectors.redis.sink import answered
+from odradek.connect.connectors.row_targets.key_text import KeyText, StrayKey, has_same_keys
+from odradek.connect.copying.target import CannotAlter, Rejection, RowTarget, StoredCopy
+from odradek.connect.plugin.errors import ConnectError, RetriableError
+
+STATE_PREFIX: Final = "odradek:sink:"
+# A transaction blocks the server's other clients.
+TRANSACTION_ROWS_MAX: Final = 1_000
+_SCAN_COUNT: Final = 1_000
+_GLOB_CHARACTER: Final = re.compile(r"[\\*?\[\]]")
+_REPLACE_HASH: Final = "redis.call('UNLINK', KEYS[1]) return redis.call('HSET', KEYS[1], unpack(ARGV))"
+# Redis has no empty hash, and no column has an empty name.
+_ALL_NULL: Final = (b"", b"")
+
+
+@final
+@dataclass(slots=True)
+class _Copy:
+    """`stored` has the state and the writer that the server must have."""
+
+    prefix: str
+    stored: list[bytes | None]
+    # A key that existed, which spares `inspect` a scan of all keys. It is empty if there was none, and None if that is unknown.
+    witness: bytes | None = None
+
+
+@final
+class RedisTarget(RowTarget):
+    def __init__(self, settings: RedisServerSettings) -> None:
+        self._settings = settings
+        self._writer = uuid4().hex.encode()
+        self._copies: dict[str, _Copy] = {}
+
+    async def open(self) -> None:
+        self._client = redis_client(self._settings, {})
+
+    async def close(self) -> None:
+        if hasattr(self, "_client"):
+            await self._client.aclose()
+
+    def location(self, name: TableName) -> str:
+        return str(name).removesuffix(":")
+
+    async def check(self, tables: Sequence[Table]) -> list[Obstacle]:
+        try:
+            await answered(self._client.ping())
+        except (ConnectError, RetriableError) as error:
+            return [Obstacle(str(error).rstrip("."), "Check the host, the port, the user and the password, and rediss:// for TLS")]
+        prefixes = [self.location(table.name) for table in tables]
+        probes = [f"{prefix}:odradek-check-{uuid4().hex}" for prefix in (*prefixes, STATE_PREFIX[:-1])]
+        try:
+            # These commands need the same permissions as a write, and change nothing.
+            await self._pipeline([command for key in probes for command in (("UNLINK", key), ("HDEL", key, ""), ("HGETALL", key))])
+            taken = await self._prefixes()
+        except (ConnectError, RetriableError) as error:
+            remedy = f"Use the primary, with a user who may read and write the copies' keys and {STATE_PREFIX}*"
+            return [Obstacle(str(error).rstrip("."), remedy)]
+        return [obstacle for prefix in prefixes if (obstacle := _overlap(prefix, [*taken, *prefixes]))]
+
+    async def inspect(self, name: TableName) -> StoredCopy | None:
+        prefix = self.location(name)
+        state, writer = await answered(self._client.hmget(STATE_PREFIX + prefix, "state", "writer"))
+        if state is None:
+            return StoredCopy(None, has_rows=True) if await self._any_key(prefix) else None
+        copy = self._copies.setdefault(prefix, _Copy(prefix, [state, writer]))
+        if copy.witness is None or (copy.witness and not await answered(self._client.exists(copy.witness))):
+            copy.witness = await self._any_key(prefix)
+        return StoredCopy(state.decode(), has_rows=bool(copy.witness))
+
+    async def create(self, table: Table, state: str) -> None:
+        if await answered(self._client.exists(STATE_PREFIX + self.location(table.name))):
+            raise RetriableError(f"another task has created the Redis keys {self.location(table.name)}:*")
+        await self.take_over(table, state)
+
+    async def take_over(self, table: Table, state: str) -> None:
+        prefix = self.location(table.name)
+        if obstacle := _overlap(prefix, await self._prefixes()):
+            raise ConnectError(str(obstacle))
+        await answered(self._client.hset(STATE_PREFIX + prefix, mapping={"state": state, "writer": self._writer}))
+        self._copies[prefix] = _Copy(prefix, [state.encode(), self._writer])
+
+    async def alter(self, change: TableChange, state: str) -> None:
+        """Only a change that leaves every hash as it is."""
+        keeps_text = all(old.type == new.type or old.type.kind == new.type.kind == "int" for old, new in change.retyped)
+        if change.renamed or change.dropped or not keeps_text or self.location(change.old.name) != self.location(change.new.name):
+            raise CannotAlter("the hashes have to be written again")
+        await self.commit({change.new.name: state})
+
+    async def rebuild(self, change: TableChange, state: str) -> None:
+        """The hashes stay readable, unless their names change."""
+        copy, prefix = await self._copy(change.old.name), self.location(change.new.name)
+        if prefix != copy.prefix and await self.inspect(change.new.name) is not None:
+            raise ConnectError(f"the Redis keys {copy.prefix}:* cannot become {prefix}:*, which exist. Delete those, or use another name")
+        if prefix != copy.prefix or not has_same_keys(change.old, change.new):
+            async for names in self._key_pages(f"{copy.prefix}:"):
+                await self._apply(copy, [], names)
+        if prefix == copy.prefix:
+            await self.commit({change.new.name: state})
+        else:
+            await answered(self._client.unlink(STATE_PREFIX + copy.prefix))
+            del self._copies[copy.prefix]
+            await self.create(change.new, state)
+
+    async def write(self, batch: RowBatch) -> Sequence[Rejection]:
+        copy = await self._copy(batch.table.name)
+        keys, positions, fields_of = KeyText(batch.table), batch.table.key_positions, _field_builder(batch.table)
+
+        def name_of(key: Key) -> bytes:
+            return f"{copy.prefix}:{keys.text(key)}".encode(errors="surrogateescape")
+
+        for start in range(0, max(len(batch.upserts), len(batch.deletes)), TRANSACTION_ROWS_MAX):
+            part = slice(start, start + TRANSACTION_ROWS_MAX)
+            hashes = [(name_of(tuple([row[position] for position in positions])), *fields_of(row)) for row in batch.upserts[part]]
+            await self._apply(copy, hashes, [name_of(key) for key in batch.deletes[part]])
+            if hashes:
+                copy.witness = hashes[0][0]
+        return ()
+
+    async def commit(self, states: Mapping[TableName, str]) -> None:
+        for name, state in states.items():
+            copy = await self._copy(name)
+            if state.encode() != copy.stored[0]:
+                await self._apply(copy, [], [], state.encode())
+
+    async def scan(self, table: Table) -> AsyncGenerator[Sequence[tuple[Key, Any]]]:
+        prefix, keys = f"{self.location(table.name)}:", KeyText(table)
+        async for names in self._key_pages(prefix):
+            async with self._client.pipeline(transaction=False) as pipeline:
+                for name in names:
+                    pipeline.hgetall(name)
+                replies = await answered(pipeline.execute(raise_on_error=False))
+            found = []
+            for name, reply in zip(names, replies, strict=True):
+                if isinstance(reply, Exception) and "WRONGTYPE" not in str(reply):
+                    raise failure_of(reply)
+                key = keys.key(name.decode(errors="surrogateescape").removeprefix(prefix))
+                if reply:
+                    found.append((key, None if isinstance(reply, Exception) or isinstance(key[0], StrayKey) else reply))
+            yield found
+
+    def stored_form(self, table: Table) -> Callable[[Row], Any]:
+        fields_of = _field_builder(table)
+
+        def form(row: Row) -> dict[bytes, bytes]:
+            fields = fields_of(row)
+            return dict(zip(fields[::2], fields[1::2], strict=True))
+
+        return form
+
+    async def _copy(self, name: TableName) -> _Copy:
+        prefix = self.location(name)
+        if prefix not in self._copies:
+            await self.inspect(name)
+        if prefix not in self._copies:
+            raise RetriableError(f"the Redis key {STATE_PREFIX}{prefix} was deleted")
+        return self._copies[prefix]
+
+    async def _apply(self, copy: _Copy, hashes: Sequence[Sequence[bytes]], deleted: Sequence[bytes], state: bytes | None = None) -> None:
+        """Each hash is its name, followed by its fields and values."""
+        state_key, stored = STATE_PREFIX + copy.prefix, [state or copy.stored[0], self._writer]
+        claim: Command = ("HSET", state_key, "state", stored[0] or b"", "writer", self._writer)
+        if self._settings.is_cluster:
+            _require_unchanged(copy, await answered(self._client.hmget(state_key, "state", "writer")))
+            replacements = [("EVAL", _REPLACE_HASH, 1, *fields) for fields in hashes]
+            await self._pipeline([claim, *replacements, *(("UNLINK", name) for name in deleted)])
+        else:
+            async with self._client.pipeline(transaction=True) as pipeline:
+                await answered(pipeline.watch(state_key))
+                _require_unchanged(copy, await answered(pipeline.hmget(state_key, "state", "writer")))
+                pipeline.multi()
+                pipeline.execute_command(*claim)
+                if hashes or deleted:
+                    pipeline.execute_command("UNLINK", *deleted, *[fields[0] for fields in hashes])
+                for fields in hashes:
+                    pipeline.execute_command("HSET", *fields)
+                _raise_first_error(await answered(pipeline.execute(raise_on_error=False)))
+        copy.stored = stored
+
+    async def _pipeline(self, commands: Sequence[Command]) -> None:
+        async with self._client.pipeline(transaction=False) as pipeline:
+            for command in commands:
+                pipeline.execute_command(*command)
+            _raise_first_error(await answered(pipeline.execute(raise_on_error=False)))
+
+    async def _key_pages(self, prefix: str) -> AsyncGenerator[list[bytes]]:
+        """A key can occur twice."""
+        names = self._client.scan_iter(match=_GLOB_CHARACTER.sub(r"\\\g<0>", prefix) + "*", count=_SCAN_COUNT)
+        page = []
+        while (name := await answered(anext(names, None))) is not None:
+            page.append(name)
+            if len(page) == _SCAN_COUNT:
+                yield page
+                page = []
+        if page:
+            yield page
+
+    async def _any_key(self, prefix: str) -> bytes:
+        async for names in self._key_pages(f"{prefix}:"):
+            return names[0]
+        return b""
+
+    async def _prefixes(self) -> list[str]:
+        """Of all copies in the database."""
+        return [name.decode(errors="replace").removeprefix(STATE_PREFIX) async for names in self._key_pages(STATE_PREFIX) for name in names]
+
+
+def _require_unchanged(copy: _Copy, stored: list[bytes | None]) -> None:
+    if stored != copy.stored:
+        raise RetriableError(f"another task has written the Redis keys {copy.prefix}:*, or the server has lost its latest writes")
+
+
+def _raise_first_error(replies: Sequence[object]) -> None:
+    """The client's own error would quote the command with its values."""
+    for reply in replies:
+        if isinstance(reply, Exception):
+            raise failure_of(reply)
+
+
+def _overlap(prefix: str, others: Sequence[str]) -> Obstacle | None:
+    """A repair deletes every unknown key with the copy's prefix."""
+    for other in (*others, STATE_PREFIX + "PREFIX"):
+        if other.startswith(f"{prefix}:") or prefix.startswith((f"{other}:", STATE_PREFIX)):
+            return Obstacle(f"The Redis keys {prefix}:* overlap with {other}:*, which a sink uses", "Give the copy another name")
+    return None
+
+
+def _field_builder(table: Table) -> Callable[[Row], Sequence[bytes]]:
+    """From a row to the arguments of HSET."""
+    columns = [(column.name.encode(), _value_encoding(column.type)) for column in table.columns]
+
+    def fields_of(row: Row) -> Sequence[bytes]:
+        fields: list[bytes] = []
+        for (name, encode), value in zip(columns, row, strict=True):
+            if value is not None:
+                fields += name, encode(value)
+        return fields or _ALL_NULL
+
+    return fields_of
+
+
+def _value_encoding(row_type: RowType) -> Callable[[Any], bytes]:
+    """Text, JSON and bytes stay as they are. Any other value has its JSON text, without quotes."""
+    if row_type.kind == "bytes":
+        return bytes
+    if row_type.kind in ("string", "uuid", "json", "interval"):
+        return str.encode
+    convert = json_conversion(row_type)
+    if convert is None:
+        return encode_json
+    return lambda value: encode_json(convert(value)).strip(b'"')

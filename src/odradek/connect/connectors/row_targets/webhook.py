@@ -1,0 +1,130 @@
+"""Posts the changes of a copy to an HTTP server, as JSON arrays of events. The server applies them in order, and may get some twice.
+
+    [{"op": "upsert", "table": "orders", "key": {"id": 7}, "row": {"id": 7, "total": 19.99}},
+     {"op": "delete", "table": "orders", "key": {"id": 8}},
+     {"op": "truncate", "table": "orders"}]
+
+Nothing can be read back. Whenever the server may have rows that the sink does not know, it gets a `truncate`, and then all rows.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any, Final, final
+
+import msgspec
+from msgspec.structs import replace
+
+from odradek.changes.row_text import encode_json
+from odradek.changes.rows import Key, RowBatch, Table, TableChange, TableName
+from odradek.connect.connectors.cdc.prerequisites import Obstacle
+from odradek.connect.connectors.http_server import Response, ServerUnreachable, shown_url
+from odradek.connect.connectors.http_sink import HttpEndpoint, HttpSinkSettings
+from odradek.connect.connectors.row_targets.documents import document_builder
+from odradek.connect.copying.target import CannotAlter, Rejection, RowTarget, StoredCopy
+from odradek.connect.plugin.errors import ConnectError, RetriableError
+
+# The default limit of nginx. A larger row is sent alone.
+REQUEST_BYTES_MAX: Final = 1 << 20
+_TOO_LARGE: Final = 413
+# A server may reject the empty array of a check with these, although it accepts events.
+_INVALID_CONTENT: Final = (400, 422)
+
+
+class _Event(msgspec.Struct, omit_defaults=True, gc=False):
+    op: str
+    table: str
+    key: dict[str, Any] | None = None
+    row: dict[str, Any] | None = None
+
+
+@final
+class WebhookTarget(RowTarget):
+    is_readable = False
+
+    def __init__(self, settings: HttpSinkSettings) -> None:
+        self._settings = settings
+
+    async def open(self) -> None:
+        self._endpoint = HttpEndpoint(self._settings)
+
+    async def close(self) -> None:
+        if hasattr(self, "_endpoint"):
+            await self._endpoint.close()
+
+    def location(self, name: TableName) -> str:
+        return str(name)
+
+    async def check(self, tables: Sequence[Table]) -> list[Obstacle]:
+        """Posts an array without events."""
+        try:
+            response = await self._post(b"[]")
+            if response.status not in _INVALID_CONTENT:
+                self._require_success(response)
+        except (ConnectError, RetriableError) as error:
+            return [Obstacle(str(error).rstrip("."), "Check the URL and its credentials, and that the Connect worker can reach the host")]
+        return []
+
+    async def inspect(self, name: TableName) -> StoredCopy | None:
+        return None
+
+    async def create(self, table: Table, state: str) -> None:
+        self._require_success(await self._post(encode_json([_Event("truncate", self.location(table.name))])))
+
+    async def take_over(self, table: Table, state: str) -> None:
+        await self.create(table, state)
+
+    async def alter(self, change: TableChange, state: str) -> None:
+        """Only a change that leaves the server's rows right. An added column is absent from them, which means NULL."""
+        keeps_values = all(old.type == new.type or old.type.kind == new.type.kind == "int" for old, new in change.retyped)
+        if change.renamed or change.dropped or not keeps_values or change.old.name != change.new.name:
+            raise CannotAlter("the rows have to be sent again")
+
+    async def rebuild(self, change: TableChange, state: str) -> None:
+        if change.old.name != change.new.name:
+            await self.create(change.old, state)
+        await self.create(change.new, state)
+
+    async def write(self, batch: RowBatch) -> Sequence[Rejection]:
+        table, positions = batch.table, batch.table.key_positions
+        name, row_of, key_of = (
+            self.location(table.name),
+            document_builder(table),
+            document_builder(replace(table, columns=table.key_columns)),
+        )
+        keys = [tuple([row[position] for position in positions]) for row in batch.upserts]
+        events = [_Event("upsert", name, key_of(key), row_of(row)) for key, row in zip(keys, batch.upserts, strict=True)]
+        events += [_Event("delete", name, key_of(key)) for key in batch.deletes]
+        keys += batch.deletes
+        rejections = []
+        for start in range(0, len(events), self._settings.batch_max_size):
+            part = slice(start, start + self._settings.batch_max_size)
+            rejections += await self._send(keys[part], events[part])
+        return rejections
+
+    async def commit(self, states: Mapping[TableName, str]) -> None:
+        """`write` has waited for each response."""
+
+    async def _send(self, keys: Sequence[Key], events: Sequence[_Event]) -> list[Rejection]:
+        body = encode_json(events)
+        if len(body) <= REQUEST_BYTES_MAX or len(events) == 1:
+            response = await self._post(body)
+            if response.status != _TOO_LARGE:
+                self._require_success(response)
+                return []
+        if len(events) == 1:
+            problem = f"The webhook rejected a row of {len(body):,} bytes. Raise its limit, or copy a view without the large columns"
+            return [Rejection(keys[0], problem)]
+        half = len(events) // 2
+        return [*await self._send(keys[:half], events[:half]), *await self._send(keys[half:], events[half:])]
+
+    async def _post(self, body: bytes) -> Response:
+        try:
+            return await self._endpoint.post(body)
+        except ServerUnreachable as error:
+            raise RetriableError(f"the webhook cannot be used now: {error}") from error
+
+    def _require_success(self, response: Response) -> None:
+        if response.status >= 300:
+            url = shown_url(self._settings.http_url)
+            raise ConnectError(f"{url} must answer with a status from 200 to 299, but sent {response.status} {response.shown}")
