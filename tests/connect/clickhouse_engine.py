@@ -12,6 +12,8 @@ import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from importlib.util import find_spec
+from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Any, Final
 from urllib.parse import parse_qsl, urlsplit
 
@@ -41,9 +43,14 @@ def clickhouse() -> Iterator[str]:
             process.wait()
 
 
-def _answer(session: Any, asked: Asked) -> Answer:
+def _answer(session: Any, asked: Asked, data_file: Path) -> Answer:
     given = dict(parse_qsl(urlsplit(asked.path).query))
-    statement = given.pop("query", "").encode() + b"\n" + asked.body
+    query = given.pop("query", "")
+    statement = query.encode() + b"\n" + asked.body
+    if query.endswith(" FORMAT Native"):
+        # Unlike the server, the engine ends the data in a statement at an empty line.
+        data_file.write_bytes(asked.body)
+        statement = f"{query.removesuffix('FORMAT Native')} SELECT * FROM file('{data_file}', Native)".encode()
     # The HTTP handler takes this one, and the engine's results are always complete.
     given.pop("wait_end_of_query", None)
     begun = []
@@ -71,9 +78,10 @@ def main() -> None:
 
     def answer(asked: Asked) -> Answer:
         with lock:
-            return _answer(session, asked)
+            server.asked.clear()
+            return _answer(session, asked, Path(directory, "data"))
 
-    with ScriptedServer(answer) as server:
+    with TemporaryDirectory() as directory, ScriptedServer(answer) as server:
         print(server.url, flush=True)
         sys.stdin.read()
 

@@ -102,7 +102,7 @@ def iceberg_url(tmp_path):
     return f"iceberg://{tmp_path}/lake"
 
 
-@pytest.fixture(params=["clickhouse", pytest.param("search", marks=pytest.mark.sampled(one_in=3)), "redis", "cluster", "iceberg"])
+@pytest.fixture(params=["clickhouse", "search", "redis", "cluster", "iceberg"])
 def url(request):
     return request.getfixturevalue(f"{request.param}_url")
 
@@ -174,7 +174,8 @@ def test_a_copy_has_every_type_under_any_name_and_key(url):
                 assert (await target.inspect(table.name)).state == f"it's \\ {number}"
 
     ordered = [column.name for column in columns if column.type.kind not in ("json", "float", "list")]
-    for key in (ordered, rng.sample(candidates, 4), rng.sample(candidates, 1)):
+    ordered.remove(names[list(VALUES).index(RowType("decimal"))])
+    for key in (ordered, candidates, rng.sample(candidates, 1)):
         asyncio.run(play(tuple(key)))
 
 
@@ -292,7 +293,6 @@ def test_a_plain_select_in_clickhouse_shows_the_current_rows_and_a_takeover_keep
     assert run("SELECT name FROM system.tables WHERE name LIKE '%odradek_check%'") == ""
 
 
-@pytest.mark.sampled(one_in=3)
 def test_searches_find_dates_decimals_and_composite_keys_and_a_write_does_not_recreate_the_index(search_url):
     table = table_of(("region", "id"), **ORDERS)
     index = f"/{table.name}"

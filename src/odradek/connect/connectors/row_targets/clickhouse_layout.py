@@ -23,6 +23,7 @@ VERSION: Final = "_version"
 DELETED: Final = "_deleted"
 _DIGITS_MAX: Final = 76
 _FREE_SCALE: Final = 38
+_LITERAL_DIGITS_MAX: Final = 38
 # Tables and columns are files, whose names have at most 255 bytes.
 _NAME_PREFIX_MAX: Final = 60
 
@@ -188,8 +189,9 @@ class Pages:
     def __init__(self, database: str, layout: Layout) -> None:
         self._layout, self._storage = layout, quoted(database, layout.storage)
         self._order = [_Order(quoted(field), codec) for column in layout.key_columns for field, codec in column.fields()]
-        if any(column.type.kind in ("float", "list") for column in layout.key_columns):
-            # NaN and NULL items do not compare.
+        key_types = [column.type for column in layout.key_columns]
+        if any(key_type.kind in ("float", "list") or (key_type.precision or 0) > _LITERAL_DIGITS_MAX for key_type in key_types):
+            # NaN and NULL items do not compare, and some builds cannot parse a Decimal256.
             self._order = [_Order(f"toString(tuple({', '.join(part.expression for part in self._order)}))", native.BYTES)]
         self._last: Sequence[Any] | None = None
 

@@ -50,6 +50,10 @@ class StrayKey(str):
 
     __slots__ = ()
 
+    def __repr__(self) -> str:
+        """A comparison must not take it for a row's key with the same text."""
+        return f"StrayKey({str(self)!r})"
+
 
 @final
 class KeyText:
