@@ -334,6 +334,11 @@ def test_redis_has_readable_hashes_and_keeps_other_sinks_out_of_their_prefix(red
 
     for name in (f"{table.name}:eu", "odradek"):
         assert "overlap" in asyncio.run(problems(name))[0]
+    with Redis.from_url(redis_url) as client:
+        client.config_set("maxmemory", "1gb", "maxmemory-policy", "allkeys-lru")
+        found = asyncio.run(problems("other"))
+        client.config_set("maxmemory", "0")
+    assert found == ["Redis would evict rows, because its maxmemory-policy is allkeys-lru"]
 
 
 def test_a_webhook_gets_events_in_requests_that_it_accepts():

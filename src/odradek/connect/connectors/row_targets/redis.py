@@ -75,7 +75,19 @@ class RedisTarget(RowTarget):
         except (ConnectError, RetriableError) as error:
             remedy = f"Use the primary, with a user who may read and write the copies' keys and {STATE_PREFIX}*"
             return [Obstacle(str(error).rstrip("."), remedy)]
-        return [obstacle for prefix in prefixes if (obstacle := _overlap(prefix, [*taken, *prefixes]))]
+        overlaps = [obstacle for prefix in prefixes if (obstacle := _overlap(prefix, [*taken, *prefixes]))]
+        return overlaps + await self._evictions()
+
+    async def _evictions(self) -> list[Obstacle]:
+        """The sink would not notice an evicted row. A user who may not run INFO is trusted."""
+        try:
+            memory = await answered(self._client.info("memory"))
+        except ConnectError:
+            return []
+        policy = str(memory.get("maxmemory_policy"))
+        if not (memory.get("maxmemory") and policy.startswith("allkeys")):
+            return []
+        return [Obstacle(f"Redis would evict rows, because its maxmemory-policy is {policy}", "Set noeviction, or a volatile-* policy")]
 
     async def inspect(self, name: TableName) -> StoredCopy | None:
         prefix = self.location(name)
@@ -181,7 +193,7 @@ class RedisTarget(RowTarget):
         claim: Command = ("HSET", state_key, "state", stored[0] or b"", "writer", self._writer)
         if self._settings.is_cluster:
             _require_unchanged(copy, await answered(self._client.hmget(state_key, "state", "writer")))
-            replacements = [("EVAL", _REPLACE_HASH, 1, *fields) for fields in hashes]
+            replacements: list[Command] = [("EVAL", _REPLACE_HASH, 1, *fields) for fields in hashes]
             await self._pipeline([claim, *replacements, *(("UNLINK", name) for name in deleted)])
         else:
             async with self._client.pipeline(transaction=True) as pipeline:
