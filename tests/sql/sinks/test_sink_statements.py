@@ -224,7 +224,7 @@ def test_rejected_statement_leaves_nothing(shop):
     shop.worker.sink_task = {"id": 0, "state": "FAILED", "trace": "no route\nmore"}
     assert shop.error(create) == "The connector of the sink A has failed: no route\nThe sink was not created."
     shop.worker.sink_problems = [{"problem": "orders has rows", "remedy": "Take it over"}]
-    assert shop.error(create) == "The sink A cannot write to its target: orders has rows Take it over"
+    assert shop.error(create) == "The sink A cannot write to its target: orders has rows\nTake it over"
     assert (shop.sinks(), shop.worker.sinks) == ({}, {})
 
 

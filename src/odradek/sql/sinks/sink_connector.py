@@ -23,6 +23,7 @@ from odradek.sql.syntax.statements import CreateSink
 from odradek.sql.types.sql_types import unfolded
 
 _RELATION_SETTINGS: Final = ("copy.", "topics")
+_WEBHOOK_URL: Final = "http.url"
 
 
 class Checked(NamedTuple):
@@ -38,12 +39,14 @@ def wanted_config(statement: CreateSink, before: Catalog, after: Catalog, curren
     if existing is not None and target_of(existing.definition).location != target.location:
         raise fixed_part_error("kind of target, database, schema or name in the URL", sink.name)
     connection = dict(target.config)
-    if current is not None and existing is not None and existing.url == target.shown and not target.secrets:
-        connection = {name: text for name, text in current.items() if not name.startswith(_RELATION_SETTINGS)}
-    elif connection.get("http.url", "").endswith(OMITTED_PATH):
-        raise SqlError(
-            f"The webhook's URL ends with {OMITTED_PATH}, which replaces its path wherever it is shown.", hint="Write the whole URL."
-        )
+    keeps_secrets = current is not None and existing is not None and existing.url == target.shown and not target.secrets
+    if connection.get(_WEBHOOK_URL, "").endswith(OMITTED_PATH):
+        if not keeps_secrets:
+            message = f"The webhook's URL ends with {OMITTED_PATH}, which replaces its path wherever it is shown."
+            raise SqlError(message, hint="Write the whole URL.")
+        del connection[_WEBHOOK_URL]
+    if keeps_secrets and current is not None:
+        connection = {name: text for name, text in current.items() if not name.startswith(_RELATION_SETTINGS)} | connection
 
     name = target.name or sink.table_name or ""
     copying = copy_config(sink.id, _relation(sink, after), name=name, schema=target.schema, take_over="TAKE_OVER" in sink.options)

@@ -88,7 +88,8 @@ class SinkStatements:
         connector = self._connector(sink)
         current = None if is_new else await connector.config()
         # Only the sink's own statement completes an interrupted one.
-        is_completion = current is None and sink.problem is None and stored_sink(statement).url == sink.url
+        has_relation = sink.problem is None and (sink.kind == "source" or sink.relation in before.sources)
+        is_completion = current is None and has_relation and stored_sink(statement).url == sink.url
         if statement.if_not_exists and not is_new and not is_completion:
             return Written(trial, None)
         config = wanted_config(statement, before, trial.state.catalog, current)
