@@ -7,6 +7,7 @@ from contextlib import closing
 import pytest
 
 from odradek.changes.channels import REQUEST_KEY, barrier_topic
+from odradek.changes.database_identity import mysql_identity, postgresql_identity
 from odradek.client import Admin, blocking
 from odradek.client.admin.admin_client import wall_clock_ms
 from odradek.client.history.source_groups.offsets import heartbeat_group, read_heartbeats
@@ -36,6 +37,8 @@ def test_the_identity_has_the_time_zone_of_the_database(shop):
         ((expected,),) = shop.sql("SELECT IF(@@time_zone = 'SYSTEM', @@system_time_zone, @@time_zone)")
     shop.start()
     assert shop.catalog().source.time_zone == expected
+    identity = postgresql_identity if shop.is_postgres else mysql_identity
+    assert shop.catalog().source.identity == identity(shop.sql)
 
 
 def source_class(shop):

@@ -51,7 +51,9 @@ class ViewReports:
     async def _report(self, obstacle: ViewCondition | None) -> None:
         condition = obstacle or _staleness(self._runner) or self._input_staleness() or ViewCondition.CURRENT
         is_published = obstacle is not None and not self._guard.holds_output
-        heartbeat = ViewHeartbeat(ViewStatus(str(self._runner.deployment.query.sink), condition, is_published), wall_clock_ms())
+        name = str(self._runner.deployment.query.sink)
+        complete_ms = self._complete_ms(name) if obstacle is None else None
+        heartbeat = ViewHeartbeat(ViewStatus(name, condition, is_published, complete_ms), wall_clock_ms())
         written, now_s = self._written, self._services.loop.time()
         is_repeated = written is not None and written.status == heartbeat.status and 0 <= heartbeat.time_ms - written.time_ms < _REPEAT_MS
         if is_repeated or now_s < self._denied_until_s:
@@ -65,6 +67,13 @@ class ViewReports:
                 log.warning("the status of a view cannot be reported to its sinks", extra=extra)
             raise
         self._written = heartbeat
+
+    def _complete_ms(self, name: str) -> int | None:
+        """It changes at every check, so it is reported only to the sinks of CREATE SINK, which derive their staleness from it."""
+        progress = self._runner.view
+        if progress is None or not self._services.state.catalog.sinks_of([name]):
+            return None
+        return min(progress.complete_ms.values(), default=None)
 
     def _input_staleness(self) -> ViewCondition | None:
         queries = self._queries
