@@ -72,6 +72,8 @@ class Cluster:
             "auto.leader.rebalance.enable": "false",
             "default.replication.factor": size,
             "transaction.max.timeout.ms": LONG_MS,
+            # The records are a day old, so each product's periodic check would expire their producers at another time.
+            "producer.id.expiration.ms": 2**31 - 1,
             "transaction.state.log.min.isr": 1,
             "share.coordinator.state.topic.min.isr": 1,
             "group.initial.rebalance.delay.ms": 0,

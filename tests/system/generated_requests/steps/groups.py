@@ -1,5 +1,6 @@
 """Requests that apply to a group of any type: describing, listing and deleting it, and its committed offsets."""
 
+from tests.system.generated_requests.messages import errors_in
 from tests.system.generated_requests.sequence import Generator, step
 
 DESCRIBE_APIS = ("DescribeGroups", "ConsumerGroupDescribe", "ShareGroupDescribe", "StreamsGroupDescribe")
@@ -9,6 +10,10 @@ def random_member(sequence):
     """Return a member id, epoch and instance id for a commit."""
     member_id, epoch, instance_id = sequence.mostly(sequence.pick(*sequence.members.values() or [("", -1, None)]), ("", -1, None))
     return sequence.mostly(member_id, "unknown"), sequence.mostly(epoch, epoch - 1, epoch + 1), sequence.mostly(instance_id, None, "i-a")
+
+
+def oversized_metadata(kafka, _):
+    return ["oversized metadata"] * ("OFFSET_METADATA_TOO_LARGE" in errors_in(kafka))
 
 
 def random_offsets(sequence, name):
@@ -105,7 +110,8 @@ class Offsets(GroupRequests):
             {"name": name, "topic_id": sequence.topic_id(name), "partitions": random_offsets(sequence, name)} for name in self._names()
         ]
         version = self.version("OffsetCommit", self.pick(0, 9))
-        await self.send("OffsetCommit", {"group_id": self.group_id(), **member, "topics": topics}, await self.node(), version)
+        request = {"group_id": self.group_id(), **member, "topics": topics}
+        await self.send("OffsetCommit", request, await self.node(), version, situations=oversized_metadata)
 
     @step(4)
     async def fetch(self):

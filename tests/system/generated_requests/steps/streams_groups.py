@@ -37,6 +37,8 @@ class StreamsGroups(HeartbeatGroups):
             self._internal.append({"name": f"{name}-repartition"})
         self._has_kept_epoch = {}
         self._first_request_s = None
+        # The assignment epoch in which a member last used the instance id of another.
+        self._relabeled_epoch = None
         self._instance_ids = {member_id: f"i-{member_id}" for member_id in self.member_ids if self.chance(0.3)}
         self._has_endpoints = self.chance(0.3)
         if self._has_endpoints:
@@ -97,9 +99,13 @@ class StreamsGroups(HeartbeatGroups):
         async def all_situations(kafka, odradek):
             has_waited = self._first_request_s is not None and time.monotonic() - self._first_request_s >= DESCRIPTION_PAUSE_S_MIN
             pauses = ["description pause may be over"] * has_waited
-            return [*situations, *pauses, *await self._causes_of_lone_assignment(member_id, kafka, odradek)]
+            is_relabeled = self._relabeled_epoch is not None and self._relabeled_epoch == await self._assignment_epoch()
+            relabeling = ["instance id was taken"] * is_relabeled
+            return [*situations, *pauses, *relabeling, *await self._causes_of_lone_assignment(member_id, kafka, odradek)]
 
         response = await super().call(request, situations=all_situations)
+        if response.error_code in ("FENCED_INSTANCE_ID", "UNRELEASED_INSTANCE_ID"):
+            self._relabeled_epoch = await self._assignment_epoch()
         if self._first_request_s is None and response.get("topology_description_required"):
             self._first_request_s = sent_s
         if not response.error_code:
@@ -113,6 +119,10 @@ class StreamsGroups(HeartbeatGroups):
             await self.sequence.wait_for_metadata()
             await self.query("Metadata", {"topics": self._internal}, view=without_placement)
         return response
+
+    async def _assignment_epoch(self):
+        request, node = {"group_ids": [self.sequence.group]}, await self.sequence.coordinator()
+        return (await self.sequence.clients[0].call("StreamsGroupDescribe", request, node)).groups[0].assignment_epoch
 
     async def _causes_of_lone_assignment(self, member_id, kafka, odradek):
         """Explains why only one of the two heartbeat responses has tasks."""

@@ -5,7 +5,7 @@ from collections import Counter
 from tests.system.generated_requests.clusters import LONG_MS
 from tests.system.generated_requests.messages import errors_in
 from tests.system.generated_requests.sequence import TRANSACTION, step
-from tests.system.generated_requests.steps.groups import random_member, random_offsets
+from tests.system.generated_requests.steps.groups import oversized_metadata, random_member, random_offsets
 from tests.system.generated_requests.steps.records import PartitionRequests, produce_request, random_batch
 
 # The versions that introduce transaction protocol 2.
@@ -92,7 +92,8 @@ class Transactions(PartitionRequests):
         member = dict(zip(("member_id", "generation_id_or_member_epoch", "group_instance_id"), random_member(self.sequence), strict=True))
         topic = {"name": name, "topic_id": self.sequence.topic_id(name), "partitions": random_offsets(self.sequence, name)}
         request = self._identity() | group | member | {"topics": [topic]}
-        await self.send("TxnOffsetCommit", request, await self.sequence.coordinator(), self._version("TxnOffsetCommit"))
+        node = await self.sequence.coordinator()
+        await self.send("TxnOffsetCommit", request, node, self._version("TxnOffsetCommit"), situations=oversized_metadata)
 
     @step(5)
     async def end(self):
