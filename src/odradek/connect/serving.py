@@ -45,6 +45,7 @@ from odradek.connect.error_redaction import error_redactor, redacted_trace
 from odradek.connect.plugin.catalog import Catalog
 from odradek.connect.plugin.settings import settings_from
 from odradek.connect.routes.connectors import ConnectorRoutes
+from odradek.connect.routes.copies import CopyRoutes
 from odradek.connect.routes.databases import DatabaseRoutes
 from odradek.connect.routes.guard import Guard
 from odradek.connect.routes.letters import LetterRoutes
@@ -283,6 +284,7 @@ async def _assembled(
             *databases.routes(),
             *OffsetRoutes(connectors, offsets, statuses, settings).routes(),
             *TableRoutes(connectors, offsets).routes(),
+            *CopyRoutes(connectors).routes(),
             *SlotRoutes(connectors).routes(),
             *LetterRoutes(LetterBox(connectors, client)).routes(),
             *UsageRoutes(connectors, is_alone=plan.is_alone).routes(),

@@ -6,6 +6,8 @@ import re
 from collections.abc import Mapping
 from typing import Final
 
+from odradek.changes.copy_config import COPY_ID
+from odradek.connect.copying.settings import CopySettings
 from odradek.connect.core.connector_settings import SinkSettings, SourceSettings
 from odradek.connect.core.owners import ASSIGNED_OWNER, STORED
 from odradek.connect.plugin.catalog import ConnectorClass
@@ -35,6 +37,8 @@ def findings_of(connector: ConnectorClass, config: Mapping[str, str], chain_sett
     definitions = (*definitions_of(SinkSettings if is_sink else SourceSettings), *definitions_of(connector.settings_class))
     implemented = [*(one.name for one in definitions), *_DELEGATED, *(() if is_sink else _DELEGATED_BY_SOURCES), *chain_settings]
     implemented += [ASSIGNED_OWNER, *STORED]
+    if is_sink and COPY_ID in config:
+        implemented += [definition.name for definition in definitions_of(CopySettings)]
     findings = classify(config, implemented, {**_IGNORED, **connector.ignored_settings}, connector.unsupported_settings)
     for name, text in config.items():
         if ".override.confluent.monitoring." in name or (name.endswith(".interceptor.classes") and "io.confluent.monitoring." in text):

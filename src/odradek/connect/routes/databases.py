@@ -11,10 +11,13 @@ from starlette.requests import Request
 
 from odradek.base.errors import OdradekError
 from odradek.connect.connectors.cdc.prerequisites import Obstacle, Prerequisites
+from odradek.connect.copying.check import CopyCheck
 from odradek.connect.core.configs import Config, TargetState
 from odradek.connect.error_redaction import error_redactor
 from odradek.connect.plugin.catalog import UnknownConnector, canonical_name
+from odradek.connect.plugin.connector import SinkConnector
 from odradek.connect.plugin.settings import settings_from
+from odradek.connect.routes.copies import checked_copy, keeps_copy
 from odradek.connect.routes.route import Endpoint, body_of, texts_in
 from odradek.connect.worker.connectors import Connectors
 from odradek.connect.worker.isolated import isolated
@@ -50,18 +53,22 @@ class DatabaseRoutes:
             connector: Any = connectors.catalog.find(plugin)
         except UnknownConnector as error:
             raise HttpRefusal(404, f"Unknown plugin {plugin}. {error}") from error
-        if not hasattr(connector, "check_prerequisites"):
-            raise HttpRefusal(400, f"{plugin} is not a PostgreSQL or MySQL CDC source, so it has no prerequisites to check")
         given = {**texts_in(body_of(request)), CLASS: canonical_name(connector)}
+        is_copy = issubclass(connector, SinkConnector) and keeps_copy(given)
+        if not (is_copy or hasattr(connector, "check_prerequisites")):
+            raise HttpRefusal(400, f"{plugin} is not a PostgreSQL or MySQL CDC source, so it has no prerequisites to check")
         await connectors.admission.refresh_for(caller, given)
         config = connectors.admission.owned(caller, given)
         await connectors.admission.require_rights(caller, config)
         caller.audit("TRY", "CONNECTOR", config.get("name"))
         found = await validated(connectors.catalog, {"name": "check", **config}, connectors.defaults, connectors.providers)
+        result: Prerequisites | CopyCheck
         if any(_REGISTRY_URL in problem for problem in found.problems.get("value.converter", ())):
             result = Prerequisites([_NO_REGISTRY])
         elif found.problems:
             raise invalid(found.problems)
+        elif is_copy:
+            result = await checked_copy(connectors, connector, config)
         else:
             result = await self._prerequisites(connector, config)
         redacted = error_redactor(connector, config, connectors.providers)
@@ -70,6 +77,7 @@ class DatabaseRoutes:
             "warnings": _shown(result.warnings, redacted, connectors.providers.hidden),
             "effects": _shown(result.effects, redacted, connectors.providers.hidden),
             "tables": [str(table) for table in result.tables],
+            **({"identity": result.identity} if isinstance(result, CopyCheck) else {}),
         }
 
     async def _prerequisites(self, connector: Any, config: Config) -> Prerequisites:
@@ -86,12 +94,13 @@ class DatabaseRoutes:
         return result
 
     async def purge(self, request: Request) -> object:
-        """Delete a source with its offsets and its objects in the database. Each step can be repeated."""
+        """Delete a source with its offsets and its objects in the database, or a sink with its status. Each step can be repeated."""
         connectors, name = self._connectors, request.path_params["connector"]
         await connectors.lead()
         config = connectors.config(name)
         connector: Any = connectors.catalog.of(config)
-        if not getattr(connector, "captures_tables", False) or config.get("table.catalog", "").strip().lower() != "true":
+        has_catalog = getattr(connector, "captures_tables", False) and config.get("table.catalog", "").strip().lower() == "true"
+        if not (has_catalog or keeps_copy(config)):
             raise HttpRefusal(400, f"purge=true is for a CDC source with table.catalog=true, but {name} is another connector")
         await connectors.target(name, TargetState.STOPPED)
         await self._await_stop(name)
@@ -105,6 +114,8 @@ class DatabaseRoutes:
                     f"Retry, or force the deletion and run this in the database: {' '.join(remaining)}",
                 )
         await self._offsets.erase(name)
+        if keeps_copy(config):
+            await self._offsets.erase_copy(name)
         await connectors.delete(name)
         return {"remaining": remaining}
 

@@ -69,7 +69,7 @@ class TableRoutes:
 
     async def start(self, action: str, request: Request) -> object:
         """A comparison replaces the previous one."""
-        name, tables, store = request.path_params["connector"], _tables(request), self._connectors.store
+        name, tables, store = request.path_params["connector"], requested_tables(request), self._connectors.store
         await self._connectors.lead()
         async with self._requesting:
             answered = state.entries(await self._stored(request), state.ANSWER).get(action, {}).get("id")
@@ -92,7 +92,7 @@ def _comparison(stored: Fields, caller: Caller) -> dict[str, Any]:
     return {name: stored[name] for name in state.Comparison._fields} | {"keys": json.loads(stored["keys"])}
 
 
-def _tables(request: Request) -> list[str]:
+def requested_tables(request: Request) -> list[str]:
     tables = body_of(request).get("tables")
     if not isinstance(tables, list) or not all(isinstance(one, str) for one in tables) or len(json.dumps(tables)) > REQUEST_BYTES_MAX:
         raise HttpRefusal(400, f'the request must be {{"tables": ["public.orders"]}}, or [] for all, in up to {REQUEST_BYTES_MAX} bytes')

@@ -10,6 +10,7 @@ from functools import partial
 from typing import Any
 
 from odradek.changes.catalog import CatalogProgress, CatalogSource, SourcePhase
+from odradek.changes.copy_config import COPY_ID
 from odradek.client import Admin
 from odradek.client.admin.admin_client import wall_clock_ms
 from odradek.client.errors import Fenced
@@ -59,7 +60,11 @@ async def _run_task(plan: TaskPlan, host: Host, signals: Signals, rng: random.Ra
     # An earlier release may have stored a configuration that no longer passes validation. An upgrade must not stop that connector.
     for error in findings_of(connector, plan.config, ()).errors.values():
         log.warning("a connector setting is ignored", extra={"task": str(plan.id), "reason": error})
-    if issubclass(connector, SinkConnector):
+    if issubclass(connector, SinkConnector) and COPY_ID in plan.config:
+        from odradek.connect.copying.task import CopyTask
+
+        await CopyTask(plan, host, signals).run()
+    elif issubclass(connector, SinkConnector):
         own: Any = settings_from(connector.settings_class, plan.config)
         settings = settings_from(SinkSettings, plan.config)
         if OWNER in plan.config and settings.letters_topic:

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from typing import Any, Final, final
 
 from odradek.base.error_codes import ErrorCode
+from odradek.base.errors import SettingError
 from odradek.base.identifiers import TopicPartition
 from odradek.base.json_value import JsonObject, JsonValue
+from odradek.changes.copy_config import COPY_ID
 from odradek.client.admin.admin import Admin
 from odradek.client.errors import ClientError, Refused
 from odradek.connect.client_settings import ClientSettings
@@ -18,6 +21,7 @@ from odradek.connect.core.source_offsets import Fields, SourceOffsets
 from odradek.connect.core.worker_settings import WorkerSettings
 from odradek.connect.plugin.catalog import UnknownConnector
 from odradek.connect.plugin.connector import RETAINED, SourceConnector
+from odradek.connect.repair.state import REQUESTS_PREFIX
 from odradek.connect.store.errors import StoreFailed
 from odradek.connect.store.own_offsets import OwnOffsets, merged
 from odradek.connect.store.state import Kind
@@ -66,6 +70,7 @@ class ConnectorOffsets:
     async def alter(self, name: str, offsets: Sequence[tuple[Mapping[str, Any], Mapping[str, Any] | None]]) -> str:
         """Set the offsets, or reset those that are None. Returns the response message."""
         config = await self._stopped(name)
+        _reject_copy(name, config)
         if self._connectors.kind(config) == "sink":
             places = {_place(partition): None if offset is None else _offset(offset) for partition, offset in offsets}
             await self._alter_group(name, places)
@@ -110,6 +115,7 @@ class ConnectorOffsets:
     async def reset(self, name: str) -> str:
         """Delete all offsets, so that the connector starts from scratch."""
         config = await self._stopped(name)
+        _reject_copy(name, config)
         if self._connectors.kind(config) == "sink":
             try:
                 async with Admin(settings=self._client.of_connector(config).admin()) as admin:
@@ -139,6 +145,18 @@ class ConnectorOffsets:
         """Delete a stopped source's offsets together with the state that a reset retains."""
         await self._stopped(name)
         await self._write(name, [(partition, None) for partition, _ in (await self.of_source(name)).of(name)])
+
+    async def erase_copy(self, name: str) -> None:
+        """Delete the requests and the group of a stopped sink that keeps a copy. The group only shows its lag, and expires anyway."""
+        store, requests = self._connectors.store, REQUESTS_PREFIX + name
+        try:
+            if records := [store.state.offsets.record(requests, partition, None) for partition, _ in store.state.offsets.of(requests)]:
+                await store.write(Kind.OFFSET, records)
+        except StoreFailed as error:
+            raise HttpRefusal(500, str(error)) from error
+        with suppress(ClientError, SettingError):
+            async with Admin(settings=self._client.of_connector(self._connectors.config(name)).admin()) as admin:
+                await admin.delete_groups([self._group(name)])
 
     async def _stopped(self, name: str) -> Mapping[str, str]:
         await self._connectors.lead()
@@ -193,6 +211,11 @@ class ConnectorOffsets:
     def _group(self, name: str) -> str:
         """The consumer group of a sink's tasks, which `consumer.override.group.id` can change."""
         return self._client.of_connector(self._connectors.config(name)).consumer({"group.id": f"{GROUP_PREFIX}{name}"})["group.id"]
+
+
+def _reject_copy(name: str, config: Mapping[str, str]) -> None:
+    if COPY_ID in config:
+        raise HttpRefusal(400, f"The connector {name} stores its offsets in its target, so they cannot be changed. Repair the sink instead")
 
 
 def _failed(name: str, error: ClientError) -> HttpRefusal:

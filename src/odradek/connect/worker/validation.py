@@ -9,6 +9,7 @@ from typing import Any, Final, final
 
 from odradek.base.errors import SettingError
 from odradek.base.json_value import JsonObject
+from odradek.changes.copy_config import COPY_ID
 from odradek.config.client.admin_settings import ADMIN_SETTINGS
 from odradek.config.client.consumer_settings import CONSUMER_SETTINGS
 from odradek.config.client.load import load_client_settings
@@ -17,6 +18,7 @@ from odradek.connect.client_settings import ClientSettings
 from odradek.connect.config_providers import ConfigProviders, UnresolvedSetting
 from odradek.connect.connectors.cdc.settings import CdcSettings
 from odradek.connect.converters.choice import converter_for, converter_warnings, header_converter_for
+from odradek.connect.copying.settings import copy_problems
 from odradek.connect.core.config_infos import config_infos
 from odradek.connect.core.configs import Config
 from odradek.connect.core.connector_settings import SinkSettings, SourceSettings, problems_in
@@ -89,6 +91,8 @@ async def _checked(connector: ConnectorClass, config: Config, worker: Config) ->
 async def _problems(connector: ConnectorClass, config: Config, worker: Config, unsupported: Mapping[str, str]) -> dict[str, list[str]]:
     is_sink = issubclass(connector, SinkConnector)
     found = problems_in(config, is_sink=is_sink) | problems_of(definitions_of(connector.settings_class), config)
+    if is_sink and COPY_ID in config:
+        found |= copy_problems(config)
     problems = {name: [problem] for name, problem in {**found, **unsupported, **override_problems(worker, config)}.items()}
     if not is_sink:
         for name, problem in _exactness_problems(connector, config, worker):

@@ -38,14 +38,15 @@ class Deadlines:
         try:
             while not (await asyncio.wait([running], timeout=wait_s))[0]:
                 wait_s, is_overdue = _ABORT_INTERVAL_S, True
-                self._abort()
+                self.abort()
         finally:
             running.cancel()
         if is_overdue and (error := running.exception()) is not None:
             raise TimeoutError(f"it did not finish within {timeout_s:g} seconds; see database.timeout.ms") from error
         return running.result()
 
-    def _abort(self) -> None:
+    def abort(self) -> None:
+        """End the calls that are waiting for the database."""
         # The thread may be adding a connection. The next attempt then covers it.
         with suppress(RuntimeError):
             for connection in list(self._connections):

@@ -21,6 +21,7 @@ from odradek.changes.key_changes import new_key_of
 from odradek.changes.placeholders import Placeholder
 from odradek.changes.reader import Change, ChangeReader
 from odradek.connect.connectors.debezium_types import CONNECTOR_HEADER, UNAVAILABLE_VALUE
+from odradek.connect.connectors.jdbc.address import MYSQL_DRIVER, POSTGRESQL_DRIVER, parse_address
 from odradek.connect.connectors.jdbc.copies import Copies
 from odradek.connect.connectors.jdbc.database import is_passing, reason_of
 from odradek.connect.connectors.jdbc.foreign_keys import ForeignKeys
@@ -31,6 +32,7 @@ from odradek.connect.connectors.jdbc.settings import JdbcSinkSettings, timeout_s
 from odradek.connect.connectors.jdbc.sink import JdbcSink
 from odradek.connect.connectors.jdbc.tombstone_sources import TombstoneSources
 from odradek.connect.connectors.tls import TlsSettings
+from odradek.connect.copying.target import RowTarget
 from odradek.connect.data.deletes import report_skipped_delete
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.losses import Loss, count_loss, warn_of_skipped_truncate
@@ -133,6 +135,16 @@ class DebeziumJdbcSink(SinkConnector[DebeziumSinkSettings]):
             return {"collection.name.format": "the format is [SCHEMA.]TABLE, with ${topic} or ${source.FIELD} only in the table"}
         problems = await JdbcSink.validate(settings.for_jdbc_sink())
         return {_JDBC_NAMES.get(name, name): text.replace("pk.mode", "primary.key.mode") for name, text in problems.items()}
+
+    @classmethod
+    def row_target(cls, settings: DebeziumSinkSettings) -> RowTarget | None:
+        """Only the settings of the connection apply to a copy."""
+        from odradek.connect.connectors.jdbc.targets.mysql import MySqlTarget
+        from odradek.connect.connectors.jdbc.targets.postgres import PostgresTarget
+
+        targets = {POSTGRESQL_DRIVER: PostgresTarget, MYSQL_DRIVER: MySqlTarget}
+        target = targets.get(parse_address(settings.connection_url).driver)
+        return None if target is None else target(settings.for_jdbc_sink())
 
     async def open(self) -> None:
         """Prepare; the first rows connect."""

@@ -89,8 +89,7 @@ class PostgresWriter:
         else:
             text = f"INSERT INTO {name} ({', '.join(map(quoted, new))}) SELECT {', '.join(new.values())} FROM {source}"
         if mode == "upsert":
-            changes = ", ".join(f"{quoted(one)} = EXCLUDED.{quoted(one)}" for one in rest)
-            text += f" ON CONFLICT ({', '.join(map(quoted, keys))}) DO {f'UPDATE SET {changes}' if rest else 'NOTHING'}"
+            text += conflict_clause(keys, rest)
         text = text_format.without_placeholders(text).replace(_ROWS, "%s")
         return connection.exec_driver_sql(text, (json_text(rows),)).rowcount
 
@@ -177,6 +176,12 @@ class PostgresWriter:
             return text_format.timestamp_text(microseconds)
         found: date = self._values.converted(value, date if type_name == "date" else datetime, schema, has_zone=type_name == "timestamptz")
         return found.isoformat()
+
+
+def conflict_clause(keys: Sequence[str], others: Sequence[str]) -> str:
+    """It makes an INSERT an upsert."""
+    changes = ", ".join(f"{quoted(column)} = EXCLUDED.{quoted(column)}" for column in others)
+    return f" ON CONFLICT ({', '.join(map(quoted, keys))}) DO {f'UPDATE SET {changes}' if others else 'NOTHING'}"
 
 
 def _duration(value: int, type_name: str, schema: Schema | None) -> str:

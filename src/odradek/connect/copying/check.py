@@ -1,0 +1,98 @@
+"""Tries a sink's relation and its target before the sink is created. It leaves nothing behind."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from functools import partial
+from typing import Any, Final, NamedTuple
+
+from odradek.client import Admin
+from odradek.client.history.source_topics import SourceTopics
+from odradek.connect.client_settings import ClientSettings
+from odradek.connect.connectors.cdc.prerequisites import Obstacle
+from odradek.connect.copying.copies import TAKE_OVER_REMEDY, conflict
+from odradek.connect.copying.opening import new_target, registry_of
+from odradek.connect.copying.relations import OwnedCopy, Readiness, Relation, Relations, open_relations
+from odradek.connect.copying.settings import CopySettings
+from odradek.connect.copying.state import parse_state
+from odradek.connect.copying.target import RowTarget
+from odradek.connect.plugin.errors import ConnectError, RetriableError
+from odradek.connect.plugin.settings import settings_from
+
+_CONNECTION_REMEDY: Final = "Check the address and the credentials, and that the Connect worker can reach the target"
+_SOURCE_REMEDY: Final = "Run DESCRIBE SOURCE"
+
+
+class CopyCheck(NamedTuple):
+    """`tables` has the locations of the copies."""
+
+    problems: list[Obstacle]
+    warnings: list[Obstacle]
+    effects: list[Obstacle]
+    tables: list[str]
+    identity: str = ""
+
+
+async def check_copy(
+    connector: Any, config: Mapping[str, str], worker: Mapping[str, str], owned: Mapping[str, OwnedCopy], authorize: Callable[[str], None]
+) -> CopyCheck:
+    """`owned` has the copies of an existing sink. `authorize` raises unless the owner may read a topic. Raises ClientError."""
+    settings = settings_from(CopySettings, config)
+    target = new_target(connector, config)
+    async with Admin(settings=ClientSettings(worker, config).admin_of_consumer()) as admin:
+        topics = SourceTopics(admin)
+        relations = open_relations(settings, topics, partial(registry_of, config, worker))
+        for topic in relations.own_topics:
+            authorize(topic)
+            await topics.describe([topic])
+        await relations.refresh(owned, has_news=True)
+    present = [relation for relation in relations.by_name.values() if relation.readiness is not Readiness.DROPPED]
+    for relation in present:
+        authorize(relation.topic)
+    if target.is_transactional and relations.transaction_topic:
+        authorize(relations.transaction_topic)
+    result = CopyCheck([], [], [], [])
+    _check_relations(settings, relations, present, result)
+    try:
+        await target.open()
+        await _check_target(settings, target, present, result)
+        return result._replace(identity=await target.identity())
+    except (RetriableError, ConnectError) as error:
+        result.problems.append(Obstacle(f"the target cannot be used: {str(error).rstrip('.')}", _CONNECTION_REMEDY))
+        return result
+    finally:
+        await target.close()
+
+
+def _check_relations(settings: CopySettings, relations: Relations, present: list[Relation], result: CopyCheck) -> None:
+    is_single = bool(settings.view or settings.table)
+    if not present and (is_single or not relations.transaction_topic):
+        result.problems.append(Obstacle(f"{settings.table or settings.source} has no table to copy", _SOURCE_REMEDY))
+    for relation in present:
+        obstacle = Obstacle(f"{relation.name}: {relation.problem.rstrip('.')}", "Query it for the details")
+        if relation.shape is None:
+            (result.problems if is_single else result.warnings).append(obstacle)
+        elif relation.problem and relation.readiness is not Readiness.SETTLING:
+            result.warnings.append(obstacle)
+
+
+async def _check_target(settings: CopySettings, target: RowTarget, present: list[Relation], result: CopyCheck) -> None:
+    tables = {relation.name: relation.shape.table for relation in present if relation.shape is not None}
+    users: dict[str, str] = {}
+    for name, table in tables.items():
+        location = target.location(table.name)
+        if users.setdefault(location, name) != name:
+            problem = f"{users[location]} and {name} would both be copied to {location}"
+            result.problems.append(Obstacle(problem, "Copy them with separate sinks and other names"))
+            continue
+        result.tables.append(location)
+        stored = await target.inspect(table.name) if target.is_readable else None
+        state = None if stored is None else parse_state(stored.state)
+        if stored is None or (state is not None and state.owner == settings.id):
+            continue
+        if not settings.takes_over:
+            result.problems.append(Obstacle(conflict(location, stored), TAKE_OVER_REMEDY))
+        elif stored.has_rows:
+            result.effects.append(Obstacle(f"the rows of {location} will be replaced", f"Those that {name} lacks will be deleted"))
+    if not result.problems:
+        result.problems.extend(await target.check(list(tables.values())))

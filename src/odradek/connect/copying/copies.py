@@ -1,0 +1,250 @@
+"""Opens, migrates, inspects and commits the copies of one session. It decides whether a table in the target belongs to the sink."""
+
+from __future__ import annotations
+
+import logging
+from collections import deque
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from typing import Final, NamedTuple, final
+
+from odradek.base.errors import OdradekError
+from odradek.base.identifiers import TopicPartition
+from odradek.changes.rows import TableName
+from odradek.client.admin.admin_client import wall_clock_ms
+from odradek.client.history.core.divergence import LogDiverged
+from odradek.client.history.source_topics import SourceTopics
+from odradek.connect.copying.relations import OwnedCopy, Readiness, Relation
+from odradek.connect.copying.settings import CopySettings
+from odradek.connect.copying.shapes import plan_migration
+from odradek.connect.copying.state import CopyState, parse_state
+from odradek.connect.copying.stored_entries import StoredEntries
+from odradek.connect.copying.table_copy import TableCopy
+from odradek.connect.copying.table_events import missing_values
+from odradek.connect.copying.target import CannotAlter, RowTarget, StoredCopy
+from odradek.connect.copying.withheld import WithheldKeys
+from odradek.connect.plugin.errors import ConnectError
+
+log = logging.getLogger("odradek.connect")
+
+TAKE_OVER_REMEDY: Final = "Choose another name, drop it, or create the sink with TAKE_OVER = TRUE, which replaces its rows"
+BLOCKED_RETRY_MS: Final = 10_000
+
+
+class NewSession(OdradekError):
+    """The session has to start again from what the target has stored. That is no failure."""
+
+
+class Block(NamedTuple):
+    problem: str
+    retry_ms: int
+
+
+@dataclass(slots=True)
+class SinkMemory:
+    """What a task keeps between its sessions, by relation."""
+
+    withheld: dict[str, WithheldKeys] = field(default_factory=dict)
+    blocks: dict[str, Block] = field(default_factory=dict)
+    # The topics that have lost records which were applied, perhaps after the last commit.
+    diverged_topics: set[str] = field(default_factory=set)
+
+
+def conflict(location: str, stored: StoredCopy) -> str:
+    """Why a table that does not belong to the sink cannot be used."""
+    return f"{location} already exists in the target{', and is the copy of another sink' if stored.state else ''}"
+
+
+@final
+class Copies:
+    """`by_relation` has the open copies. A copy that the target rejects is blocked, and the session starts again without it."""
+
+    def __init__(self, settings: CopySettings, target: RowTarget, topics: SourceTopics, entries: StoredEntries, memory: SinkMemory) -> None:
+        self.by_relation: dict[str, TableCopy] = {}
+        self._settings, self._target, self._topics, self._entries, self._memory = settings, target, topics, entries, memory
+        self._inspections: deque[str] = deque()
+
+    @contextmanager
+    def blaming(self, relation: str) -> Iterator[None]:
+        try:
+            yield
+        except ConnectError as error:
+            previous = self._memory.blocks.get(relation)
+            if previous is None or previous.problem != str(error):
+                log.warning("a sink cannot write one of its tables", extra={"relation": relation, "reason": str(error)})
+            self._memory.blocks[relation] = Block(str(error), wall_clock_ms() + BLOCKED_RETRY_MS)
+            raise NewSession from error
+
+    def update(self, relations: Mapping[str, Relation]) -> None:
+        for name, copy in list(self.by_relation.items()):
+            relation = relations.get(name)
+            if relation is not None and relation.readiness is not Readiness.DROPPED:
+                copy.relation = relation
+            elif copy.is_dirty:
+                raise NewSession
+            else:
+                del self.by_relation[name]
+
+    async def open_new(self, relations: Mapping[str, Relation]) -> None:
+        """It commits, so no copy may be within a source transaction."""
+        now_ms = wall_clock_ms()
+        for name, relation in relations.items():
+            block = self._memory.blocks.get(name)
+            if name in self.by_relation or relation.shape is None or (block is not None and now_ms < block.retry_ms):
+                continue
+            if relation.readiness is Readiness.BLOCKED and name not in self._entries.owned:
+                continue
+            with self.blaming(name):
+                await self.commit()
+                self.by_relation[name] = await self._open(relation, relations)
+                await self.commit()
+
+    async def _inspect(self, name: TableName) -> StoredCopy | None:
+        if self._target.is_readable:
+            return await self._target.inspect(name)
+        text = self._entries.states.get(self._target.location(name))
+        return None if text is None else StoredCopy(text, has_rows=True)
+
+    def _own_state(self, stored: StoredCopy | None) -> CopyState | None:
+        state = None if stored is None else parse_state(stored.state)
+        return state if state is not None and state.owner == self._settings.id else None
+
+    async def _open(self, relation: Relation, relations: Mapping[str, Relation]) -> TableCopy:
+        assert relation.shape is not None, "the caller has checked it"
+        table = relation.shape.table
+        location, stored = self._target.location(table.name), await self._inspect(table.name)
+        if stored is None:
+            for former_name in self._former_names(relation, relations):
+                former = await self._inspect(former_name)
+                stored = former if self._own_state(former) else stored
+        state = self._own_state(stored)
+        if stored is not None and state is not None:
+            if state.relation != relation.name and _is_present(relations.get(state.relation)):
+                raise ConnectError(f"{location} is already the copy of {state.relation}. Copy one of the two with a separate sink")
+            return await self._resume(relation, state, stored)
+        state = CopyState(self._settings.id, relation.name, relation.topic, relation.shape, wall_clock_ms())
+        withheld = self._memory.withheld[relation.name] = WithheldKeys()
+        copy = TableCopy(relation, state, withheld, self._target)
+        if stored is None:
+            await self._target.create(table, state.text)
+        # Two sinks must not keep taking a table from each other.
+        elif self._settings.takes_over and (stored.state is None or relation.name not in self._entries.owned):
+            state.needs_repair = stored.has_rows
+            await self._target.take_over(table, state.text)
+            copy.is_linked = stored.is_linked
+        else:
+            raise ConnectError(f"{conflict(location, stored)}. {TAKE_OVER_REMEDY}")
+        copy.is_dirty = True
+        return copy
+
+    def _former_names(self, relation: Relation, relations: Mapping[str, Relation]) -> list[TableName]:
+        assert relation.shape is not None, "the caller has checked it"
+        identity = relation.shape.identity
+        return [
+            owned.name
+            for name, owned in self._entries.owned.items()
+            if name == relation.name or (identity and owned.identity == identity and not _is_present(relations.get(name)))
+        ]
+
+    async def _resume(self, relation: Relation, state: CopyState, stored: StoredCopy) -> TableCopy:
+        is_known = relation.name in self._memory.withheld
+        copy = TableCopy(relation, state, self._memory.withheld.setdefault(relation.name, WithheldKeys()), self._target)
+        copy.is_linked, copy.stored_text = stored.is_linked, stored.state or ""
+        if state.has_withheld_rows and not is_known:
+            # The keys of those rows were only in the last task's file.
+            state.needs_repair |= self._target.is_readable
+            copy.is_dirty = True
+            if not self._target.is_readable:
+                copy.replay()
+        if state.has_rows and not stored.has_rows:
+            log.warning("a sink's table was emptied; copying it again", extra={"relation": relation.name})
+            state.has_rows = state.is_live = False
+            copy.replay()
+        return copy
+
+    async def check_log(self, copy: TableCopy) -> None:
+        """Notice a topic that was replaced or restored, or that has lost its start."""
+        topic, state = copy.relation.topic, copy.state
+        known = self._topics.partitions(topic)
+        positions = {TopicPartition(topic, number): position for number, position in copy.positions.items()}
+        has_diverged = state.topic != topic or topic in self._memory.diverged_topics or not positions.keys() <= set(known)
+        if positions and not has_diverged:
+            has_diverged = any(isinstance(result, LogDiverged) for result in (await self._topics.check(positions)).values())
+        if has_diverged:
+            log.info("a sink's topic was replaced or restored; copying it again", extra={"relation": copy.relation.name, "topic": topic})
+            state.needs_repair = True
+            copy.replay()
+        for partition, start in (await self._topics.starts([topic])).items():
+            if start > copy.offset(partition):
+                position, _ = copy.unread({partition: start}, self._topics.topic_id(topic))[partition]
+                copy.positions[partition.partition] = position._replace(offset=start, landmarks=())
+                state.has_lost_records = copy.is_dirty = True
+
+    def needs_migration(self, copy: TableCopy) -> bool:
+        is_resent = copy.state.needs_repair and not self._target.is_readable
+        return is_resent or copy.migrated_to != copy.relation.shape or copy.state.topic != copy.relation.topic
+
+    async def migrate(self, copy: TableCopy) -> None:
+        """Make the copy fit its relation. A transactional target can make that visible with the next rows."""
+        relation, state = copy.relation, copy.state
+        assert relation.shape is not None, "only a relation with a shape is read"
+        if copy.migrated_to is None or state.topic != relation.topic:
+            await self.check_log(copy)
+        migration = plan_migration(state.shape, relation.shape, missing_values(relation.shape))
+        change = migration.change
+        copy.migrated_to = relation.shape
+        is_altered = change.old != change.new or bool(change.renamed or change.added)
+        if migration.has_new_keys:
+            state.needs_repair = True
+        if migration.has_new_keys or migration.needs_replay or (change.defaults and not self._target.fills_added_columns):
+            copy.replay()
+        if (state.shape, state.relation) != (migration.shape, relation.name):
+            state.shape, state.relation, copy.is_dirty = migration.shape, relation.name, True
+            copy.generation += 1
+        needs_rebuild = migration.needs_rebuild or (state.needs_repair and not self._target.is_readable)
+        if is_altered and not needs_rebuild:
+            try:
+                await self._target.alter(change, copy.state_text())
+            except CannotAlter:
+                needs_rebuild = True
+        if needs_rebuild:
+            state.needs_repair, state.has_rows = self._target.is_readable, False
+            copy.replay()
+            await self._target.rebuild(change, copy.state_text())
+
+    async def inspect_next(self) -> None:
+        """Check the copy whose last inspection is the oldest. One that has changed in the target is opened again."""
+        if not self._inspections:
+            self._inspections.extend(self.by_relation)
+        copy = self.by_relation.get(self._inspections.popleft()) if self._inspections else None
+        if copy is None or copy.migrated_to is None or copy.relation.readiness is not Readiness.READY:
+            return
+        await self.commit()
+        with self.blaming(copy.relation.name):
+            stored = await self._inspect(copy.table.name)
+        if stored is None or stored.state != copy.stored_text or (copy.state.has_rows and not stored.has_rows):
+            raise NewSession
+        copy.is_linked = stored.is_linked
+        await self.check_log(copy)
+
+    async def commit(self) -> None:
+        dirty = [copy for copy in self.by_relation.values() if copy.is_dirty]
+        if not dirty:
+            return
+        texts = {copy.table.name: copy.state_text() for copy in dirty}
+        await self._target.commit(texts)
+        if not self._target.is_readable:
+            await self._entries.store_states({self._target.location(name): text for name, text in texts.items()})
+        await self._entries.store_owned(
+            {copy.state.relation: OwnedCopy(copy.table.name, copy.state.topic, copy.state.shape.identity) for copy in dirty}
+        )
+        for copy in dirty:
+            copy.on_committed(texts[copy.table.name])
+            if copy.migrated_to is not None:
+                self._memory.diverged_topics.discard(copy.state.topic)
+                self._memory.blocks.pop(copy.relation.name, None)
+
+
+def _is_present(relation: Relation | None) -> bool:
+    return relation is not None and relation.readiness is not Readiness.DROPPED

@@ -1,0 +1,237 @@
+"""A verification or a repair. It runs in steps between the rounds of its session, so the sink keeps writing meanwhile.
+
+For each table, it notes the copy's offsets, reads the target, and then reads the topic to its end. The task is the only writer, so a
+key without a record after those offsets must have been the same in both.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncGenerator, Callable, Sequence
+from contextlib import ExitStack, aclosing
+from typing import Final, final
+
+from msgspec.structs import replace
+
+from odradek.base.identifiers import TopicPartition
+from odradek.changes.copy_status import JobKind, JobState, JobStatus, TableComparison
+from odradek.client.history.source_topics import SourceTopics, has_gaps, next_offset_of, record_lists
+from odradek.connect.copying.comparison import Comparison
+from odradek.connect.copying.copies import Copies, SinkMemory
+from odradek.connect.copying.reading import BATCH_RECORDS
+from odradek.connect.copying.relations import Readiness, Relations
+from odradek.connect.copying.table_copy import TableCopy
+from odradek.connect.copying.target import RowTarget
+from odradek.connect.copying.withheld import WithheldKeys
+
+# A status is one record, so only the first tables with differences list their keys.
+_TABLES_WITH_KEYS_MAX: Final = 20
+_PROBLEM_CHARACTERS_MAX: Final = 500
+_DELETED_START: Final = "the first records of its topic were deleted, so the topic no longer shows which rows the copy should have"
+
+
+class _Outdated(Exception):
+    """The copy or its relation has changed, so its comparison starts again."""
+
+
+@final
+class _TableJob:
+    def __init__(self, copy: TableCopy, target: RowTarget, topics: SourceTopics) -> None:
+        self.copy = copy
+        self.comparison = Comparison(copy.table, target.stored_form(copy.table))
+        self.result = TableComparison(copy.relation.name, copy.relation.topic)
+        self.failures = WithheldKeys()
+        self._topics, self._generation = topics, copy.generation
+        self._starts = {partition: copy.offset(partition) for partition in topics.partitions(copy.relation.topic)}
+        self._offsets: dict[TopicPartition, int] = {}
+
+    def close(self) -> None:
+        self.comparison.close()
+        self.failures.clear()
+
+    def check(self) -> None:
+        if self.copy.generation != self._generation or self.copy.relation.readiness is not Readiness.READY:
+            raise _Outdated
+
+    async def read_topic(self) -> AsyncGenerator[int]:
+        """Read up to the present end, and yield the number of records in each fetch.
+
+        Compaction removes a record only for a later one, so it reads again after a gap.
+        """
+        is_compacted = True
+        while is_compacted:
+            is_compacted = False
+            for partition, end in (await self._topics.ends([self.result.topic])).items():
+                start = self._starts.get(partition, 0)
+                while (offset := self._offsets.get(partition, 0)) < end:
+                    (read,) = await self._topics.fetch({partition: range(offset, min(start, end) if offset < start else end)})
+                    count = 0
+                    for records in record_lists(read, BATCH_RECORDS):
+                        decoded = self.copy.decoder.decode(records)
+                        self.failures.update(decoded.record_keys, [(failure.record_key, failure.problem) for failure in decoded.failures])
+                        if offset < start:
+                            self.comparison.add_expected(decoded)
+                        else:
+                            self.comparison.add_changed(decoded)
+                        count += len(records)
+                    self._offsets[partition] = next_offset_of(read)
+                    is_compacted |= has_gaps(read)
+                    yield count
+
+    async def catch_up(self) -> None:
+        """Afterwards, the comparison knows every key that the sink has written."""
+        self.check()
+        async for _ in self.read_topic():
+            pass
+
+
+@final
+class Job:
+    """`status` is current after each step."""
+
+    def __init__(
+        self, status: JobStatus, names: Sequence[str], relations: Relations, copies: Copies, target: RowTarget, topics: SourceTopics,
+        memory: SinkMemory, check_cancelled: Callable[[], None],
+    ) -> None:  # fmt: skip
+        """Without `names`, it covers all relations. `check_cancelled` raises to end a step that cannot pause."""
+        self.status = replace(status, state=JobState.RUNNING)
+        self._names, self._relations, self._copies, self._target, self._topics = names, relations, copies, target, topics
+        self._memory, self._check_cancelled = memory, check_cancelled
+        self._results: dict[str, TableComparison] = {}
+        self._steps = self._run()
+
+    async def step(self) -> bool:
+        """Return whether the next step can make progress immediately. All writes must be at the end of a source transaction."""
+        return await anext(self._steps, False)
+
+    async def close(self) -> None:
+        await self._steps.aclose()
+
+    async def restart(self) -> None:
+        """Call it before a migration, which could wait for the job's scan. The results of other tables stay."""
+        await self._steps.aclose()
+        self._steps = self._run()
+
+    def _report(self, activity: str, row_count: int = 0) -> None:
+        self.status = replace(self.status, activity=activity, rows=self.status.rows + row_count)
+
+    async def _run(self) -> AsyncGenerator[bool]:
+        while not self._relations.by_name:
+            self._report("waiting for the list of tables")
+            yield False
+        present = [name for name, relation in self._relations.by_name.items() if relation.readiness is not Readiness.DROPPED]
+        names = list(self._names or present)
+        unknown = [name for name in names if name not in self._relations.by_name]
+        if unknown or not self._target.is_readable:
+            problem = f"the sink does not copy {unknown[0]:.200}" if unknown else "the target cannot be read, so it cannot be compared"
+            self.status = replace(self.status, state=JobState.FAILED, activity="", problem=problem)
+            return
+        while pending := [name for name in names if name not in self._results]:
+            try:
+                async with aclosing(self._run_tables(pending)) as steps:
+                    async for is_busy in steps:
+                        yield is_busy
+            except _Outdated:
+                yield False
+        results = [self._results[name] for name in names]
+        with_keys = [result.relation for result in results if result.keys][:_TABLES_WITH_KEYS_MAX]
+        tables = tuple(result if result.relation in with_keys else replace(result, keys=()) for result in results)
+        self.status = replace(self.status, state=JobState.DONE, activity="", tables=tables)
+
+    async def _run_tables(self, names: Sequence[str]) -> AsyncGenerator[bool]:
+        """The tables with foreign keys are repaired last, in one transaction."""
+        with ExitStack() as linked_files:
+            linked = []
+            for name in names:
+                while (problem := await self._obstacle(name)) is None:
+                    self._report(f"waiting for {name} to be copied")
+                    yield False
+                if problem:
+                    relation = self._relations.by_name.get(name)
+                    self._results[name] = TableComparison(name, relation.topic if relation else "", problem=problem)
+                    continue
+                await self._copies.commit()
+                table = _TableJob(self._copies.by_relation[name], self._target, self._topics)
+                with ExitStack() as files:
+                    files.callback(table.close)
+                    async with aclosing(self._compare(table)) as steps:
+                        async for _ in steps:
+                            yield True
+                            self._check(table)
+                    if self.status.kind == JobKind.REPAIR and table.copy.is_linked:
+                        linked.append(table)
+                        linked_files.push(files.pop_all())
+                        continue
+                    while self.status.kind == JobKind.REPAIR and await self._fix_some(table):
+                        await self._copies.commit()
+                        yield True
+                        self._check(table)
+                    await self._finish([table])
+            for table in linked:
+                self._check(table)
+            for table in linked:
+                while await self._fix_some(table):
+                    self._check_cancelled()
+            await self._finish(linked)
+
+    def _check(self, table: _TableJob) -> None:
+        if self._copies.by_relation.get(table.result.relation) is not table.copy:
+            raise _Outdated
+        table.check()
+
+    async def _obstacle(self, name: str) -> str | None:
+        """Why the table cannot be compared. None if waiting will help."""
+        relation, copy = self._relations.by_name.get(name), self._copies.by_relation.get(name)
+        if relation is None:
+            return "the sink no longer copies it"
+        if relation.readiness in (Readiness.BLOCKED, Readiness.DROPPED):
+            return relation.problem
+        if name in self._memory.blocks and copy is None:
+            return self._memory.blocks[name].problem
+        if copy is None or not copy.state.is_complete or self._copies.needs_migration(copy):
+            return None
+        if relation.readiness is Readiness.SETTLING or relation.is_backfilling:
+            return None
+        return _DELETED_START if any((await self._topics.starts([relation.topic])).values()) else ""
+
+    async def _compare(self, table: _TableJob) -> AsyncGenerator[None]:
+        name = table.result.relation
+        async with aclosing(self._target.scan(table.copy.table)) as batches:
+            async for rows in batches:
+                table.comparison.add_stored(rows)
+                self._report(f"reading the copy of {name}", len(rows))
+                yield
+        async with aclosing(table.read_topic()) as fetches:
+            async for count in fetches:
+                self._report(f"reading the topic of {name}", count)
+                yield
+        self._report(f"comparing {name}")
+        finding = asyncio.ensure_future(asyncio.to_thread(table.comparison.find_differences, name, table.result.topic))
+        try:
+            while not (await asyncio.wait([finding], timeout=0.1))[0]:
+                yield
+        finally:
+            table.comparison.interrupt()
+            await asyncio.gather(finding, return_exceptions=True)
+        table.result = finding.result()
+
+    async def _fix_some(self, table: _TableJob) -> bool:
+        await table.catch_up()
+        fixes = table.comparison.take_fixes(BATCH_RECORDS)
+        if fixes is None:
+            return False
+        rejected = await table.copy.write(fixes)
+        table.copy.withheld.update([record_key for record_key, _, _ in fixes], rejected)
+        self._report(f"repairing {table.result.relation}", len(fixes))
+        return True
+
+    async def _finish(self, tables: Sequence[_TableJob]) -> None:
+        for table in tables if self.status.kind == JobKind.REPAIR else ():
+            for page in table.failures.pages(BATCH_RECORDS):
+                table.copy.withheld.update((), page)
+            table.copy.state.needs_repair = False
+            table.copy.is_dirty = True
+        await self._copies.commit()
+        for table in tables:
+            problem = table.copy.problem or table.failures.problem or table.copy.relation.problem
+            self._results[table.result.relation] = replace(table.result, problem=problem[:_PROBLEM_CHARACTERS_MAX])

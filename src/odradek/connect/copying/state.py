@@ -1,0 +1,52 @@
+"""The state that a target stores with each copy. Its text is part of the stored format."""
+
+from __future__ import annotations
+
+import zlib
+from base64 import b64decode, b64encode
+from typing import Final
+
+import msgspec
+
+from odradek.connect.copying.shapes import Shape
+
+_FORMAT: Final = "odradek1."
+_DECODED_BYTES_MAX: Final = 16 << 20
+
+
+class CopyState(msgspec.Struct, omit_defaults=True):
+    """`owner` is the sink's `copy.id`."""
+
+    owner: str
+    relation: str
+    topic: str
+    shape: Shape
+    # The copy has applied all records that the topic had at this time, or was empty then.
+    caught_up_ms: int
+    # By partition, the offset and the history of a `LogPosition`.
+    positions: dict[int, tuple[int, str]] = {}
+    # Whether it has reached the end of its topic since it last started to read that, and whether it ever has.
+    is_complete: bool = False
+    is_live: bool = False
+    # Whether it may have rows that the relation lacks.
+    needs_repair: bool = False
+    has_withheld_rows: bool = False
+    # Whether the last batch left a row. Such a copy is never empty.
+    has_rows: bool = False
+    # Whether records were deleted from the topic before the sink had read them.
+    has_lost_records: bool = False
+
+    @property
+    def text(self) -> str:
+        return _FORMAT + b64encode(zlib.compress(msgspec.json.encode(self), 1)).decode()
+
+
+def parse_state(text: str | None) -> CopyState | None:
+    """None unless a sink of this format has stored it."""
+    if text is None or not text.startswith(_FORMAT):
+        return None
+    try:
+        data = zlib.decompressobj().decompress(b64decode(text.removeprefix(_FORMAT), validate=True), _DECODED_BYTES_MAX)
+        return msgspec.json.decode(data, type=CopyState)
+    except (ValueError, zlib.error):
+        return None

@@ -1,0 +1,101 @@
+"""What a sink with a copy keeps in Connect's offset topic, where every worker can read it, and the requests that a worker stores for it.
+
+Each entry is JSON in one field, because a Java worker rejects an offset with a nested value. It counts only for the sink with its id.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
+from typing import Any, Final, TypeVar, final
+
+import msgspec
+
+from odradek.changes.copy_status import CopyStatus, JobStatus, TableCopyStatus
+from odradek.connect.copying.relations import OwnedCopy
+from odradek.connect.core.source_offsets import Fields
+from odradek.connect.repair.state import entries, partition_of
+
+T = TypeVar("T")
+
+# The action of the only `TableRequest`. Its id is the kind of the job, a colon and random text.
+REQUEST: Final = "copy"
+CANCEL: Final = "cancel"
+_SUMMARY: Final = "copy"
+_TABLE: Final = "copy-table"
+_JOB: Final = "copy-job"
+_OWNED: Final = "copy-owned"
+_STATE: Final = "copy-state"
+
+
+async def _never_stored(_: object) -> None:
+    raise AssertionError("only a task stores entries")
+
+
+@final
+class StoredEntries:
+    """The methods that store write only what has changed, and raise StoreFailed."""
+
+    def __init__(
+        self,
+        copy_id: str,
+        offsets: Iterable[tuple[Fields, Fields]],
+        store: Callable[[Sequence[tuple[Fields, Fields | None]]], Awaitable[None]] = _never_stored,
+    ) -> None:
+        self._id, self._store = copy_id, store
+        own = [(partition, offset) for partition, offset in offsets if offset.get("id") == copy_id]
+        self._summaries = _decoded(own, _SUMMARY, CopyStatus)
+        self._jobs = _decoded(own, _JOB, JobStatus)
+        # These two are by relation.
+        self.tables = _decoded(own, _TABLE, TableCopyStatus)
+        self.owned = _decoded(own, _OWNED, OwnedCopy)
+        # By location, for a target that cannot store them.
+        self.states = _decoded(own, _STATE, str)
+
+    @property
+    def summary(self) -> CopyStatus | None:
+        """It has neither tables nor a job."""
+        return self._summaries.get("")
+
+    @property
+    def job(self) -> JobStatus | None:
+        return self._jobs.get("")
+
+    async def store_status(self, summary: CopyStatus, tables: Mapping[str, TableCopyStatus] | None) -> None:
+        if tables is not None:
+            await self._change(_TABLE, self.tables, {**dict.fromkeys(self.tables), **tables})
+        await self._change(_SUMMARY, self._summaries, {"": summary})
+
+    async def store_job(self, job: JobStatus) -> None:
+        await self._change(_JOB, self._jobs, {"": job})
+
+    async def store_owned(self, owned: Mapping[str, OwnedCopy]) -> None:
+        """A table that has a new name no longer counts under its former one."""
+        identities = {copy.identity for name, copy in owned.items() if copy.identity and name not in self.owned}
+        renamed = [name for name, copy in self.owned.items() if copy.identity in identities]
+        await self._change(_OWNED, self.owned, {**owned, **dict.fromkeys(name for name in renamed if name not in owned)})
+
+    async def store_states(self, states: Mapping[str, str]) -> None:
+        await self._change(_STATE, self.states, states)
+
+    async def _change(self, kind: str, known: dict[str, T], wanted: Mapping[str, T | None]) -> None:
+        changed = {name: value for name, value in wanted.items() if known.get(name) != value}
+        if not changed:
+            return
+        await self._store([(partition_of(kind, name), None if value is None else self._fields(value)) for name, value in changed.items()])
+        for name, value in changed.items():
+            if value is None:
+                known.pop(name, None)
+            else:
+                known[name] = value
+
+    def _fields(self, value: Any) -> Fields:
+        return {"id": self._id, "json": msgspec.json.encode(value).decode()}
+
+
+def _decoded(offsets: Iterable[tuple[Fields, Fields]], kind: str, value_type: type[T]) -> dict[str, T]:
+    values = {}
+    for name, fields in entries(offsets, kind).items():
+        with suppress(ValueError, KeyError):
+            values[name] = msgspec.json.decode(fields["json"], type=value_type)
+    return values

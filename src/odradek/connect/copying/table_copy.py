@@ -1,0 +1,151 @@
+"""One open copy: how far it has read its topic, and how it applies the next records."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Final, final
+
+from odradek.base.identifiers import ZERO_UUID, TopicPartition, Uuid
+from odradek.changes.commits.commit_order import Mark, Offsets
+from odradek.changes.copy_status import CopyPhase
+from odradek.changes.rows import Table
+from odradek.client.history.core.position import LogPosition
+from odradek.client.history.source_topics import record_lists
+from odradek.connect.copying.decoding import Change, Decoder, batch_of, hashable_key
+from odradek.connect.copying.reading import BATCH_RECORDS, Fetched
+from odradek.connect.copying.relations import Readiness, Relation
+from odradek.connect.copying.shapes import Shape
+from odradek.connect.copying.state import CopyState
+from odradek.connect.copying.target import RowTarget
+from odradek.connect.copying.withheld import WithheldKeys
+
+LOST_RECORDS: Final = "records of its topic were deleted before the sink had read them, so rows may be missing or outdated"
+
+
+@final
+class TableCopy:
+    """`state` is ahead of the target while `is_dirty`. `generation` changes whenever the columns or the positions are replaced."""
+
+    def __init__(self, relation: Relation, state: CopyState, withheld: WithheldKeys, target: RowTarget) -> None:
+        self.relation, self.state, self.withheld = relation, state, withheld
+        self.positions = {number: LogPosition.parse(offset, history) for number, (offset, history) in state.positions.items()}
+        self.is_linked = False
+        self.is_dirty = False
+        self.generation = 0
+        self.stored_text = ""
+        # The relation's shape at the last migration, which is the first thing that a session does before it writes to a copy.
+        self.migrated_to: Shape | None = None
+        # The target has every commit up to this time.
+        self.complete_ms: int | None = None
+        self.lag = 0
+        self._target = target
+        self._reached_ms: int | None = None
+        # A copy of a busy topic never reaches the current end offsets, but it passes earlier ones.
+        self._goal: tuple[Offsets, Mark] | None = None
+        self._decoder: Decoder | None = None
+        self._decoder_for: tuple[object, int] | None = None
+
+    @property
+    def table(self) -> Table:
+        return self.state.shape.table
+
+    @property
+    def decoder(self) -> Decoder:
+        decoder_for = self.relation.decoder_for
+        assert decoder_for is not None, "only a relation with a shape is read"
+        if self._decoder is None or self._decoder_for != (decoder_for, self.generation):
+            self._decoder, self._decoder_for = decoder_for(self.state.shape), (decoder_for, self.generation)
+        return self._decoder
+
+    @property
+    def phase(self) -> CopyPhase:
+        if not self.state.is_complete:
+            return CopyPhase.COPYING
+        if self.relation.readiness is Readiness.SETTLING:
+            return CopyPhase.WAITING
+        return CopyPhase.REPAIRING if self.state.needs_repair else CopyPhase.STREAMING
+
+    @property
+    def problem(self) -> str:
+        return LOST_RECORDS if self.state.has_lost_records else self.withheld.problem
+
+    def offset(self, partition: TopicPartition) -> int:
+        position = self.positions.get(partition.partition)
+        return 0 if position is None else position.offset
+
+    def unread(self, ends: Offsets, topic_id: str) -> dict[TopicPartition, tuple[LogPosition, int]]:
+        """`ends` has only partitions of its topic."""
+        start = LogPosition(0, Uuid(bytes.fromhex(topic_id)) if topic_id else ZERO_UUID)
+        behind = {partition: end for partition, end in ends.items() if end > self.offset(partition)}
+        return {partition: (self.positions.get(partition.partition, start), end) for partition, end in behind.items()}
+
+    def replay(self) -> None:
+        """Read the topic again from its start."""
+        self.positions, self._goal, self._reached_ms = {}, None, None
+        self.state.topic, self.state.is_complete, self.state.has_lost_records = self.relation.topic, False, False
+        self.withheld.clear()
+        self.generation += 1
+        self.is_dirty = True
+
+    async def apply(self, fetched: Fetched) -> int:
+        """Return the number of records."""
+        count = 0
+        for records in record_lists(fetched.read, BATCH_RECORDS):
+            decoded = self.decoder.decode(records)
+            failed = [(failure.record_key, failure.problem) for failure in decoded.failures]
+            self.withheld.update(decoded.record_keys, failed + await self.write(decoded.changes))
+            count += len(records)
+        self.positions[fetched.read.partition.partition] = fetched.position
+        self.is_dirty = True
+        return count
+
+    async def write(self, changes: Sequence[Change]) -> list[tuple[bytes, str]]:
+        """Return the record keys that the target has rejected, with the problem."""
+        if not changes:
+            return []
+        batch = batch_of(self.table, changes)
+        rejections = await self._target.write(batch)
+        self.state.has_rows = len(batch.upserts) > len(rejections) or (self.state.has_rows and not batch.deletes)
+        self.is_dirty = True
+        if not rejections:
+            return []
+        record_keys = {hashable_key(key): record_key for record_key, key, _ in changes}
+        return [(record_keys[hashable_key(rejection.key)], rejection.problem) for rejection in rejections]
+
+    def has_reached(self, offsets: Mapping[TopicPartition, int]) -> bool:
+        return all(self.offset(partition) >= offset for partition, offset in offsets.items())
+
+    def note_progress(self, ends: Offsets, mark: Mark) -> None:
+        """`ends` has only partitions of its topic, and was listed after the mark."""
+        for goal in (self._goal or (ends, mark), (ends, mark)):
+            self._goal = goal
+            if not self.has_reached(goal[0]):
+                return
+            self.on_covered(goal[1])
+        self._goal = None
+
+    def on_covered(self, mark: Mark) -> None:
+        """The copy has applied all records that its topic had at this mark."""
+        state, relation = self.state, self.relation
+        state.caught_up_ms = max(state.caught_up_ms, mark.time_ms)
+        if relation.readiness is not Readiness.READY or not self.has_reached(ready_offsets(relation)):
+            return
+        if not state.is_complete:
+            state.is_complete = state.is_live = self.is_dirty = True
+        if not (state.needs_repair or state.has_lost_records or self.withheld.count):
+            self._reached_ms = mark.complete_ms or self._reached_ms
+        if not self.is_dirty:
+            self.complete_ms = self._reached_ms or self.complete_ms
+
+    def state_text(self) -> str:
+        self.state.positions = {number: (position.offset, position.history) for number, position in self.positions.items()}
+        self.state.has_withheld_rows = bool(self.withheld.count)
+        return self.state.text
+
+    def on_committed(self, text: str) -> None:
+        self.stored_text, self.is_dirty = text, False
+        self.complete_ms = self._reached_ms or self.complete_ms
+
+
+def ready_offsets(relation: Relation) -> dict[TopicPartition, int]:
+    return {TopicPartition(relation.topic, number): offset for number, offset in enumerate(relation.ready_offsets)}

@@ -1,0 +1,158 @@
+"""Derives the shape of a followed table from its source's catalog, and decodes its change events.
+
+A source with a catalog completes the unchanged TOAST values of an update itself, so every event has a whole row.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from hashlib import blake2b
+from typing import Any, Final, final
+
+from odradek.changes.catalog import ROW_KEY, CatalogTable
+from odradek.changes.envelopes import row_type
+from odradek.changes.missing_values import MissingValue
+from odradek.changes.rows import Column, Key, Row, RowType, Table, TableName
+from odradek.client.consumer.core.fetched_part import ConsumerRecord
+from odradek.connect.copying.decoding import Decoder, FieldReader, UnfitRecord, row_reader
+from odradek.connect.copying.shapes import Origin, Shape
+from odradek.connect.copying.values import UNFIT, event_conversion, event_type
+from odradek.schema.parsed_schema import SchemaType
+from odradek.serde.formats.codec import Codec, Decoding, open_codec
+from odradek.serde.reader import RecordReader
+from odradek.serde.registered_schema import Schema
+from odradek.serde.registry_client import RegistryClient
+from odradek.serde.substitutes import substituted_columns
+from odradek.values.conversion import nullable
+from odradek.values.model import Type
+
+_OTHER_KEY: Final = "the topic has a row with a former key of the table"
+# The magic byte and the schema id.
+_PREFIX_BYTES: Final = 5
+
+
+def _codec(schema: str) -> Codec:
+    return open_codec(Schema(schema, SchemaType.AVRO), {})
+
+
+def table_shape(described: CatalogTable, name: TableName, dialect: str) -> Shape:
+    """It omits the columns that the source cannot capture. Raises ValueError and SerdeError."""
+    row = row_type(_codec(described.value_schema).type)
+    if row is None:
+        raise ValueError("its schema is not that of change events")
+    types = {field.name: field.type for field in row.fields}
+    column_ids = {} if described.identity is None else described.identity.columns
+    columns, origins = [], []
+    for column in described.columns:
+        if not column.problem and column.field in types:
+            written = types[column.field]
+            is_nullable = written.is_nullable and column.field not in described.key
+            columns.append(Column(column.name, event_type(written, column.declaration, dialect), is_nullable, column.declaration))
+            origins.append(Origin(column.field, column_ids.get(column.field, ""), column.missing_value))
+    has_hidden_key = described.key == (ROW_KEY,)
+    if has_hidden_key:
+        columns.append(Column(_unused_name(ROW_KEY, columns), RowType("string"), is_nullable=False))
+        origins.append(Origin(ROW_KEY))
+    names = {origin.field: column.name for origin, column in zip(origins, columns, strict=True)}
+    if not names.keys() >= set(described.key):
+        raise ValueError("its events lack a column of its key")
+    table = Table(name, tuple(columns), tuple(names[field] for field in described.key), has_hidden_key, dialect)
+    identity = "" if described.identity is None else described.identity.table
+    return Shape(table, tuple(origins), identity, _signature(_codec(described.key_schema).type))
+
+
+def _unused_name(name: str, columns: list[Column]) -> str:
+    while any(column.name.lower() == name for column in columns):
+        name += "_"
+    return name
+
+
+def _signature(key: Type) -> str:
+    """A key with another schema is another record key, so the source deletes all rows and writes them again when this changes."""
+
+    def outline(part: Type) -> object:
+        properties = {name: value for name, value in part.properties.items() if name in ("connect.name", "connect.parameters")}
+        fields = [(field.name, field.default, outline(field.type)) for field in part.fields]
+        return part.kind, part.bits, part.precision, part.scale, sorted(map(repr, properties.items())), fields, [*map(outline, part.parts)]
+
+    return blake2b(repr([(field.name, field.default, outline(field.type)) for field in key.fields]).encode(), digest_size=8).hexdigest()
+
+
+def missing_values(shape: Shape) -> dict[str, Any]:
+    """By column. One that no longer fits its column is omitted, because the source then writes all rows again."""
+    values = {}
+    for column, origin in zip(shape.table.columns, shape.origins, strict=True):
+        if origin.missing_value:
+            missing = MissingValue.parse(origin.missing_value)
+            codec = _codec(missing.schema)
+            convert = nullable(event_conversion(codec.type, column.type, column.declaration, shape.table.dialect))
+            try:
+                values[column.name] = convert(codec.decoder()(missing.data))
+            except UNFIT:
+                continue
+    return values
+
+
+@final
+class EventDecoder(Decoder):
+    def __init__(self, registry: RegistryClient, topic: str, shape: Shape) -> None:
+        super().__init__(shape.table)
+        self._topic, self._shape = topic, shape
+        self._missing_values = missing_values(shape)
+        self._keys = RecordReader(registry, self._key_decoder, is_key=True, only=SchemaType.AVRO)
+        self._events = RecordReader(registry, self._event_decoder, is_key=False, only=SchemaType.AVRO)
+        # The start of the last record key that had the present schema.
+        self._key_prefix: bytes | None = None
+
+    def _key(self, record: ConsumerRecord) -> Key:
+        return self._keys.read(self._topic, record.key or b"", ())
+
+    def _row(self, record: ConsumerRecord) -> Row | None:
+        if record.headers and (substitutes := substituted_columns(record.headers)):
+            raise UnfitRecord(f"the topic lacks a value of {substitutes} that does not fit its type; list it in the source's TEXT COLUMNS")
+        row = self._events.read(self._topic, record.value or b"", ())
+        if row is None:
+            return None
+        if self.table.has_hidden_key:
+            return (*row, *self._key(record))
+        if (prefix := (record.key or b"")[:_PREFIX_BYTES]) != self._key_prefix:
+            self._key(record)
+            self._key_prefix = prefix
+        return row
+
+    def _key_decoder(self, codec: Decoding) -> Callable[[bytes], Key]:
+        if _signature(codec.type) != self._shape.key_signature:
+            return _reject_key
+        read, decode = row_reader(self._readers(codec.type, self.table.key_positions)), codec.decoder()
+        return lambda payload: read(decode(payload))
+
+    def _event_decoder(self, codec: Decoding) -> Callable[[bytes], Row | None]:
+        written = row_type(codec.type)
+        if written is None:
+            raise ValueError("the record is not a change event")
+        positions = range(len(self.table.columns) - self.table.has_hidden_key)
+        read = row_reader(self._readers(written, positions)) if positions else lambda _: ()
+        decode = codec.decoder()
+
+        def decode_row(payload: bytes) -> Row | None:
+            after = decode(payload)["after"]
+            return None if after is None else read(after)
+
+        return decode_row
+
+    def _readers(self, written: Type, positions: range | tuple[int, ...]) -> list[FieldReader]:
+        types = {field.name: field.type for field in written.fields}
+        readers = []
+        for position in positions:
+            column, origin = self.table.columns[position], self._shape.origins[position]
+            field = origin.field if origin.field in types else origin.former_field
+            if field in types:
+                convert = event_conversion(types[field], column.type, column.declaration, self.table.dialect)
+                readers.append(FieldReader(column.name, field, convert, rejects_null=types[field].is_nullable and not column.is_nullable))
+            else:
+                readers.append(FieldReader(column.name, None, None, self._missing_values.get(column.name), not column.is_nullable))
+        return readers
+
+
+def _reject_key(_: bytes) -> Key:
+    raise UnfitRecord(_OTHER_KEY)

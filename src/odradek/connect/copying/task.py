@@ -1,0 +1,240 @@
+"""Runs the only task of a sink that keeps a copy. It starts a session again after any failure that may pass, and reports the status.
+
+The offsets that count are in the target. The group `connect-NAME` gets them too, so that the usual tools show the sink's lag.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import sqlite3
+import time
+from collections.abc import Collection, Mapping, Sequence
+from contextlib import suppress
+from typing import Final, final
+
+from msgspec.structs import replace
+
+from odradek.base.backoff import Backoff
+from odradek.base.errors import CorruptRecords, SettingError
+from odradek.base.identifiers import TopicPartition
+from odradek.changes.copy_status import CopyPhase, CopyStatus, JobState, JobStatus, TableCopyStatus
+from odradek.client import Admin, ClientError
+from odradek.connect.copying.copies import NewSession, SinkMemory
+from odradek.connect.copying.opening import new_target, registry_of
+from odradek.connect.copying.session import Session
+from odradek.connect.copying.settings import CopySettings, copy_problems
+from odradek.connect.copying.stored_entries import CANCEL, REQUEST, StoredEntries
+from odradek.connect.error_redaction import error_redactor
+from odradek.connect.plugin.errors import AccessDenied, ConnectError, RetriableError
+from odradek.connect.plugin.settings import settings_from
+from odradek.connect.store.errors import StoreFailed
+from odradek.connect.tasks.host import Host, Signals, TaskPlan
+from odradek.connect.tasks.sink_task import GROUP_PREFIX
+from odradek.connect.tasks.stall import Stall
+from odradek.security.acl import AclOperation
+from odradek.serde.errors import RegistryError
+from odradek.serde.registry_client import RegistryClient
+
+log = logging.getLogger("odradek.connect")
+
+RETRY_S: Final = Backoff(0.5, 15.0)
+REPORT_S: Final = 0.5
+# The pause between two rounds, for this long after the last new record, and later.
+ACTIVE_PAUSE_S: Final = 0.05
+ACTIVE_S: Final = 10.0
+IDLE_PAUSE_S: Final = 0.3
+# An idle sink with many tables pauses for this many times the CPU time of a round.
+_IDLE_FACTOR: Final = 20
+_IDLE_PAUSE_S_MAX: Final = 2.0
+_GROUP_COMMIT_S: Final = 5.0
+_NAMED_PROBLEMS_MAX: Final = 3
+_PROBLEM_CHARACTERS_MAX: Final = 2_000
+_RETRIED: Final = (RetriableError, ConnectError, ClientError, RegistryError, StoreFailed, CorruptRecords, OSError, sqlite3.OperationalError)
+_PHASES: Final = [phase.value for phase in CopyPhase]
+
+
+@final
+class CopyTask:
+    def __init__(self, plan: TaskPlan, host: Host, signals: Signals) -> None:
+        """Raises SettingError."""
+        self.request: tuple[JobStatus, Sequence[str]] | None = None
+        self._plan, self._host, self._signals = plan, host, signals
+        self._settings = settings_from(CopySettings, plan.config)
+        for problem in copy_problems(plan.config).values():
+            raise SettingError(problem)
+        self._redacted = error_redactor(plan.connector, plan.config, plan.providers)
+        self._memory, self._stall = SinkMemory(), Stall(host)
+        self._registry: RegistryClient | None = None
+        self._used_topics: set[str] = set()
+        # The last session that has seen all relations, and why no session runs.
+        self._session: Session | None = None
+        self._failure = ""
+        self._job: JobStatus | None = None
+        self._notice: str | None = None
+        self._group_offsets: Mapping[TopicPartition, int] = {}
+        self._group_due_s = 0.0
+
+    def registry(self) -> RegistryClient:
+        if self._registry is None:
+            self._registry = registry_of(self._plan.config, self._plan.defaults)
+        return self._registry
+
+    async def use_topics(self, topics: Collection[str]) -> None:
+        for topic in set(topics) - self._used_topics:
+            await self._host.authorize(AclOperation.READ, topic)
+            self._host.on_topic(topic)
+            self._used_topics.add(topic)
+
+    def on_records(self, count: int) -> None:
+        self._host.on_records(count)
+
+    def on_job(self, status: JobStatus) -> None:
+        if self.request is not None and self.request[0].id == status.id:
+            self._job = status
+            if status.state != JobState.RUNNING:
+                self.request = None
+
+    async def run(self) -> None:
+        """Run until stopped. Raises the error that fails the task."""
+        self._entries = StoredEntries(self._settings.id, (await self._host.owned_offsets()).values(), self._host.store_offsets)
+        self._job = self._entries.job
+        async with Admin(settings=self._plan.client.admin_of_consumer()) as admin:
+            self._host.on_running()
+            copying: asyncio.Task[None] | None = None
+            try:
+                while not self._signals.stop.is_set():
+                    if copying is not None and copying.done():
+                        copying.result()
+                    if self._signals.is_paused:
+                        await _cancel(copying)
+                        copying = None
+                    elif copying is None:
+                        copying = asyncio.create_task(self._run_sessions(admin), name=f"copies of {self._plan.id}")
+                    self._stall.on_turn()
+                    # The sessions report an outage of Kafka.
+                    with suppress(StoreFailed, ClientError):
+                        await self._read_request()
+                        await self._report()
+                        await self._commit_to_group(admin)
+                    await self._signals.pause_s(REPORT_S)
+            finally:
+                await _cancel(copying)
+                if self._registry is not None:
+                    self._registry.close()
+
+    async def _run_sessions(self, admin: Admin) -> None:
+        while True:
+            try:
+                await self._run_session(admin)
+            except NewSession:
+                await asyncio.sleep(ACTIVE_PAUSE_S)
+            except AccessDenied:
+                raise
+            except _RETRIED as error:
+                failure = self._redacted(str(error) or type(error).__name__)
+                if failure != self._failure:
+                    log.warning("a sink cannot update its copy; retrying", extra={"task": str(self._plan.id), "reason": failure})
+                self._failure = failure
+                self._stall.on_failure(RetriableError(failure))
+                await asyncio.sleep(RETRY_S.delay(self._stall.failures - 1))
+
+    async def _run_session(self, admin: Admin) -> None:
+        target = new_target(self._plan.connector, self._plan.config)
+        session = Session(self._settings, target, admin, self._entries, self._memory, self)
+        active_s = time.monotonic()
+        try:
+            await target.open()
+            while True:
+                started_s = time.thread_time()
+                is_busy = await session.run_round()
+                if session.is_started and (self._failure == "" or session.has_progressed):
+                    self._session, self._failure = session, ""
+                    self._stall.on_success()
+                if session.has_news:
+                    active_s = time.monotonic()
+                if is_busy:
+                    await asyncio.sleep(0)
+                elif time.monotonic() - active_s < ACTIVE_S:
+                    await asyncio.sleep(ACTIVE_PAUSE_S)
+                else:
+                    await asyncio.sleep(min(max(IDLE_PAUSE_S, (time.thread_time() - started_s) * _IDLE_FACTOR), _IDLE_PAUSE_S_MAX))
+        finally:
+            try:
+                await session.close()
+            finally:
+                await target.close()
+
+    async def _read_request(self) -> None:
+        stored = (await self._host.table_requests()).get(REQUEST)
+        if stored is None or (self.request is not None and self.request[0].id == stored.id):
+            return
+        kind, job = stored.id.partition(":")[0], self._job
+        if kind == CANCEL:
+            self.request = None
+            if job is not None and job.state in (JobState.WAITING, JobState.RUNNING):
+                self._job = replace(job, state=JobState.CANCELLED, activity="")
+        elif job is None or job.id != stored.id or job.state in (JobState.WAITING, JobState.RUNNING):
+            self._job = JobStatus(stored.id, kind, JobState.WAITING)
+            self.request = self._job, stored.tables
+
+    async def _report(self) -> None:
+        session, job = self._session, self._job
+        previous = self._entries.summary or CopyStatus(CopyPhase.STARTING)
+        tables = None
+        if session is not None:
+            tables = {name: replace(table, problem=self._shown(table.problem)) for name, table in session.table_statuses().items()}
+        elif self._memory.blocks or self._failure:
+            tables = self._entries.tables
+        phase, problem = self._summarize(tables)
+        complete_ms = max(previous.complete_ms or 0, (session and session.complete_ms()) or 0) or None
+        await self._entries.store_status(CopyStatus(phase, problem, complete_ms), tables)
+        if job is not None:
+            await self._entries.store_job(replace(job, tables=tuple(replace(one, problem=self._shown(one.problem)) for one in job.tables)))
+        if (notice := problem or None) != self._notice:
+            self._notice = notice
+            self._host.on_notice(notice)
+
+    def _shown(self, problem: str) -> str:
+        return problem and self._redacted(problem)[:_PROBLEM_CHARACTERS_MAX]
+
+    def _summarize(self, tables: Mapping[str, TableCopyStatus] | None) -> tuple[str, str]:
+        if self._failure:
+            return CopyPhase.BLOCKED, f"{self._failure[:_PROBLEM_CHARACTERS_MAX].rstrip('.')}. The sink retries."
+        if self._session is None or tables is None:
+            return CopyPhase.STARTING, ""
+        phase = max((table.phase for table in tables.values()), key=_PHASES.index, default=CopyPhase.WAITING)
+        # A snapshot or a repair of the source is the reason for a phase, and needs no remedy.
+        routine = (CopyPhase.COPYING, CopyPhase.WAITING) if not self._settings.view else ()
+        troubled = [table for table in tables.values() if table.problem and table.phase not in routine]
+        troubled.sort(key=lambda table: -_PHASES.index(table.phase))
+        problems = [self._session.problem, *(_sentence(f"{table.relation}: {table.problem}") for table in troubled[:_NAMED_PROBLEMS_MAX])]
+        if len(troubled) > _NAMED_PROBLEMS_MAX:
+            problems.append(f"{len(troubled) - _NAMED_PROBLEMS_MAX} more tables have problems.")
+        return phase, " ".join(filter(None, problems))
+
+    async def _commit_to_group(self, admin: Admin) -> None:
+        if self._session is None or time.monotonic() < self._group_due_s:
+            return
+        self._group_due_s = time.monotonic() + _GROUP_COMMIT_S
+        offsets = {
+            TopicPartition(copy.state.topic, number): offset
+            for copy in self._session.copies.by_relation.values()
+            for number, (offset, _) in copy.state.positions.items()
+        }
+        if offsets and offsets != self._group_offsets:
+            self._host.on_positions(offsets)
+            group = self._plan.client.consumer({"group.id": f"{GROUP_PREFIX}{self._plan.id.connector}"})["group.id"]
+            await admin.commit_offsets(group, offsets)
+            self._group_offsets = offsets
+
+
+def _sentence(text: str) -> str:
+    """A remedy can end with a statement."""
+    return text if text.endswith((".", ";")) else f"{text}."
+
+
+async def _cancel(task: asyncio.Task[None] | None) -> None:
+    if task is not None and not task.done():
+        task.cancel()
+        await asyncio.wait([task])

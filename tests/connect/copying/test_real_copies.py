@@ -1,0 +1,279 @@
+"""Sinks from real PostgreSQL and MariaDB sources into both, on a running platform. The source database is the oracle."""
+
+import random
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+
+import psycopg
+import pytest
+
+from tests.connect.copying.stack import WAIT_S, running_stack
+from tests.sampling import random_seed
+from tests.support.database_server import missing_reason
+from tests.support.polling import eventually
+
+MISSING = missing_reason("postgresql") or missing_reason("mariadb")
+pytestmark = [pytest.mark.skipif(MISSING is not None, reason=MISSING or ""), pytest.mark.timeout(900)]
+KINDS = ("postgresql", "mariadb")
+
+POSTGRES_VALUES = {
+    "smallint": ["-32768", "7"],
+    "bigint": ["-9223372036854775808", "5000000000"],
+    "real": ["0.1", "'NaN'", "3.4028235e38", "1e-45"],
+    "double precision": ["0.1", "'-Infinity'", "5e-324"],
+    "numeric(12,2)": ["19.99", "-0.01"],
+    "numeric": ["1.50", "1e40", "0.000000000000000000000000000000000001"],
+    "boolean": ["true", "false"],
+    "text": ["E'tab\\there\\nline \\\\N \\\\ é😀 ''; --'", "''", "'\\N'", "'__debezium_unavailable_value'"],
+    "varchar(5)": ["'ab '"],
+    "char(4)": ["'a'"],
+    "bytea": ["'\\x00ff5c0a'", "''"],
+    "uuid": ["'a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11'"],
+    "json": ['E\'{"b": 1.10,\\n "a": [null]}\'', "'null'"],
+    "jsonb": ["'{\"n\": 12345678901234567890.5}'"],
+    "date": ["'2026-03-04'", "'infinity'", "'0044-03-15 BC'", "'12026-01-01'"],
+    "time": ["'23:59:59.999999'", "'24:00'"],
+    "timetz": ["'10:00+05:30'"],
+    "timestamp": ["'2026-03-04 05:06:07.000008'", "'-infinity'", "'0001-01-01 BC'", "'20000-01-01'"],
+    "timestamp(3)": ["'1969-12-31 23:59:59.999'", "'infinity'"],
+    "timestamptz": ["'2026-03-29 02:30+01'", "'infinity'", "'0100-01-01 00:00+00 BC'", "'20000-01-01 00:00+00'"],
+    "interval": ["'1 year 2 mons -3 days 04:05:06.5'", "'-1.5 seconds'", "'0'"],
+    "bit(1)": ["'1'"],
+    "bit(10)": ["'0000000101'"],
+    "varbit": ["'0010'"],
+    "inet": ["'10.0.0.1/8'"],
+    "money": ["12.34"],
+    "int4range": ["'[1,5)'"],
+    "point": ["'(1.5,2)'"],
+    "integer[]": ["'{1,NULL,3}'", "'{}'"],
+    "text[]": ["ARRAY['a,\"b\\', 'NULL', NULL, '']"],
+    "numeric(5,2)[]": ["'{1.25}'"],
+    "timestamptz[]": ["'{2026-01-01 00:00+00,infinity}'"],
+    "bytea[]": ["ARRAY['\\x5c00'::bytea]"],
+}
+MYSQL_VALUES = {
+    "tinyint unsigned": ["255"],
+    "bigint unsigned": ["18446744073709551615"],
+    "decimal(30,10)": ["-12345678901234567890.0123456789"],
+    "float": ["0.1", "3.402823e38"],
+    "double": ["0.1", "5e-324"],
+    "varchar(20)": ["'é😀\\\\ '' \\0 %s'"],
+    "text": ["''"],
+    "varbinary(8)": ["X'00ff'"],
+    "json": ["'{\"a\": [1, null]}'"],
+    "date": ["'1000-01-01'"],
+    "time(3)": ["'-838:59:59'", "'01:02:03.004'"],
+    "datetime(6)": ["'9999-12-31 23:59:59.999999'"],
+    "timestamp(3) NULL": ["'2026-03-04 05:06:07.008'"],
+    "year": ["2026"],
+    "enum('a','b')": ["'b'"],
+}
+
+
+@pytest.fixture(scope="module")
+def stack():
+    with running_stack() as running:
+        yield running
+
+
+def create_with_values(database, values):
+    database.run(f"CREATE TABLE kinds (id int PRIMARY KEY, {', '.join(f'c{number} {name}' for number, name in enumerate(values))})")
+    cells = [(number, literal) for number, literals in enumerate(values.values()) for literal in literals]
+
+    def insert(first_id):
+        for row_id, (number, literal) in enumerate(cells, first_id):
+            database.run(f"INSERT INTO kinds (id, c{number}) VALUES ({row_id}, {literal})")
+
+    insert(0)
+    return insert
+
+
+def test_postgresql_copy_has_the_types_and_values_of_its_source(stack):
+    source, target = stack.database("postgresql"), stack.database("postgresql")
+    insert = create_with_values(source, POSTGRES_VALUES)
+    odd = '"Odd ""%s"" name"'
+    source.run(
+        f'CREATE SCHEMA sales; CREATE TABLE sales.{odd} ("a b" text, "%" numeric, big text, PRIMARY KEY ("%", "a b"))',
+        f"INSERT INTO sales.{odd} SELECT 'k', 1.0, string_agg(md5(n::text), '') FROM generate_series(1, 500) n",
+        "CREATE TABLE keyless (n int); ALTER TABLE keyless REPLICA IDENTITY FULL; INSERT INTO keyless VALUES (1), (1), (2), (NULL)",
+    )
+    queries = ("SELECT kinds::text FROM kinds", f"SELECT t::text FROM sales.{odd} t", "SELECT n FROM keyless")
+    with stack.following(source):
+        sink = stack.sink(f"SOURCE {source.name}", target)
+        sink.await_equal(source, target, *queries)
+        insert(1_000)
+        source.run(f'UPDATE sales.{odd} SET "%" = 1.00', "DELETE FROM keyless WHERE ctid = '(0,1)'", "DELETE FROM kinds WHERE id < 3")
+        types = "SELECT attname, format_type(atttypid, atttypmod) FROM pg_attribute WHERE attrelid = 'kinds'::regclass"
+        sink.await_equal(source, target, *queries, types)
+        assert sink.differences() == {}
+        sink.await_status("streaming")
+        assert sink.status()["staleness_seconds"] is not None
+
+
+def test_mariadb_source_reaches_both_databases(stack):
+    source, same, other = stack.database("mariadb"), stack.database("mariadb"), stack.database("postgresql")
+    insert = create_with_values(source, MYSQL_VALUES)
+    with stack.following(source):
+        sink, other_sink = (stack.sink(f"{source.name}.kinds", target) for target in (same, other))
+        insert(1_000)
+        sink.await_equal(source, same, "SELECT * FROM kinds")
+        assert sink.differences() == {}
+        # PostgreSQL has no NUL in text, and no negative time.
+        other_sink.await_status("streaming", "4 rows are missing or outdated in the target, because PostgreSQL cannot store its value of c")
+        source.run("UPDATE kinds SET c5 = 'x' WHERE c5 IS NOT NULL", "DELETE FROM kinds WHERE c10 < 0")
+        other_sink.await_status("streaming")
+        other_sink.await_equal(source, other, "SELECT id, c0, c2, c4, c5, c6, c9, c11, c13, c14 FROM kinds")
+        assert other_sink.differences() == {}
+
+
+def test_mariadb_copy_reports_the_values_that_it_cannot_store(stack):
+    source, target = stack.database("postgresql"), stack.database("mariadb")
+    create_with_values(source, POSTGRES_VALUES)
+    with stack.following(source):
+        sink = stack.sink(f"{source.name}.kinds", target)
+        sink.await_status("streaming", "14 rows are missing or outdated")
+        stored = [row_id for (row_id,) in target.run("SELECT id FROM kinds")]
+        source.run(f"DELETE FROM kinds WHERE id <> ALL (ARRAY{stored})")
+        sink.await_status("streaming")
+        sink.await_equal(source, target, "SELECT id, c0, c1, c3, c4, c7, c8, c10, c14, c17, c18 FROM kinds")
+        assert sink.differences() == {}
+
+
+SHOP = (
+    "CREATE TABLE accounts (id int PRIMARY KEY, mail varchar(20) UNIQUE, cents int, favorite int)",
+    "CREATE TABLE entries (id int PRIMARY KEY, account int, cents int, FOREIGN KEY (account) REFERENCES accounts (id))",
+    "ALTER TABLE accounts ADD FOREIGN KEY (favorite) REFERENCES entries (id)",
+)
+BALANCE = "SELECT (SELECT coalesce(sum(cents), 0) FROM accounts) - (SELECT coalesce(sum(cents), 0) FROM entries)"
+
+
+def write_shop(source, rng, numbers):
+    for number in numbers:
+        cents, other = rng.randint(1, 999), rng.randint(0, number)
+        statements = [
+            f"INSERT INTO accounts VALUES ({number}, 'm{number}', {cents})",
+            f"INSERT INTO entries VALUES ({number}, {number}, {cents})",
+            f"UPDATE accounts SET favorite = id WHERE id = {number}",
+        ]
+        if rng.random() < 0.3:
+            statements += [f"UPDATE accounts SET favorite = NULL WHERE id = {other}"]
+            statements += [f"DELETE FROM {table} WHERE id = {other}" for table in ("entries", "accounts")]
+        elif other < number:
+            statements += [
+                f"CREATE TEMPORARY TABLE mails ON COMMIT DROP AS SELECT id, mail FROM accounts WHERE id IN ({other}, {number})",
+                f"UPDATE accounts SET mail = NULL WHERE id IN ({other}, {number})",
+                "UPDATE accounts a SET mail = m.mail FROM mails m WHERE a.id <> m.id AND a.id IN (SELECT id FROM mails)",
+            ]
+        source.run("BEGIN", *statements, "COMMIT")
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_readers_see_whole_transactions_with_cyclic_foreign_keys(stack, kind):
+    rng, source, target = random.Random(random_seed()), stack.database("postgresql"), stack.database(kind)
+    source.run(*SHOP)
+    target.run(*SHOP)
+    write_shop(source, rng, range(20))
+    is_done, queries = threading.Event(), ("SELECT * FROM accounts", "SELECT * FROM entries")
+
+    def read_balances():
+        balances = set()
+        with closing(target.connect(target.name)) as connection, connection.cursor() as cursor:
+            while not is_done.wait(0.005):
+                cursor.execute(BALANCE)
+                balances.add(cursor.fetchone()[0])
+        return balances
+
+    with stack.following(source, "WITH (PARTITIONS = 2)"), ThreadPoolExecutor() as pool:
+        with pytest.raises(psycopg.Error, match="accounts already exists in the target"):
+            stack.sink(f"SOURCE {source.name}", target)
+        balances = pool.submit(read_balances)
+        try:
+            sink = stack.sink(f"SOURCE {source.name}", target, "WITH (TAKE_OVER = TRUE)")
+            for first in range(20, 200, 30):
+                write_shop(source, rng, range(first, first + 30))
+                sink.await_equal(source, target, *queries)
+            writing = pool.submit(write_shop, source, rng, range(200, 600))
+            assert sink.differences() == {}
+            writing.result()
+            sink.await_equal(source, target, *queries)
+        finally:
+            is_done.set()
+        assert balances.result() == {0}
+        target.run("UPDATE accounts SET favorite = NULL", "DELETE FROM entries WHERE id % 2 = 0", "DELETE FROM accounts WHERE id % 2 = 0")
+        assert sink.differences("repair").keys() == {"public.accounts", "public.entries"}
+        sink.await_equal(source, target, *queries)
+
+
+MIGRATIONS = (
+    "ALTER TABLE items ADD plain text, ADD fixed int NOT NULL DEFAULT 7, ADD drawn float DEFAULT random()",
+    "BEGIN; ALTER TABLE items RENAME a TO c; ALTER TABLE items RENAME b TO a; ALTER TABLE items RENAME c TO b; COMMIT",
+    "ALTER TABLE items ALTER n TYPE bigint; UPDATE items SET n = 5000000000 WHERE id = 1",
+    "ALTER TABLE items ALTER n TYPE text USING n + 1, ALTER a TYPE varchar(2) USING left(a, 2)",
+    "ALTER TABLE items DROP b, ADD b date",
+    "ALTER TABLE items ALTER id TYPE bigint",
+    "ALTER TABLE items DROP CONSTRAINT items_pkey, ADD PRIMARY KEY (fixed, id)",
+    "BEGIN; TRUNCATE items; INSERT INTO items (id) VALUES (1), (2); COMMIT",
+)
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_copy_follows_migrations_and_later_tables(stack, kind):
+    source, target = stack.database("postgresql"), stack.database(kind)
+    source.run(
+        "CREATE TABLE items (id int PRIMARY KEY, a varchar(9), b int, n int)", "INSERT INTO items VALUES (1, 'long', 2, 3), (2, 'y', 4, 5)"
+    )
+    with stack.following(source):
+        sink = stack.sink(f"SOURCE {source.name}", target)
+        for number, migration in enumerate(("SELECT", *MIGRATIONS), 10):
+            source.run(migration.replace("left(a, 2)", "left(a::text, 2)"), f"INSERT INTO items (id) VALUES ({number})")
+            names = [name for (name,) in source.run("SELECT column_name FROM information_schema.columns WHERE table_name = 'items'")]
+            sink.await_equal(source, target, f"SELECT {', '.join(names)} FROM items")
+            assert len(target.run("SELECT * FROM items")[0]) == len(names)
+        source.run("ALTER TABLE items RENAME TO goods", "DELETE FROM goods WHERE id = 1", "CREATE TABLE later (n int PRIMARY KEY)")
+        source.run("INSERT INTO later VALUES (1)")
+        sink.await_equal(source, target, "SELECT id FROM goods", "SELECT n FROM later")
+        assert isinstance(target.rows("SELECT * FROM items"), str)
+        source.run("DROP TABLE later")
+        sink.await_status("streaming", "public.later: it was dropped or renamed")
+        assert target.rows("SELECT n FROM later") == [(1,)]
+        assert sink.differences() == {}
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_copy_of_a_view_follows_replacements_and_is_repaired(stack, kind):
+    source, target = stack.database("postgresql"), stack.database(kind)
+    source.run(
+        "CREATE TABLE sales (id int PRIMARY KEY, region text, price numeric(8,2), day date)",
+        "INSERT INTO sales VALUES (1, 'a', 19.99, '2026-01-02'), (2, 'A', 1, NULL), (3, NULL, 2, '2026-01-03'), (4, 'a ', 3, NULL)",
+    )
+    view = f"totals_{source.name}"
+    queries = (
+        "SELECT region, sum(price) AS total FROM {} GROUP BY region",
+        "SELECT region, avg(price) AS mean, max(day) AS last_day, count(*) AS n FROM {} GROUP BY region",
+        "SELECT price, day FROM {}",
+    )
+    with stack.following(source):
+        stack.sql(f"CREATE MATERIALIZED VIEW {view} AS {queries[0].format(source.name + '.sales')}")
+        sink = stack.sink(view, target)
+        for number, (query, columns) in enumerate(
+            zip(queries, ("region, total", "region, mean, last_day, n", "price, day"), strict=True), 5
+        ):
+            stack.sql(f"CREATE OR REPLACE MATERIALIZED VIEW {view} AS {query.format(source.name + '.sales')}")
+            source.run(f"INSERT INTO sales VALUES ({number}, NULL, 4, NULL)")
+            expected = set(source.rows(query.format("sales")))
+            eventually(lambda names=columns: set(target.rows(f"SELECT {names} FROM {view}")), expected, timeout_s=WAIT_S)
+        sink.await_status("streaming")
+        target.run(f"DELETE FROM {view} WHERE price = 1", f"UPDATE {view} SET price = 0 WHERE price = 2")
+        target.run(f"INSERT INTO {view} VALUES (9, NULL, 'stray')")
+        assert list(sink.differences().values()) == list(sink.differences("repair").values()) == [(1, 1, 1)]
+        assert sink.differences() == {}
+        pair = ("SELECT price, day FROM sales", f"SELECT price, day FROM {view}")
+        for damage in (f"DELETE FROM {view}", f"DROP TABLE {view}"):
+            target.run(damage)
+            sink.await_equal(source, target, pair)
+        stack.sql(f"DROP SINK {sink.name}")
+        with pytest.raises(psycopg.Error, match="is the copy of another sink"):
+            stack.sink(view, target)
+        target.run(f"INSERT INTO {view} VALUES (9, NULL, 'stray')")
+        stack.sink(view, target, "WITH (TAKE_OVER = TRUE)").await_equal(source, target, pair)
