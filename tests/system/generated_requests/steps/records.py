@@ -101,7 +101,15 @@ class Writes(PartitionRequests):
         name, indexes, node = self.target()
         self.sequence.situations.add("records deleted")
         partitions = [{"partition_index": index, "offset": self.mostly(self.pick(0, 1, 3, 6), -1, -2, 999)} for index in indexes]
-        await self.send("DeleteRecords", {"topics": [{"name": name, "partitions": partitions}], "timeout_ms": 30_000}, node)
+
+        async def situations(_, odradek):
+            if "REQUEST_TIMED_OUT" not in errors_in(odradek):
+                return []
+            (topic,) = (await self.sequence.clients[1].call("DescribeTopicPartitions", {"topics": [{"name": name}]})).topics
+            return ["ELR member down"] * any(it.eligible_leader_replicas for it in topic.partitions if it.partition_index in indexes)
+
+        request = {"topics": [{"name": name, "partitions": partitions}], "timeout_ms": 30_000}
+        await self.send("DeleteRecords", request, node, situations=situations)
         if "transactions" in self.sequence.situations:
             await self.sequence.generators[Reads].check_state()
 
