@@ -41,6 +41,8 @@ def query(rng, indexes, literals):
         f"SELECT t.id, u.id FROM t JOIN t u ON {same} WHERE t.id = {rng.randrange(30)} ORDER BY {sort_key(rng, 'u.id')} {page}",
         f"SELECT t.id, u.id FROM t LEFT JOIN t u ON u.id = t.id + 1 ORDER BY {sort_key(rng, f't.{first}')}, t.id {page}",
         f"SELECT t.id, u.id FROM t u JOIN t ON u.id = t.id * 2 ORDER BY {sort_key(rng, f't.{first}')}, t.id {page}",
+        f"SELECT id FROM t WHERE {first} IN (SELECT {first} FROM t WHERE id IN (1, 2, {rng.randrange(30)})) ORDER BY id",
+        f"SELECT id FROM t WHERE {first} = (SELECT {first} FROM t WHERE id = {rng.randrange(30)}) ORDER BY id",
         f"SELECT DISTINCT ON ({first}) id FROM t WHERE {where} ORDER BY {sort_key(rng, first)}, id LIMIT 2",
     ]
     return rng.choice(forms)

@@ -108,10 +108,15 @@ class IndexedTable:
     def built(self):
         return sorted(" ".join(index.names).lower() for index in self.writer.snapshot.indexes.values())
 
-    def plan(self, text):
-        catalog = self.catalog
+    def plan(self, text, *, knows_size=False, plans=None):
         planner = Planner(
-            catalog=catalog, whole_catalog=catalog, functions=self.functions, is_stored=lambda _: True, plans=PlanCache(), owner=None
+            catalog=self.catalog,
+            whole_catalog=self.catalog,
+            functions=self.functions,
+            is_stored=lambda _: True,
+            row_count=lambda _: self.writer.snapshot.row_count if knows_size else None,
+            plans=plans or PlanCache(),
+            owner=plans and "ada",
         )
         return planner.plan(parse_statement(text, dialect=STANDARD).query, 0)
 

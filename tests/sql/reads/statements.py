@@ -48,6 +48,13 @@ NARROWING = [
     ("customer IS NULL", ""),
     ("day = {}", "day"),
     ("note = {}", "text"),
+    ("id IN (SELECT id FROM lines WHERE id > {})", "id"),
+    ("id = (SELECT max(id) FROM lines WHERE id < {})", "id"),
+    ("customer IN (SELECT customer FROM accounts WHERE token IN ({}, {}))", "token token"),
+    ("customer = ANY (SELECT cents FROM orders i WHERE i.id IN (SELECT id FROM lines WHERE id <= {}))", "id"),
+    ("note IN (SELECT item FROM lines WHERE id = {})", "id"),
+    ("day IN (SELECT day FROM orders i WHERE i.customer = {})", "customer"),
+    ("id IN (SELECT price FROM orders i WHERE i.customer = {})", "customer"),
 ]
 FILTERS = [
     ("cents > {}", "cents"),
@@ -62,6 +69,9 @@ FILTERS = [
     ("day < now()", ""),
     ("id % 2 = {}", "count"),
     ("cents IS DISTINCT FROM {}", "cents"),
+    ("cents NOT IN (SELECT cents FROM orders i WHERE i.customer = {})", "customer"),
+    ("weight < ANY (SELECT weight FROM orders i WHERE i.customer = {})", "customer"),
+    ("id IN (SELECT id FROM lines l WHERE l.id = o.customer)", ""),
 ]
 EXPRESSIONS = [
     *(f"{name}|" for name in ("id", "customer", "cents", "note", "price", "weight", "day", "paid")),
@@ -97,6 +107,8 @@ OTHERS = [
     ("SELECT id FROM orders o WHERE {where} AND NOT EXISTS (SELECT 1 FROM lines l WHERE l.id = o.id)", ""),
     ("SELECT id, cents IN (SELECT cents FROM orders i WHERE i.id IN (1, 2, {})) FROM orders o WHERE {where}", "id"),
     ("SELECT EXISTS (SELECT 1 FROM orders o WHERE {where})", ""),
+    ("SELECT (SELECT sum(id) FROM lines WHERE id IN (SELECT id FROM orders WHERE day = o.day)) FROM orders o WHERE {where}", ""),
+    ("SELECT l.item, o.note FROM lines l JOIN orders o USING (id) WHERE o.customer IN (SELECT customer FROM orders WHERE id = {})", "id"),
     ("SELECT count(*) FROM (SELECT id FROM orders o WHERE {where} ORDER BY id LIMIT 2) s WHERE id > {}", "id"),
     ("SELECT * FROM (SELECT id, count(*) FROM lines GROUP BY id) s WHERE id = {}", "id"),
     ("WITH s AS (SELECT id, note FROM orders) SELECT * FROM s WHERE id = {}", "id"),

@@ -141,19 +141,25 @@ class ClauseInputs:
     def _subquery(self, node: ast.ScalarSubquery | ast.InSubquery | ast.Exists, scalars: ScalarBinder) -> tree.Subquery:
         self.has_subqueries = True
         query = self._correlated_query(node.query)
+        inputs = [found for value in self._correlated[query] for found in value.inputs.values()]
+        depends_on_row = not all(isinstance(found, tree.OuterValue) for found in inputs)
         if isinstance(node, ast.Exists):
-            return tree.Exists(BOOLEAN, query, node.position)
+            return tree.Exists(BOOLEAN, query, node.position, depends_on_row=depends_on_row)
         if len(query.columns) != 1:
             raise SqlError(f"The subquery must return one column, but it returns {len(query.columns)}.", node.position)
         if isinstance(node, ast.ScalarSubquery):
-            return tree.ScalarSubquery(query.columns[0].type, query, node.position, source_type=query.source_types[0])
+            return tree.ScalarSubquery(
+                query.columns[0].type, query, node.position, source_type=query.source_types[0], depends_on_row=depends_on_row
+            )
         operand, query = self._compared(scalars.value(node.operand), node.operator, query, scalars)
         compared_type = common_type(operand.type, query.types[0])
         if compared_type is None and operand.type is not None:
             raise SqlError(f"Cannot compare {operand.type} to the subquery's {query.types[0]}.", node.position, "Cast one side.")
         require_comparable(compared_type)
         is_three_valued = self._is_three_valued or not self._sources.is_declared
-        return tree.AnySubquery(BOOLEAN, query, node.position, operand, node.operator, compared_type, is_three_valued)
+        return tree.AnySubquery(
+            BOOLEAN, query, node.position, operand, node.operator, compared_type, is_three_valued, depends_on_row=depends_on_row
+        )
 
     def _compared(self, operand: tree.Scalar, operator: str, query: tree.Query, scalars: ScalarBinder) -> tuple[tree.Scalar, tree.Query]:
         """Return both sides of `operand = ANY (query)` in forms whose plain comparison gives the source's result."""

@@ -71,6 +71,8 @@ class OuterValue(Input):
 class Subquery(Input):
     query: Query
     position: Position | None
+    # Whether the query uses a value of the current row. If not, it has the same result for all rows of its SELECT.
+    depends_on_row: bool = field(default=True, kw_only=True)
 
 
 class ScalarSubquery(Subquery):

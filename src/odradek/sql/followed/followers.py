@@ -68,6 +68,13 @@ class Followers:
             raise SqlError(f"The table {table.name} was dropped.")
         return self.of(database)
 
+    def row_count(self, table: Source) -> int | None:
+        """That of a table's latest copy, if it has one. Any thread may call this."""
+        follower = None if table.upstream is None else self._followers.get(table.upstream.database)
+        followed = None if follower is None else follower.tables.get(table.name)
+        state = None if followed is None else followed.latest
+        return None if state is None else state.snapshot.row_count
+
     def _drop(self, name: str) -> None:
         closing = asyncio.create_task(self._followers.pop(name).close(keeps_files=False), name=f"close the follower of {name}")
         self._closing.add(closing)

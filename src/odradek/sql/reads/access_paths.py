@@ -1,4 +1,7 @@
-"""Chooses how a plan reaches the rows of one table without a scan: by whole keys, or else through an index."""
+"""Chooses how a plan reaches the rows of one table without a scan: by whole keys, or else through an index.
+
+A small followed table can also be read whole.
+"""
 
 from __future__ import annotations
 
@@ -7,7 +10,7 @@ from dataclasses import dataclass
 from typing import NamedTuple, final
 
 from odradek.sql.catalog.model import Source
-from odradek.sql.reads.index_reads import IndexPath, IndexRead, Wanted, choose_paths
+from odradek.sql.reads.index_reads import IndexPath, IndexRead, Wanted, choose_paths, whole_table_path
 from odradek.sql.reads.known_values import Condition, Known
 from odradek.sql.reads.lookup_keys import KeyPath, choose_keys
 from odradek.sql.syntax.expressions import Comparison
@@ -20,6 +23,7 @@ class StoredTable(NamedTuple):
 
     source: Source
     layouts: dict[str, IndexLayout]
+    may_read_whole: bool = False
 
 
 class KeyRead(NamedTuple):
@@ -45,6 +49,8 @@ class Access:
 
     @property
     def label(self) -> str:
+        if self.is_whole:
+            return f"read all rows of the table {self.source.name}"
         labels = [f"{path.label} up to the limit" if path.is_ordered else path.label for path in self.index_paths] or [self.path.label]
         return f"read the {'view' if self.source.view else 'table'} {self.source.name} by {', or else by '.join(labels)}"
 
@@ -56,6 +62,10 @@ class Access:
     @property
     def is_ordered(self) -> bool:
         return any(path.is_ordered for path in self.index_paths)
+
+    @property
+    def is_whole(self) -> bool:
+        return not (self.is_narrowed or self.is_ordered)
 
     @property
     def is_exact(self) -> bool:
@@ -86,6 +96,8 @@ def choose_access(
     # A view's column scan already stops at a LIMIT without an order.
     is_served = wanted is not None and (wanted.keys or source.upstream is not None)
     paths = choose_paths(table.layouts, conditions, wanted if is_served else None)
+    if not paths and table.may_read_whole:
+        paths = [whole_table_path(table.layouts)]
     return Access(source, names, paths[0], index_paths=paths) if paths else None
 
 

@@ -152,6 +152,7 @@ class ClientQueries:
             whole_catalog=self.state.catalog if draft is None else draft.state.catalog,
             functions=self.functions(settings),
             is_stored=partial(self._is_stored, self.state.catalog),
+            row_count=self._services.followers.row_count,
             plans=self.plans,
             owner=(permissions.caller.principal, self.plans.generation) if draft is None else None,
         )
@@ -231,6 +232,9 @@ class ClientQueries:
     def _at_hand(self, plan: ReadPlan, literals: Row, arguments: Row, settings: SqlSettings, permissions: Permissions) -> Result | None:
         """A run that fails is repeated in the ordinary way, which reports the faults of its sources first."""
         assert plan.rows is not None
+        # A scan has all that the topics have, whatever the size of its table. A version at hand can be a second old.
+        if plan.rows.reads_whole_table and not settings[OWN_WRITES]:
+            return None
         clearance = self.clearances.find(plan.names, settings, permissions)
         if clearance is None or time.time() >= plan.expires_s:
             return None

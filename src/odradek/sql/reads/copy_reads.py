@@ -25,6 +25,8 @@ def read_copy(snapshot: TableSnapshot, access: Access, read: KeyRead | IndexRead
             entries = _by_keys(snapshot, read, rows_max, opened)
         elif read.index_columns:
             entries = _by_index(snapshot, read, rows_max, opened)
+        elif read.first is None and snapshot.row_count > rows_max and not read.is_narrowed:
+            entries = None
         else:
             entries = read_entries(partial(snapshot.search.scan, opened), read.ranges, read.first, rows_max)
     except Unverified:

@@ -138,6 +138,12 @@ def choose_paths(
     return paths[:_PATHS_MAX]
 
 
+def whole_table_path(layouts: Mapping[str, IndexLayout]) -> IndexPath:
+    """It reads all rows of a followed table in the order of its key."""
+    layout = layouts[_KEY]
+    return IndexPath(_KEY, layout, tuple(IndexedColumn(column.name) for column in layout.columns), (), None)
+
+
 @final
 class _Chooser:
     def __init__(self, conditions: Sequence[Condition], wanted: Wanted | None, *, has_text_times: bool) -> None:

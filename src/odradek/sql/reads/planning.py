@@ -1,14 +1,14 @@
 """Binds a query that ends, once, and chooses its route from the bound tree. The routes are tried from the cheapest to the most general:
 
 1. A row plan, if there is no table, or if a key or an index narrows each one (constant, lookup, index).
+   Failing that, a row plan that also reads whole followed tables, if those are small now (small table).
 2. A column scan, if the query filters and projects one table that has state stores.
 3. DuckDB. A query that may name a topic is bound on this route, because its columns come from the topic's records.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Hashable
-from contextlib import suppress
+from collections.abc import Callable, Hashable, Iterable
 from dataclasses import dataclass, replace
 from typing import Final, NoReturn, final
 
@@ -33,6 +33,7 @@ from odradek.sql.reads.plans import PlanCache, Planned, ReadPlan, Route
 from odradek.sql.reads.query_shapes import Shape, filter_shape, may_read_clock, shape_of
 from odradek.sql.reads.row_expressions import NeedsDuckDb
 from odradek.sql.reads.row_plans import RowPlan
+from odradek.sql.reads.row_runs import ROWS_MAX
 from odradek.sql.reads.table_scans import TableScan
 from odradek.sql.syntax.parameters import nodes_of, with_fixed_clock
 from odradek.sql.syntax.queries import Query, Select, SourceRef
@@ -41,6 +42,8 @@ from odradek.sql.syntax.queries import Query, Select, SourceRef
 _SIZE_PER_PART: Final = 20
 # The event loop expands fewer plain views than this.
 _VIEWS_MAX: Final = 4
+# Python reads this many rows in less time than DuckDB needs for any query. A run has room for as many joined rows.
+SMALL_TABLE_ROWS_MAX: Final = ROWS_MAX // 2
 
 
 class _MayBeTopic(Exception):
@@ -63,6 +66,8 @@ class Planner:
     functions: Functions
     # Whether the state stores or the copy of a source can be read.
     is_stored: Callable[[Source], bool]
+    # The rows of a followed table. None for any other source, and for a table that has not been loaded.
+    row_count: Callable[[Source], int | None] = lambda _: None
     plans: PlanCache
     # The user and the cache's generation, or None if the catalog is a transaction's draft.
     owner: Hashable | None
@@ -96,9 +101,15 @@ class Planner:
         return False
 
     def is_current(self, plan: ReadPlan) -> bool:
-        """The user's ACLs and the state of a table's query can change while the catalog does not."""
+        """The user's ACLs, the state of a table's query and the size of a table can change while the catalog does not."""
+        if plan.small is not None and plan.small != self._small(plan.sources):
+            return False
         sources = self.catalog.sources
         return all(source.name in sources and self.is_stored(source) == (source.name in plan.stored) for source in plan.sources)
+
+    def _small(self, sources: Iterable[Source]) -> frozenset[str]:
+        counts = {source.name: self.row_count(source) for source in sources}
+        return frozenset(name for name, count in counts.items() if count is not None and count <= SMALL_TABLE_ROWS_MAX)
 
     def _planned(self, written: Query, query: Query) -> Planned:
         pulled = ksqldb_source(written, self.catalog, self.functions)
@@ -160,9 +171,12 @@ class Planner:
             assert isinstance(query, Select)
             assert isinstance(bound.query, tree.Select)
             columns = result_columns(query, bound.query, pulled, self.functions)
-        rows = None
-        with suppress(NeedsDuckDb):
-            rows = RowPlan(bound.query, shape, stored, self.functions, is_pull=pulled is not None)
+        rows, small = self._row_plan(bound, shape, stored, is_pull=pulled is not None), None
+        if rows is None:
+            small = self._small(sources)
+        if small:
+            whole = {name: table._replace(may_read_whole=name in small) for name, table in stored.items()}
+            rows = self._row_plan(bound, shape, whole, is_pull=False)
         scan = None
         if isinstance(bound.query, tree.Select) and is_filter_and_projection(bound.query) and _has_stores(bound.scans[0], stored):
             scan = TableScan(bound.query, columns, sources[0], self.functions, shape, rows, is_pull=pulled is not None)
@@ -177,6 +191,7 @@ class Planner:
             sources=sources,
             names=names,
             stored=frozenset(stored),
+            small=small,
             literals=shape.literals,
             variables=frozenset() if executor is None or keeps_literals else executor.arguments.variables(),
             is_light=is_light(query, self.functions),
@@ -185,6 +200,12 @@ class Planner:
             rows=rows,
             scan=scan,
         )
+
+    def _row_plan(self, bound: BoundQuery, shape: Shape, tables: dict[str, StoredTable], *, is_pull: bool) -> RowPlan | None:
+        try:
+            return RowPlan(bound.query, shape, tables, self.functions, is_pull=is_pull)
+        except NeedsDuckDb:
+            return None
 
     def warnings(self, written: Query, pulled: Source | None = None) -> list[str]:
         """What the text of a query deserves a warning for."""
@@ -205,6 +226,8 @@ def _route(rows: RowPlan | None, scan: TableScan | None) -> Route:
         return Route.DUCKDB if scan is None else Route.COLUMN_SCAN
     if not rows.accesses:
         return Route.CONSTANT
+    if rows.reads_whole_table:
+        return Route.SMALL_TABLE
     return Route.LOOKUP if all(isinstance(access.path, KeyPath) for access in rows.accesses) else Route.INDEX
 
 

@@ -42,6 +42,7 @@ class Route(StrEnum):
     CONSTANT = "constant"
     LOOKUP = "lookup"
     INDEX = "index"
+    SMALL_TABLE = "small table"
     COLUMN_SCAN = "column scan"
     DUCKDB = "DuckDB"
     FOLLOW = "follow"
@@ -65,6 +66,8 @@ class ReadPlan:
     sources: Sequence[Source] = ()
     names: tuple[str, ...] = ()
     stored: frozenset[str] = frozenset()
+    # The names of the small tables among them. None if the plan does not depend on that.
+    small: frozenset[str] | None = None
     # Those of the query that was bound. Another query may have other values at the indexes in `variables`.
     literals: Sequence[Literal] = ()
     variables: frozenset[int] = frozenset()

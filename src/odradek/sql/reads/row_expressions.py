@@ -24,7 +24,7 @@ from odradek.sql.types.sql_types import STRING, Row, SqlType
 
 
 class NeedsDuckDb(Exception):
-    """The query has a table that its conditions do not narrow, or a feature that row plans lack."""
+    """The query has a large table that its conditions do not narrow, or a feature that row plans lack."""
 
 
 class Layout(NamedTuple):

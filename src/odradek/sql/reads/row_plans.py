@@ -1,8 +1,8 @@
 """Compiles a bound tree into a *row plan*, which Python runs on a few rows.
 
 It serves a query without a table, and one whose conditions narrow every table by a key or an index. A LIMIT narrows one table, if an
-index has its order. A run never waits, and ends with NotSmall if it finds many rows after all. Its rows, warnings and errors are those
-of DuckDB's route.
+index has its order. A small table need not be narrowed. A run never waits, and ends with NotSmall if it finds many rows after all.
+Its rows, warnings and errors are those of DuckDB's route.
 """
 
 from __future__ import annotations
@@ -17,7 +17,6 @@ from odradek.sql.binder import tree
 from odradek.sql.binder.ordered_text import compared_operands, unprobed_text
 from odradek.sql.binder.scalars import field_value
 from odradek.sql.errors import SqlError
-from odradek.sql.expressions.standard_rules import COMPARISONS
 from odradek.sql.functions.registry import Functions
 from odradek.sql.reads import row_runs
 from odradek.sql.reads.access_paths import Access, StoredTable
@@ -27,8 +26,9 @@ from odradek.sql.reads.query_shapes import Shape
 from odradek.sql.reads.row_aggregates import Groups
 from odradek.sql.reads.row_expressions import Layout, NeedsDuckDb, RowCompiler, converted
 from odradek.sql.reads.row_runs import Page, RowRun
-from odradek.sql.reads.row_sorting import comparable, groups_of, identity_of, shown_row, sorter
+from odradek.sql.reads.row_sorting import groups_of, identity_of, shown_row, sorter
 from odradek.sql.reads.row_sources import FirstOnly, Origins, Planned, Rows, Step, joining, plan_scan
+from odradek.sql.reads.row_subqueries import AnyTest, as_array_condition, for_each_row, narrowing_subqueries, only_value, subqueries_in
 from odradek.sql.reads.row_windows import Window
 from odradek.sql.syntax.expressions import ColumnRef
 from odradek.sql.types.sql_types import STRING, Row, SqlType
@@ -49,6 +49,7 @@ class RowPlan:
         planner = _Planner(tables, compiler, is_pull=is_pull, probes_text=not is_filter_and_projection(query))
         self._rows = planner.query(query, Layout({}, self.arguments.width), (), is_outermost=True)
         self.accesses = planner.accesses
+        self.reads_whole_table = any(access.is_whole for access in self.accesses)
         # Whether a run makes only one read.
         self.reads_once = len(self.accesses) == 1 and isinstance(query, tree.Select) and _has_one_scan(query)
         self._samples = compiler.samples
@@ -113,6 +114,16 @@ class _Planner:
             raise
         self.accesses += filter(None, [planned.access])
         return planned
+
+    def is_narrowed(self, item: tree.FromItem, layout: Layout, conditions: Sequence[tree.Scalar]) -> bool:
+        """Whether this is a table that the conditions narrow without any other source."""
+        if not isinstance(item.relation, tree.Scan) or item.join_kind == "LEFT":
+            return False
+        try:
+            planned = plan_scan(item, conditions, layout, self._tables, self.compiler, self.origins, None, compares_bytes=self._is_pull)
+        except NeedsDuckDb:
+            return False
+        return planned.access is not None and planned.access.is_narrowed
 
     def converted_rows(self, query: tree.Query, types: Sequence[SqlType | None], layout: Layout) -> Rows:
         rows = self.query(query, layout, ())
@@ -201,6 +212,8 @@ class _SelectPlanner:
         self._page = _page_of(select)
         # The step that reads only the first rows of its table, as its position and its access.
         self._limited: tuple[int, Access] | None = None
+        # For `= ANY (query)`, the field with the array of that query's values, if a step has computed it before the sources.
+        self._arrays: dict[tree.AnySubquery, tree.Field] = {}
 
     def plan(self, outer: Sequence[tree.Scalar], *, is_outermost: bool) -> Rows:
         select = self._select
@@ -276,10 +289,12 @@ class _SelectPlanner:
         on = {item: list(map(lifted, item.conditions)) for item in select.sources}
         # The conditions of an inner join can wait until all sources have been read.
         conditions = [*(condition for item in select.sources if item.join_kind != "LEFT" for condition in on[item]), *where]
+        narrowing = [*conditions, *outer]
+        narrowing += self._add_early_subqueries(conditions, narrowing)
         pending, access = list(select.sources), None
         while pending:
-            item, source = self._next_source(pending, [*conditions, *outer], on)
-            is_first, is_padded = len(pending) == len(select.sources), item.join_kind == "LEFT"
+            item, source = self._next_source(pending, narrowing, on)
+            is_first, is_padded = not self._steps, item.join_kind == "LEFT"
             layout = self._layout.extended(source.fields)
             matches = self._compiler.filter(on[item], layout, "ON") if is_padded and on[item] else None
             if source.access is not None and source.access.is_ordered:
@@ -290,21 +305,40 @@ class _SelectPlanner:
         self._probe(select.ordered_text.in_where)
         if access is None or not access.is_exact:
             # A subquery is computed for each row that reaches it.
-            with_subqueries = [condition for condition in conditions if any(_subqueries([condition]))]
+            with_subqueries = [condition for condition in conditions if any(subqueries_in([condition]))]
             self._filter([condition for condition in conditions if condition not in with_subqueries], "WHERE")
             self._filter(with_subqueries, "WHERE")
         self._probe(select.ordered_text.elsewhere)
         self._note_unprobed_text()
 
+    def _add_early_subqueries(self, conditions: Sequence[tree.Scalar], narrowing: Sequence[tree.Scalar]) -> list[tree.Scalar]:
+        """Unless a table is narrowed already, compute the subqueries that may narrow one. Return the conditions that this adds."""
+        subqueries = narrowing_subqueries(conditions)
+        if not subqueries or any(self._planner.is_narrowed(item, self._layout, narrowing) for item in self._select.sources):
+            return []
+        added = []
+        for subquery in subqueries:
+            if isinstance(subquery, tree.AnySubquery):
+                added.append(self._add_array(subquery))
+            else:
+                self._add_subquery(subquery)
+        return added
+
+    def _add_array(self, subquery: tree.AnySubquery) -> tree.Scalar:
+        values_of = self._compared_values(subquery)
+        self._arrays[subquery], condition = as_array_condition(subquery)
+        self._add(lambda run, _, rows: [(*row, values_of(run, row)) for row in rows], [self._arrays[subquery]])
+        return condition
+
     def _next_source(
         self, pending: Sequence[tree.FromItem], conditions: Sequence[tree.Scalar], on: Mapping[tree.FromItem, Sequence[tree.Scalar]]
     ) -> tuple[tree.FromItem, Planned]:
-        """Take the first source that the rows so far narrow, or else the first one that the LIMIT narrows.
+        """Take the first source that the rows so far narrow, or else the first one that the LIMIT narrows, or else a small one.
 
         An outer join and a lateral subquery need all sources before them.
         """
         select, accesses = self._select, self._planner.accesses
-        by_limit: list[tuple[tree.FromItem, Planned]] = []
+        others: list[tuple[tree.FromItem, Planned]] = []
         for item in pending:
             is_padded = item.join_kind == "LEFT"
             if item is not pending[0] and (is_padded or item.is_lateral):
@@ -316,17 +350,17 @@ class _SelectPlanner:
             except NeedsDuckDb:
                 # Trying a subquery in each place would take exponential time.
                 if not isinstance(item.relation, tree.Scan):
-                    if by_limit:
+                    if others:
                         break
                     raise
                 continue
             if source.access is None or source.access.is_narrowed:
                 return item, source
-            by_limit.append((item, source))
+            others.append((item, source))
             accesses.remove(source.access)
-        if not by_limit:
+        if not others:
             raise NeedsDuckDb
-        item, source = by_limit[0]
+        item, source = min(others, key=lambda other: other[1].is_whole_table)
         accesses += filter(None, [source.access])
         return item, source
 
@@ -355,46 +389,47 @@ class _SelectPlanner:
     # Subqueries and table functions
 
     def _add_subqueries(self, values: Iterable[tree.Scalar]) -> None:
-        for subquery in _subqueries(values):
+        for subquery in subqueries_in(values):
             if subquery not in self._layout.positions:
                 self._add_subquery(subquery)
 
     def _add_subquery(self, subquery: tree.Subquery) -> None:
-        value_of: Callable[[RowRun, Row], Any]
         if isinstance(subquery, tree.AnySubquery):
-            value_of = self._any(subquery)
-        else:
-            query = subquery.query
-            if isinstance(subquery, tree.Exists) and isinstance(query, tree.Select) and query.limit is None:
-                query = replace(query, limit=1)
-            rows = self._planner.query(query, self._layout, ())
-            finish = bool if isinstance(subquery, tree.Exists) else _only_value
+            self._add_any(subquery)
+            return
+        query = subquery.query
+        if isinstance(subquery, tree.Exists) and isinstance(query, tree.Select) and query.limit is None:
+            query = replace(query, limit=1)
+        rows_of = self._planner.query(query, self._layout, ())
+        finish = bool if isinstance(subquery, tree.Exists) else only_value
 
-            def value_of(run: RowRun, row: Row) -> Any:
-                run.check_time()
-                return finish(rows(run, row))
+        def step(run: RowRun, _: Row, rows: list[Row]) -> list[Row]:
+            results = for_each_row(subquery, run, rows, lambda row: finish(rows_of(run, row)))
+            return [(*row, result) for row, result in results]
 
-        self._add(lambda run, _, rows: [(*row, value_of(run, row)) for row in rows], [subquery])
+        self._add(step, [subquery])
 
-    def _any(self, subquery: tree.AnySubquery) -> Callable[[RowRun, Row], bool | None]:
-        compared_type = subquery.compared_type
-        if (self._select.has_text_times and compared_type == STRING) or (
-            compared_type and compared_type.base in ("ARRAY", "MAP", "STRUCT")
-        ):
-            raise NeedsDuckDb
+    def _add_any(self, subquery: tree.AnySubquery) -> None:
         self._add_subqueries([subquery.operand])
-        operand = self._compiler.row([converted(subquery.operand, compared_type)], self._layout)
-        rows = self._planner.converted_rows(subquery.query, [compared_type], self._layout)
-        key, (test, _) = comparable(compared_type) or (lambda value: value), COMPARISONS[subquery.operator]
+        operand = self._compiler.row([converted(subquery.operand, subquery.compared_type)], self._layout)
+        values_of = self._compared_values(subquery)
 
-        def value_of(run: RowRun, row: Row) -> bool | None:
-            run.check_time()
-            (value,) = operand(row)
-            results = {None if value is None or other is None else test(key(value), key(other)) for (other,) in rows(run, row)}
-            is_unknown = True not in results and None in results and subquery.is_three_valued
-            return None if is_unknown else True in results
+        def step(run: RowRun, _: Row, rows: list[Row]) -> list[Row]:
+            tests = for_each_row(subquery, run, rows, lambda row: AnyTest(subquery, values_of(run, row)))
+            return [(*row, test.result(operand(row)[0])) for row, test in tests]
 
-        return value_of
+        self._add(step, [subquery])
+
+    def _compared_values(self, subquery: tree.AnySubquery) -> Callable[[RowRun, Row], list[Any]]:
+        if subquery in self._arrays:
+            position = self._layout.positions[self._arrays[subquery]]
+            return lambda _, row: row[position]
+        compared_type = subquery.compared_type
+        is_container = compared_type is not None and compared_type.base in ("ARRAY", "MAP", "STRUCT")
+        if is_container or (self._select.has_text_times and compared_type == STRING):
+            raise NeedsDuckDb
+        rows_of = self._planner.converted_rows(subquery.query, [compared_type], self._layout)
+        return lambda run, row: [value for (value,) in rows_of(run, row)]
 
     def _add_table_calls(self, calls: Sequence[tree.Computed]) -> None:
         if not calls:
@@ -451,16 +486,6 @@ def _page_of(select: tree.Select) -> Page | None:
 
 def _has_one_scan(select: tree.Select) -> bool:
     return len(select.sources) == 1 and isinstance(select.sources[0].relation, tree.Scan)
-
-
-def _subqueries(values: Iterable[tree.Scalar]) -> list[tree.Subquery]:
-    return [found for value in values for found in value.inputs.values() if isinstance(found, tree.Subquery)]
-
-
-def _only_value(rows: list[Row]) -> Any:
-    if len(rows) > 1:
-        raise SqlError("A subquery that is used as a value returned more than one row.")
-    return rows[0][0] if rows else None
 
 
 def _compares_text(select: tree.Select) -> bool:

@@ -1,4 +1,4 @@
-"""Plans the FROM clause of a row plan as nested loops. Each table must be narrowed by constants, or by the tables read before it."""
+"""Plans the FROM clause of a row plan as nested loops. Each table must be small, or be narrowed by the values known before it."""
 
 from __future__ import annotations
 
@@ -30,6 +30,10 @@ class Planned(NamedTuple):
     rows: Rows
     fields: Sequence[tree.Input | None]
     access: Access | None = None
+
+    @property
+    def is_whole_table(self) -> bool:
+        return self.access is not None and self.access.is_whole
 
 
 class FirstOnly(NamedTuple):
