@@ -4,7 +4,8 @@ The topic `PREFIX.catalog` is compacted and has one partition. It has a JSON rec
 the tables of the first listing. A table's topic exists before its record does. The record leaves the state READY before the topic gets an
 event that could make it differ from the table. So a read is right if the record is READY and equal before and after it, and the read
 includes the `ready_offsets` of the topic with the `topic_id`. One more record has the source's progress, and is replaced every few seconds.
-The record of a collation precedes those of the tables that use it. Each view has a record too, which follows that of the source.
+The record of a collation precedes those of the tables that use it. Each view and each sequence without an owner has a record too,
+which follows that of the source.
 
 `source_state` decides what a source writes, and `readability` what a reader does with it. `channels` lists what is not in the catalog.
 """
@@ -17,7 +18,7 @@ from typing import Final, final
 
 import msgspec
 
-from odradek.changes.structure import Structure
+from odradek.changes.structure import SequenceOptions, Structure
 
 # The only field of the record key of a table without a primary key. It is a string that tells equal rows apart, and is not in the row.
 ROW_KEY: Final = "__row"
@@ -26,6 +27,7 @@ PROGRESS_KEY: Final = b"progress"
 _TABLE_KEY_PREFIX: Final = b"table "
 _COLLATION_KEY_PREFIX: Final = b"collation "
 _VIEW_KEY_PREFIX: Final = b"view "
+_SEQUENCE_KEY_PREFIX: Final = b"sequence "
 
 
 class TableStatus(StrEnum):
@@ -202,6 +204,19 @@ class CatalogView(msgspec.Struct, frozen=True, omit_defaults=True):
         return f"{self.schema}.{self.name}"
 
 
+class CatalogSequence(msgspec.Struct, frozen=True, omit_defaults=True):
+    """A sequence of PostgreSQL that no column owns. Release 0.5 did not write this record."""
+
+    schema: str
+    options: SequenceOptions
+    # The `collection` of each captured table that uses it in a default.
+    tables: tuple[str, ...] = ()
+
+    @property
+    def collection(self) -> str:
+        return f"{self.schema}.{self.options.name}"
+
+
 class CatalogSource(msgspec.Struct, frozen=True):
     """`kind` is postgresql or mysql."""
 
@@ -262,6 +277,7 @@ class Catalog:
         self.collations: dict[str, CatalogCollation] = {}
         # By `collection`.
         self.views: dict[str, CatalogView] = {}
+        self.sequences: dict[str, CatalogSequence] = {}
 
     def apply(self, key: bytes | None, value: bytes | None) -> None:
         """Other keys are skipped, because a later release may add them. Raises ValueError for an invalid value."""
@@ -284,9 +300,17 @@ class Catalog:
                 self.views.pop(collection, None)
             else:
                 self.views[collection] = msgspec.json.decode(value, type=CatalogView)
+        elif key is not None and key.startswith(_SEQUENCE_KEY_PREFIX):
+            collection = key.removeprefix(_SEQUENCE_KEY_PREFIX).decode()
+            if value is None:
+                self.sequences.pop(collection, None)
+            else:
+                self.sequences[collection] = msgspec.json.decode(value, type=CatalogSequence)
 
 
-def catalog_record(entry: CatalogTable | CatalogSource | CatalogProgress | CatalogCollation | CatalogView) -> tuple[bytes, bytes]:
+def catalog_record(
+    entry: CatalogTable | CatalogSource | CatalogProgress | CatalogCollation | CatalogView | CatalogSequence,
+) -> tuple[bytes, bytes]:
     """The key and the value."""
     match entry:
         case CatalogSource():
@@ -299,11 +323,17 @@ def catalog_record(entry: CatalogTable | CatalogSource | CatalogProgress | Catal
             key = _COLLATION_KEY_PREFIX + entry.name.encode()
         case CatalogView():
             key = view_key(entry.collection)
+        case CatalogSequence():
+            key = sequence_key(entry.collection)
     return key, msgspec.json.encode(entry)
 
 
 def view_key(collection: str) -> bytes:
     return _VIEW_KEY_PREFIX + collection.encode()
+
+
+def sequence_key(collection: str) -> bytes:
+    return _SEQUENCE_KEY_PREFIX + collection.encode()
 
 
 def catalog_topic(prefix: str) -> str:

@@ -7,8 +7,11 @@ the database prints them with the search path `public`. An excluded column does 
 from __future__ import annotations
 
 from enum import StrEnum
+from typing import Final
 
 import msgspec
+
+_BIGINT_OID: Final = 20
 
 
 class ConstraintKind(StrEnum):
@@ -76,8 +79,8 @@ class DataType(msgspec.Struct, frozen=True, omit_defaults=True):
         return self.kind == "b" and self.inner_oid != 0
 
 
-class OwnedSequence(msgspec.Struct, frozen=True, array_like=True):
-    """The sequence of a serial or identity column. It is in the table's schema."""
+class SequenceOptions(msgspec.Struct, frozen=True, array_like=True):
+    """A row of `pg_sequence`, with the name of its sequence."""
 
     name: str
     start: int
@@ -86,6 +89,7 @@ class OwnedSequence(msgspec.Struct, frozen=True, array_like=True):
     maximum: int
     cache: int
     cycles: bool
+    type_oid: int = _BIGINT_OID
 
 
 class ColumnStructure(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -103,7 +107,8 @@ class ColumnStructure(msgspec.Struct, frozen=True, omit_defaults=True):
     pretty_default: str = ""
     identity: str = ""
     generated: str = ""
-    sequence: OwnedSequence | None = None
+    # The sequence that it owns, as a serial or identity column does. It is in the table's schema.
+    sequence: SequenceOptions | None = None
     # The schema and the name of its collation, unless that is the database's default.
     collation: tuple[str, str] | None = None
     comment: str | None = None

@@ -150,6 +150,12 @@ def test_psql_describes_the_same_relation(shop, command):
         "SELECT indkey::varchar, indoption::text FROM pg_index WHERE indexrelid = 'by_customer'::regclass",
         "SELECT current_schema(), 'billing.invoices'::regclass IS NULL, pg_get_serial_sequence('customers', 'id')",
         "SELECT current_schema",
+        "SELECT * FROM information_schema.sequences ORDER BY sequence_name",
+        "SELECT schemaname, sequencename, data_type, start_value, min_value, max_value, increment_by, cycle, cache_size "
+        "FROM pg_sequences ORDER BY 2",
+        "SELECT seqrelid::regclass, format_type(seqtypid, NULL), seqmin, seqmax FROM pg_sequence ORDER BY seqmax, seqincrement",
+        "SELECT column_name, identity_start, identity_increment, identity_minimum, identity_maximum, identity_cycle "
+        "FROM information_schema.columns WHERE table_name = 'order' ORDER BY ordinal_position",
     ],
 )
 def test_catalog_query_gives_the_same_rows(shop, query):
@@ -294,7 +300,7 @@ def test_released_names_still_find_the_tables(shop):
 def test_open_session_follows_migrations(platform):
     urls = followed(platform, "changing", "CREATE TABLE t (id int PRIMARY KEY, name varchar(5)); INSERT INTO t VALUES (1, 'a')")
     migration = """
-        ALTER TABLE t ALTER name TYPE varchar(9); CREATE INDEX by_name ON t (name); CREATE SCHEMA later;
+        ALTER TABLE t ALTER name TYPE varchar(9); CREATE INDEX by_name ON t (name); CREATE SCHEMA later; CREATE SEQUENCE s;
         CREATE VIEW later.v AS SELECT id FROM t; CREATE TABLE events (id int PRIMARY KEY) PARTITION BY HASH (id)"""
     with psycopg.connect(urls.copy, autocommit=True) as connection:
 
@@ -313,7 +319,9 @@ def test_open_session_follows_migrations(platform):
         connection.execute("SET ksql.query.read.your.writes = true; SET ksql.query.read.your.writes.timeout.ms = 200000")
         outcomes(urls.original, "CREATE VIEW fresh AS SELECT name FROM t")
         assert outcome(connection, "TABLE fresh") == [("a",)]
-        outcomes(urls.original, "DROP INDEX by_name")
+        assert outcome(connection, "SELECT sequencename FROM pg_sequences") == [("s",)]
+        outcomes(urls.original, "DROP INDEX by_name; DROP SEQUENCE s")
+        assert outcome(connection, "SELECT sequencename FROM pg_sequences") == []
         assert outcome(connection, kinds) == [("events", "p")]
 
 

@@ -46,8 +46,10 @@ CREATE INDEX by_customer ON "order" (customer, price DESC);
 INSERT INTO "order" (customer, token, quantity, price, details, tags) VALUES
     (1, md5('a')::uuid, 2, 9.5, '{"lines": [{"sku": "a", "n": 1}, {"sku": "b", "n": 3}]}', '{new,"a b"}'), (1, NULL, 1, 20, '[]', NULL);
 
+CREATE SEQUENCE tickets INCREMENT 50;
+CREATE SEQUENCE billing.numbers AS smallint MINVALUE -3 MAXVALUE 900 START 7 CACHE 4 CYCLE;
 CREATE TABLE billing.invoices (
-    year int, number int, "order" bigint REFERENCES "order", state billing.state, period daterange,
+    year int, number int DEFAULT nextval('billing.numbers'), "order" bigint REFERENCES "order", state billing.state, period daterange,
     PRIMARY KEY (number, year), EXCLUDE USING gist (period WITH &&)
 );
 CREATE TABLE billing."Lines" (

@@ -19,6 +19,7 @@ from odradek.changes.catalog import (
     TableStatus,
     catalog_record,
     catalog_topic,
+    sequence_key,
     view_key,
 )
 from odradek.changes.source_state import CATCHING_UP, TableFacts, becomes_ready, with_ready_offsets
@@ -174,7 +175,7 @@ class CatalogTopic:
             records.append(catalog_record(self._source))
         # A reader of release 0.5 ignores a topic that starts with many records of an unknown kind.
         if is_listed or self._published.source is not None:
-            records += self._changed_views()
+            records += [*self._changed_views(), *self._changed_sequences()]
         if records:
             await self._send(records)
 
@@ -185,6 +186,13 @@ class CatalogTopic:
         fitted = (fitted_view(view) for view in views.values() if view is not None)
         records: list[_Record] = [catalog_record(view) for view in fitted if view != published.get(view.collection)]
         return records + [(view_key(collection), None) for collection in published.keys() - views.keys()]
+
+    def _changed_sequences(self) -> list[_Record]:
+        sequences, published = self._capture.sequences, self._published.sequences
+        if sequences is None:
+            return []
+        records: list[_Record] = [catalog_record(sequence) for name, sequence in sequences.items() if sequence != published.get(name)]
+        return records + [(sequence_key(collection), None) for collection in published.keys() - sequences.keys()]
 
     async def _send(self, records: Sequence[_Record]) -> None:
         rows = [(key, value, 0, None, ()) for key, value in records]

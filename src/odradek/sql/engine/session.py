@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import re
 import time
-from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Collection, Mapping, Sequence
 from contextlib import asynccontextmanager, nullcontext, suppress
 from dataclasses import dataclass, replace
 from functools import partial
@@ -195,9 +195,9 @@ class EngineSession:
     def _types(self, state: State) -> Mapping[str, SqlType]:
         return visible_types(self.permissions.caller, state, self._services.access)
 
-    async def topics(self) -> list[str]:
+    async def topics(self, among: Collection[str] | None = None) -> list[str]:
         with as_sql_errors():
-            names = filter(self.permissions.sees_topic, await self._services.cluster.topic_names())
+            names = filter(self.permissions.sees_topic, await self._services.cluster.topic_names(among))
             deleted = self.permissions.draft.deleted_topics if self.permissions.draft else ()
             return [name for name in names if name not in deleted and not self.settings.matches(HIDDEN_TOPICS, name)]
 

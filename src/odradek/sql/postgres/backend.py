@@ -20,6 +20,7 @@ from odradek.sql.functions.standard.text_forms import type_name
 from odradek.sql.postgres import commands, messages
 from odradek.sql.postgres.catalog import query_catalog
 from odradek.sql.postgres.catalog_activity import process_id_oids
+from odradek.sql.postgres.catalog_cache import CatalogCache
 from odradek.sql.postgres.catalog_functions import Identity
 from odradek.sql.postgres.catalog_relations import source_columns
 from odradek.sql.postgres.commands import (
@@ -117,6 +118,7 @@ class Backend:
         self._definitions = SessionDefinitions(session, self.transactions)
         self._tables = PlainTables(session, self.transactions, self._definitions, self.warn)
         self._temporary = TemporaryViews(session, self._engine_columns)
+        self._catalog_cache = CatalogCache()
         self._reported: dict[str, str] = {}
         # The source that the connection's database names.
         self._home: HomeSource | None = None
@@ -401,6 +403,7 @@ class Backend:
             self.settings.values,
             self._search_path,
             self._temporary.views,
+            self._catalog_cache,
             only_describes=only_describes,
         )
 

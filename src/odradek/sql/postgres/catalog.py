@@ -1,7 +1,8 @@
 """Answers queries of `pg_catalog` and `information_schema`, and calls of functions such as `version()`.
 
-Clients send such queries in PostgreSQL's own dialect, with subqueries and casts that the engine does not have. Each one therefore runs on a
-fresh DuckDB database. That database holds only the catalog, may only be read, and has limits on time and size.
+Clients send such queries in PostgreSQL's own dialect, with subqueries and casts that the engine does not have. Each one therefore runs in
+DuckDB, on temporary tables in a database that only its user's catalog queries share. A query may only read, within
+limits on time and size.
 """
 
 from __future__ import annotations
@@ -10,7 +11,7 @@ import asyncio
 import re
 import threading
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from datetime import datetime, timedelta
@@ -32,12 +33,15 @@ from odradek.sql.postgres.catalog_activity import (
     take_signals,
     with_signal_columns,
 )
+from odradek.sql.postgres.catalog_cache import CatalogCache
 from odradek.sql.postgres.catalog_dialect import CatalogTranslation
 from odradek.sql.postgres.catalog_functions import CatalogFunctions, Identity
+from odradek.sql.postgres.catalog_objects import CatalogObjects
 from odradek.sql.postgres.catalog_parsing import (
     constant_words,
     function_name,
     json_columns,
+    named_columns,
     named_schemas,
     parse_catalog_query,
     required_relations,
@@ -47,7 +51,7 @@ from odradek.sql.postgres.catalog_parsing import (
 )
 from odradek.sql.postgres.catalog_relations import Listing, Mentions
 from odradek.sql.postgres.catalog_rows import catalog_rows
-from odradek.sql.postgres.catalog_tables import TABLE_NAMES, VECTOR_COLUMNS, CatalogRow, named_row, table_setup
+from odradek.sql.postgres.catalog_tables import TABLE_NAMES, VECTOR_COLUMNS, TableSetup, named_row, table_setup
 from odradek.sql.postgres.commands import SetSetting, name_of
 from odradek.sql.postgres.messages import LIMIT_EXCEEDED, PostgresError
 from odradek.sql.postgres.result_values import DeclaredColumn, DeclaredType
@@ -68,11 +72,13 @@ RESULT_BYTES_MAX: Final = 32 << 20
 
 _RELATION_WORD: Final = re.compile(
     r"pg_(class|attribute|tables|(mat)?views|index(es)?|constraint|depend|get_\w+def|my_temp_schema)|information_schema|(to_)?regclass"
-    r"|pg_(am|attrdef|collation|description|inherits|opclass|sequence|get_serial_sequence)|(col|obj)_description"
+    r"|pg_(am|attrdef|collation|description|inherits|opclass|sequences?|get_serial_sequence)|(col|obj)_description"
 )
 _ZONED_WORD: Final = re.compile(r"now|(current_|local)(date|time|timestamp)|timestamptz|to_timestamp|zone")
 # SQLAlchemy looks up the items of this result column by number. Other arrays of numbers are text, as `_column_type` explains.
 _NUMBER_ARRAYS: Final = ("elements_opclass",)
+# A session can change its rows at any time.
+_SETTINGS_TABLE: Final = "pg_settings"
 _CHAR: Final = DeclaredType(oid=18, size=1, modifier=-1)
 _INT2_VECTOR: Final = DeclaredType(oid=22, size=-1, modifier=-1, binary=int2_vector)
 _THREADS: Final = ThreadPoolExecutor(CONCURRENT_MAX, "odradek sql catalog")
@@ -86,6 +92,7 @@ async def query_catalog(
     settings: Mapping[str, str],
     path: SearchPath,
     temporary: Mapping[str, TemporaryView],
+    cache: CatalogCache,
     *,
     only_describes: bool,
 ) -> tuple[Answer, list[SetSetting]]:
@@ -104,19 +111,25 @@ async def query_catalog(
             warnings.append("This query uses the catalog, so its expressions follow DuckDB's rules. Compute values in a separate query.")
         signals = take_signals(tree)
         needs_relations = any(map(_RELATION_WORD.fullmatch, words))
-        listing = Listing(
-            session, temporary, Mentions(needs_relations, words, constant_words(tree), required_relations(tree), named_schemas(tree))
-        )
+        mentions = Mentions(needs_relations, words, constant_words(tree), required_relations(tree), named_schemas(tree))
+        listing = Listing(session, temporary, mentions, cache)
         objects = await listing.objects(path)
         warnings += listing.warnings
-        wanted = set(map(table_name, tree.find_all(exp.Table)))
-        tables = await loop.run_in_executor(_THREADS, catalog_rows, objects, identity.user, identity.database, settings, wanted)
+        wanted = TABLE_NAMES.intersection(map(table_name, tree.find_all(exp.Table)))
+        if "pg_sequences" in wanted and ("last_value" in words or tree.is_star):
+            warnings.append("The last_value of a sequence is NULL here, because a source does not follow it. Query it in its database.")
+        known: dict[str, TableSetup] = cache.get(("tables", needs_relations), objects, dict)
+        tables = {name: known[name] for name in wanted if name in known and name != _SETTINGS_TABLE}
+        if missing := wanted - tables.keys():
+            tables |= await loop.run_in_executor(_THREADS, _table_setups, objects, identity, settings, missing)
+            known |= tables
         if reads_activity:
             sessions = list_sessions(session, identity.user, identity.database)
             activity = await loop.run_in_executor(_THREADS, activity_rows, sessions)
-            tables[ACTIVITY_TABLE] = [named_row(ACTIVITY_TABLE, row) for row in activity]
+            tables[ACTIVITY_TABLE] = table_setup(ACTIVITY_TABLE, [named_row(ACTIVITY_TABLE, row) for row in activity])
         functions = CatalogFunctions(objects, identity, settings)
-        columns, rows = await loop.run_in_executor(_THREADS, _run, tree, tables, functions, is_abandoned.is_set)
+        principal = session.permissions.caller.principal
+        columns, rows = await loop.run_in_executor(_THREADS, _run, tree, tables, functions, principal, is_abandoned.is_set)
     except (JobFailed, SqlglotError, RecursionError, ValueError) as error:
         raise unsupported(str(error).partition("\n")[0]) from None
     finally:
@@ -128,6 +141,13 @@ async def query_catalog(
         await asyncio.sleep(0)
         await asyncio.sleep(0)
     return answer, assignments
+
+
+def _table_setups(
+    objects: CatalogObjects, identity: Identity, settings: Mapping[str, str], names: Collection[str]
+) -> dict[str, TableSetup]:
+    tables = catalog_rows(objects, identity.user, identity.database, settings, names)
+    return {name: table_setup(name, rows) for name, rows in tables.items()}
 
 
 def _computes_values(tree: exp.Query) -> bool:
@@ -158,18 +178,19 @@ def _take_assignments(tree: exp.Query) -> list[SetSetting]:
 
 
 def _run(
-    tree: exp.Query, tables: Mapping[str, Sequence[CatalogRow]], functions: CatalogFunctions, is_abandoned: Callable[[], bool]
+    tree: exp.Query, tables: Mapping[str, TableSetup], functions: CatalogFunctions, principal: str, is_abandoned: Callable[[], bool]
 ) -> tuple[tuple[Column, ...], list[Row]]:
-    documents = json_columns(tree)
+    documents, named = json_columns(tree), named_columns(tree)
     # asyncpg recognizes a range type only if its alias of `typtype` has the type "char".
     type_kinds = {alias.alias for alias in tree.find_all(exp.Alias) if (alias.this.name, alias.alias) == ("typtype", "kind")}
-    constraint_kinds = {str(row["contype"]) for row in tables.get("pg_constraint", ())}
-    translation = CatalogTranslation(tree, functions, {name for name, rows in tables.items() if not rows}, constraint_kinds)
-    setups = [table_setup(name, tables[name]) for name in translation.tables]
+    constraint_kinds = tables["pg_constraint"].values("contype") if "pg_constraint" in tables else set()
+    translation = CatalogTranslation(tree, functions, {name for name, setup in tables.items() if setup.rows is None}, constraint_kinds)
+    setups = [tables[name] if named is None else tables[name].with_only(named) for name in translation.tables]
     job = Job(
         query=translation.text,
-        setup=[statement for statement, _ in setups],
-        inputs=[rows for _, inputs in setups for rows in inputs],
+        user=f"catalog of {principal}",
+        setup=[setup.statement for setup in setups],
+        inputs=[rows for setup in setups for rows in setup.inputs()],
         callbacks=functions.callbacks,
         memory_bytes=MEMORY_BYTES_MIN,
         spill_bytes=0,

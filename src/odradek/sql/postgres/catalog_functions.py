@@ -5,18 +5,16 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
-from functools import cached_property
 from typing import Any, Final, final
 
 import pyarrow as pa
 from sqlglot import exp
 
-from odradek.changes.catalog import CatalogIndex
 from odradek.sql.duck.jobs import Callback
 from odradek.sql.duck.storage import rows_of, storage_of
-from odradek.sql.postgres.catalog_objects import TEMPORARY_SCHEMA_OID, CatalogObjects, Key, Relation, quoted, schema_oid
+from odradek.sql.postgres.catalog_objects import TEMPORARY_SCHEMA_OID, CatalogObjects, Relation, quoted, schema_oid
 from odradek.sql.postgres.catalog_parsing import unsupported
-from odradek.sql.postgres.catalog_rows import collation_oid, domain_keys
+from odradek.sql.postgres.catalog_rows import collation_oid
 from odradek.sql.postgres.catalog_tables import SYSTEM_RELATIONS
 from odradek.sql.postgres.commands import name_of
 from odradek.sql.postgres.settings import SERVER_VERSION
@@ -85,7 +83,7 @@ class CatalogFunctions:
             "format_type": (STRING, lambda oid, modifier: objects.type_name(int(oid), int(modifier or -1))),
             "obj_description": (STRING, self._object_comment),
             "col_description": (STRING, self._column_comment),
-            "pg_get_expr": (STRING, lambda text, _, is_pretty: self._pretty_defaults.get(text, text) if is_pretty == "true" else text),
+            "pg_get_expr": (STRING, lambda text, _, is_pretty: objects.pretty_defaults.get(text, text) if is_pretty == "true" else text),
             "pg_get_viewdef": (STRING, self._view_definition),
             "pg_get_indexdef": (STRING, self._index_definition),
             "pg_get_constraintdef": (STRING, self._constraint_definition),
@@ -107,16 +105,9 @@ class CatalogFunctions:
             ),
         }
 
-    @cached_property
-    def _class_oids(self) -> dict[str, int]:
-        objects = self._objects
-        oids = {name: oid for oid, name in SYSTEM_RELATIONS.items()}
-        oids |= {f"{schema}.{name}": oid for oid, (schema, name) in objects.class_names.items()}
-        return oids | {alias: relation.oid for relation in objects.relations for alias in relation.aliases} | objects.visible_oids
-
     def _class_oid(self, text: str) -> int | None:
-        name = text.replace('"', "").removeprefix("pg_catalog.")
-        return int(text) if text.isdigit() else self._class_oids.get(name) or self._class_oids.get(name.removeprefix("public."))
+        name, oids = text.replace('"', "").removeprefix("pg_catalog."), self._objects.class_oids
+        return int(text) if text.isdigit() else oids.get(name) or oids.get(name.removeprefix("public."))
 
     def _class_name(self, text: str) -> str | None:
         oid = self._class_oid(text) or 0
@@ -148,23 +139,9 @@ class CatalogFunctions:
             self._objects.is_searched(collation[0]) for collation in self._objects.collations if collation_oid(collation) == int(oid)
         )
 
-    @cached_property
-    def _indexes(self) -> dict[int, tuple[Relation, CatalogIndex]]:
-        return {index.oid: (relation, index.described) for relation in self._objects.relations for index in relation.indexes}
-
-    @cached_property
-    def _keys(self) -> dict[int, Key]:
-        keys = {key.oid: key for relation in self._objects.relations for key in relation.keys}
-        return keys | {key.oid: key for described in self._objects.types.values() for key in domain_keys(described)}
-
-    @cached_property
-    def _pretty_defaults(self) -> dict[str | None, str]:
-        columns = (column for relation in self._objects.relations for column in relation.columns)
-        return {column.default: column.pretty_default for column in columns if column.pretty_default}
-
     def _object_comment(self, oid: str, catalog: str | None = None) -> str | None:
         if catalog == "pg_constraint":
-            return self._keys[int(oid)].described.comment if int(oid) in self._keys else None
+            return self._objects.keys[int(oid)].described.comment if int(oid) in self._objects.keys else None
         relation = self._relation(oid) if catalog in (None, "pg_class") else None
         return None if relation is None else relation.comment
 
@@ -181,9 +158,9 @@ class CatalogFunctions:
         return relation.definition if is_pretty == "false" else relation.pretty_definition or relation.definition
 
     def _index_definition(self, oid: str, position: str = "0", is_pretty: str | None = "false") -> str | None:
-        if int(oid) not in self._indexes:
+        if int(oid) not in self._objects.indexes:
             return None
-        relation, index = self._indexes[int(oid)]
+        relation, index = self._objects.indexes[int(oid)]
         if position == "0":
             return self._objects.index_statement(relation, index, is_pretty=is_pretty == "true")
         parts = []
@@ -193,7 +170,7 @@ class CatalogFunctions:
         return dict(enumerate([*parts, *map(quoted, index.included)], 1)).get(int(position))
 
     def _constraint_definition(self, oid: str, is_pretty: str | None = "false") -> str | None:
-        key = self._keys.get(int(oid))
+        key = self._objects.keys.get(int(oid))
         return None if key is None else self._objects.key_definition(key, is_pretty=is_pretty == "true")
 
     def _serial_sequence(self, table: str, column: str | None) -> str | None:

@@ -12,7 +12,8 @@ from functools import cached_property
 from typing import Final, NamedTuple, final
 
 from odradek.changes.catalog import CatalogIndex, IndexColumn
-from odradek.changes.structure import ColumnStructure, Constraint, ConstraintKind, DataType
+from odradek.changes.structure import ColumnStructure, Constraint, ConstraintKind, DataType, SequenceOptions
+from odradek.sql.postgres.catalog_tables import SYSTEM_RELATIONS
 from odradek.sql.postgres.result_values import SCALAR_TYPES, UUID, PostgresType
 
 TEMPORARY_SCHEMA_OID: Final = 13_001
@@ -101,6 +102,22 @@ class Relation(NamedTuple):
         return [names.index(column) for column in columns]
 
 
+class SequenceRelation(NamedTuple):
+    """`owner` has the relation and the number of the column that owns it, if any."""
+
+    oid: int
+    schema: str
+    options: SequenceOptions
+    owner: tuple[Relation, int] | None = None
+
+    @property
+    def is_identity(self) -> bool:
+        if self.owner is None:
+            return False
+        relation, number = self.owner
+        return bool(relation.columns[number - 1].identity)
+
+
 @final
 class Oids:
     """A hash keeps a relation's OID the same from one query to the next."""
@@ -124,6 +141,10 @@ def named_oid(name: str) -> int:
     return _FIRST_NAMED_OID + zlib.crc32(name.encode()) % (1 << 29)
 
 
+def domain_keys(described: DataType) -> list[Key]:
+    return [Key(named_oid(f"{described.oid} {check.name}"), check) for check in described.checks]
+
+
 def schema_oid(name: str) -> int:
     return _SCHEMA_OIDS.get(name) or named_oid(name)
 
@@ -138,16 +159,23 @@ def action_name(letter: str) -> str:
 
 @final
 class CatalogObjects:
-    """`path` is the search path. `schemas` and `types` are those that a source adds."""
+    """`path` is the search path. `schemas`, `types` and the `unowned` sequences are those that a source adds."""
 
-    def __init__(self, relations: Sequence[Relation], schemas: Iterable[str], types: Iterable[DataType], path: Sequence[str]) -> None:
-        self.relations, self.path = relations, path
+    def __init__(
+        self,
+        relations: Sequence[Relation],
+        schemas: Iterable[str],
+        types: Iterable[DataType],
+        unowned: Sequence[SequenceRelation],
+        path: Sequence[str],
+    ) -> None:
+        self.relations, self.path, self._unowned = relations, path, unowned
         self.types = {described.oid: described for described in (*_OWN_TYPES, *types)}
         for element in list(self.types.values()):
             if element.array_oid:
                 self.types.setdefault(element.array_oid, _array_of(element))
         added = {*schemas, *(relation.schema for relation in relations), *(described.schema for described in self.types.values())}
-        added |= {schema for schema, _ in self.collations}
+        added |= {schema for schema, _ in self.collations} | {sequence.schema for sequence in unowned}
         self.schemas = [name for name in _SCHEMA_OIDS if name != "pg_temp" or name in added] + sorted(added - _SCHEMA_OIDS.keys())
 
     @cached_property
@@ -165,14 +193,42 @@ class CatalogObjects:
         return {column.collation for relation in self.relations for column in relation.columns if column.collation}
 
     @cached_property
+    def sequences(self) -> list[SequenceRelation]:
+        owned = [
+            SequenceRelation(relation.sequences[column.name], relation.schema, column.sequence, (relation, number))
+            for relation in self.relations
+            for number, column in enumerate(relation.columns, 1)
+            if column.sequence is not None and column.name in relation.sequences
+        ]
+        return [*owned, *self._unowned]
+
+    @cached_property
+    def indexes(self) -> dict[int, tuple[Relation, CatalogIndex]]:
+        return {index.oid: (relation, index.described) for relation in self.relations for index in relation.indexes}
+
+    @cached_property
+    def keys(self) -> dict[int, Key]:
+        keys = {key.oid: key for relation in self.relations for key in relation.keys}
+        return keys | {key.oid: key for described in self.types.values() for key in domain_keys(described)}
+
+    @cached_property
+    def pretty_defaults(self) -> dict[str | None, str]:
+        columns = (column for relation in self.relations for column in relation.columns)
+        return {column.default: column.pretty_default for column in columns if column.pretty_default}
+
+    @cached_property
+    def class_oids(self) -> dict[str, int]:
+        """What each name means, with or without its schema."""
+        oids = {name: oid for oid, name in SYSTEM_RELATIONS.items()}
+        oids |= {f"{schema}.{name}": oid for oid, (schema, name) in self.class_names.items()}
+        return oids | {alias: relation.oid for relation in self.relations for alias in relation.aliases} | self.visible_oids
+
+    @cached_property
     def class_names(self) -> dict[int, tuple[str, str]]:
         """The schema and the name of everything in `pg_class`."""
-        names: dict[int, tuple[str, str]] = {}
+        names = {sequence.oid: (sequence.schema, sequence.options.name) for sequence in self.sequences}
         for relation in self.relations:
             names |= {index.oid: (relation.schema, index.described.name) for index in relation.indexes}
-            for column in relation.columns if relation.sequences else ():
-                if column.sequence is not None:
-                    names[relation.sequences[column.name]] = relation.schema, column.sequence.name
         return names | {relation.oid: (relation.schema, relation.name) for relation in self.relations}
 
     @cached_property

@@ -10,6 +10,7 @@ import sqlglot
 from sqlglot import exp
 from sqlglot.optimizer.normalize_identifiers import normalize_identifiers
 
+from odradek.sql.postgres.catalog_tables import TABLE_NAMES
 from odradek.sql.postgres.commands import name_of, unescaped
 from odradek.sql.postgres.messages import LIMIT_EXCEEDED, NOT_SUPPORTED, SYNTAX_ERROR, PostgresError
 from odradek.sql.syntax import expressions as ast
@@ -168,6 +169,19 @@ def named_schemas(tree: exp.Query) -> set[str]:
         if selects_schema:
             words |= constant_words(node)
     return set(map(str.lower, words))
+
+
+def named_columns(tree: exp.Query) -> set[str] | None:
+    """At least the lower-case names of the columns that a query reads. None if it can read one without naming it."""
+    tables = list(tree.find_all(exp.Table))
+    has_star = any(not isinstance(star.parent, exp.Count) for star in tree.find_all(exp.Star))
+    has_natural_join = any(join.method for join in tree.find_all(exp.Join))
+    renames_columns = any(table.alias_column_names for table in tables if not isinstance(table.this, exp.Func))
+    table_names = {table.alias_or_name for table in tables if table_name(table) in TABLE_NAMES}
+    has_whole_row = any(not column.table and column.name in table_names for column in tree.find_all(exp.Column))
+    if has_star or has_natural_join or renames_columns or has_whole_row:
+        return None
+    return {identifier.name.lower() for identifier in tree.find_all(exp.Identifier)}
 
 
 def json_columns(tree: exp.Query) -> set[str]:

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
-from typing import Final, NamedTuple, final
+import re
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from functools import cached_property
+from typing import Final, NamedTuple, TypeVar, final
 
 from odradek.changes.structure import ColumnStructure, DataType
 from odradek.sql.catalog.catalog import Catalog
@@ -12,7 +14,9 @@ from odradek.sql.dialect import Dialect
 from odradek.sql.engine.session import EngineSession
 from odradek.sql.errors import SqlError
 from odradek.sql.functions.standard.text_forms import is_document
-from odradek.sql.postgres.catalog_objects import CatalogObjects, Index, Key, Oids, Relation, schema_oid
+from odradek.sql.postgres.catalog_cache import CatalogCache, Same
+from odradek.sql.postgres.catalog_objects import CatalogObjects, Index, Key, Oids, Relation, SequenceRelation, schema_oid
+from odradek.sql.postgres.home_source import HomeSource
 from odradek.sql.postgres.result_values import column_name, postgres_type, type_modifier
 from odradek.sql.postgres.search_path import SearchPath
 from odradek.sql.postgres.source_relations import SchemaNames, SourceRelations, shown_schemas
@@ -23,10 +27,16 @@ from odradek.sql.syntax.statements import QueryStatement
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import unfolded
 
+T = TypeVar("T")
+
 # Listing the columns of all tables samples every topic, so it stops after this many.
 SAMPLED_TOPICS_MAX: Final = 100
 # Their rows depend on a source, but not on relations. A query such as `SELECT version()` must not wait for a source.
 _OTHER_SOURCE_TABLES: Final = ("pg_namespace", "pg_type", "pg_enum")
+# A query with more constants than this lists all topics.
+_NAMED_TOPICS_MAX: Final = 100
+_TOPIC_NAME: Final = re.compile(r"[a-zA-Z0-9._-]{1,249}")
+_OID: Final = re.compile(r"[0-9]{5,10}")
 
 
 class Mentions(NamedTuple):
@@ -55,37 +65,124 @@ async def source_columns(session: EngineSession, source: SourceRef) -> tuple[Col
     return await session.columns_of(QueryStatement(Select((AllColumns(),), source, limit=0))) or ()
 
 
+class _Declared(NamedTuple):
+    """The declared relations by name, and the topics that are not listed as relations."""
+
+    relations: Mapping[str, Relation]
+    hidden_topics: set[str]
+    oids: Oids
+
+
+class _Followed(NamedTuple):
+    """What a home source adds to the catalog. `others` has the declared relations that are not its tables."""
+
+    relations: Sequence[Relation] = ()
+    types: Sequence[DataType] = ()
+    sequences: Sequence[SequenceRelation] = ()
+    schemas: frozenset[str] = frozenset()
+    others: Mapping[str, Relation] = {}
+    # The schema and the name of each of its relations, and the names and OIDs by which a query can require them.
+    full_names: frozenset[tuple[str, str]] = frozenset()
+    spellings: frozenset[str] = frozenset()
+    warnings: Sequence[str] = ()
+
+
 @final
 class Listing:
     """Finds the objects for one catalog query. `warnings` has what is missing from them."""
 
-    def __init__(self, session: EngineSession, temporary: Mapping[str, TemporaryView], mentions: Mentions) -> None:
-        self._session, self._temporary, self._mentions = session, temporary, mentions
-        self._oids = Oids()
+    def __init__(self, session: EngineSession, temporary: Mapping[str, TemporaryView], mentions: Mentions, cache: CatalogCache) -> None:
+        self._session, self._temporary, self._mentions, self._cache = session, temporary, mentions, cache
         self.warnings: list[str] = []
 
     async def objects(self, path: SearchPath) -> CatalogObjects:
         """Raises SqlError."""
         session, mentions, home = self._session, self._mentions, path.home
         if home is None or not session.settings.dialect.is_standard:
-            declared, topics = await self._own_relations()
-            return await self._objects({**declared, **topics}, source_schemas(session.catalog), path.schemas)
+            topic_names = await session.topics() if mentions.needs_relations else []
+            declared = self._declared()
+            own = {**declared.relations, **self._topics(topic_names, declared)}
+            return await self._objects(own, self._source_schemas(), path.schemas, _Followed(), declared.oids)
         if mentions.needs_relations or not mentions.words.isdisjoint(_OTHER_SOURCE_TABLES):
             await home.catch_up()
-        declared, topics = await self._own_relations()
-        released = source_schemas(session.catalog)
+        released, declared = self._source_schemas(), self._declared()
         by_oid = {name.lower() for name in released if str(schema_oid(name)) in mentions.constants}
         names = SchemaNames(home, {*path.written_schemas, *mentions.schemas, *by_oid})
-        source = SourceRelations(home, session.catalog, names)
-        followed = source.relations(declared, self._oids) if mentions.needs_relations else []
-        self.warnings += source.warnings if followed else []
-        taken = {(relation.schema, relation.name) for relation in followed}
-        others = {name: relation for name, relation in declared.items() if name not in source.tables}
+        source = self._followed(home, names, declared)
+        self.warnings += source.warnings
+        others, topics = source.others, self._topics(await self._named_topics(source), declared)
         listed = {name: relation for name, relation in others.items() if self._is_like_postgres(name) or names.is_asked(relation.schema)}
-        listed |= {name: relation for name, relation in (others | topics).items() if self._is_named(relation)}
-        listed = {name: relation for name, relation in listed.items() if (relation.schema, relation.name) not in taken}
-        schemas = source.schemas | set(filter(names.is_asked, released))
-        return await self._objects(listed, schemas, shown_schemas(path, names), followed, list(source.types))
+        listed |= {name: relation for name, relation in {**others, **topics}.items() if self._is_named(relation)}
+        listed = {name: relation for name, relation in listed.items() if (relation.schema, relation.name) not in source.full_names}
+        schemas = {*source.schemas, *filter(names.is_asked, released)}
+        return await self._objects(listed, schemas, shown_schemas(path, names), source, declared.oids)
+
+    def _cached(self, name: str, inputs: object, make: Callable[[], T]) -> T:
+        """A query without relations has its own entries, so that it does not displace those of the others."""
+        return self._cache.get((name, self._mentions.needs_relations), inputs, make)
+
+    @cached_property
+    def _visible(self) -> object:
+        """It changes with the part of the SQL catalog that the user sees."""
+        session, draft = self._session, self._session.permissions.draft
+        state = Same(session.reads.state if draft is None else draft.state)
+        if not session.permissions.caller.has_acls:
+            return state
+        catalog = session.catalog
+        return state, list(catalog.sources.values()), list(catalog.plain_views), list(catalog.databases)
+
+    def _source_schemas(self) -> set[str]:
+        return self._cached("schemas", self._visible, lambda: source_schemas(self._session.catalog))
+
+    def _declared(self) -> _Declared:
+        if not self._mentions.needs_relations:
+            return _Declared({}, set(), Oids())
+        catalog, dialect = self._session.catalog, self._session.settings.dialect
+
+        def describe() -> _Declared:
+            oids = Oids()
+            relations = dict(_declared(catalog, dialect, oids))
+            hidden = {source.topic for source in catalog.sources.values() if source.view or source.is_plain_table or source.upstream}
+            hidden.update(map(unfolded, relations))
+            hidden.update(topic for database in catalog.databases.values() for topic in database.topics)
+            return _Declared(relations, hidden, oids)
+
+        return self._cached("declared", (self._visible, dialect), describe)
+
+    def _followed(self, home: HomeSource, names: SchemaNames, declared: _Declared) -> _Followed:
+        def describe() -> _Followed:
+            source = SourceRelations(home, self._session.catalog, names)
+            types = list({described.oid: described for described in source.types}.values())
+            if not self._mentions.needs_relations:
+                return _Followed(types=types, schemas=frozenset(source.schemas))
+            relations = source.relations(declared.relations, declared.oids)
+            return _Followed(
+                relations=relations,
+                types=types,
+                sequences=source.unowned_sequences(declared.oids),
+                schemas=frozenset(source.schemas),
+                others={name: relation for name, relation in declared.relations.items() if name not in source.tables},
+                full_names=frozenset((relation.schema, relation.name) for relation in relations),
+                spellings=frozenset(spelling for relation in relations for spelling in _spellings(relation)),
+                warnings=source.warnings,
+            )
+
+        inputs = self._visible, self._session.settings.dialect, home.version, home.visible_others, names.asked_released
+        return self._cached("followed", inputs, describe)
+
+    async def _named_topics(self, source: _Followed) -> list[str]:
+        """At least the topics that the query names. Listing all of them would cost more with each table of the source."""
+        if not self._mentions.needs_relations:
+            return []
+        constants = self._mentions.constants - source.spellings
+        may_have_oid = any(_OID.fullmatch(constant) for constant in constants)
+        candidates = set(filter(_TOPIC_NAME.fullmatch, self._mentions.constants))
+        return await self._session.topics(None if may_have_oid or len(candidates) > _NAMED_TOPICS_MAX else candidates)
+
+    def _topics(self, names: Sequence[str], declared: _Declared) -> dict[str, Relation]:
+        catalog = self._session.catalog
+        shown = [topic for topic in names if topic not in declared.hidden_topics and catalog.noun(topic.upper()) is None]
+        return {topic: Relation(declared.oids.of(topic), topic, "topic") for topic in shown}
 
     def _is_like_postgres(self, name: str) -> bool:
         """Whether a tool such as dbt could have created the relation, and so expects to find it in a listing."""
@@ -99,42 +196,29 @@ class Listing:
             return relation.name in constants or str(relation.oid) in constants
         return {relation.schema, relation.name} <= constants or str(relation.oid) in constants
 
-    async def _own_relations(self) -> tuple[dict[str, Relation], dict[str, Relation]]:
-        """The declared relations, and the other topics."""
-        if not self._mentions.needs_relations:
-            return {}, {}
-        names = await self._session.topics()
-        catalog = self._session.catalog
-        declared = dict(_declared(catalog, self._session.settings.dialect, self._oids))
-        hidden = {*(one.topic for one in catalog.sources.values() if one.view or one.is_plain_table), *map(unfolded, declared)}
-        hidden.update(topic for database in catalog.databases.values() for topic in database.topics)
-        hidden.update(table.topic for table in catalog.sources.values() if table.upstream)
-        shown = [topic for topic in names if topic not in hidden and catalog.noun(topic.upper()) is None]
-        return declared, {topic: Relation(self._oids.of(topic), topic, "topic") for topic in shown}
-
     async def _objects(
-        self,
-        own: Mapping[str, Relation],
-        schemas: set[str],
-        path: Sequence[str],
-        followed: Sequence[Relation] = (),
-        types: Sequence[DataType] = (),
+        self, own: Mapping[str, Relation], schemas: set[str], path: Sequence[str], source: _Followed, oids: Oids
     ) -> CatalogObjects:
-        relations = [*(await self._with_sampled_columns(own, followed)).values(), *followed]
+        relations = list((await self._with_sampled_columns(own, source)).values())
         for name, view in self._temporary.items() if self._mentions.needs_relations else ():
             columns = _described(view.columns, self._session.settings.dialect)
-            oid = self._oids.of(f"pg_temp {name}")
-            relations.append(Relation(oid, unfolded(name), "temporary view", "v", columns, view.text, schema="pg_temp"))
-        return CatalogObjects(sorted(relations, key=lambda relation: relation.name), schemas, types, path)
+            relations.append(
+                Relation(oids.of(f"pg_temp {name}"), unfolded(name), "temporary view", "v", columns, view.text, schema="pg_temp")
+            )
 
-    async def _with_sampled_columns(self, own: Mapping[str, Relation], followed: Sequence[Relation]) -> dict[str, Relation]:
+        def combine() -> CatalogObjects:
+            ordered = sorted([*relations, *source.relations], key=lambda relation: relation.name)
+            return CatalogObjects(ordered, schemas, source.types, source.sequences, path)
+
+        return self._cached("objects", (relations, schemas, path, source), combine)
+
+    async def _with_sampled_columns(self, own: Mapping[str, Relation], source: _Followed) -> dict[str, Relation]:
         """Only the topics whose columns a query may read are sampled: those that it requires, or else all."""
         relations, words, required = dict(own), self._mentions.words, self._mentions.required
         if words.isdisjoint(("pg_attribute", "columns")):
             return relations
         wanted = [name for name, relation in own.items() if not required.isdisjoint(_spellings(relation))]
-        others = {*map(unfolded, self._temporary), *(spelling for relation in followed for spelling in _spellings(relation))}
-        if not wanted and required.isdisjoint(others):
+        if not wanted and required.isdisjoint(map(unfolded, self._temporary)) and required.isdisjoint(source.spellings):
             wanted = list(own)
         # Those that the query mentions come first, in case there are too many.
         wanted = sorted((name for name in wanted if not own[name].columns), key=lambda name: words.isdisjoint(_spellings(own[name])))

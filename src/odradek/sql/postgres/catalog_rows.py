@@ -6,7 +6,17 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import Final, TypeAlias, final
 
 from odradek.changes.structure import ColumnStructure, ConstraintKind, DataType
-from odradek.sql.postgres.catalog_objects import CatalogObjects, Index, Key, Relation, action_name, named_oid, schema_oid
+from odradek.sql.postgres.catalog_objects import (
+    CatalogObjects,
+    Index,
+    Key,
+    Relation,
+    SequenceRelation,
+    action_name,
+    domain_keys,
+    named_oid,
+    schema_oid,
+)
 from odradek.sql.postgres.catalog_tables import (
     DEFAULT_COLLATION_OID,
     PG_CLASS_OID,
@@ -14,6 +24,7 @@ from odradek.sql.postgres.catalog_tables import (
     TABLE_NAMES,
     TABLESPACE_OID,
     CatalogRow,
+    named_row,
 )
 from odradek.sql.postgres.column_facts import type_facts
 
@@ -54,13 +65,15 @@ class _CatalogRows:
             self._comment_rows: ("pg_description",),
             self._attribute_rows: ("pg_attribute", "pg_attrdef"),
             self._column_rows: ("columns",),
-            self._sequence_rows: ("pg_class", "pg_sequence", "pg_depend"),
             self._index_class_rows: ("pg_class", "pg_am", "pg_opclass"),
             self._index_rows: ("pg_index", "pg_indexes"),
             self._constraint_rows: ("pg_constraint",),
             self._key_usage_rows: ("table_constraints", "key_column_usage", "constraint_column_usage", "referential_constraints"),
         }
         names = {table.removeprefix("information_schema.") for table in tables}
+        if not names.isdisjoint(("pg_class", "pg_sequence", "pg_sequences", "sequences", "pg_depend")):
+            for sequence in self._objects.sequences:
+                yield from self._sequence_rows(sequence)
         shared: set[object] = set()
         for make in (make for make, made in makers.items() if not names.isdisjoint(made)):
             for table, row in (made for relation in self._objects.relations for made in make(relation)):
@@ -163,18 +176,23 @@ class _CatalogRows:
             row = self._table(relation) | {"column_name": column.name, "ordinal_position": number, "udt_catalog": self._database}
             yield "information_schema.columns", row | type_facts(column, self._objects.types) | _value_facts(column)
 
-    def _sequence_rows(self, relation: Relation) -> _Rows:
-        for number, column in enumerate(relation.columns if relation.sequences else (), 1):
-            if (sequence := column.sequence) is None:
-                continue
-            oid = relation.sequences[column.name]
-            yield "pg_class", _class_row(oid, sequence.name, "S", relation.schema)
-            row = {"seqrelid": oid, "seqtypid": column.type_oid, "seqstart": sequence.start, "seqincrement": sequence.increment}
-            yield (
-                "pg_sequence",
-                row | {"seqmin": sequence.minimum, "seqmax": sequence.maximum, "seqcache": sequence.cache, "seqcycle": sequence.cycles},
-            )
-            owner = {"refobjid": relation.oid, "refobjsubid": number, "deptype": "i" if column.identity else "a"}
+    def _sequence_rows(self, sequence: SequenceRelation) -> _Rows:
+        oid, schema, options = sequence.oid, sequence.schema, sequence.options
+        described = self._objects.types[options.type_oid]
+        yield "pg_class", _class_row(oid, options.name, "S", schema)
+        bounds = options.minimum, options.maximum
+        stored = oid, options.type_oid, options.start, options.increment, options.maximum, options.minimum, options.cache, options.cycles
+        yield "pg_sequence", named_row("pg_sequence", stored)
+        listed = schema, options.name, self._user, described.sql_name, options.start, *bounds, options.increment, options.cycles
+        yield "pg_sequences", named_row("pg_sequences", (*listed, options.cache))
+        if not sequence.is_identity:
+            row: dict[str, object] = {"sequence_catalog": self._database, "sequence_schema": schema, "sequence_name": options.name}
+            row |= {"data_type": described.sql_name, "numeric_precision": 8 * described.size, "cycle_option": _yes_or_no(options.cycles)}
+            row |= {"start_value": options.start, "increment": options.increment}
+            yield "information_schema.sequences", row | {"minimum_value": options.minimum, "maximum_value": options.maximum}
+        if sequence.owner is not None:
+            relation, number = sequence.owner
+            owner = {"refobjid": relation.oid, "refobjsubid": number, "deptype": "i" if sequence.is_identity else "a"}
             yield "pg_depend", {"classid": PG_CLASS_OID, "objid": oid, **owner}
 
     def _index_class_rows(self, relation: Relation) -> _Rows:
@@ -269,10 +287,6 @@ class _CatalogRows:
                 yield "information_schema.referential_constraints", {**name, **unique, **rules, **details}
 
 
-def domain_keys(described: DataType) -> list[Key]:
-    return [Key(named_oid(f"{described.oid} {check.name}"), check) for check in described.checks]
-
-
 def collation_oid(collation: tuple[str, str] | None) -> int:
     return DEFAULT_COLLATION_OID if collation is None else named_oid(".".join(collation))
 
@@ -307,7 +321,15 @@ def _value_facts(column: ColumnStructure) -> dict[str, object]:
     if column.generated:
         return {"is_generated": "ALWAYS", "generation_expression": column.default}
     if column.identity:
-        return {"is_identity": "YES", "identity_generation": "ALWAYS" if column.identity == "a" else "BY DEFAULT"}
+        facts: dict[str, object] = {"is_identity": "YES", "identity_generation": "ALWAYS" if column.identity == "a" else "BY DEFAULT"}
+        if (options := column.sequence) is not None:
+            facts |= {
+                "identity_start": options.start,
+                "identity_increment": options.increment,
+                "identity_cycle": _yes_or_no(options.cycles),
+            }
+            facts |= {"identity_minimum": options.minimum, "identity_maximum": options.maximum}
+        return facts
     return {"column_default": column.default}
 
 

@@ -5,8 +5,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from typing import Final, TypeAlias
+from collections.abc import Collection, Mapping, Sequence
+from typing import Final, NamedTuple, TypeAlias
 
 import pyarrow as pa
 
@@ -65,7 +65,8 @@ _FILLED: Final = {
     "information_schema.columns": "table_catalog table_schema table_name column_name ordinal_position=# data_type udt_name "
     "numeric_precision=# numeric_scale=# is_nullable column_default character_maximum_length=# datetime_precision=# "
     "udt_schema is_identity='NO' is_generated='NEVER' udt_catalog numeric_precision_radix=# domain_schema domain_name collation_schema "
-    "collation_name identity_generation generation_expression",
+    "collation_name identity_generation generation_expression identity_start identity_increment identity_maximum identity_minimum "
+    "identity_cycle='NO'",
     "pg_views": "schemaname viewname viewowner definition",
     "information_schema.views": f"{_TABLE} view_definition",
     "pg_depend": f"objid=# refobjid=# deptype classid={_PG_REWRITE_OID} objsubid=0 refclassid={PG_CLASS_OID} refobjsubid=0",
@@ -90,6 +91,10 @@ _FILLED: Final = {
     "pg_opclass": "oid=# opcname opcdefault=false opcmethod=#",
     "pg_range": "rngtypid=# rngsubtype=# rngmultitypid=#",
     "pg_sequence": "seqrelid=# seqtypid=# seqstart=# seqincrement=# seqmax=# seqmin=# seqcache=# seqcycle=?",
+    "pg_sequences": "schemaname sequencename sequenceowner data_type start_value=# min_value=# max_value=# increment_by=# cycle=? "
+    "cache_size=# last_value=#",
+    "information_schema.sequences": "sequence_catalog sequence_schema sequence_name data_type numeric_precision=# "
+    "numeric_precision_radix=2 numeric_scale=0 start_value minimum_value maximum_value increment cycle_option",
 }
 _EMPTY: Final = {
     "pg_extension": "oid=# extname extnamespace=# extversion",
@@ -116,6 +121,38 @@ _NULL_TYPES: Final = {"": "TEXT", "#": "BIGINT", "%": "INTEGER", "@": "TIMESTAMP
 TABLE_NAMES: Final = frozenset([*_FILLED, *_EMPTY])
 
 
+class TableSetup(NamedTuple):
+    """How to create a table in DuckDB. `items` has the expression for each column, which may read `rows`. An empty table has none."""
+
+    name: str
+    items: Mapping[str, str]
+    rows: pa.RecordBatch | None
+
+    def with_only(self, columns: Collection[str]) -> TableSetup:
+        """Most of a query's cost is per column. The first column stays, because a table needs one."""
+        first = next(iter(self.items))
+        items = {name: item for name, item in self.items.items() if name in columns or name == first}
+        if self.rows is None:
+            return self._replace(items=items)
+        given = [name for name in self.rows.schema.names if name in items]
+        return self._replace(items=items, rows=self.rows.select(given or [0]))
+
+    @property
+    def statement(self) -> str:
+        source = "WHERE false" if self.rows is None else f'FROM "{self._input_name}"'
+        return f'CREATE TEMP TABLE "{stored_name(self.name)}" AS SELECT {", ".join(self.items.values())} {source}'
+
+    @property
+    def _input_name(self) -> str:
+        return f"rows of {self.name}"
+
+    def inputs(self) -> list[Input]:
+        return [] if self.rows is None else [Input(self._input_name, self.rows.schema, iter([self.rows]))]
+
+    def values(self, column: str) -> set[str]:
+        return set() if self.rows is None else set(self.rows.column(column).unique().to_pylist())
+
+
 def stored_name(table: str) -> str:
     return f"catalog {table}"
 
@@ -130,11 +167,10 @@ def _defaults(table: str) -> dict[str, str]:
     return {name: default for name, _, default in columns}
 
 
-def table_setup(table: str, rows: Sequence[CatalogRow]) -> tuple[str, list[Input]]:
-    """Return the statement that creates a table in DuckDB, and the input that it reads."""
+def table_setup(table: str, rows: Sequence[CatalogRow]) -> TableSetup:
     defaults, given = _defaults(table), {name for row in rows for name in row}
     assert given <= defaults.keys(), f"{table} lacks {given - defaults.keys()}"
-    items, arrays = [], {}
+    items, arrays = {}, {}
     for name, default in defaults.items():
         kind = _NULL_TYPES.get(default) or ("BOOLEAN" if default in ("true", "false") else "TEXT" if default[0] == "'" else "BIGINT")
         constant = None if default in _NULL_TYPES else default
@@ -143,12 +179,8 @@ def table_setup(table: str, rows: Sequence[CatalogRow]) -> tuple[str, list[Input
             values = [_as_text(row.get(name, default_value)) for row in rows]
             arrays[name] = pa.array(values, pa.list_(pa.string()) if kind.endswith("[]") else pa.string())
         expression = f'"{name}"' if name in given else constant or "NULL"
-        items.append(f'CAST({expression} AS {kind}) AS "{name}"')
-    start = f'CREATE TABLE "{stored_name(table)}" AS SELECT {", ".join(items)}'
-    if not rows:
-        return f"{start} WHERE false", []
-    batch, input_name = pa.record_batch(arrays), f"rows of {table}"
-    return f'{start} FROM "{input_name}"', [Input(input_name, batch.schema, iter([batch]))]
+        items[name] = f'CAST({expression} AS {kind}) AS "{name}"'
+    return TableSetup(table, items, pa.record_batch(arrays) if rows else None)
 
 
 def _as_text(value: object) -> str | list[str] | None:

@@ -10,13 +10,13 @@ from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple, final
 
-from odradek.changes.catalog import Catalog, CatalogTable, CatalogView
+from odradek.changes.catalog import Catalog, CatalogSequence, CatalogTable, CatalogView
 from odradek.sql.catalog.databases import DatabaseSource
 from odradek.sql.catalog.model import Source
 from odradek.sql.engine.session import EngineSession
 from odradek.sql.server.cluster import as_sql_errors
 from odradek.sql.server.settings import OWN_WRITES
-from odradek.sql.server.visibility import reads_all
+from odradek.sql.server.visibility import reads_all, uses
 from odradek.sql.syntax.queries import Select
 
 
@@ -76,7 +76,10 @@ class HomeSource:
 
     @property
     def views_by_schema(self) -> Mapping[str, set[str]]:
-        return self._current_views().by_schema
+        """Those that the user may see."""
+        if self._sees_all:
+            return self._current_views().by_schema
+        return self.database.by_schema((view.schema, view.name) for view in self.published.views.values() if self.sees(view))
 
     @property
     def schemas(self) -> set[str]:
@@ -95,9 +98,26 @@ class HomeSource:
             self._views = _Views(version, dict(by_name), by_schema, {view.schema for view in published})
         return self._views
 
+    @property
+    def _sees_all(self) -> bool:
+        return self._initial.name in self._session.catalog.databases
+
+    @property
+    def visible_others(self) -> list[str] | None:
+        """The collections of the views and sequences that the user sees. None stands for all."""
+        if self._sees_all:
+            return None
+        views = [name for name, view in self.published.views.items() if self.sees(view)]
+        return views + [name for name, sequence in self.published.sequences.items() if self.sees_sequence(sequence)]
+
+    def sees_sequence(self, sequence: CatalogSequence) -> bool:
+        """The default of a visible table shows its name anyway."""
+        tables, caller = self.database.tables, self._session.permissions.caller
+        return self._sees_all or any(uses(caller, tables[collection].topic) for collection in sequence.tables if collection in tables)
+
     def sees(self, view: CatalogView) -> bool:
         """A view grants nothing, so it is visible to those who may read its tables, and to the source's owner."""
-        if self._initial.name in self._session.catalog.databases:
+        if self._sees_all:
             return True
         tables = self.database.tables
         if view.reads_others or not view.tables or not all(collection in tables for collection in view.tables):

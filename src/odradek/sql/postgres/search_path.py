@@ -6,7 +6,7 @@ what they read in the database itself. Names are qualified before the engine see
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import cached_property
 from itertools import pairwise
@@ -22,6 +22,7 @@ from odradek.sql.postgres import messages
 from odradek.sql.postgres.commands import Occurrence, name_occurrences, stored_name
 from odradek.sql.postgres.home_source import HomeSource
 from odradek.sql.postgres.messages import PostgresError
+from odradek.sql.server.visibility import uses
 from odradek.sql.syntax import statements
 from odradek.sql.syntax.queries import SourceRef
 from odradek.sql.syntax.tokens import StatementText, Token, scan
@@ -79,9 +80,12 @@ class SearchPath:
 
     @cached_property
     def _source_tables(self) -> dict[str, list[Collection[str]]]:
-        """The tables and views of each schema. Those that cannot be read count too, so that their names never mean another table."""
+        """The tables and views of each schema. One with a problem counts too, so that its name never means another table.
+
+        One that the user may not see does not count, or else an error would confirm its name.
+        """
         databases = self._session.reads.state.catalog.databases
-        parts = [source.tables_by_schema for name, source in databases.items() if source_named(self._session, name) is not None]
+        parts = [self._visible_tables(source) for name, source in databases.items() if source_named(self._session, name) is not None]
         if self.home is not None:
             parts.append(self.home.views_by_schema)
         found: dict[str, list[Collection[str]]] = {}
@@ -89,6 +93,13 @@ class SearchPath:
             for schema, names in part.items():
                 found.setdefault(schema, []).append(names)
         return found
+
+    def _visible_tables(self, source: DatabaseSource) -> Mapping[str, set[str]]:
+        if source.name in self._session.catalog.databases:
+            return source.tables_by_schema
+        caller = self._session.permissions.caller
+        visible = [(table.schema, table.table) for table in source.tables.values() if uses(caller, table.topic)]
+        return {unfolded(source.name): set()} | source.by_schema(visible)
 
     @cached_property
     def _home_schemas(self) -> set[str]:

@@ -13,7 +13,7 @@ from odradek.changes.catalog import CatalogIndex, CatalogTable, CatalogView
 from odradek.changes.structure import ColumnStructure, ConstraintKind, DataType, Structure
 from odradek.sql.catalog.catalog import Catalog
 from odradek.sql.catalog.databases import DatabaseSource
-from odradek.sql.postgres.catalog_objects import Index, Key, Oids, Relation
+from odradek.sql.postgres.catalog_objects import Index, Key, Oids, Relation, SequenceRelation
 from odradek.sql.postgres.home_source import HomeSource
 from odradek.sql.postgres.search_path import SearchPath
 from odradek.sql.types.sql_types import unfolded
@@ -27,6 +27,11 @@ class SchemaNames:
         database = self._database = home.database
         self._own = {released_schema(database, schema): self.in_database(schema) for schema in home.schemas}
         self._asked = set(asked) - {name.lower() for name in self._own.values()}
+
+    @property
+    def asked_released(self) -> set[str]:
+        """The released names of the source's own schemas that the statement asks for."""
+        return set(filter(self.is_asked, self._own))
 
     def in_database(self, schema: str) -> str:
         """A MySQL database is `public` here."""
@@ -64,6 +69,7 @@ class SourceRelations:
         # By the name under which each is declared.
         self.tables = {table.name: described for table in catalog.tables_of(home.database.name) if (described := home.described(table))}
         self._views = [view for view in home.published.views.values() if home.sees(view)]
+        self._sequences = list(filter(home.sees_sequence, home.published.sequences.values()))
 
     @property
     def schemas(self) -> set[str]:
@@ -88,6 +94,13 @@ class SourceRelations:
         described = {table.collection: table for table in self.tables.values()}
         linked = [_with_links(relation, described[collection], described, tables) for collection, relation in tables.items()]
         return linked + [self._view(view, tables, oids) for view in self._views]
+
+    def unowned_sequences(self, oids: Oids) -> list[SequenceRelation]:
+        found = []
+        for sequence in self._sequences:
+            oid = oids.of(f"{self._database.name} sequence {sequence.collection}")
+            found.append(SequenceRelation(oid, self._names.of(sequence.schema), sequence.options))
+        return found
 
     def _named(self, relation: Relation, described: CatalogTable | CatalogView) -> Relation:
         schemas = self._names.in_database(described.schema), released_schema(self._database, described.schema)

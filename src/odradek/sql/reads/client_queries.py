@@ -232,9 +232,6 @@ class ClientQueries:
     def _at_hand(self, plan: ReadPlan, literals: Row, arguments: Row, settings: SqlSettings, permissions: Permissions) -> Result | None:
         """A run that fails is repeated in the ordinary way, which reports the faults of its sources first."""
         assert plan.rows is not None
-        # A scan has all that the topics have, whatever the size of its table. A version at hand can be a second old.
-        if plan.rows.reads_whole_table and not settings[OWN_WRITES]:
-            return None
         clearance = self.clearances.find(plan.names, settings, permissions)
         if clearance is None or time.time() >= plan.expires_s:
             return None

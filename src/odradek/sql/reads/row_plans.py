@@ -84,6 +84,8 @@ class _Planner:
         self.compiler = compiler
         self.origins = Origins()
         self.probes_text = probes_text
+        # Whether a join or a subquery has been planned. DuckDB's route then probes only the text of the rows that pass WHERE.
+        self.has_joins = False
         self._tables = tables
         self._is_pull = is_pull
 
@@ -292,6 +294,7 @@ class _SelectPlanner:
         narrowing = [*conditions, *outer]
         narrowing += self._add_early_subqueries(conditions, narrowing)
         pending, access = list(select.sources), None
+        self._planner.has_joins |= len(pending) > 1
         while pending:
             item, source = self._next_source(pending, narrowing, on)
             is_first, is_padded = not self._steps, item.join_kind == "LEFT"
@@ -302,20 +305,25 @@ class _SelectPlanner:
             self._add(joining(source, matches, is_first=is_first, is_padded=is_padded), source.fields)
             pending.remove(item)
             access = source.access if len(select.sources) == 1 else None
-        self._probe(select.ordered_text.in_where)
+        has_joins = self._planner.has_joins or bool(subqueries_in(conditions))
+        if not has_joins:
+            self._probe(select.ordered_text.in_where)
         if access is None or not access.is_exact:
             # A subquery is computed for each row that reaches it.
             with_subqueries = [condition for condition in conditions if any(subqueries_in([condition]))]
             self._filter([condition for condition in conditions if condition not in with_subqueries], "WHERE")
             self._filter(with_subqueries, "WHERE")
+        if has_joins:
+            self._probe(select.ordered_text.in_where)
         self._probe(select.ordered_text.elsewhere)
-        self._note_unprobed_text()
+        self._note_unprobed_text(has_joins=has_joins)
 
     def _add_early_subqueries(self, conditions: Sequence[tree.Scalar], narrowing: Sequence[tree.Scalar]) -> list[tree.Scalar]:
         """Unless a table is narrowed already, compute the subqueries that may narrow one. Return the conditions that this adds."""
         subqueries = narrowing_subqueries(conditions)
         if not subqueries or any(self._planner.is_narrowed(item, self._layout, narrowing) for item in self._select.sources):
             return []
+        self._planner.has_joins = True
         added = []
         for subquery in subqueries:
             if isinstance(subquery, tree.AnySubquery):
@@ -376,13 +384,13 @@ class _SelectPlanner:
 
         self._add(probe)
 
-    def _note_unprobed_text(self) -> None:
+    def _note_unprobed_text(self, *, has_joins: bool) -> None:
         select, numeric_text = self._select, self._compiler.numeric_text
         on = [condition for item in select.sources for condition in item.conditions]
         for value in (*select.where, *on, *select.having, *select.qualify, *select.outputs) if self._planner.probes_text else ():
             for operand in unprobed_text(value, self._compiler.functions):
                 numeric_text.suspect_without_probe(operand)
-        for condition in (*select.where, *on) if len(select.sources) > 1 or select.has_subqueries else ():
+        for condition in (*select.where, *on) if has_joins else ():
             for operand in compared_operands(condition.written, needs_literal=True):
                 numeric_text.suspect(operand)
 
@@ -394,6 +402,7 @@ class _SelectPlanner:
                 self._add_subquery(subquery)
 
     def _add_subquery(self, subquery: tree.Subquery) -> None:
+        self._planner.has_joins = True
         if isinstance(subquery, tree.AnySubquery):
             self._add_any(subquery)
             return

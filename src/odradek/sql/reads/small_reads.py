@@ -58,7 +58,12 @@ def run_at_hand(plan: RowPlan, literals: Row, arguments: Row, tables: Mapping[st
             raise NotSmall
         return rows
 
-    return plan.run(RowRun(fetch, _LOOP_CPU_S_MAX, AT_HAND_ROWS_MAX), literals, arguments)
+    # Most reads of a whole table return only a few of its rows.
+    rows_max = ROWS_MAX if plan.reads_whole_table else AT_HAND_ROWS_MAX
+    result = plan.run(RowRun(fetch, _LOOP_CPU_S_MAX, rows_max), literals, arguments)
+    if len(result.rows) > AT_HAND_ROWS_MAX:
+        raise NotSmall
+    return result
 
 
 @final

@@ -86,8 +86,10 @@ class Cluster:
         given = (settings or self.settings).validated_streams.changelog_consumer("restore", self._client_id)
         return Consumer(None, given | {"auto.offset.reset": "earliest"} | (extra or {}))
 
-    async def topic_names(self) -> list[str]:
-        return sorted((await self.admin.describe_topics(None)).topics)
+    async def topic_names(self, among: Collection[str] | None = None) -> list[str]:
+        if among is None:
+            return sorted((await self.admin.describe_topics(None)).topics)
+        return sorted({partition.topic for partition in await self.partitions(among)}) if among else []
 
     async def topic(self, name: str) -> TopicInfo | None:
         """Return None if the topic does not exist."""

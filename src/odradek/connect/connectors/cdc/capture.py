@@ -11,7 +11,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Collection, Generator, Mapping, Sequence
 from typing import Any, Final, NamedTuple, Protocol, TypeVar
 
-from odradek.changes.catalog import CatalogCollation, CatalogIndex, CatalogView, TableIdentity
+from odradek.changes.catalog import CatalogCollation, CatalogIndex, CatalogSequence, CatalogView, TableIdentity
 from odradek.changes.structure import Structure
 from odradek.connect.connectors.cdc.column_chunks import ColumnChunk, TableBusy
 from odradek.connect.connectors.cdc.declarations import Declaration
@@ -201,6 +201,11 @@ class Capture(ABC):
     @property
     def views(self) -> Mapping[str, CatalogView | None] | None:
         """The database's views at the last call of `shapes`, by collection. None stands for what could not be read yet."""
+        return {}
+
+    @property
+    def sequences(self) -> Mapping[str, CatalogSequence] | None:
+        """The same for the sequences that no column owns."""
         return {}
 
     @abstractmethod

@@ -6,7 +6,7 @@ import zlib
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, final
 
-from odradek.changes.catalog import CatalogCollation, CatalogView
+from odradek.changes.catalog import CatalogCollation, CatalogSequence, CatalogView
 from odradek.changes.database_identity import postgresql_identity
 from odradek.connect.connectors.cdc.capture import Capture, InThread, LogPosition, Shape, WholeTable, wait_briefly
 from odradek.connect.connectors.cdc.column_chunks import NOT_VISIBLE, ColumnChunk, TableBusy
@@ -100,6 +100,10 @@ class PostgresCapture(Capture):
     @property
     def views(self) -> Mapping[str, CatalogView | None] | None:
         return self._structures.views
+
+    @property
+    def sequences(self) -> Mapping[str, CatalogSequence] | None:
+        return self._structures.sequences
 
     @property
     def warnings(self) -> Sequence[str]:

@@ -29,8 +29,21 @@ COLUMNS: Final = f"""
     FROM pg_attribute LEFT JOIN pg_attrdef ON adrelid = attrelid AND adnum = attnum
     LEFT JOIN pg_collation c ON c.oid = attcollation AND c.oid <> 100 LEFT JOIN pg_namespace n ON n.oid = collnamespace
     WHERE attrelid = {_IDS} AND attnum > 0 AND NOT attisdropped ORDER BY attnum"""
+_SEQUENCE_OPTIONS: Final = "relname::text, seqstart, seqincrement, seqmin, seqmax, seqcache, seqcycle, seqtypid::bigint"
+UNOWNED_SEQUENCES: Final = f"""
+    SELECT c.oid::bigint AS id, nspname::text AS schema_name, {_SEQUENCE_OPTIONS}
+    FROM pg_sequence JOIN pg_class c ON c.oid = seqrelid JOIN pg_namespace n ON n.oid = relnamespace
+    WHERE relpersistence <> 't' AND NOT EXISTS (
+        SELECT FROM pg_depend
+        WHERE classid = 'pg_class'::regclass AND objid = seqrelid AND refclassid = 'pg_class'::regclass AND deptype IN ('a', 'i'))"""
+# The columns whose defaults use a sequence.
+SEQUENCE_USES: Final = f"""
+    SELECT refobjid::bigint AS id, adrelid::bigint AS table_id, attname::text AS column_name
+    FROM pg_depend JOIN pg_attrdef d ON classid = 'pg_attrdef'::regclass AND objid = d.oid
+    JOIN pg_attribute ON attrelid = adrelid AND attnum = adnum
+    WHERE refclassid = 'pg_class'::regclass AND refobjid = {_IDS}"""
 SEQUENCES: Final = f"""
-    SELECT refobjid::bigint AS id, refobjsubid AS number, relname::text, seqstart, seqincrement, seqmin, seqmax, seqcache, seqcycle
+    SELECT refobjid::bigint AS id, refobjsubid AS number, {_SEQUENCE_OPTIONS}
     FROM pg_sequence JOIN pg_class c ON c.oid = seqrelid
     JOIN pg_depend ON classid = 'pg_class'::regclass AND objid = seqrelid AND refclassid = 'pg_class'::regclass AND deptype IN ('a', 'i')
     WHERE refobjid = {_IDS}"""

@@ -1,4 +1,4 @@
-"""Describes the indexes, constraints, types and views of a source with `table.catalog`. Every call blocks.
+"""Describes the indexes, constraints, types, sequences and views of a source with `table.catalog`. Every call blocks.
 
 PostgreSQL locks a relation while it prints one of its expressions. A migration must not stall the source, so a locked relation keeps
 its previous description until the next check. The queries run only after DDL.
@@ -13,10 +13,10 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import Any, Final, final
 
-from odradek.changes.catalog import CatalogIndex, CatalogView, IndexColumn
-from odradek.changes.structure import ColumnStructure, Constraint, ConstraintKind, DataType, OwnedSequence, Reference, Structure
+from odradek.changes.catalog import CatalogIndex, CatalogSequence, CatalogView, IndexColumn
+from odradek.changes.structure import ColumnStructure, Constraint, ConstraintKind, DataType, Reference, SequenceOptions, Structure
 from odradek.connect.connectors.cdc.capture import TableStructure
-from odradek.connect.connectors.cdc.selection import Selection
+from odradek.connect.connectors.cdc.selection import Selection, Table
 from odradek.connect.connectors.cdc.shown_columns import ShownColumns
 from odradek.connect.connectors.jdbc.database import reason_of
 from odradek.connect.connectors.jdbc.library import sqlalchemy
@@ -47,6 +47,7 @@ class Structures:
         self._replication, self._selection = replication, selection
         self.tables: dict[int, TableStructure] = {}
         self.views: dict[str, CatalogView | None] | None = None
+        self.sequences: dict[str, CatalogSequence] | None = None
         # What the descriptions were read for. None if some are outdated.
         self._version: object = None
         # The relations whose locks have kept descriptions from being read.
@@ -108,6 +109,7 @@ class Structures:
         table_ids, printed_ids = shown.keys() - locked, graph.printable - locked_views
         structures, indexes = self._structures(table_ids, printed_ids, shown)
         definitions = self._by_id(queries.VIEW_DEFINITIONS, printed_ids)
+        self.sequences = self._unowned_sequences(shown)
 
         kept = {table_id: table for table_id, table in self.tables.items() if table_id in shown}
         self.tables = kept | {
@@ -119,6 +121,20 @@ class Structures:
             for view_id, view in graph.described(structures, definitions).items()
         }
         self._awaited = locked & {*shown, *view_ids}
+
+    def _unowned_sequences(self, shown: Mapping[int, ShownColumns]) -> dict[str, CatalogSequence]:
+        """Those that the source's patterns select, and those that a shown default uses."""
+        rows = self._replication.run(queries.UNOWNED_SEQUENCES)
+        uses = self._by_id(queries.SEQUENCE_USES, [row.id for row in rows])
+        found = {}
+        for sequence_id, schema, *fields in rows:
+            options = SequenceOptions(*fields)
+            shown_uses = [use for use in uses[sequence_id] if use.table_id in shown and shown[use.table_id].may_use([use.column_name])]
+            tables = sorted({str(shown[use.table_id].table) for use in shown_uses})
+            if tables or self._selection.target([Table(sequence_id, schema, options.name)]) is not None:
+                sequence = CatalogSequence(schema, options, tuple(tables))
+                found[sequence.collection] = sequence
+        return found
 
     def _structures(
         self, table_ids: set[int], view_ids: set[int], shown: Mapping[int, ShownColumns]
@@ -170,7 +186,7 @@ class _RelationReader:
         return self._shown.may_use([*names, *in_tree])
 
     def columns(self, sequences: Sequence[Any]) -> tuple[ColumnStructure, ...]:
-        owned = {number: OwnedSequence(*fields) for _, number, *fields in sequences}
+        owned = {number: SequenceOptions(*fields) for _, number, *fields in sequences}
         found = []
         for column in self._columns:
             if self._shown is not None and column.name not in self._shown.listed:
