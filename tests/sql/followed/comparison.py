@@ -1,12 +1,14 @@
 """Compares the reads of followed tables during writes with a real database's result after each of its commits.
 
-    python -m tests.sql.followed.comparison [--seed N] [--histories 2] [--database mariadb] [--partitions 2]
+    python -m tests.sql.followed.comparison [--seed N] [--histories 2] [--database mariadb] [--partitions 2] [--blocked-tables 60]
+
+For `--database mysql`, set ODRADEK_MYSQLD to the path of Oracle's server.
 
 Each history has its own source and generated queries. It truncates a table, adds a column, rewrites a table, replaces an index, and kills
 the platform and a second SQL server. Every read must have the result of a commit, and the reads of a REPEATABLE READ transaction that of
 the same commit. A session's reads must be in commit order, also if it moves between the servers and outlives them.
 A session that reads its own writes, with or without their position, must have the last commit.
-A subscriber must see only commits, in order.
+A subscriber must see only commits, in order. Some transactions have a row that is too large for Kafka, which the source withholds.
 """
 
 import argparse
@@ -30,7 +32,9 @@ from odradek.sql import SqlError, connect, subscribe
 from odradek.sql.client.server_address import ServerUnreachable
 from odradek.sql.faults import INCOMPLETE
 from odradek.sql.followed.rounds import PARTIAL_TABLES_MIN
+from odradek.sql.reads.planning import SMALL_TABLE_ROWS_MAX
 from odradek.sql.sqlstates import sqlstate_of
+from tests.connect.differential.servers import MySql
 from tests.sql.subscriptions.proxy import running_proxy
 from tests.sql.subscriptions.support import Copy
 from tests.sql.views.transactions import workload
@@ -38,25 +42,28 @@ from tests.support.database_server import DatabaseServer
 from tests.support.odradek_node import free_port
 from tests.support.polling import Deadline, wait_until
 
-# The first three are answered without DuckDB. The last one changes with every commit.
+# The first three use keys, the next one reads small tables, and the one after it needs DuckDB. The last one changes with every commit.
 QUERIES = (
     "SELECT a.x, o.x, c.n FROM accounts a LEFT JOIN orders o ON o.id = a.id JOIN clock c ON c.id = 1 WHERE a.id = 3",
     "SELECT o.id, o.x, c.n FROM orders o JOIN clock c ON c.id = 1 WHERE o.id IN (1, 2, 4, 5, 6)",
     "SELECT r.n, c.n FROM rare r JOIN clock c ON c.id = 1 WHERE r.id = 1",
     "SELECT (SELECT SUM(x) FROM accounts), (SELECT SUM(x) FROM orders), (SELECT SUM(x) FROM notes), (SELECT n FROM clock)",
+    "SELECT (SELECT SUM(x) FROM accounts), (SELECT SUM(x) FROM orders), (SELECT SUM(id) FROM large), (SELECT n FROM clock)",
+    "SELECT LENGTH(d.body), c.n FROM documents d JOIN clock c ON c.id = 1 WHERE d.id = 1",
     "SELECT n FROM clock WHERE id = 1",
 )
-# An equality, a range, an order, a join and EXISTS through the database's indexes.
+# An equality, a range, an order, a join, EXISTS and IN through the database's indexes.
 INDEX_QUERIES = (
     "SELECT o.id, o.x, c.n FROM orders o JOIN clock c ON c.id = 1 WHERE o.k = 2",
     "SELECT a.id, a.x, c.n FROM accounts a JOIN clock c ON c.id = 1 WHERE a.x BETWEEN 100 AND 600",
     "SELECT a.id, a.x, c.n FROM accounts a LEFT JOIN clock c ON c.id = 1 ORDER BY a.x DESC, a.id DESC LIMIT 3",
     "SELECT a.x, o.id, o.x, c.n FROM accounts a JOIN orders o ON o.k = a.id JOIN clock c ON c.id = 1 WHERE a.id IN (1, 3)",
     "SELECT n.id, n.x FROM notes n WHERE n.k = 1 AND EXISTS (SELECT 1 FROM accounts a WHERE a.k = n.k)",
+    "SELECT o.id, o.x FROM orders o WHERE o.k IN (SELECT a.k FROM accounts a WHERE a.id IN (1, 2))",
 )
 INDEXES = {"accounts_k": "accounts (k)", "accounts_x": "accounts (x)", "orders_k": "orders (k)", "notes_k": "notes (k)"}
 SUBSCRIBED = "SELECT id, k, x FROM accounts"
-FAULTS = ("truncate", "add_column", "rewrite", "replace_index", "kill", "kill_second", "new_table", "change_rare")
+FAULTS = ("truncate", "add_column", "rewrite", "replace_index", "kill", "kill_second", "new_table", "change_rare", "withhold")
 SESSION_POSITION = "ksql.session.position"
 OWN_WRITES = "ksql.query.read.your.writes"
 # A loaded machine must not end a wait.
@@ -66,9 +73,13 @@ MIGRATIONS = {
     "postgresql": ("ALTER TABLE accounts ADD COLUMN added float DEFAULT random()", "ALTER TABLE notes ALTER COLUMN k TYPE bigint"),
     "mariadb": ("ALTER TABLE accounts ADD COLUMN added int DEFAULT 7", "ALTER TABLE notes MODIFY k bigint"),
 }
+MIGRATIONS["mysql"] = MIGRATIONS["mariadb"]
+# Kafka accepts a record of 1 MiB.
+OVERSIZED_TEXT = "repeat('x', 1200000)"
 POSITIONS = {
     "postgresql": "SELECT concat(left(pg_walfile_name(lsn), 8), ':', lsn) FROM pg_current_wal_lsn() lsn",
     "mariadb": "SELECT @@last_gtid",
+    "mysql": "SELECT @@gtid_executed",
 }
 
 
@@ -124,7 +135,7 @@ class Platform:
     def new_database(self, name):
         """Return a connection and the URL."""
         address = {"host": "127.0.0.1", "port": self.server.port, "autocommit": True}
-        if self.kind == "mariadb":
+        if self.kind != "postgresql":
             connection = pymysql.connect(**address, user="root")
             connection.cursor().execute(f"CREATE DATABASE {name}")
             connection.select_db(name)
@@ -136,9 +147,13 @@ class Platform:
         ), f"postgresql://{self.server.user}@127.0.0.1:{self.server.port}/{name}"
 
 
+def new_server(kind):
+    return MySql() if kind == "mysql" else DatabaseServer(kind)
+
+
 @contextmanager
 def platform(kind):
-    with tempfile.TemporaryDirectory() as directory, DatabaseServer(kind) as server, ExitStack() as stack:
+    with tempfile.TemporaryDirectory() as directory, new_server(kind) as server, ExitStack() as stack:
         services = Platform(directory, server, kind)
         for number, command in enumerate((services.node, services.second)):
             command.start()
@@ -148,8 +163,9 @@ def platform(kind):
 
 
 class History:
-    def __init__(self, services, seed, partitions=1, idle_table_count=0):
-        self._idle_table_count = idle_table_count
+    def __init__(self, services, seed, partitions=1, idle_table_count=0, blocked_table_count=0):
+        """The blocked tables have an oversized row, so they stay in repair."""
+        self._idle_table_count, self._blocked_table_count = idle_table_count, blocked_table_count
         self._services, self._seed, self._partitions = services, seed, partitions
         self._rng, self._name = random.Random(seed), f"h{seed}"
         self._queries = [*(workload.query(self._rng) for _ in range(2)), *QUERIES, *INDEX_QUERIES]
@@ -190,9 +206,15 @@ class History:
             self._cursor.execute(f"CREATE TABLE {table} ({workload.COLUMNS})")
         for name, columns in INDEXES.items():
             self._cursor.execute(f"CREATE INDEX {name} ON {columns}")
-        for table in ("clock", "rare", *(f"idle_{number}" for number in range(self._idle_table_count))):
+        for table in ("clock", "rare", "large", *(f"idle_{number}" for number in range(self._idle_table_count))):
             self._cursor.execute(f"CREATE TABLE {table} (id INT PRIMARY KEY, n INT)")
         self._cursor.execute("INSERT INTO rare VALUES (1, 0)")
+        self._cursor.execute(f"INSERT INTO large (id) VALUES {', '.join(f'({key})' for key in range(SMALL_TABLE_ROWS_MAX + 1))}")
+        blocked = [f"blocked_{number}" for number in range(self._blocked_table_count)]
+        text_type = "text" if self._services.kind == "postgresql" else "mediumtext"
+        for table in ("documents", *blocked):
+            self._cursor.execute(f"CREATE TABLE {table} (id INT PRIMARY KEY, body {text_type})")
+            self._cursor.execute(f"INSERT INTO {table} VALUES (1, '')")
         self._commit(["INSERT INTO clock VALUES (1, 0)", *map(workload.first_rows, workload.TABLES)])
         with self._services.connect("standard") as sql:
 
@@ -203,6 +225,8 @@ class History:
             wait_until(has_connect)
             sql.execute(f"CREATE SOURCE {self._name} FROM '{url}' WITH (STALENESS_LIMIT = '10 MINUTES', PARTITIONS = {self._partitions})")
         wait_until(lambda: self._has_source(1), "the source on the second server")
+        for table in blocked:
+            self._cursor.execute(f"UPDATE {table} SET body = {OVERSIZED_TEXT}")
 
     def _has_source(self, server_number):
         with self._services.connect("standard", server_number) as sql:
@@ -242,8 +266,15 @@ class History:
         """A partial round does not list this table."""
         self._commit(["UPDATE rare SET n = n + 1"])
 
+    def _withhold(self):
+        """No version may have a later clock with the former document."""
+        self._commit([f"UPDATE documents SET body = {OVERSIZED_TEXT}"])
+        self._write_some()
+        self._is_done.wait(1)
+        self._commit(["UPDATE documents SET body = 'short'"])
+
     def _replace_index(self):
-        self._execute("DROP INDEX orders_k" + (" ON orders" if self._services.kind == "mariadb" else ""))
+        self._execute("DROP INDEX orders_k" + ("" if self._services.kind == "postgresql" else " ON orders"))
         self._write_some()
         self._execute("CREATE INDEX orders_k ON orders (k, x)")
 
@@ -277,6 +308,9 @@ class History:
     def _read_own_writes(self):
         """No read is retried, not even the first one after a kill."""
         client, query = self._own_session(has_position=self._rng.random() < 0.5), self._rng.choice((*QUERIES, *INDEX_QUERIES))
+        if "documents" in query:
+            # A blocked table is an error until its repair is retried.
+            return
         assert workload.result(client.execute(query)) == self._commits[-1][query], f"{query} lacks commit {len(self._commits) - 1}"
         self.counts["own writes"] += 1
 
@@ -348,7 +382,7 @@ class History:
         return reads
 
     def _read_once(self, client, rng):
-        queries = rng.choices(self._queries, (1, 1, 6, 6, 3, 2, 2, *[4] * len(INDEX_QUERIES)), k=rng.choice((1, 1, 3)))
+        queries = rng.choices(self._queries, (1, 1, 6, 6, 3, 2, 2, 4, 2, *[4] * len(INDEX_QUERIES)), k=rng.choice((1, 1, 3)))
         if len(queries) == 1:
             return [(queries[0], workload.result(client.execute(queries[0])))]
         client.isolation_level = psycopg.IsolationLevel.REPEATABLE_READ
@@ -389,6 +423,7 @@ def main():
     parser.add_argument("--rounds", type=int, default=60)
     parser.add_argument("--database", choices=MIGRATIONS, default="postgresql")
     parser.add_argument("--partitions", type=int, help="by default, 1 or 2")
+    parser.add_argument("--blocked-tables", type=int, default=0, help="how many more tables stay in repair")
     options = parser.parse_args()
     # The subscriber logs each reconnect.
     logging.getLogger("odradek.sql").setLevel(logging.ERROR)
@@ -396,7 +431,9 @@ def main():
         for seed in range(options.seed, options.seed + options.histories):
             print(f"seed {seed}:", end=" ", flush=True)
             # Every second pair of histories has enough tables for partial rounds.
-            history = History(services, seed, options.partitions or 1 + seed % 2, seed // 2 % 2 * PARTIAL_TABLES_MIN)
+            history = History(
+                services, seed, options.partitions or 1 + seed % 2, seed // 2 % 2 * PARTIAL_TABLES_MIN, options.blocked_tables
+            )
             print(dict(history.run(options.rounds)), flush=True)
 
 

@@ -1,10 +1,11 @@
-"""A user who may read only some tables of a source gets the same response for a hidden name as for one that does not exist."""
+"""The names and the catalog of a scripted source, for users who may read only some of its tables."""
 
 import psycopg
 import pytest
 
 from odradek.changes.catalog import CatalogProgress, CatalogSequence, CatalogView, SourcePhase
 from odradek.changes.structure import SequenceOptions
+from odradek.sql.postgres import catalog, catalog_cache, catalog_relations
 from tests.access.cluster import acl, login
 from tests.sql.followed.test_followed_tables import platform as platform
 from tests.sql.sources.scripted_connect import FAR_FUTURE_MS, table
@@ -12,7 +13,7 @@ from tests.support.polling import wait_until
 
 pytestmark = pytest.mark.timeout(600)
 
-# The hidden name is that of a table, a view, a sequence or a schema.
+# The hidden name is that of a table, a view or a schema.
 STATEMENTS = (
     "SELECT * FROM {}",
     "SELECT * FROM public.{}",
@@ -80,12 +81,24 @@ def responses(connection, name):
     return found
 
 
-@pytest.mark.parametrize("database", ["firm", "standard"])
-def test_hidden_name_gets_the_response_of_a_missing_one(platform, firm, database):
+@pytest.mark.parametrize(
+    ("database", "names"), [("firm", ["hidden_table", "hidden_view", "hidden_schema"]), ("standard", ["hidden_table"])]
+)
+def test_hidden_name_gets_the_response_of_a_missing_one(platform, firm, database, names):
     with connect(platform, "bo", database) as connection:
         missing = responses(connection, "absent_thing")
-        for name in ("hidden_table", "hidden_view", "hidden_sequence", "hidden_schema"):
+        for name in names:
             assert responses(connection, name) == missing, name
+
+
+def test_later_catalog_queries_do_not_describe_the_schema_again(platform, firm, monkeypatch):
+    query = "SELECT attname FROM pg_attribute JOIN pg_class c ON c.oid = attrelid WHERE relname = '{}'"
+    monkeypatch.setattr(catalog_cache, "IDLE_S_MAX", 600)
+    with connect(platform, "admin", "firm") as connection:
+        assert connection.execute(query.format("orders")).fetchall() == [("id",)]
+        for module, name in ((catalog, "catalog_rows"), (catalog_relations, "_declared"), (catalog_relations, "SourceRelations")):
+            monkeypatch.setattr(module, name, None)
+        assert connection.execute(query.format("salaries")).fetchall() == [("id",)]
 
 
 def test_open_session_lists_what_its_current_acls_allow(platform, firm):

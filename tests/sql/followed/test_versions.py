@@ -15,7 +15,7 @@ from odradek.changes.transactions import unsettled_text
 from odradek.client.admin.admin_client import wall_clock_ms
 from odradek.client.history.transaction_records import EventOrigins
 from odradek.sql.followed import rounds, source_follower, versions
-from odradek.sql.reads import database_reads, fresh_reads, statement_tables
+from odradek.sql.reads import database_reads, fresh_reads, planning, statement_tables
 from tests.sql.copies.avro_events import Events, Transactions
 from tests.sql.followed.test_followed_tables import platform as platform
 from tests.sql.sources import scripted_connect
@@ -100,6 +100,16 @@ def test_no_route_shows_a_transaction_before_its_last_record(bank):
         assert {row for query in JOINS[::-1] for row in bank.client.execute(query)} == {(number - 1, number - 1)}
         bank.send(withheld)
         assert bank.results(bank.client) == {(number, number)}
+
+
+def test_scan_of_small_tables_is_answered_at_hand_from_one_version(bank, monkeypatch):
+    monkeypatch.setattr(planning, "SMALL_TABLE_ROWS_MAX", 1)
+    assert ("Route: small table",) in bank.client.execute(f"EXPLAIN {JOINS[1]}").fetchall()
+    *records, end = bank.transaction(2)
+    bank.send(*records)
+    assert bank.at_hand(bank.client, JOINS[1]) == [(1, 1)]
+    bank.send(end)
+    eventually(lambda: bank.at_hand(bank.client, JOINS[1]), [(2, 2)])
 
 
 def test_partial_round_shows_no_transaction_before_it_has_listed_all_its_tables(bank, monkeypatch):

@@ -5,11 +5,13 @@ import json
 import threading
 from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from unittest import mock
 from urllib.parse import urlsplit
 
 from odradek.changes.catalog import ROW_KEY, CatalogColumn, CatalogSource, CatalogTable, TableStatus, catalog_record
 from odradek.client import Admin, NewTopic, blocking
 from odradek.client.history.source_groups.offsets import Heartbeat, write_heartbeat
+from odradek.sql.reads import planning
 
 FAR_FUTURE_MS = 1 << 45
 
@@ -77,6 +79,8 @@ class ScriptedConnect:
 
 @contextmanager
 def scripted_connect(bootstrap, worker_class=ScriptedConnect):
+    """Scripted tables have few rows, but stand for large ones. So a scan of one uses DuckDB, and has all that the test has written."""
+
     class Handler(BaseHTTPRequestHandler):
         def do_GET(self):
             url, data = urlsplit(self.path), self.rfile.read(int(self.headers.get("content-length", 0)))
@@ -91,7 +95,11 @@ def scripted_connect(bootstrap, worker_class=ScriptedConnect):
         def log_message(self, *_):
             pass
 
-    with blocking.Producer(bootstrap) as producer, ThreadingHTTPServer(("127.0.0.1", 0), Handler) as http:
+    with (
+        mock.patch.object(planning, "SMALL_TABLE_ROWS_MAX", -1),
+        blocking.Producer(bootstrap) as producer,
+        ThreadingHTTPServer(("127.0.0.1", 0), Handler) as http,
+    ):
         worker = worker_class(bootstrap, producer)
         worker.url = f"http://127.0.0.1:{http.server_port}"
         threading.Thread(target=http.serve_forever, daemon=True).start()

@@ -150,6 +150,8 @@ def test_psql_describes_the_same_relation(shop, command):
         "SELECT indkey::varchar, indoption::text FROM pg_index WHERE indexrelid = 'by_customer'::regclass",
         "SELECT current_schema(), 'billing.invoices'::regclass IS NULL, pg_get_serial_sequence('customers', 'id')",
         "SELECT current_schema",
+        "SELECT name FROM pg_namespace n (number, name) WHERE name = 'billing'",
+        "SELECT count(*) FROM pg_sequence NATURAL JOIN pg_sequence other",
         "SELECT * FROM information_schema.sequences ORDER BY sequence_name",
         "SELECT schemaname, sequencename, data_type, start_value, min_value, max_value, increment_by, cycle, cache_size "
         "FROM pg_sequences ORDER BY 2",
