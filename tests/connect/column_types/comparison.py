@@ -24,6 +24,7 @@ from odradek.client import blocking
 from tests.connect.column_types import samples
 from tests.connect.copies.statement.services import running
 from tests.connect.differential.servers import wait
+from tests.sql.reads.small_tables import scanning_in_duckdb
 
 ROW_COUNT = 24
 # {t} is the table, {c} the column, and {a} and {b} are constants. Most return ids, because equal values can have different text.
@@ -305,6 +306,14 @@ class Comparison:
             self.sql.execute(f"DROP MATERIALIZED VIEW {name}")
 
     def run(self, case, *, as_view=False):
+        """The table is small, so an ad hoc query runs a second time to reach DuckDB."""
+        outcome = self._run(case, as_view)
+        if as_view or outcome != Outcome(case, "equal"):
+            return outcome
+        with scanning_in_duckdb(self.sql):
+            return self._run(case, as_view)
+
+    def _run(self, case, as_view):
         try:
             expected = self.source_rows(case.database, without_oracle_bug(case))
         except (psycopg.Error, pymysql.MySQLError):

@@ -27,6 +27,7 @@ from odradek.sql.collations.known import remember
 from odradek.sql.functions.source.behaviors import behavior_of
 from tests.connect.copies.statement.services import database_server, running
 from tests.connect.differential.servers import wait
+from tests.sql.reads.small_tables import scanning_in_duckdb
 
 LOCALE_SOURCES = Path("/usr/share/i18n/locales")
 SCRIPTS = [
@@ -227,7 +228,10 @@ class Comparison:
         return None if found == expected else f"{query!a}: ours has {sorted(set(found) - set(expected))[:5]} of {len(found)} rows"
 
     def ad_hoc_differences(self, database, collation):
-        found = {name: self._difference(database, query, query) for name, query in self.queries(database, collation).items()}
+        queries = self.queries(database, collation)
+        found = {name: self._difference(database, query, query) for name, query in queries.items()}
+        with scanning_in_duckdb(self.sql):
+            found |= {f"{name} in DuckDB": self._difference(database, query, query) for name, query in queries.items()}
         return {name: difference for name, difference in found.items() if difference}
 
     def view_differences(self, database, collation, names=tuple(QUERIES)):

@@ -65,6 +65,7 @@ from odradek.sql.server.settings import (
     PULL_MAX,
     PULL_RATE_MAX,
     PUSH_MAX,
+    SMALL_TABLE_READS,
     STREAM_PULLS,
     SqlSettings,
 )
@@ -152,7 +153,7 @@ class ClientQueries:
             whole_catalog=self.state.catalog if draft is None else draft.state.catalog,
             functions=self.functions(settings),
             is_stored=partial(self._is_stored, self.state.catalog),
-            row_count=self._services.followers.row_count,
+            row_count=self._services.followers.row_count if settings[SMALL_TABLE_READS] else lambda _: None,
             plans=self.plans,
             owner=(permissions.caller.principal, self.plans.generation) if draft is None else None,
         )

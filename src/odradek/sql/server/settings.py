@@ -139,6 +139,9 @@ SESSION_POSITION = string(
     "",
     "How far a session has read its followed tables. Another session that sets it reads no earlier commit. A server cannot set it.",
 )
+SMALL_TABLE_READS = boolean(
+    "ksql.query.small.table.reads.enabled", True, "Whether a scan of a small followed table avoids DuckDB, and its wait for the topics."
+)
 ADHOC_STRICT = boolean("ksql.query.adhoc.strict", False, "Whether an unreadable record or field fails an ad hoc query.")
 ALLOW_INCOMPLETE = boolean(
     ALLOW_INCOMPLETE_SETTING, False, "Whether the standard dialect returns a result that is known to be wrong, with a warning."
@@ -225,7 +228,7 @@ OVERRIDABLE: Final = frozenset(
     for one in (
         *(TABLE_SCANS, STREAM_PULLS, STANDBY_READS, PULL_TIMEOUT_MS, CATCH_UP_MS, ASSERT_TOPIC_MS, ASSERT_SCHEMA_MS, SUBSTITUTION),
         *(RANGE_SCANS, PULL_LIMITS, ADHOC_STRICT, ALLOW_INCOMPLETE, OWNER, OWN_WRITES, OWN_WRITES_TIMEOUT_MS, DEFAULT_COLLATION),
-        *(OWN_WRITES_POSITION, SESSION_POSITION),
+        *(OWN_WRITES_POSITION, SESSION_POSITION, SMALL_TABLE_READS),
         *PLANNING,
         *(one for one in _UNSUPPORTED if one.name.startswith("ksql.") and one.effect is REFUSED),
     )
