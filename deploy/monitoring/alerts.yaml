@@ -203,6 +203,20 @@ groups:
         annotations:
           summary: "The view {{ $labels.view }} is {{ $value | humanizeDuration }} behind the database of {{ $labels.source }}."
           description: Its reads wait or fail. SHOW VIEWS has its state, and DESCRIBE SOURCE that of its tables.
+      - alert: OdradekSinkBlocked
+        expr: odradek_connect_sink_blocked > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The sink {{ $labels.connector }} cannot keep its target equal."
+          description: SHOW SINKS has the cause and the remedy.
+      - alert: OdradekSinkStale
+        expr: odradek_connect_sink_staleness_seconds > 300 unless odradek_connect_sink_blocked > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The target of the sink {{ $labels.connector }} is {{ $value | humanizeDuration }} behind."
+          description: The sink is paused or slow, or its view or source is stale. SHOW SINKS has its state.
       - alert: OdradekMirrorDiffers
         # These counters have no sample until their first increase.
         expr: >-

@@ -1,16 +1,19 @@
-"""On one platform: the commands of the data guides, the console's form to follow a database, and declared tables."""
+"""On one platform: the commands of the data guides, the console's forms for a source and a sink, and declared tables."""
 
 import json
 import re
 import shlex
+from urllib.parse import urlsplit
 
 import httpx
 import pytest
 from playwright.sync_api import expect
 
+from tests.connect import clickhouse_engine
 from tests.console.harness import chromium, click, done, fill, tab
 from tests.docs.code_blocks import code_blocks
 from tests.docs.test_pipeline_page import PORTS
+from tests.support import search_node
 from tests.support.database_server import missing_reason
 from tests.support.pipeline import BROKER, CONNECT, CONSOLE, DATABASE, POSTGRES, REGISTRY, SQL, Pipeline, connector_config
 from tests.support.polling import wait_until
@@ -117,6 +120,22 @@ def test_guide_prints_what_the_page_shows(pipeline):
         pipeline.run(f"{SOURCE} 'DROP TABLE orders'")
 
 
+@pytest.mark.sampled_files(one_in=3)
+def test_sink_guide_prints_what_the_page_shows(pipeline, tmp_path, monkeypatch):
+    if reason := search_node.missing_reason() or clickhouse_engine.missing_reason():
+        pytest.skip(reason)
+    pipeline.run(f"psql -h 127.0.0.1 -p {DATABASE} -U postgres -f orders.sql")
+    with search_node.SearchNode(tmp_path) as search, clickhouse_engine.clickhouse() as clickhouse_url:
+        monkeypatch.setitem(pipeline.ports, 9200, urlsplit(search.url).port)
+        monkeypatch.setitem(pipeline.ports, 8123, urlsplit(clickhouse_url).port)
+        try:
+            follow_page(pipeline, "sinks.md")
+        finally:
+            pipeline.run("odradek sql -e 'DROP SOURCE IF EXISTS shop CASCADE'")
+            pipeline.run(f"{SOURCE} 'DROP TABLE orders'")
+        assert httpx.get(f"{search.url}/orders/_doc/3", timeout=60).json()["found"]
+
+
 def test_role_of_the_setup_guide_can_follow_a_database(pipeline):
     url = new_database(pipeline, "store", "CREATE ROLE app; CREATE TABLE orders (id int PRIMARY KEY); ALTER TABLE orders OWNER TO app")
     (pipeline.directory / "setup.sql").write_text("".join(code_blocks("postgresql-setup.md", "postgresql")))
@@ -178,7 +197,32 @@ def test_console_form_follows_a_database_and_hides_its_password(pipeline):
         click(page, "crm.deals", "link")
         click(page, "Run")
         expect(page.get_by_role("region", name="Rows")).to_contain_text("desk")
-    pipeline.run("odradek sql -e 'DROP SOURCE crm'")
+        check_sink_form(pipeline, page, url)
+    pipeline.run("odradek sql -e 'DROP SOURCE crm CASCADE'")
+
+
+def check_sink_form(pipeline, page, source_url):
+    url = new_database(pipeline, "crm_copy", "SELECT 1")
+    page.goto("sources")
+    click(page, "Create a sink")
+    fill(page, {"Name": "copy", "View, table or source": "crm", "URL": source_url.replace("127.0.0.1", "localhost"), "Password": "s3cret"})
+    click(page, "Create")
+    expect(page.locator("dialog[open] .result")).to_contain_text("deals")
+
+    fill(page, {"URL": url})
+    click(page, "Create")
+    done(page, "Created the sink copy.")
+    expect(page.get_by_role("row", name="public.deals")).to_contain_text("Running")
+    expect(page.locator("dl.stats")).to_contain_text("Staleness")
+    assert "s3cret" not in page.content()
+    pipeline.expect(f"psql {url} -At -c 'SELECT * FROM deals'", "1|desk\n")
+
+    metrics = httpx.get(f"{pipeline.url(CONNECT)}/metrics", timeout=60).text
+    assert re.search(r'sink_staleness_seconds\{connector="copy-sink-\w+"\} \d', metrics)
+    assert re.search(r'sink_blocked\{connector="copy-sink-\w+"\} 0', metrics)
+
+    to_source = f"CREATE SINK back FROM crm.deals INTO '{source_url.replace('127.0.0.1', 'localhost')}' WITH (TABLE_NAME = 'again')"
+    assert "would feed its own source" in pipeline.run(f'odradek sql -e "{to_source}" 2>&1', check=False)
 
 
 def test_views_of_declared_tables_equal_the_database_in_psql_and_in_a_jdbc_sink(pipeline):

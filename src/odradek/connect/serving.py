@@ -26,6 +26,7 @@ from odradek.base.backoff import Backoff
 from odradek.base.errors import StartRefused
 from odradek.base.json_value import compact_json
 from odradek.client.admin.admin import Admin
+from odradek.client.admin.admin_client import wall_clock_ms
 from odradek.client.errors import ClientError
 from odradek.client.history.core.divergence import LogDiverged
 from odradek.client.services.core.progress import STALL_S, PartPositions
@@ -37,6 +38,7 @@ from odradek.connect.access.admission import Admission
 from odradek.connect.access.rights import Rights
 from odradek.connect.client_settings import ClientSettings
 from odradek.connect.config_providers import ConfigProviders
+from odradek.connect.copying.metrics import copy_families
 from odradek.connect.core.configs import session_key_record
 from odradek.connect.core.group_messages import Claim
 from odradek.connect.core.override_policy import policy_of
@@ -297,6 +299,7 @@ async def _assembled(
                 metrics.PREFIX,
                 lambda: chain(
                     health.families(),
+                    copy_families(url.partition("://")[2], state, wall_clock_ms()),
                     metrics.families(
                         url.partition("://")[2],
                         state.statuses.by_task,

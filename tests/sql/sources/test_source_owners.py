@@ -1,4 +1,4 @@
-"""A team's source on a secured platform: who sees it, who may change it, and where its password goes."""
+"""A team's source and sinks on a secured platform: who sees them, who may change them, and where their passwords go."""
 
 import re
 from pathlib import Path
@@ -60,6 +60,39 @@ def check_folder(create):
     sql("admin", "DROP VIEW every")
 
 
+def copied(url, table):
+    with psycopg.connect(url) as database:
+        exists = database.execute("SELECT to_regclass(%s)", [table]).fetchone()[0]
+        return exists and sorted(row[0] for row in database.execute(f"SELECT id FROM {table}"))
+
+
+def check_sinks(target):
+    """The team ads may read the source's table and has a view of it, but may not read the source's catalog."""
+    create = f"CREATE SINK mine FROM db INTO '{target}'"
+    assert "CONNECTOR_PREFIX = 'shop'" in rejection("shop", create)
+    assert "Alter on the cluster" in rejection("shop", f"{create[:-1]}?sslrootcert=/ca.pem' WITH (CONNECTOR_PREFIX = 'shop')")
+    sql("shop", f"{create} WITH (CONNECTOR_PREFIX = 'shop')")
+    as_ads = f"INTO '{target}' WITH (CONNECTOR_PREFIX = 'ads', TABLE_NAME = 'of_ads')"
+    assert "shop-db.catalog" in rejection("ads", f"CREATE SINK theirs FROM db.orders {as_ads}")
+    sql("ads", f"CREATE SINK theirs FROM ids {as_ads}")
+    wait_until(lambda: copied(target, "orders") == copied(target, "of_ads") == [4711])
+
+    assert "MINE" not in sql("ads", "SHOW SINKS")
+    for text in ("DROP SINK mine", "PAUSE SINK mine", "DESCRIBE SINK mine", "ALTER SINK mine OWNER TO ads"):
+        rejection("ads", text)
+    assert "another user" in rejection("ads", f"CREATE OR REPLACE SINK mine FROM ids {as_ads}")
+    assert run_line("odradek sink compare mine --context ads").code == 1
+    succeeds("sink compare mine --context shop")
+    assert "s3cret" not in succeeds("export with-sinks") + "".join(path.read_text() for path in Path("with-sinks").rglob("*.*"))
+    assert "may not" in rejection("admin", "ALTER SINK mine OWNER TO ads")
+    assert "the sink MINE" in rejection("shop", "DROP SOURCE db")
+    sql("shop", "DROP SINK mine")
+
+    succeeds("acl create --context admin --user shop --read ads-ids --yes")
+    borrowed = f"CREATE SINK borrowed FROM ids INTO '{target}' WITH (CONNECTOR_PREFIX = 'shop')"
+    wait_until(lambda: run_line(f'odradek sql --context shop -e "{borrowed}"').code == 0)
+
+
 def test_source_belongs_to_its_team(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
@@ -71,6 +104,8 @@ def test_source_belongs_to_its_team(tmp_path, monkeypatch):
         url = f"postgresql://{server.user}:s3cret@127.0.0.1:{server.port}/postgres"
         with psycopg.connect(url) as database:
             database.execute("CREATE TABLE orders (id int PRIMARY KEY); INSERT INTO orders VALUES (4711)")
+        with psycopg.connect(url, autocommit=True) as database:
+            database.execute("CREATE DATABASE copies")
         succeeds(f"context add admin -b localhost:{port} --config kafka.security/client.properties --use{urls}")
         for team in ("shop", "ads"):
             succeeds(f"user create {team} --password-stdin")
@@ -91,8 +126,12 @@ def test_source_belongs_to_its_team(tmp_path, monkeypatch):
         assert "EVENTUAL" in rejection("ads", view.format(""))
         sql("ads", view.format(", CONSISTENCY = 'EVENTUAL'"))
         assert "4711" in sql("ads", "SELECT * FROM ids")
+        check_sinks(url.removesuffix("postgres") + "copies")
         assert "other users" in sql("shop", "DROP SOURCE db")
         assert "dropped" in rejection("ads", "SELECT * FROM ids")
+        assert "other users" in sql("ads", "DROP MATERIALIZED VIEW ids CASCADE")
+        assert ["DETACHED" in sql("shop", "SHOW SINKS"), "ads-theirs" in succeeds("connect list")] == [True, False]
+        sql("shop", "DROP SINK borrowed")
 
         check_folder(create)
         assert "shop-db-source" in succeeds("connect list --context shop")
@@ -102,4 +141,5 @@ def test_source_belongs_to_its_team(tmp_path, monkeypatch):
         sql("ads", "DROP SOURCE db")
     audit = Path("audit.jsonl").read_text()
     assert '"SOURCE"' in audit
+    assert '"SINK"' in audit
     assert "s3cret" not in audit

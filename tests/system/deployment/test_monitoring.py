@@ -14,6 +14,7 @@ from confluent_kafka.admin import AdminClient, NewTopic
 from odradek.broker.metrics import disks
 from odradek.cli.main import main
 from odradek.client.services.health import BROKERS, READY, STALLED
+from odradek.connect.copying import metrics as copy_metrics
 from odradek.mirror.metrics import LAG_SECONDS, REWOUND
 from odradek.sql.running.freshness import SOURCE_STALENESS, STALENESS_LIMIT, VIEW_STALENESS
 from odradek.worker.metrics import METRIC_BY_FIELD
@@ -44,6 +45,8 @@ BY_SAMPLES = {
     "WorkerDeadLetters": {METRIC_BY_FIELD["dead_letters"].name: (4, 5)},
     "SourceStale": {SOURCE_STALENESS.name: (2, 50), VIEW_STALENESS.name + '{view="V"}': (5, 55), STALENESS_LIMIT.name: (30, 30)},
     "ViewStale": {SOURCE_STALENESS.name: (2, 2), VIEW_STALENESS.name + '{view="V"}': (5, 55), STALENESS_LIMIT.name: (30, 30)},
+    "SinkBlocked": {copy_metrics.BLOCKED.name: (0, 1), copy_metrics.STALENESS.name: (3, 400)},
+    "SinkStale": {copy_metrics.BLOCKED.name: (0, 0), copy_metrics.STALENESS.name: (3, 400)},
     "CertificateExpiring": {"odradek_certificate_expiry_timestamp_seconds": (22 * 86_400, 20 * 86_400)},
     "MirrorDiffers": {REWOUND.name: ("_", 5)},
     "MirrorLagging": {LAG_SECONDS.name: (2, 400)},

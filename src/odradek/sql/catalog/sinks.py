@@ -41,7 +41,7 @@ class Sink:
     # The name that its view had when it was created. The copy keeps that name.
     first_relation: str
     target: TargetTables = field(default_factory=TargetTables)
-    # Why it copies nothing any more: another user has dropped its relation.
+    # Why it is no longer maintained: another user has dropped its relation.
     problem: str | None = None
 
     @property

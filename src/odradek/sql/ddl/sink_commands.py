@@ -49,7 +49,7 @@ def _create(statement: CreateSink, catalog: Catalog, new_id: str, target: Target
         return Command(catalog.with_sink(created), identifier, f"Created sink {name}.", notices=tuple(notices))
 
     if existing.problem is not None:
-        raise SqlError(f"The sink {name} no longer runs, because {existing.problem}.", hint="Drop it, and create it again.")
+        raise SqlError(f"The sink {name} is no longer maintained, because {existing.problem}.", hint="Drop it, and create it again.")
     updated = replace(wanted, id=existing.id, first_relation=existing.first_relation, target=target or existing.target)
     if updated.definition == existing.definition and updated.target == existing.target:
         message = f"The sink {name} is unchanged."

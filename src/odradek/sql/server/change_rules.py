@@ -135,9 +135,11 @@ def _sink_effects(before: State, new: Catalog) -> Iterator[_Effect]:
         if operation is None:
             continue
         yield _Effect(operation, "SINK", name, before.sink_owners.get(name))
-        if sink is not None and sink.kind == "source":
+        if sink is None or sink.problem is not None:
+            continue
+        if sink.kind == "source":
             yield _Effect("READ", "TOPIC", new.databases[sink.relation].catalog_topic)
-        elif sink is not None:
+        else:
             yield _Effect("READ", "TOPIC", new.sources[sink.relation].topic)
 
 

@@ -84,7 +84,7 @@ class SinkStatus:
 
     async def _condition(self, sink: Sink) -> _Condition:
         if sink.problem is not None:
-            return _Condition("DETACHED", f"It copies nothing, because {sink.problem}. Run DROP SINK {sink.name}.")
+            return _Condition("DETACHED", f"It is no longer maintained, because {sink.problem}. Run DROP SINK {sink.name}.")
         path = ("connectors", sink.connector)
         try:
             async with self._requests:
