@@ -8,7 +8,7 @@ from base64 import b64encode
 from collections.abc import Callable
 from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
@@ -29,7 +29,7 @@ _UTC_EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _EPOCH_ORDINAL: Final = _EPOCH.toordinal()
 _MICROSECOND: Final = timedelta(microseconds=1)
 _DATE: Final = re.compile(r"([+-]?\d{4,})-(\d\d)-(\d\d)(?:[ T](.+?))??( BC)?")
-_TIME: Final = re.compile(r"(-?)(\d{2,}):(\d\d)(?::(\d\d)(?:\.(\d+))?)?(?:Z|([+-])(\d\d)(?::(\d\d))?(?::(\d\d))?)?")
+_TIME: Final = re.compile(r"(-?)(\d+):(\d\d)(?::(\d\d)(?:\.(\d+))?)?(?:Z|([+-])(\d\d)(?::(\d\d))?(?::(\d\d))?)?")
 _ISO_INTERVAL: Final = re.compile(r"P(?:(-?\d+)Y)?(?:(-?\d+)M)?(?:(-?\d+)D)?(?:T(?:(-?\d+)H)?(?:(-?\d+)M)?(?:(-?[\d.]+)S)?)?")
 _POSTGRES_INTERVAL: Final = re.compile(r"(?:([+-]?\d+) years? ?)?(?:([+-]?\d+) mons? ?)?(?:([+-]?\d+) days? ?)?\+?(-?[\d:.]+)?")
 _NON_FINITE: Final = {"nan": "NaN", "inf": "Infinity", "-inf": "-Infinity"}
@@ -78,11 +78,12 @@ def parse_timestamp(text: str) -> Any:
     try:
         parsed = datetime.fromisoformat(text)
     except ValueError:
-        return INFINITIES.get(text) or _parse_distant_timestamp(text)
+        return INFINITIES.get(text) or parse_finite_timestamp(text)
     return (parsed - (_EPOCH if parsed.tzinfo is None else _UTC_EPOCH)) // _MICROSECOND
 
 
-def _parse_distant_timestamp(text: str) -> int:
+def parse_finite_timestamp(text: str) -> int:
+    """A slower `parse_timestamp`, which also accepts the years that Python does not have."""
     year, month, day, clock, era = _groups(_DATE, text, "a timestamp")
     astronomical_year = 1 - int(year) if era else int(year)
     cycles, year_in_cycle = divmod(astronomical_year - 1, 400)
@@ -104,19 +105,41 @@ def parse_time(text: str) -> int:
     return -microseconds if minus else microseconds
 
 
+class IntervalParts(NamedTuple):
+    """Each has its own sign."""
+
+    years: int
+    months: int
+    days: int
+    hours: int
+    minutes: int
+    seconds: Decimal
+
+    @property
+    def time_us(self) -> int:
+        return (self.hours * 60 + self.minutes) * 60_000_000 + int(self.seconds * 1_000_000)
+
+
+def interval_parts(text: str) -> IntervalParts:
+    """For ISO 8601. Raises ValueError."""
+    years, months, days, hours, minutes, seconds = (part or "0" for part in _groups(_ISO_INTERVAL, text, "a finite interval"))
+    return IntervalParts(int(years), int(months), int(days), int(hours), int(minutes), Decimal(seconds))
+
+
 def parse_interval(text: str) -> str:
     """An interval in ISO 8601 or in PostgreSQL's default style. Equal parts give equal text. Raises ValueError."""
     if text.startswith("P"):
-        years, months, days, hours, minutes, seconds = _groups(_ISO_INTERVAL, text, "a finite interval")
-        time_us = (int(hours or 0) * 60 + int(minutes or 0)) * 60_000_000 + int(Decimal(seconds or 0) * 1_000_000)
+        parts = interval_parts(text)
+        years, months, days, time_us = parts.years, parts.months, parts.days, parts.time_us
     else:
-        years, months, days, clock = _groups(_POSTGRES_INTERVAL, text, "a finite interval")
+        *counts, clock = _groups(_POSTGRES_INTERVAL, text, "a finite interval")
+        years, months, days = (int(count or 0) for count in counts)
         time_us = parse_time(clock) if clock else 0
-    year_count, month_count = _split(int(years or 0) * 12 + int(months or 0), 12)
+    year_count, month_count = _split(years * 12 + months, 12)
     total_minutes, microseconds = _split(time_us, 60_000_000)
     hour_count, minute_count = _split(total_minutes, 60)
     exact_seconds = Decimal(microseconds).scaleb(-6).normalize()
-    return f"P{year_count}Y{month_count}M{int(days or 0)}DT{hour_count}H{minute_count}M{exact_seconds:f}S"
+    return f"P{year_count}Y{month_count}M{days}DT{hour_count}H{minute_count}M{exact_seconds:f}S"
 
 
 def _split(number: int, unit: int) -> tuple[int, int]:

@@ -3,20 +3,18 @@
 from __future__ import annotations
 
 import json
-import re
 from dataclasses import replace
 from datetime import datetime, timedelta
-from decimal import Decimal
 from functools import partial
 from typing import Any, Final
 
 from odradek.base.java.numbers import shortest_float32
 from odradek.changes.column_types import connect_name, exact_decimal, logical_type
+from odradek.changes.row_text import interval_parts
 from odradek.values.conversion import Convert, nullable
 from odradek.values.model import PER_SECOND, TIME_KINDS, Type
 from odradek.values.scalars import to_python
 
-_INTERVAL: Final = re.compile(r"P(-?\d+)Y(-?\d+)M(-?\d+)DT(-?\d+)H(-?\d+)M(-?[\d.]+)S")
 _MICROSECONDS_PER_SECOND: Final = PER_SECOND["us"]
 
 
@@ -67,10 +65,5 @@ def _time_conversion(meaning: Type) -> Convert:
 
 def _interval(text: str) -> timedelta | str:
     """A month has no fixed length, so an interval with months stays ISO 8601 text."""
-    parts = _INTERVAL.fullmatch(text)
-    if parts is None:
-        raise ValueError(f"{text} is not a finite interval")
-    years, months, days, hours, minutes = map(int, parts.groups()[:5])
-    if years or months:
-        return text
-    return timedelta(days=days, hours=hours, minutes=minutes, microseconds=int(Decimal(parts[6]) * _MICROSECONDS_PER_SECOND))
+    parts = interval_parts(text)
+    return text if parts.years or parts.months else timedelta(days=parts.days, microseconds=parts.time_us)

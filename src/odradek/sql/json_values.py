@@ -12,6 +12,7 @@ from typing import Any, Final, TypeAlias
 
 import msgspec
 
+from odradek.changes.row_text import parse_time
 from odradek.sql.formats.json_coercion import coercion
 from odradek.sql.formats.scalars import fit_decimal
 from odradek.sql.formats.standard_values import from_text, to_text
@@ -41,7 +42,7 @@ decode: Final = msgspec.json.Decoder(float_hook=Decimal).decode
 _EPOCH: Final = datetime.datetime(1970, 1, 1)
 _MS: Final = datetime.timedelta(milliseconds=1)
 _DAY_MS: Final = 86_400_000
-_CLOCK_TEXT: Final = re.compile(r"(-?)(\d+):(\d\d):(\d\d(?:\.\d+)?)")
+_CLOCK_TEXT: Final = re.compile(r"-?\d+:\d\d:\d\d(?:\.\d+)?")
 _NON_FINITE: Final = {"nan": "NaN", "inf": "Infinity", "-inf": "-Infinity"}
 
 
@@ -89,12 +90,7 @@ def _time_of_day(ms: int) -> int:
 
 def _time_micros(text: str) -> int:
     """Parse a `time` of a result. That of a followed table can be negative, or 24 hours and more."""
-    if not (found := _CLOCK_TEXT.fullmatch(text)):
-        return int(from_text(TIME_US)(text))
-    sign, hours, minutes, seconds = found.groups()
-    whole, _, fraction = seconds.partition(".")
-    micros = (int(hours) * 3_600 + int(minutes) * 60 + int(whole)) * 10**6 + int(fraction[:6].ljust(6, "0"))
-    return -micros if sign else micros
+    return parse_time(text) if _CLOCK_TEXT.fullmatch(text) else int(from_text(TIME_US)(text))
 
 
 def _time_or_duration(micros: int) -> datetime.time | datetime.timedelta:

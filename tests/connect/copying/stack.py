@@ -1,5 +1,6 @@
 """A running platform with real databases, and pairs of a followed database and its copy."""
 
+import asyncio
 import itertools
 import os
 import tempfile
@@ -10,11 +11,15 @@ import httpx
 import psycopg
 import pymysql
 
+from odradek.client import Admin, TopicPartition
+from odradek.client.consumer.core.reading_plan import OffsetRange, ReadingPlan
+from odradek.client.consumer.partition_reader import PartitionReader
 from tests.sql.followed.comparison import Command
 from tests.support.database_server import DatabaseServer
 from tests.support.polling import eventually, wait_until
 
 WAIT_S = int(os.environ.get("ODRADEK_SINK_WAIT_S", 240))
+CLEANING = ("log.initial.task.delay.ms=0", "log.cleaner.backoff.ms=500")
 NUMBERS = itertools.count(1)
 
 
@@ -50,7 +55,7 @@ class Database:
 class Stack:
     def __init__(self, directory, resources):
         ports = ("port", "registry-port", "connect-port", "sql-port", "postgres-port")
-        self.node = Command(directory, ["up", f"--data={directory}/node"], ports)
+        self.node = Command(directory, ["up", f"--data={directory}/node", *(f"--set={setting}" for setting in CLEANING)], ports)
         self.bootstrap = f"127.0.0.1:{self.node.ports['port']}"
         self.connect = resources.enter_context(httpx.Client(base_url=f"http://127.0.0.1:{self.node.ports['connect-port']}", timeout=WAIT_S))
         self._resources, self._servers = resources, {}
@@ -69,6 +74,18 @@ class Stack:
         with psycopg.connect(**address, autocommit=True, options="-c TimeZone=UTC") as connection:
             cursor = connection.execute(statement)
             return cursor.fetchall() if cursor.description else []
+
+    def record_keys(self, topic):
+        async def read():
+            partition, keys = TopicPartition(topic, 0), set()
+            async with Admin(self.bootstrap) as admin:
+                reader = PartitionReader(admin.requester, WAIT_S)
+                end = (await reader.ends([partition]))[partition]
+                async for batches in reader.read(ReadingPlan({partition: OffsetRange(0, end)})):
+                    keys.update(record.key for record in batches.records())
+            return keys
+
+        return asyncio.run(read())
 
     def database(self, kind):
         if kind not in self._servers:
@@ -111,6 +128,9 @@ class Sink:
             return status["phase"], problem if problem and problem in status["problem"] else status["problem"]
 
         eventually(summary, (phase, problem), timeout_s=WAIT_S)
+
+    def await_pause(self):
+        eventually(lambda: self._stack.connect.get(f"{self.path}/status").json()["tasks"][0]["state"], "PAUSED", timeout_s=WAIT_S)
 
     def start_job(self, kind, tables=()):
         return self._stack.connect.post(f"{self.path}/copy/{kind}", json={"tables": list(tables)}).raise_for_status().json()["id"]

@@ -8,10 +8,11 @@ from contextlib import closing
 import psycopg
 import pytest
 
+from odradek.client.blocking import Admin
 from tests.connect.copying.stack import WAIT_S, running_stack
 from tests.sampling import random_seed
 from tests.support.database_server import missing_reason
-from tests.support.polling import eventually
+from tests.support.polling import eventually, wait_until
 
 MISSING = missing_reason("postgresql") or missing_reason("mariadb")
 pytestmark = [pytest.mark.skipif(MISSING is not None, reason=MISSING or ""), pytest.mark.timeout(900)]
@@ -263,7 +264,7 @@ def test_copy_of_a_view_follows_replacements_and_is_repaired(stack, kind):
             source.run(f"INSERT INTO sales VALUES ({number}, NULL, 4, NULL)")
             expected = set(source.rows(query.format("sales")))
             eventually(lambda names=columns: set(target.rows(f"SELECT {names} FROM {view}")), expected, timeout_s=WAIT_S)
-        sink.await_status("streaming")
+        assert sink.differences("repair") == {}
         target.run(f"DELETE FROM {view} WHERE price = 1", f"UPDATE {view} SET price = 0 WHERE price = 2")
         target.run(f"INSERT INTO {view} VALUES (9, NULL, 'stray')")
         assert list(sink.differences().values()) == list(sink.differences("repair").values()) == [(1, 1, 1)]
@@ -277,3 +278,74 @@ def test_copy_of_a_view_follows_replacements_and_is_repaired(stack, kind):
             stack.sink(view, target)
         target.run(f"INSERT INTO {view} VALUES (9, NULL, 'stray')")
         stack.sink(view, target, "WITH (TAKE_OVER = TRUE)").await_equal(source, target, pair)
+
+
+def test_copy_loses_its_deleted_rows_after_expired_tombstones_and_a_recreated_topic(stack):
+    source, target = stack.database("postgresql"), stack.database("postgresql")
+    source.run("CREATE TABLE items (id int PRIMARY KEY, n int)", "INSERT INTO items SELECT n, 0 FROM generate_series(1, 20) n")
+    topic, query = f"{source.name}.public.items", "SELECT * FROM items"
+    with stack.following(source), Admin(stack.bootstrap) as admin:
+        sink = stack.sink(f"{source.name}.items", target)
+        sink.await_equal(source, target, query)
+        stack.sql(f"PAUSE SINK {sink.name}")
+        sink.await_pause()
+        source.run("DELETE FROM items WHERE id > 10")
+        admin.alter_topic_settings([topic], {"segment.ms": 50, "delete.retention.ms": 1, "min.cleanable.dirty.ratio": 0}).single()
+
+        def key_count():
+            source.run("UPDATE items SET n = n + 1 WHERE id = 1")
+            return len(stack.record_keys(topic))
+
+        eventually(key_count, 10, timeout_s=WAIT_S)
+        stack.sql(f"RESUME SINK {sink.name}")
+        sink.await_equal(source, target, query)
+
+        stack.sql(f"PAUSE SINK {sink.name}")
+        sink.await_pause()
+        admin.delete_topics([topic]).single()
+        source.run("DELETE FROM items WHERE id > 5", "INSERT INTO items VALUES (30, 1)")
+        stack.sql(f"RESUME SINK {sink.name}")
+        sink.await_equal(source, target, query)
+        sink.await_status("streaming")
+
+
+def test_sink_names_its_obstacles_and_continues_after_them_and_after_a_kill(stack):
+    source, target = stack.database("postgresql"), stack.database("postgresql")
+    source.run("CREATE TABLE items (id int PRIMARY KEY, n numeric(5))", "INSERT INTO items SELECT n, 0 FROM generate_series(1, 20) n")
+    query, user = "SELECT * FROM items", f"user_{target.name}"
+    target.run(f"CREATE USER {user}")
+    target.url = target.url.replace("tester@", f"{user}@")
+    with stack.following(source):
+        with pytest.raises(psycopg.Error, match="permission denied for schema public"):
+            stack.sink(f"SOURCE {source.name}", target)
+        target.run(f"GRANT CREATE ON SCHEMA public TO {user}")
+        sink = stack.sink(f"SOURCE {source.name}", target)
+        sink.await_equal(source, target, query)
+
+        target.run("CREATE TABLE later (own text)", "INSERT INTO later VALUES ('kept')", f"GRANT SELECT ON later TO {user}")
+        source.run("CREATE TABLE later (id int PRIMARY KEY)", "INSERT INTO later VALUES (1)")
+        sink.await_status("blocked", "public.later already exists in the target")
+        source.run("DELETE FROM items WHERE id = 20")
+        sink.await_equal(source, target, query)
+        assert target.rows("SELECT * FROM later") == [("kept",)]
+        target.run("DROP TABLE later")
+        sink.await_equal(source, target, "SELECT * FROM later")
+
+        target.run("ALTER TABLE items ADD CONSTRAINT small CHECK (n < 10)")
+        source.run("UPDATE items SET n = 10 WHERE id = 1")
+        sink.await_status("blocked", 'violates check constraint "small"')
+        stuck_ms = sink.status()["complete_ms"]
+        target.run("ALTER TABLE items DROP CONSTRAINT small")
+        sink.await_status("streaming")
+        wait_until(lambda: (sink.status()["complete_ms"] or 0) > (stuck_ms or 0), timeout_s=WAIT_S)
+
+        source.run("UPDATE items SET n = 'NaN' WHERE id = 2")
+        sink.await_status("streaming", "1 row is missing or outdated in the target, because the topic lacks a value of n")
+        stack.node.kill()
+        source.run("UPDATE items SET n = 3 WHERE id > 2")
+        stack.start()
+        sink.await_equal(source, target, f"{query} WHERE id <> 2")
+        assert "1 row is missing or outdated" in sink.differences()["public.items"]
+        source.run("UPDATE items SET n = 4 WHERE id = 2")
+        sink.await_equal(source, target, query)
+        sink.await_status("streaming")

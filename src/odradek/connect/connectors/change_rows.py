@@ -1,20 +1,20 @@
 """Decodes Debezium's encodings for the sinks whose targets get no schema with a value.
 
 A date, time or timestamp becomes ISO 8601 text, an unconstrained `numeric` a decimal, and a bit string an integer. Other types are
-readable as they are. The conversions are those of `ChangeSerde`. It does no I/O.
+readable as they are. The text is that of the row layer. It does no I/O.
 """
 
 from __future__ import annotations
 
 from contextlib import suppress
 from dataclasses import dataclass
-from datetime import timedelta
+from functools import partial
 from typing import Any, Final, final
 
-from odradek.changes.column_types import DEBEZIUM_TIMES, connect_type, exact_decimal
+from odradek.changes.column_types import DEBEZIUM_TIMES, exact_decimal
 from odradek.changes.placeholders import DEFAULT_PLACEHOLDER
+from odradek.changes.row_text import date_text, time_text, timestamp_text
 from odradek.connect.connectors import debezium_types as debezium
-from odradek.connect.connectors.postgres.text_format import iso_timestamp_text, time_text
 from odradek.connect.converters.json_converter import LenientValues
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.logical_types import DATE_NAME, TIMESTAMP_NAME
@@ -24,12 +24,14 @@ from odradek.connect.data.schema import Schema
 from odradek.connect.data.target_differences import Difference, report_difference
 from odradek.connect.plugin.settings import setting
 from odradek.connect.transforms.part import BySchema, Part
-from odradek.serde.change_values import column_conversion
 from odradek.values.conversion import Convert, nullable
+from odradek.values.model import PER_SECOND, Type
 
 # A schema with this name is not decoded.
 KEPT_ENCODED: Final = "odradek.connect.Encoded"
-_MICROSECOND: Final = timedelta(microseconds=1)
+_TIME_TEXTS: Final[dict[str, Convert]] = {"date": date_text, "time": time_text, "timestamp": timestamp_text}
+# A smaller number stands for an infinity only in a date.
+_DAY_COUNT_MAX: Final = 1 << 31
 _JSON: Final = LenientValues()
 
 
@@ -57,9 +59,9 @@ def decoding(schema: Schema) -> Convert | None:
     if is_variable_decimal(schema):
         return exact_decimal
     if schema.name in DEBEZIUM_TIMES:
-        return _time_decoding(schema)
+        return _time_decoding(DEBEZIUM_TIMES[schema.name])
     if schema.name == debezium.BITS.name:
-        return _python_conversion(schema)
+        return partial(int.from_bytes, byteorder="little")
     if schema.name in (DATE_NAME, TIMESTAMP_NAME):
         return lambda value: debezium.INFINITIES.get(value, value) if type(value) is int else value
     if schema.type == "struct":
@@ -73,24 +75,18 @@ def decoding(schema: Schema) -> Convert | None:
     return lambda items: [convert_item(item) for item in items]
 
 
-def _python_conversion(schema: Schema) -> Convert:
-    return column_conversion(connect_type({"type": schema.type, "name": schema.name}))
-
-
-def _time_decoding(schema: Schema) -> Convert:
-    meaning, to_python = DEBEZIUM_TIMES[schema.name or ""], _python_conversion(schema)
+def _time_decoding(meaning: Type) -> Convert:
+    format_value = _TIME_TEXTS[meaning.kind]
+    if meaning.kind == "date":
+        return lambda days: debezium.INFINITIES.get(days) or format_value(days)
+    nanoseconds_per_unit = PER_SECOND["ns"] // PER_SECOND[meaning.unit]
 
     def as_text(count: int) -> str:
-        try:
-            value = to_python(count)
-        except (ValueError, OverflowError):
-            # PostgreSQL has infinities, and years that Python does not have.
-            return debezium.INFINITIES.get(count) or iso_timestamp_text(debezium.microseconds_of(count, schema) or 0)
-        if isinstance(value, timedelta):
-            return ("-" if count < 0 else "") + time_text(abs(value) // _MICROSECOND)
-        if meaning.unit == "ns" and count % 1_000:
-            return f"{value.isoformat(timespec='microseconds')}{count % 1_000:03d}"
-        return str(value.isoformat())
+        if abs(count) > _DAY_COUNT_MAX and count in debezium.INFINITIES:
+            return debezium.INFINITIES[count]
+        microseconds, nanoseconds = divmod(count * nanoseconds_per_unit, 1_000)
+        text = format_value(microseconds)
+        return f"{text}{'' if '.' in text else '.000000'}{nanoseconds:03d}" if nanoseconds else text
 
     return as_text
 

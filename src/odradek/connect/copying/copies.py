@@ -9,6 +9,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple, final
 
+from odradek.base.backoff import Backoff
 from odradek.base.errors import OdradekError
 from odradek.base.identifiers import TopicPartition
 from odradek.changes.rows import TableName
@@ -29,16 +30,21 @@ from odradek.connect.plugin.errors import ConnectError
 log = logging.getLogger("odradek.connect")
 
 TAKE_OVER_REMEDY: Final = "Choose another name, drop it, or create the sink with TAKE_OVER = TRUE, which replaces its rows"
-BLOCKED_RETRY_MS: Final = 10_000
+BLOCKED_RETRY_MS: Final = Backoff(1_000, 30_000)
 
 
 class NewSession(OdradekError):
     """The session has to start again from what the target has stored. That is no failure."""
 
 
+class _Conflict(ConnectError):
+    """A table in the target does not belong to this copy. The target itself has not failed."""
+
+
 class Block(NamedTuple):
     problem: str
     retry_ms: int
+    delay_ms: int
 
 
 @dataclass(slots=True)
@@ -73,8 +79,10 @@ class Copies:
             previous = self._memory.blocks.get(relation)
             if previous is None or previous.problem != str(error):
                 log.warning("a sink cannot write one of its tables", extra={"relation": relation, "reason": str(error)})
-            self._memory.blocks[relation] = Block(str(error), wall_clock_ms() + BLOCKED_RETRY_MS)
-            raise NewSession from error
+            delay_ms = BLOCKED_RETRY_MS.after(0 if previous is None else previous.delay_ms)
+            self._memory.blocks[relation] = Block(str(error), wall_clock_ms() + delay_ms, delay_ms)
+            if not isinstance(error, _Conflict):
+                raise NewSession from error
 
     def update(self, relations: Mapping[str, Relation]) -> None:
         for name, copy in list(self.by_relation.items()):
@@ -86,17 +94,19 @@ class Copies:
             else:
                 del self.by_relation[name]
 
-    async def open_new(self, relations: Mapping[str, Relation]) -> None:
+    async def open_new(self, relations: Mapping[str, Relation], *, retries_blocked: bool) -> None:
         """It commits, so no copy may be within a source transaction."""
         now_ms = wall_clock_ms()
         for name, relation in relations.items():
             block = self._memory.blocks.get(name)
-            if name in self.by_relation or relation.shape is None or (block is not None and now_ms < block.retry_ms):
+            if name in self.by_relation or relation.shape is None:
+                continue
+            if block is not None and (now_ms < block.retry_ms or not retries_blocked):
                 continue
             if relation.readiness is Readiness.BLOCKED and name not in self._entries.owned:
                 continue
+            await self.commit()
             with self.blaming(name):
-                await self.commit()
                 self.by_relation[name] = await self._open(relation, relations)
                 await self.commit()
 
@@ -121,7 +131,7 @@ class Copies:
         state = self._own_state(stored)
         if stored is not None and state is not None:
             if state.relation != relation.name and _is_present(relations.get(state.relation)):
-                raise ConnectError(f"{location} is already the copy of {state.relation}. Copy one of the two with a separate sink")
+                raise _Conflict(f"{location} is already the copy of {state.relation}. Copy one of the two with a separate sink")
             return await self._resume(relation, state, stored)
         state = CopyState(self._settings.id, relation.name, relation.topic, relation.shape, wall_clock_ms())
         withheld = self._memory.withheld[relation.name] = WithheldKeys()
@@ -134,7 +144,7 @@ class Copies:
             await self._target.take_over(table, state.text)
             copy.is_linked = stored.is_linked
         else:
-            raise ConnectError(f"{conflict(location, stored)}. {TAKE_OVER_REMEDY}")
+            raise _Conflict(f"{conflict(location, stored)}. {TAKE_OVER_REMEDY}")
         copy.is_dirty = True
         return copy
 
@@ -212,6 +222,8 @@ class Copies:
             state.needs_repair, state.has_rows = self._target.is_readable, False
             copy.replay()
             await self._target.rebuild(change, copy.state_text())
+            stored = await self._target.inspect(copy.table.name) if self._target.is_readable else None
+            state.needs_repair = stored is not None and stored.has_rows
 
     async def inspect_next(self) -> None:
         """Check the copy whose last inspection is the oldest. One that has changed in the target is opened again."""
@@ -226,6 +238,7 @@ class Copies:
         if stored is None or stored.state != copy.stored_text or (copy.state.has_rows and not stored.has_rows):
             raise NewSession
         copy.is_linked = stored.is_linked
+        copy.state.has_rows |= stored.has_rows and self._target.is_readable
         await self.check_log(copy)
 
     async def commit(self) -> None:

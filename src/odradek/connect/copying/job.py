@@ -192,7 +192,10 @@ class Job:
             return None
         if relation.readiness is Readiness.SETTLING or relation.is_backfilling:
             return None
-        return _DELETED_START if any((await self._topics.starts([relation.topic])).values()) else ""
+        if not any((await self._topics.starts([relation.topic])).values()):
+            return ""
+        copy.state.has_lost_records |= copy.state.needs_repair
+        return _DELETED_START
 
     async def _compare(self, table: _TableJob) -> AsyncGenerator[None]:
         name = table.result.relation

@@ -102,7 +102,8 @@ class Session:
             return True
         self.copies.update(self.relations.by_name)
         if self._unfinished is None:
-            await self.copies.open_new(self.relations.by_name)
+            # Another failure would end the session, and with it the job.
+            await self.copies.open_new(self.relations.by_name, retries_blocked=self._job is None)
             await self._inspect()
         self.is_started = True
         members, loaded = self._divide()
@@ -112,8 +113,10 @@ class Session:
             is_busy |= await self._run_job()
         for copy in self.copies.by_relation.values():
             copy.lag = self._lag(copy)
-        is_current = not any(copy.lag or copy.is_dirty for copy in (*members, *loaded))
-        self.has_progressed = is_current or self._committed_s > -math.inf
+        current = [copy for copy in (*members, *loaded) if not (copy.lag or copy.is_dirty or self.copies.needs_migration(copy))]
+        for copy in current:
+            self._memory.blocks.pop(copy.relation.name, None)
+        self.has_progressed = len(current) == len(members) + len(loaded) or self._committed_s > -math.inf
         return is_busy
 
     def _topic_names(self) -> list[str]:
@@ -172,7 +175,8 @@ class Session:
             is_ready = is_usable and readiness is Readiness.READY
             is_first_copy = is_usable and not copy.state.is_live and readiness is not Readiness.BLOCKED
             if not self._target.is_transactional:
-                loaded += [copy] if is_ready or is_first_copy else []
+                if is_ready or is_first_copy:
+                    loaded.append(copy)
             elif is_first_copy and not copy.is_linked and self._lag(copy) > JOINING_OFFSETS_MAX:
                 loaded.append(copy)
             elif is_ready:

@@ -8,9 +8,13 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable
-from datetime import date, datetime, timedelta
-from decimal import Decimal
-from typing import Final, NamedTuple
+from datetime import datetime, timedelta
+from typing import Final
+
+from odradek.changes.row_text import DAY_US as DAY_US
+from odradek.changes.row_text import civil_date, interval_parts, parse_finite_timestamp
+from odradek.changes.row_text import parse_time as parse_time
+from odradek.changes.row_text import time_text as time_text
 
 SESSION_SETTINGS: Final = (
     "SET datestyle = 'ISO'",
@@ -18,41 +22,17 @@ SESSION_SETTINGS: Final = (
     "SET bytea_output = 'hex'",
     "SET extra_float_digits = 3",
 )
-DAY_US: Final = 86_400_000_000
 # Debezium's average month: 365.25 / 12 days.
 MONTH_US: Final = DAY_US * 1_461 // 48
 
-# The Gregorian calendar repeats every 400 years.
-_CYCLE_DAYS: Final = 146_097
-_EPOCH_ORDINAL: Final = date(1970, 1, 1).toordinal()
 _EPOCH: Final = datetime.fromisoformat("1970-01-01")
 _MICROSECOND: Final = timedelta(microseconds=1)
 # Python parses these several times faster.
 _USUAL_TIMESTAMP: Final = re.compile(r"[1-9]\d{3}-\d\d-\d\d(?: (?:[01]\d|2[0-3]):[0-5]\d:[0-5]\d(?:\.\d{1,6})?)?", re.ASCII)
-_DATE: Final = re.compile(r"([+-]?\d{4,})-(\d\d)-(\d\d)(?:[ T](.+?))??( BC)?")
-_TIME: Final = re.compile(r"(\d\d):(\d\d)(?::(\d\d)(?:\.(\d+))?)?(?:Z|([+-])(\d\d)(?::(\d\d))?(?::(\d\d))?)?")
-_INTERVAL: Final = re.compile(r"P(?:(-?\d+)Y)?(?:(-?\d+)M)?(?:(-?\d+)D)?(?:T(?:(-?\d+)H)?(?:(-?\d+)M)?(?:(-?[\d.]+)S)?)?")
 _QUOTED: Final = r'"((?:[^"\\]++|\\.)*+)"'
 _ARRAY_ELEMENT: Final = re.compile(rf"{_QUOTED}|([^,]+)", re.DOTALL)
 _HSTORE_PAIR: Final = re.compile(rf"{_QUOTED}=>(?:{_QUOTED}|NULL)", re.DOTALL)
 _ESCAPE: Final = re.compile(r"\\(.)", re.DOTALL)
-
-
-class Interval(NamedTuple):
-    """The parts of an interval; each has its own sign."""
-
-    years: int
-    months: int
-    days: int
-    hours: int
-    minutes: int
-    seconds: Decimal
-
-    @property
-    def microseconds(self) -> int:
-        """The approximate length, with average months."""
-        time_us = (self.hours * 60 + self.minutes) * 60_000_000 + int(self.seconds * 1_000_000)
-        return (self.years * 12 + self.months) * MONTH_US + self.days * DAY_US + time_us
 
 
 def quoted(name: str) -> str:
@@ -64,24 +44,13 @@ def parse_timestamp(text: str) -> int:
     """Microseconds since 1970 for a date or timestamp, in PostgreSQL's format or in ISO 8601. Without an offset, it is in UTC."""
     if _USUAL_TIMESTAMP.fullmatch(text):
         return (datetime.fromisoformat(text) - _EPOCH) // _MICROSECOND
-    year, month, day, clock, era = _groups(_DATE, text, "a timestamp")
-    cycles, year_in_cycle = divmod((1 - int(year) if era else int(year)) - 1, 400)
-    days = date(year_in_cycle + 1, int(month), int(day)).toordinal() + cycles * _CYCLE_DAYS - _EPOCH_ORDINAL
-    return days * DAY_US + (parse_time(clock) if clock else 0)
+    return parse_finite_timestamp(text)
 
 
-def parse_time(text: str) -> int:
-    """Microseconds since midnight in UTC. An offset can move the result before or past that day."""
-    hours, minutes, seconds, fraction, sign, *offset = _groups(_TIME, text, "a time")
-    offset_s = sum(int(part or 0) * unit for part, unit in zip(offset, (3_600, 60, 1), strict=True))
-    total_s = int(hours) * 3_600 + int(minutes) * 60 + int(seconds or 0) + (offset_s if sign == "-" else -offset_s)
-    return total_s * 1_000_000 + int(fraction[:6].ljust(6, "0"))
-
-
-def parse_interval(text: str) -> Interval:
-    """An interval in ISO 8601."""
-    years, months, days, hours, minutes, seconds = (part or "0" for part in _groups(_INTERVAL, text, "a finite interval"))
-    return Interval(int(years), int(months), int(days), int(hours), int(minutes), Decimal(seconds))
+def interval_microseconds(text: str) -> int:
+    """The approximate length of an interval in ISO 8601, with average months."""
+    parts = interval_parts(text)
+    return (parts.years * 12 + parts.months) * MONTH_US + parts.days * DAY_US + parts.time_us
 
 
 def parse_bytes(text: str) -> bytes:
@@ -109,36 +78,12 @@ def hstore_text(pairs: dict[str, str | None]) -> str:
     return ", ".join(f"{_escaped(key)}=>{'NULL' if value is None else _escaped(str(value))}" for key, value in pairs.items())
 
 
-def time_text(microseconds: int) -> str:
-    """A time of day, up to 24:00:00."""
-    seconds, fraction = divmod(microseconds, 1_000_000)
-    return f"{seconds // 3_600:02}:{seconds // 60 % 60:02}:{seconds % 60:02}{f'.{fraction:06}' if fraction else ''}"
-
-
 def timestamp_text(microseconds: int) -> str:
     """The input for a date or timestamp column, in UTC."""
-    year, rest = _year_and_rest(microseconds)
-    return f"{year:04}-{rest}+00" if year > 0 else f"{1 - year:04}-{rest}+00 BC"
-
-
-def iso_timestamp_text(microseconds: int) -> str:
-    """ISO 8601 in UTC. A year outside 0 to 9999 has a sign, as in Java."""
-    year, rest = _year_and_rest(microseconds)
-    return f"{year:04}-{rest}Z" if 0 <= year <= 9_999 else f"{year:+05}-{rest}Z"
-
-
-def _year_and_rest(microseconds: int) -> tuple[int, str]:
     days, time_us = divmod(microseconds, DAY_US)
-    cycles, day_in_cycle = divmod(days + _EPOCH_ORDINAL - 1, _CYCLE_DAYS)
-    day = date.fromordinal(day_in_cycle + 1)
-    return day.year + cycles * 400, f"{day.month:02}-{day.day:02}T{time_text(time_us)}"
-
-
-def _groups(pattern: re.Pattern[str], text: str, expected: str) -> tuple[str, ...]:
-    found = pattern.fullmatch(text)
-    if found is None:
-        raise ValueError(f"the value is not {expected}")
-    return found.groups("")
+    year, month, day = civil_date(days)
+    rest = f"{month:02}-{day:02}T{time_text(time_us)}"
+    return f"{year:04}-{rest}+00" if year > 0 else f"{1 - year:04}-{rest}+00 BC"
 
 
 def _unescaped(text: str) -> str:

@@ -11,6 +11,7 @@ from typing import Any, Final, NamedTuple, final
 
 from odradek.base.java_hashes import in_hash_map_order
 from odradek.changes.placeholders import unavailable_uuid
+from odradek.changes.row_text import interval_parts, timestamptz_text
 from odradek.connect.connectors import debezium_types as debezium
 from odradek.connect.connectors.postgres import text_format
 from odradek.connect.connectors.postgres.column_types import ColumnType
@@ -83,7 +84,7 @@ def _microseconds(text: str) -> int:
 
 
 def _zoned_timestamp(text: str) -> str:
-    return text if text in INFINITE_TIMESTAMPS else text_format.iso_timestamp_text(parse_timestamp(text))
+    return text if text in INFINITE_TIMESTAMPS else timestamptz_text(parse_timestamp(text))
 
 
 def _zoned_time(text: str) -> str:
@@ -92,7 +93,7 @@ def _zoned_time(text: str) -> str:
 
 
 def _interval_text(text: str) -> str:
-    return "P{}Y{}M{}DT{}H{}M{:f}S".format(*text_format.parse_interval(text))
+    return "P{}Y{}M{}DT{}H{}M{:f}S".format(*interval_parts(text))
 
 
 def _bits(text: str) -> bytes:
@@ -238,7 +239,7 @@ class ColumnReaders:
             case "interval" if settings.interval_handling_mode.lower() == "string":
                 return ColumnReader(debezium.INTERVAL, _interval_text)
             case "interval":
-                return ColumnReader(debezium.MICRO_DURATION, lambda text: _int64(text_format.parse_interval(text).microseconds))
+                return ColumnReader(debezium.MICRO_DURATION, lambda text: _int64(text_format.interval_microseconds(text)))
             case "bytea":
                 return _BINARY[settings.binary_handling_mode.lower()]
             case "bit" if kind.modifier == 1:

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import re
 import secrets
-from collections.abc import Generator, Iterator, Mapping, Sequence
+from collections.abc import Generator, Hashable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, final
@@ -19,7 +19,7 @@ from odradek.changes.rows import Column, Key, Row, RowBatch, RowType, Table, Tab
 from odradek.connect.connectors.jdbc.settings import JdbcSinkSettings
 from odradek.connect.connectors.jdbc.targets.mysql_types import column_type, literal_format, output_parser, quoted, selected, stores_exactly
 from odradek.connect.connectors.jdbc.targets.sql_target import LOCK_TIMEOUT_S, SqlTarget, rejected_items
-from odradek.connect.copying.decoding import tuple_getter
+from odradek.connect.copying.decoding import hashable_key, tuple_getter
 from odradek.connect.copying.settings import STATE_TABLE
 from odradek.connect.copying.target import CannotAlter, StoredCopy
 from odradek.connect.plugin.errors import ConnectError
@@ -29,6 +29,7 @@ if TYPE_CHECKING:
     from sqlalchemy import Connection
 
 STATEMENT_CHARACTERS: Final = 1 << 20
+POSTPONED_ROWS_MAX: Final = 100_000
 _DELETED_KEYS_MAX: Final = 1_000
 _TOKEN: Final = re.compile(r" ?odradek-sink:([0-9a-f]{32})")
 _KEY_INDEX: Final = "odradek_key"
@@ -38,6 +39,7 @@ _VALUE_CODES: Final = frozenset({1048, 1062, 1118, 1264, 1265, 1292, 1366, 1367,
 # A column that is missing or exists, and a default that its type cannot have.
 _UNALTERABLE_CODES: Final = _VALUE_CODES | {1054, 1060, 1064, 1067, 1091, 1101}
 _DUPLICATE: Final = 1062
+_DUPLICATE_PROBLEM: Final = "another row has one of its unique values. Drop that index in the target, or delete the other row"
 _NAMED_COLUMN: Final = re.compile(r"for column (?:`[^`]*`\.)*[`']([^`']*)[`'] at row")
 _SESSION: Final = (
     "SET SESSION sql_mode = 'STRICT_ALL_TABLES,NO_AUTO_VALUE_ON_ZERO,NO_ENGINE_SUBSTITUTION', time_zone = '+00:00', "
@@ -74,6 +76,8 @@ class MySqlTarget(SqlTarget):
         self._row_bytes_max = 0
         self._stored: dict[TableName, _Stored] = {}
         self._layouts: dict[TableName, _Layout] = {}
+        # By key, the rows whose unique value another row has so far. A later change of the transaction can free it.
+        self._postponed: dict[Table, dict[Hashable, Row]] = {}
 
     def location(self, name: TableName) -> str:
         return f"{self._database_name}.{_table_name(name)}"
@@ -286,6 +290,18 @@ class MySqlTarget(SqlTarget):
         return self._layouts[table.name]
 
     def _write(self, batch: RowBatch) -> list[tuple[Row, str]]:
+        key_of, postponed = tuple_getter(batch.table.key_positions), self._postponed.setdefault(batch.table, {})
+        for key in (*map(key_of, batch.upserts), *batch.deletes) if postponed else ():
+            postponed.pop(hashable_key(key), None)
+        rejected = []
+        for row, problem in self._write_now(batch):
+            if problem == _DUPLICATE_PROBLEM and len(postponed) < POSTPONED_ROWS_MAX:
+                postponed[hashable_key(key_of(row))] = row
+            else:
+                rejected.append((row, problem))
+        return rejected
+
+    def _write_now(self, batch: RowBatch) -> list[tuple[Row, str]]:
         table, layout = batch.table, self._layout(batch.table)
         columns = [table.columns[position] for position in layout.written]
         rows, rejected = _with_literals(table.columns, layout.written, batch.upserts)
@@ -317,7 +333,7 @@ class MySqlTarget(SqlTarget):
             if _code_of(error) not in _VALUE_CODES:
                 raise
             if _code_of(error) == _DUPLICATE:
-                return "another row has one of its unique values. Drop that index in the target, or repair the sink"
+                return _DUPLICATE_PROBLEM
             found = _NAMED_COLUMN.search(str(error.args[1]))
             return f"MySQL cannot store {f'its value of {found[1]}' if found else 'one of its values'} (error {_code_of(error)})"
         return None
@@ -354,13 +370,15 @@ class MySqlTarget(SqlTarget):
         rejected_items(parts, attempt)
 
     def _finish(self, states: Mapping[TableName, str]) -> None:
+        postponed, self._postponed = self._postponed, {}
+        for table, rows in postponed.items():
+            if rows and (rejected := self._write_now(RowBatch(table, list(rows.values())))):
+                raise ConnectError(f"{self.location(table.name)} rejects a row, because {rejected[0][1]}")
         for name, state in states.items():
             self._replace_state(name, state)
 
     def _scan(self, connection: Connection, table: Table) -> Generator[Sequence[Any]]:
-        from pymysql.cursors import SSCursor
-
-        cursor = connection.connection.cursor(SSCursor)
+        cursor = connection.connection.cursor(connection.dialect.loaded_dbapi.cursors.SSCursor)
         cursor.execute(_SESSION)
         cursor.execute(f"SELECT {', '.join(map(selected, table.columns))} FROM {quoted(_table_name(table.name))}")
         yield from iter(cursor.fetchone, None)

@@ -10,10 +10,14 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
+from typing import Final
 
 from odradek.changes.rows import Table
 from odradek.connect.connectors.jdbc.postgres_writer import conflict_clause
 from odradek.connect.connectors.postgres.text_format import quoted
+
+# Two equal keys of these kinds can differ, as 1.0 and 1.00 do.
+_KINDS_WITH_SPELLINGS: Final = ("decimal", "float", "interval", "json", "list")
 
 
 @dataclass(slots=True)
@@ -59,7 +63,8 @@ def _steps(prefix: str, stage: Stage, replaces_rows: bool) -> list[str]:
         f"INSERT INTO {stage.target} ({', '.join(map(quoted, written))}) OVERRIDING SYSTEM VALUE "
         f"SELECT {', '.join(written.values())} FROM {latest} WHERE NOT is_delete{after_deletes}"
     )
-    others = [name for name in written if name not in table.key]
+    fixed = {column.name for column in table.key_columns if column.type.kind not in _KINDS_WITH_SPELLINGS}
+    others = [name for name in written if name not in fixed]
     return [*steps, f"{prefix}_upserts AS ({insert}{conflict_clause(table.key, others)})"]
 
 
