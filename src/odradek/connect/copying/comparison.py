@@ -29,12 +29,13 @@ _TABLES: Final = """
     CREATE TABLE differences (kind TEXT, key BLOB, change BLOB)"""
 # Only a row that differs is kept.
 _EXPECT: Final = "REPLACE INTO expected SELECT ?1, ?2, CASE WHEN ?2 IS NOT (SELECT digest FROM stored WHERE key = ?1) THEN ?3 END"
-# Extra rows come first, because one can have a unique value that another row needs.
+# Extra rows come first, because one can have a unique value that another row needs. A repair can keep many such files open.
 _FIND_DIFFERENCES: Final = """
     DELETE FROM expected WHERE digest IS NULL OR key IN changed;
     INSERT INTO differences SELECT 'extra', key, change FROM stored WHERE key NOT IN (SELECT key FROM expected) AND key NOT IN changed;
     INSERT INTO differences SELECT CASE WHEN stored.key IS NULL THEN 'missing' ELSE 'different' END, key, expected.change
-        FROM expected LEFT JOIN stored USING (key) WHERE expected.digest IS NOT stored.digest"""
+        FROM expected LEFT JOIN stored USING (key) WHERE expected.digest IS NOT stored.digest;
+    PRAGMA cache_size = -128; PRAGMA shrink_memory"""
 # The digest of a row that cannot be decoded or stored. It equals no other.
 _UNWRITABLE: Final = b""
 

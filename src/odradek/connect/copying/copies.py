@@ -185,11 +185,15 @@ class Copies:
             log.info("a sink's topic was replaced or restored; copying it again", extra={"relation": copy.relation.name, "topic": topic})
             state.needs_repair = True
             copy.replay()
+        await self._skip_deleted_records(copy)
+
+    async def _skip_deleted_records(self, copy: TableCopy) -> None:
+        topic = copy.relation.topic
         for partition, start in (await self._topics.starts([topic])).items():
             if start > copy.offset(partition):
                 position, _ = copy.unread({partition: start}, self._topics.topic_id(topic))[partition]
                 copy.positions[partition.partition] = position._replace(offset=start, landmarks=())
-                state.has_lost_records = copy.is_dirty = True
+                copy.state.has_lost_records = copy.is_dirty = True
 
     def needs_migration(self, copy: TableCopy) -> bool:
         is_resent = copy.state.needs_repair and not self._target.is_readable
@@ -224,6 +228,8 @@ class Copies:
             await self._target.rebuild(change, copy.state_text())
             stored = await self._target.inspect(copy.table.name) if self._target.is_readable else None
             state.needs_repair = stored is not None and stored.has_rows
+        if not copy.positions:
+            await self._skip_deleted_records(copy)
 
     async def inspect_next(self) -> None:
         """Check the copy whose last inspection is the oldest. One that has changed in the target is opened again."""

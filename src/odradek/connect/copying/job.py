@@ -98,6 +98,7 @@ class Job:
         self._names, self._relations, self._copies, self._target, self._topics = names, relations, copies, target, topics
         self._memory, self._check_cancelled = memory, check_cancelled
         self._results: dict[str, TableComparison] = {}
+        self._sent_again: set[str] = set()
         self._steps = self._run()
 
     async def step(self) -> bool:
@@ -122,10 +123,14 @@ class Job:
         present = [name for name, relation in self._relations.by_name.items() if relation.readiness is not Readiness.DROPPED]
         names = list(self._names or present)
         unknown = [name for name in names if name not in self._relations.by_name]
-        if unknown or not self._target.is_readable:
+        if unknown or (self.status.kind == JobKind.VERIFY and not self._target.is_readable):
             problem = f"the sink does not copy {unknown[0]:.200}" if unknown else "the target cannot be read, so it cannot be compared"
             self.status = replace(self.status, state=JobState.FAILED, activity="", problem=problem)
             return
+        if not self._target.is_readable:
+            async with aclosing(self._send_again(names)) as waits:
+                async for _ in waits:
+                    yield False
         while pending := [name for name in names if name not in self._results]:
             try:
                 async with aclosing(self._run_tables(pending)) as steps:
@@ -137,6 +142,21 @@ class Job:
         with_keys = [result.relation for result in results if result.keys][:_TABLES_WITH_KEYS_MAX]
         tables = tuple(result if result.relation in with_keys else replace(result, keys=()) for result in results)
         self.status = replace(self.status, state=JobState.DONE, activity="", tables=tables)
+
+    async def _send_again(self, names: Sequence[str]) -> AsyncGenerator[None]:
+        """The session empties such a copy, and writes all rows. It restarts this job then."""
+        for name in names:
+            while name not in self._results:
+                problem, relation = await self._obstacle(name), self._relations.by_name.get(name)
+                if problem == "" and name not in self._sent_again:
+                    self._copies.by_relation[name].state.needs_repair = True
+                    self._sent_again.add(name)
+                elif problem is not None:
+                    problem = problem or self._copies.by_relation[name].problem
+                    self._results[name] = TableComparison(name, relation.topic if relation else "", problem=problem)
+                    await self._copies.commit()
+                self._report(f"writing all rows of {name} again")
+                yield
 
     async def _run_tables(self, names: Sequence[str]) -> AsyncGenerator[bool]:
         """The tables with foreign keys are repaired last, in one transaction."""

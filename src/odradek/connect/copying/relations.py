@@ -77,6 +77,8 @@ class Relations(ABC):
     problem = ""
     # Only a source has one.
     transaction_topic = ""
+    # It changes with a view's columns. The end offsets that were listed before that may lack the rows with the new ones.
+    version = 0
 
     def __init__(self) -> None:
         self.by_name: dict[str, Relation] = {}
@@ -227,6 +229,7 @@ class ViewRelations(Relations):
             return
         if known is None or description != self._description:
             known, self._description = self._relation(description), description
+            self.version += 1
         if is_due:
             self._read_s, self._heartbeat = now_s, await read_view_heartbeat(self._admin, description.topic)
         self.by_name = {name: self._with_heartbeat(known)}

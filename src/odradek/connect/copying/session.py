@@ -95,10 +95,10 @@ class Session:
     async def run_round(self) -> bool:
         """Return whether the next round can make progress immediately."""
         mark = Mark(0, wall_clock_ms(), self.relations.complete_ms, {})
-        listed = self._topic_names()
+        listed, version = self._topic_names(), self.relations.version
         await self._list(listed, mark.time_ms)
         await self.relations.refresh(self._entries.owned, has_news=self.has_news)
-        if self._topic_names() != listed:
+        if self._topic_names() != listed or self.relations.version != version:
             return True
         self.copies.update(self.relations.by_name)
         if self._unfinished is None:
@@ -177,9 +177,10 @@ class Session:
             if not self._target.is_transactional:
                 if is_ready or is_first_copy:
                     loaded.append(copy)
-            elif is_first_copy and not copy.is_linked and self._lag(copy) > JOINING_OFFSETS_MAX:
+            elif is_first_copy and not (copy.is_linked or copy.has_joined) and self._lag(copy) > JOINING_OFFSETS_MAX:
                 loaded.append(copy)
             elif is_ready:
+                copy.has_joined = True
                 members.append(copy)
             elif copy.state.is_live or copy.is_linked:
                 self._holder = name
@@ -220,8 +221,10 @@ class Session:
     async def _load(self, copies: list[TableCopy], mark: Mark) -> bool:
         await self._migrate(copies)
         await self._apply(copies, self._listing.ends, time.monotonic() + SLICE_S)
-        for copy in copies:
-            copy.note_progress(self._ends(copy), mark)
+        # In a transactional target, a copy is complete only at a cut.
+        if not self._target.is_transactional:
+            for copy in copies:
+                copy.note_progress(self._ends(copy), mark)
         if self._target.is_transactional or not self._is_buffering():
             await self._commit()
         return any(map(self._lag, copies))

@@ -30,6 +30,8 @@ class TableCopy:
         self.relation, self.state, self.withheld = relation, state, withheld
         self.positions = {number: LogPosition.parse(offset, history) for number, (offset, history) in state.positions.items()}
         self.is_linked = False
+        # Whether its first copy has come close enough to be written together with the other tables.
+        self.has_joined = False
         self.is_dirty = False
         self.generation = 0
         self.stored_text = ""

@@ -41,7 +41,7 @@ log = logging.getLogger("odradek.connect")
 RETRY_S: Final = Backoff(0.5, 15.0)
 REPORT_S: Final = 0.5
 # The pause between two rounds, for this long after the last new record, and later.
-ACTIVE_PAUSE_S: Final = 0.05
+ACTIVE_PAUSE_S: Final = 0.1
 ACTIVE_S: Final = 10.0
 IDLE_PAUSE_S: Final = 0.3
 # An idle sink with many tables pauses for this many times the CPU time of a round.
