@@ -45,8 +45,9 @@ def parse_state(text: str | None) -> CopyState | None:
     """None unless a sink of this format has stored it."""
     if text is None or not text.startswith(_FORMAT):
         return None
+    stream = zlib.decompressobj()
     try:
-        data = zlib.decompressobj().decompress(b64decode(text.removeprefix(_FORMAT), validate=True), _DECODED_BYTES_MAX)
-        return msgspec.json.decode(data, type=CopyState)
+        data = stream.decompress(b64decode(text.removeprefix(_FORMAT), validate=True), _DECODED_BYTES_MAX)
+        return msgspec.json.decode(data, type=CopyState) if stream.eof else None
     except (ValueError, zlib.error):
         return None
