@@ -47,10 +47,13 @@ class DynamicCluster(Cluster):
         machine.disk = self.node(node_id).disk.copy()
         return machine
 
-    async def stored_endpoints(self):
+    async def describe_quorum(self, broker_id):
         topic = DescribeQuorumRequestTopicData(topic_name="__cluster_metadata", partitions=[DescribeQuorumRequestPartitionData(0)])
-        client = self.world.client("operator", self.node(1), timeout_ms=30_000)
-        described = await client.request(DescribeQuorumRequest(topics=[topic]), DescribeQuorumResponse, 2)
+        client = self.world.client("operator", self.node(broker_id), timeout_ms=30_000)
+        return await client.request(DescribeQuorumRequest(topics=[topic]), DescribeQuorumResponse, 2)
+
+    async def stored_endpoints(self):
+        described = await self.describe_quorum(1)
         return [f"{node.listeners[0].host}:{node.listeners[0].port}" for node in sorted(described.nodes, key=lambda node: node.node_id)]
 
     async def probe(self, broker_id, voter_id):
@@ -105,6 +108,25 @@ def test_stopped_cluster_starts_at_the_addresses_of_its_bootstrap_servers(round_
         assert list(dict.fromkeys(await cluster.values("orders"))) == [b"before", b"after"]
 
     run(seed, scenario)
+
+
+def test_stopped_voter_does_not_seem_to_run_because_another_one_has_its_address():
+    """`up` would reject its directory as the copy of a running node."""
+    hosts = list(reversed(OLD_HOSTS))
+
+    async def scenario(cluster):
+        for node in cluster.nodes:
+            await node.crash(CrashKind.PROCESS)
+        cluster.nodes = [cluster.copy_to(host, node_id, hosts) for node_id, host in enumerate(hosts, start=1)]
+        await asyncio.gather(cluster.node(2).start(), cluster.node(3).start())
+        await asyncio.sleep(15)
+
+        voters = (await cluster.describe_quorum(2)).topics[0].partitions[0].current_voters
+        now_ms = max(voter.last_fetch_timestamp for voter in voters)
+        assert {voter.replica_id for voter in voters if now_ms - voter.last_fetch_timestamp < 10_000} == {2, 3}
+        await cluster.node(1).start()
+
+    run(1, scenario)
 
 
 def test_copy_of_a_running_voter_stops_without_taking_its_address():

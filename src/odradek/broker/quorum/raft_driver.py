@@ -27,7 +27,7 @@ from odradek.broker.quorum.disk_work import DiskWork
 from odradek.broker.quorum.ended_voters import EndedVoters
 from odradek.broker.quorum.history_guard import HistoryGuard
 from odradek.broker.quorum.metadata_flush import MetadataFlush
-from odradek.broker.quorum.raft_peers import RaftPeers
+from odradek.broker.quorum.raft_peers import RaftPeers, is_from_another_node
 from odradek.broker.quorum.restore_watch import RestoreWatch
 from odradek.broker.quorum.stored_quorum import quorum_history
 from odradek.broker.quorum.wait_log import Waits
@@ -359,7 +359,7 @@ class RaftDriver:
         if isinstance(outcome, RequestFailed) and outcome.is_refused and not isinstance(outcome.request, VersionsRequest):
             self._ended.note_ended(outcome.node_id)
             self.on_ended(outcome.node_id)
-        elif isinstance(outcome, ResponseReceived):
+        elif isinstance(outcome, ResponseReceived) and not is_from_another_node(outcome.response):
             self._note_alive(outcome.node_id)
             self._note_high_watermark(outcome.response)
         if self._told is not None and not self._node.has_to_tell:

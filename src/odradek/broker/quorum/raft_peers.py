@@ -156,6 +156,9 @@ class RaftPeers:
         assert not isinstance(response, messages.VersionsResponse)
         if response.error == ErrorCode.NONE:
             self._note(address, None, is_from_leader=response.leader.leader_id == effect.node_id)
+        elif response.error == ErrorCode.INVALID_VOTER_KEY:
+            reason = f"it was the address of node {effect.node_id}, but another node or data directory responds there (INVALID_VOTER_KEY)"
+            self._note(address, reason, is_from_leader=False)
         else:
             self._note(address, f"responds with {response.error.name}", is_from_leader=False)
         return ResponseReceived(effect.node_id, effect.request, response)
@@ -190,6 +193,13 @@ class RaftPeers:
     def _note(self, address: Address, error: str | None, *, is_from_leader: bool) -> None:
         has_leader = is_from_leader or self.is_leader()
         self._waits.note(address_text(address), error, asyncio.get_running_loop().time(), has_leader=has_leader)
+
+
+def is_from_another_node(response: PeerResponse) -> bool:
+    """Whether the address of the request now belongs to another node or cluster, as after a move."""
+    if isinstance(response, messages.VersionsResponse):
+        return False
+    return response.error in (ErrorCode.INVALID_VOTER_KEY, ErrorCode.INCONSISTENT_CLUSTER_ID)
 
 
 def _is_useful_vote(response: PeerResponse) -> bool:
