@@ -71,6 +71,17 @@ def test_existing_certificate_is_reissued_for_the_advertised_name(up, tmp_path):
     assert [listener.security_protocol.name for listener in broker_listeners(settings)] == ["SASL_SSL", "SASL_SSL"]
 
 
+def test_certificate_gets_the_name_of_a_load_balancer(up, tmp_path, capsys):
+    words = ["--certificate-name", "balancer:9092", "--certificate-name", "10.0.0.9"]
+    assert main(["up", "--data", str(tmp_path / "data"), *words]) == ExitCode.WRONG_USAGE
+    assert "applies only to the certificate that --secure generates" in capsys.readouterr().err
+
+    up("--secure", *words)
+
+    certificate = (tmp_path / "data.security/node.pem").read_bytes()
+    assert is_good(certificate, ["balancer", "10.0.0.9", "localhost"], datetime.datetime.now(datetime.UTC))
+
+
 def test_node_on_loopback_warns_of_a_remote_advertised_address(up, capsys):
     up("--advertise", "public")
 

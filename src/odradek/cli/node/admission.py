@@ -121,7 +121,7 @@ def _with_security(options: argparse.Namespace, data: Path, planned: Sequence[Ma
     if is_secured(planned[0], data, is_asked=options.secure):
         if not creates_secret:
             check_folder_of_member(data)
-        planned = [secured(properties, data, options.host, options.advertise)[0] for properties in planned]
+        planned = [secured(properties, data, options.host, options.advertise, options.certificate_name)[0] for properties in planned]
     return [_load(options, properties, position) for position, properties in enumerate(planned)]
 
 

@@ -48,6 +48,20 @@ def advertised_address(text: str) -> HostAndPort:
     return address
 
 
+def certificate_name(text: str) -> str:
+    """Parse the argument of `--certificate-name`, for argparse. A certificate has no ports."""
+    host = advertised_address(text).host
+    if not host.isascii():
+        raise argparse.ArgumentTypeError(f"write {text!r} in its ASCII form, which starts with xn--")
+    return host
+
+
+def reject_certificate_names(options: argparse.Namespace) -> None:
+    """Call it for a node whose certificate `up` does not generate. Raises CommandFailed."""
+    if options.certificate_name:
+        raise CommandFailed("--certificate-name applies only to the certificate that --secure generates", code=ExitCode.WRONG_USAGE)
+
+
 def check_advertise(options: argparse.Namespace, given: Mapping[str, str]) -> None:
     """Raises CommandFailed if `--advertise` conflicts with the user's settings, or its ports are out of range."""
     if options.advertise is None:

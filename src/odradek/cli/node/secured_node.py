@@ -7,7 +7,7 @@ was secured once never falls back to plaintext while its `security_folder` exist
 from __future__ import annotations
 
 import socket
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Final, NoReturn
 
@@ -66,11 +66,11 @@ def _refuse_conflict(name: str, data: Path) -> NoReturn:
 
 
 def secured(
-    properties: Mapping[str, str], data: Path, host: str | None, advertised: HostAndPort | None = None
+    properties: Mapping[str, str], data: Path, host: str | None, advertised: HostAndPort | None = None, further_names: Sequence[str] = ()
 ) -> tuple[dict[str, str], SecurityFolder]:
     """Return `properties` with TLS, SASL and an authorizer added, and the security folder next to the `data` directory.
 
-    `host` and `advertised` are the options of `up`. The certificate is valid for both.
+    `host`, `advertised` and `further_names` are the options of `up`. The certificate is valid for all of them.
 
     Raises:
         CommandFailed: a setting conflicts with the generated ones, or the folder cannot be used.
@@ -84,7 +84,7 @@ def secured(
     names = reached_by(host, properties.get("advertised.listeners", ""))
     if advertised is not None and advertised.host not in names:
         names.append(advertised.host)
-    known = complete_folder(folder, names)
+    known = complete_folder(folder, list(dict.fromkeys([*names, *further_names])))
     login = (
         f'PlainLoginModule required username="{NODE_USER}" password="{known.node_password}" '
         f'user_{NODE_USER}="{known.node_password}" user_{USER}="{known.user_password}";'

@@ -16,7 +16,15 @@ from typing import Final
 from odradek.broker.formatting import format_if_empty
 from odradek.broker.ready_report import ReadyReport
 from odradek.cli.common.assignments import add_variable_arguments, parse_assignments
-from odradek.cli.node.advertise import advertise_notice, advertised_address, check_advertise, public_and_internal, with_advertised
+from odradek.cli.node.advertise import (
+    advertise_notice,
+    advertised_address,
+    certificate_name,
+    check_advertise,
+    public_and_internal,
+    reject_certificate_names,
+    with_advertised,
+)
 from odradek.cli.node.cluster_folder import refuse_cluster
 from odradek.cli.node.companion_choice import add_companion_arguments, check_companions, chosen_ports
 from odradek.cli.node.exposure import exposure_notice, loopback_name_notice, make_new_files_private, new_cluster_notice
@@ -65,6 +73,14 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--config", type=Path, metavar="FILE", help="a Kafka server.properties")
     parser.add_argument("--set", action="append", default=[], metavar="NAME=VALUE", help="a Kafka setting; can be repeated")
     parser.add_argument("--secure", action="store_true", help="require TLS and SASL; prints how clients connect")
+    parser.add_argument(
+        "--certificate-name",
+        type=certificate_name,
+        action="append",
+        default=[],
+        metavar="HOST",
+        help="with --secure: a further name for the certificate, such as a load balancer's; can be repeated",
+    )
     parser.add_argument("--secret", type=Path, metavar="FILE", help="with --join: the cluster.secret of a secured cluster")
     parser.add_argument("--apply", type=Path, metavar="DIR", help="apply this folder, and run the servers that it needs")
     add_variable_arguments(parser)
@@ -105,7 +121,9 @@ def run(options: argparse.Namespace) -> int:
         properties = membership.with_listed_controllers(properties)
         logins: SecurityFolder | None = None
         if is_secured(properties, membership.directory, is_asked=options.secure):
-            properties, logins = secured(properties, membership.directory, options.host, options.advertise)
+            properties, logins = secured(properties, membership.directory, options.host, options.advertise, options.certificate_name)
+        else:
+            reject_certificate_names(options)
         properties = with_advertised(properties, options.advertise, options.host)
         if chosen_ports(options):
             from odradek.cli.node.companion_plan import registry_properties

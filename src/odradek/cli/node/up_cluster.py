@@ -17,7 +17,7 @@ from odradek.base.errors import StartRefused
 from odradek.base.structured_log import LogFormat
 from odradek.broker.metrics.address import MetricsAddress
 from odradek.broker.ready_report import ReadyReport
-from odradek.cli.node.advertise import public_and_internal, with_advertised
+from odradek.cli.node.advertise import public_and_internal, reject_certificate_names, with_advertised
 from odradek.cli.node.cluster_folder import described_cluster, format_nodes, has_fixed_voters, refuse_other_data
 from odradek.cli.node.companion_plan import registry_properties
 from odradek.cli.node.exposure import exposure_notice, make_new_files_private, new_cluster_notice
@@ -137,7 +137,9 @@ def _checked_settings(
     logins: SecurityFolder | None = None
     if is_secured(properties[first_id], folder, is_asked=options.secure):
         for node_id, own in properties.items():
-            properties[node_id], logins = secured(own, folder, options.host, options.advertise)
+            properties[node_id], logins = secured(own, folder, options.host, options.advertise, options.certificate_name)
+    else:
+        reject_certificate_names(options)
     for position, (node_id, own) in enumerate(properties.items()):
         properties[node_id] = with_advertised(own, options.advertise, options.host, position)
     registry = registry_properties(options, given, logins)
