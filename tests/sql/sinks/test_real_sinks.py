@@ -1,0 +1,59 @@
+"""What the statements of sinks do to real connectors and databases."""
+
+import psycopg
+import pytest
+
+from tests.connect.copying.stack import WAIT_S, running_stack
+from tests.support.database_server import missing_reason
+from tests.support.polling import eventually, wait_until
+
+pytestmark = [pytest.mark.timeout(900), pytest.mark.skipif(missing_reason("postgresql") is not None, reason="PostgreSQL is not installed")]
+
+TYPES = "SELECT attname, format_type(atttypid, atttypmod) FROM pg_attribute WHERE attrelid = to_regclass('big') AND attnum > 0"
+
+
+@pytest.fixture(scope="module")
+def stack():
+    with running_stack() as stack:
+        yield stack
+
+
+def test_sink_continues_after_a_replanned_view_a_pause_and_a_new_address(stack):
+    source, target = stack.database("postgresql"), stack.database("postgresql")
+    source.run("CREATE TABLE orders (id int PRIMARY KEY, cents int)", "INSERT INTO orders VALUES (1, 10), (2, 20)")
+    queries = ("SELECT id, cents FROM orders", 'SELECT id, "inCents" FROM big')
+    with stack.following(source):
+        stack.sql(f'CREATE MATERIALIZED VIEW big AS SELECT id, cents AS "inCents" FROM {source.name}.orders')
+        sink = stack.sink("big", target)
+        sink.await_equal(source, target, queries)
+        assert target.rows(TYPES) == [("id", "integer"), ("inCents", "integer")]
+
+        source.run("ALTER TABLE orders ALTER cents TYPE bigint", "INSERT INTO orders VALUES (3, 5000000000)")
+        sink.await_equal(source, target, queries)
+        assert ("inCents", "bigint") in target.rows(TYPES)
+
+        wait_until(lambda: stack.sql("SHOW SINKS")[0][4], "a staleness", timeout_s=WAIT_S)
+        stack.sql(f"PAUSE SINK {sink.name}")
+        eventually(lambda: stack.sql("SHOW SINKS")[0][3], "PAUSED", timeout_s=WAIT_S)
+        row_versions = target.rows("SELECT id, xmin::text FROM big")
+        source.run("INSERT INTO orders VALUES (4, 40)")
+        stack.sql(f"CREATE OR REPLACE SINK {sink.name} FROM big INTO '{target.url.replace('127.0.0.1', 'localhost')}'")
+        stack.sql(f"RESUME SINK {sink.name}")
+        sink.await_equal(source, target, queries)
+        assert target.rows("SELECT id, xmin::text FROM big WHERE id < 4") == row_versions
+
+        stack.sql(f"DROP SINK {sink.name}")
+        with pytest.raises(psycopg.Error, match="TAKE_OVER"):
+            stack.sink("big", target)
+        assert len(target.rows(queries[1])) == 4
+
+
+@pytest.mark.skipif(missing_reason("mariadb") is not None, reason="MariaDB is not installed")
+def test_mariadb_sink_may_use_the_server_of_its_source_but_not_its_database(stack):
+    source, target = stack.database("mariadb"), stack.database("mariadb")
+    source.run("CREATE TABLE orders (id int PRIMARY KEY)")
+    with stack.following(source):
+        alias = source.url.replace("127.0.0.1", "localhost")
+        with pytest.raises(psycopg.Error, match="would feed its own source"):
+            stack.sql(f"CREATE SINK back FROM {source.name} INTO '{alias}' WITH (TABLE_PREFIX = 'copy_')")
+        stack.sink(source.name, target, "WITH (CHECK_ONLY = TRUE)")
