@@ -31,7 +31,7 @@ POLL_S = 0.2
 
 def worker_id(node_id: int) -> int:
     children = [child for path in Path(f"/proc/{node_id}/task").glob("*/children") for child in path.read_text().split()]
-    return next(int(child) for child in children if b"connect\0run" in Path(f"/proc/{child}/cmdline").read_bytes())
+    return next(int(child) for child in children if b"\0connect\0" in Path(f"/proc/{child}/cmdline").read_bytes())
 
 
 def measure(title: str, process_id: int, target: Any, row_count: int, start: Callable[[], object]) -> None:

@@ -118,7 +118,8 @@ def test_mariadb_source_reaches_both_databases(stack):
     with stack.following(source):
         sink, other_sink = (stack.sink(f"{source.name}.kinds", target) for target in (same, other))
         insert(1_000)
-        sink.await_equal(source, same, "SELECT * FROM kinds")
+        types = "SELECT column_type FROM information_schema.columns WHERE table_schema = DATABASE() AND table_name = 'kinds'"
+        sink.await_equal(source, same, "SELECT * FROM kinds", f"{types} AND column_name NOT IN ('c6', 'c13', 'c14')")
         assert sink.differences() == {}
         # PostgreSQL has no NUL in text, and no negative time.
         other_sink.await_status("streaming", "4 rows are missing or outdated in the target, because PostgreSQL cannot store its value of c")

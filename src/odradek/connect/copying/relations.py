@@ -148,7 +148,9 @@ class SourceRelations(Relations):
         if not self._settings.table:
             # The source's database can be the target of another sink.
             listed = [table for table in tables.values() if table.name != STATE_TABLE]
-            return [table for table in listed if table.status is not TableStatus.DROPPED or table.collection in owned]
+            identities = {table.identity.table for table in listed if table.identity is not None}
+            kept = {name for name, copy in owned.items() if copy.identity not in identities}
+            return [table for table in listed if table.status is not TableStatus.DROPPED or table.collection in kept]
         name, copy = next(iter(owned.items()), (self._settings.table, None))
         if name in tables and tables[name].status is TableStatus.DROPPED and copy is not None and copy.identity:
             renamed = [table for table in tables.values() if table.identity is not None and table.identity.table == copy.identity]

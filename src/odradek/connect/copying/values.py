@@ -25,6 +25,7 @@ UNFIT: Final = (ValueError, TypeError, KeyError, AttributeError, ArithmeticError
 
 _BITS: Final = "io.debezium.data.Bits"
 _BIT_LENGTH: Final = re.compile(r"\bbit\((\d{1,8})\)")
+_DIGITS: Final = re.compile(r"(?:numeric|decimal)\((\d{1,4}),(-?\d{1,4})\)")
 _KINDS_BY_NAME: Final[dict[str, Kind]] = {
     "io.debezium.time.ZonedTimestamp": "timestamptz",
     "io.debezium.time.Interval": "interval",
@@ -55,7 +56,8 @@ def event_type(written: Type, declaration: str, dialect: str) -> RowType:
     if name in _KINDS_BY_NAME:
         return RowType(_KINDS_BY_NAME[name])
     if meaning.kind == "decimal" and meaning.scale is not None and meaning.precision is not None:
-        return RowType("decimal", precision=max(meaning.precision, meaning.scale), scale=meaning.scale)
+        precision = _declared_precision(declaration, meaning.scale) or meaning.precision
+        return RowType("decimal", precision=max(precision, meaning.scale), scale=meaning.scale)
     if meaning.kind == "decimal":
         return RowType("decimal")
     if meaning.kind == "int" or meaning.kind == "float":
@@ -63,6 +65,16 @@ def event_type(written: Type, declaration: str, dialect: str) -> RowType:
     if meaning.kind not in _PLAIN_KINDS:
         raise ValueError(f"a sink cannot copy the type {name or meaning.kind}")
     return RowType(_PLAIN_KINDS[meaning.kind])
+
+
+def _declared_precision(declaration: str, scale: int) -> int | None:
+    """The Avro schema of a decimal has a default precision. PostgreSQL's negative scale counts as 0."""
+    if declaration.startswith("bigint") and not scale:
+        return _UNSIGNED_DIGITS
+    found = _DIGITS.match(declaration)
+    if found is None or max(int(found[2]), 0) != scale:
+        return None
+    return int(found[1]) - min(int(found[2]), 0)
 
 
 def _bit_count(declaration: str) -> int:
