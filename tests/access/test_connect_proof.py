@@ -22,8 +22,8 @@ MARKER = "m4rker"
 THEIRS = f"payments-{MARKER}"
 ONE, PLUGIN = "/connectors/{connector}", "/connector-plugins/{plugin}/config"
 RUNS = {"read in", "write dlq", "read group"}
-# What each route needs for the caller's own sink. No user has a worker's signature, and a sink captures no tables or database.
-UNMET = {"signature", "tables", "database"}
+# What each route needs for the caller's own sink. No user has a worker's signature, and this sink has no tables, database or copy.
+UNMET = {"signature", "tables", "database", "copy"}
 NEEDS = {
     **{f"GET {path}": set() for path in ("/", "/health", "/v1/usage", "/connectors", "/connector-plugins", PLUGIN)},
     **{f"GET {ONE}{part}": set() for part in ("", "/config", "/status", "/tasks", "/tasks/{task}/status", "/topics", "/logs", "/owner")},
@@ -35,6 +35,8 @@ NEEDS = {
     **{f"POST {ONE}/{name}/discard": {"read dlq"} for name in ("dlq", "letters")},
     **{f"GET {path}": {"describe cluster"} for path in ("/metrics", "/admin/loggers", "/admin/loggers/{logger}")},
     **{route: {"tables"} for route in (f"GET {ONE}/tables", f"POST {ONE}/tables/compare", f"POST {ONE}/tables/repair")},
+    f"GET {ONE}/copy": {"copy"},
+    **{f"POST {ONE}/copy/{kind}": {"copy"} for kind in ("verify", "repair", "cancel")},
     f"GET {ONE}/slot": {"tables"},
     f"POST {PLUGIN}/check": {"database"},
     f"PUT {PLUGIN}/validate": set(),

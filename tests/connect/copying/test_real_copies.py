@@ -322,6 +322,8 @@ def test_sink_names_its_obstacles_and_continues_after_them_and_after_a_kill(stac
         target.run(f"GRANT CREATE ON SCHEMA public TO {user}")
         sink = stack.sink(f"SOURCE {source.name}", target)
         sink.await_equal(source, target, query)
+        # The connector of a user with ACLs runs in a process.
+        stack.connect.patch(f"{sink.path}/config", json={"tasks.isolation": "process"}).raise_for_status()
 
         target.run("CREATE TABLE later (own text)", "INSERT INTO later VALUES ('kept')", f"GRANT SELECT ON later TO {user}")
         source.run("CREATE TABLE later (id int PRIMARY KEY)", "INSERT INTO later VALUES (1)")
@@ -335,6 +337,9 @@ def test_sink_names_its_obstacles_and_continues_after_them_and_after_a_kill(stac
         target.run("ALTER TABLE items ADD CONSTRAINT small CHECK (n < 10)")
         source.run("UPDATE items SET n = 10 WHERE id = 1")
         sink.await_status("blocked", 'violates check constraint "small"')
+        job_id = sink.start_job("verify")
+        sink.start_job("cancel")
+        eventually(lambda: [sink.status()["job"][name] for name in ("id", "state")], [job_id, "cancelled"], timeout_s=WAIT_S)
         stuck_ms = sink.status()["complete_ms"]
         target.run("ALTER TABLE items DROP CONSTRAINT small")
         sink.await_status("streaming")

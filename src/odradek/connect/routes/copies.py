@@ -107,9 +107,9 @@ class CopyRoutes:
     async def start(self, kind: str, request: Request) -> object:
         """A request replaces the previous one."""
         name, store = request.path_params["connector"], self._connectors.store
-        tables = [] if kind == CANCEL else requested_tables(request)
         await self._connectors.lead()
         await self._connectors.admission.require_rights(caller_of(request), self._config(name))
+        tables = [] if kind == CANCEL else requested_tables(request)
         if kind != CANCEL and store.state.configs.target(name) is not TargetState.STARTED:
             raise HttpRefusal(400, f"The connector {name} is paused or stopped, but its task does the work: resume it")
         previous = requests_of(store.state.offsets, name).get(REQUEST)
