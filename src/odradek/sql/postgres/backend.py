@@ -110,6 +110,7 @@ class Backend:
         self.transactions = Transactions(session.new_transaction(), self.settings, self.warn)
         self.statements: dict[str, Prepared] = {}
         self.portals: dict[str, Portal] = {}
+        self.catalog_cache = CatalogCache()
         # The text of the unnamed statement if a reused plan has answered its Parse message, and a statement of the same shape.
         self.skipped_parse: tuple[str, Prepared] | None = None
         self._session = session
@@ -118,7 +119,6 @@ class Backend:
         self._definitions = SessionDefinitions(session, self.transactions)
         self._tables = PlainTables(session, self.transactions, self._definitions, self.warn)
         self._temporary = TemporaryViews(session, self._engine_columns)
-        self._catalog_cache = CatalogCache()
         self._reported: dict[str, str] = {}
         # The source that the connection's database names.
         self._home: HomeSource | None = None
@@ -403,7 +403,7 @@ class Backend:
             self.settings.values,
             self._search_path,
             self._temporary.views,
-            self._catalog_cache,
+            self.catalog_cache,
             only_describes=only_describes,
         )
 

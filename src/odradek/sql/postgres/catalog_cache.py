@@ -27,11 +27,14 @@ class CatalogCache:
         """Return the last value of this name if its `inputs` were equal. They must have everything that `make` depends on."""
         if self._expiry is not None:
             self._expiry.cancel()
-        self._expiry = asyncio.get_running_loop().call_later(IDLE_S_MAX, self._entries.clear)
+        self._expiry = asyncio.get_running_loop().call_later(IDLE_S_MAX, self.clear)
         if name not in self._entries or self._entries[name][0] != inputs:
             self._entries[name] = inputs, make()
         value: T = self._entries[name][1]
         return value
+
+    def clear(self) -> None:
+        self._entries.clear()
 
 
 @final

@@ -159,6 +159,7 @@ class Connection:
             self._idle.stop()
             self._backend.transactions.rows.discard()
             self._backend.transactions.rows.forget_reads()
+            self._backend.catalog_cache.clear()
             await self._backend.close_portals(keep_held=False)
 
     async def _serve_messages(self) -> None:
