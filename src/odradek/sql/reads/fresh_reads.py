@@ -11,7 +11,7 @@ import asyncio
 import secrets
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager, suppress
-from typing import Final, final
+from typing import Any, Final, final
 
 from odradek.changes.channels import REQUEST_KEY, barrier_topic
 from odradek.changes.commits.positions import identifies_server, parse_position
@@ -65,7 +65,8 @@ class _Barrier:
                 if self.task is None or self.task.done():
                     self.task = asyncio.create_task(self._run(), name=f"sql barrier {self._prefix}")
                 task = self.task
-                await asyncio.wait([waiter, task], return_when=asyncio.FIRST_COMPLETED)
+                either: list[asyncio.Future[Any]] = [waiter, task]
+                await asyncio.wait(either, return_when=asyncio.FIRST_COMPLETED)
                 if task.done() and not waiter.done():
                     if task.cancelled():
                         raise Unavailable("The server is shutting down.")
