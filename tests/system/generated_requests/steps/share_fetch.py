@@ -16,6 +16,8 @@ GAP, ACCEPT, RELEASE, REJECT, RENEW = range(5)
 # With a delivery limit of 5, a record that was delivered this often is redelivered in smaller groups.
 ISOLATING_COUNT = 3
 UNHELD_BATCHES = [{"first_offset": 0, "last_offset": 1, "acknowledge_types": [ACCEPT]}]
+# Kafka responds immediately, without records, to the fetch that finds the log start past the share partition's.
+LATE_FETCHES_MAX = 2
 LOADING_PAUSES_S = (0.05, 0.3, 1.5, 5)
 
 
@@ -127,7 +129,9 @@ class ShareFetches(Generator):
         limits["share_acquire_mode"] = self.pick(0, 1)
         request = self._request(member_id, epoch, batches) | limits
         responses = await self.sequence.on_both(lambda client: client.call("ShareFetch", request, node, version))
-        if sum(bool(_acquired(response)) for response in responses) == 1 and not any(it.error_code for it in responses):
+        for _ in range(LATE_FETCHES_MAX):
+            if sum(bool(_acquired(response)) for response in responses) != 1 or any(it.error_code for it in responses):
+                break
             epoch += 1
             await self._fetch_late_records(self._request(member_id, epoch, []), limits, version, responses)
         for response in responses:
