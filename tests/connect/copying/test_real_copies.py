@@ -337,9 +337,11 @@ def test_sink_names_its_obstacles_and_continues_after_them_and_after_a_kill(stac
         target.run("ALTER TABLE items ADD CONSTRAINT small CHECK (n < 10)")
         source.run("UPDATE items SET n = 10 WHERE id = 1")
         sink.await_status("blocked", 'violates check constraint "small"')
-        job_id = sink.start_job("verify")
-        sink.start_job("cancel")
-        eventually(lambda: [sink.status()["job"][name] for name in ("id", "state")], [job_id, "cancelled"], timeout_s=WAIT_S)
+        with target.connection.transaction():
+            target.run("LOCK TABLE items")
+            job_id = sink.start_job("verify")
+            sink.start_job("cancel")
+            eventually(lambda: [sink.status()["job"][name] for name in ("id", "state")], [job_id, "cancelled"], timeout_s=WAIT_S)
         stuck_ms = sink.status()["complete_ms"]
         target.run("ALTER TABLE items DROP CONSTRAINT small")
         sink.await_status("streaming")

@@ -1,6 +1,7 @@
 """Runs the only task of a sink that keeps a copy. It starts a session again after any failure that may pass, and reports the status.
 
 The offsets that count are in the target. The group `connect-NAME` gets them too, so that the usual tools show the sink's lag.
+The worker's health check does not get them, because they stay the same during a large transaction or a repair of the source.
 """
 
 from __future__ import annotations
@@ -223,7 +224,6 @@ class CopyTask:
             for number, (offset, _) in copy.state.positions.items()
         }
         if offsets and offsets != self._group_offsets:
-            self._host.on_positions(offsets)
             group = self._plan.client.consumer({"group.id": f"{GROUP_PREFIX}{self._plan.id.connector}"})["group.id"]
             await admin.commit_offsets(group, offsets)
             self._group_offsets = offsets
