@@ -53,26 +53,27 @@ def database_server(name):
 
 class Services:
     def __init__(self, directory, databases, log):
-        self.databases, self._directory, self._log = databases, directory, log
+        self.databases, self.directory, self._log = databases, directory, log
         self._ports = {name: free_port() for name in ("broker", "registry")}
         self.bootstrap, self._registry = f"127.0.0.1:{self._ports['broker']}", f"http://127.0.0.1:{self._ports['registry']}"
         self._killing = threading.Lock()
         self._killed_s = {}
 
     def _spawn(self, *arguments):
-        environment = os.environ | dict.fromkeys(("XDG_CONFIG_HOME", "XDG_STATE_HOME", "TMPDIR"), self._directory)
+        environment = os.environ | dict.fromkeys(("XDG_CONFIG_HOME", "XDG_STATE_HOME", "TMPDIR"), self.directory)
         with self._log.open("ab") as output:
             command = [sys.executable, "-m", "odradek", *arguments]
             return subprocess.Popen(command, env=environment, stdin=subprocess.DEVNULL, stdout=output, stderr=output)
 
-    def start(self, stack):
+    def start(self, stack, node_settings):
         ports = [f"--port={self._ports['broker']}", f"--registry-port={self._ports['registry']}"]
         settings = ["--set=group.initial.rebalance.delay.ms=0", "--set=group.min.session.timeout.ms=1000"]
-        self.node = self._spawn("up", f"--data={self._directory}/node", "--host=127.0.0.1", *ports, *settings)
+        settings += [f"--set={setting.format(directory=self.directory, registry=self._registry)}" for setting in node_settings]
+        self.node = self._spawn("up", f"--data={self.directory}/node", "--host=127.0.0.1", *ports, *settings)
         stack.callback(self.node.wait)
         stack.callback(self.node.terminate)
         wait(self._has_registry, "the registry")
-        self.worker = Worker("odradek", self.bootstrap, self._directory, WORKER_SETTINGS | {"schema.registry.url": self._registry})
+        self.worker = Worker("odradek", self.bootstrap, self.directory, WORKER_SETTINGS | {"schema.registry.url": self._registry})
         self.worker.log = self._log
         self.worker.start()
         stack.callback(self.worker.http.close)
@@ -91,7 +92,7 @@ class Services:
         self.sql = self._spawn(
             "sql", "serve", "-b", self.bootstrap, "--host=127.0.0.1", f"--port={self._ports['sql']}",
             f"--postgres-port={self._ports['postgres']}", f"--registry={self._registry}", f"--connect={self.worker.http.base_url}",
-            f"--state-dir={self._directory}/sql",
+            f"--state-dir={self.directory}/sql",
         )  # fmt: skip
 
     def _stop_sql(self):
@@ -141,11 +142,11 @@ class Services:
 
 
 @contextmanager
-def running(kinds, log=None):
+def running(kinds, log=None, node_settings=()):
     """The output of the servers is appended to the file `log`."""
     with ExitStack() as stack:
         directory = stack.enter_context(tempfile.TemporaryDirectory(prefix="odradek-sources-", ignore_cleanup_errors=True))
         databases = {kind: stack.enter_context(database_server(kind)) for kind in sorted(kinds)}
         services = Services(directory, databases, Path(log or f"{directory}/servers.log"))
-        services.start(stack)
+        services.start(stack, node_settings)
         yield services

@@ -1,0 +1,227 @@
+"""The servers of the seven targets. Each class reads a copy with the server's own client, and none of the sink's code.
+
+A row is a dict by column name. A value is text, a number, bytes, a list, or what JSON has.
+"""
+
+import json
+import re
+import sqlite3
+import threading
+from contextlib import closing, contextmanager, suppress
+from pathlib import Path
+from urllib.parse import urlsplit
+
+import httpx
+import pymysql
+from pyiceberg.catalog.sql import SqlCatalog
+from pyiceberg.exceptions import NoSuchTableError
+from redis import Redis
+
+from tests.connect import clickhouse_engine
+from tests.connect.scripted_http import Answer, ScriptedServer
+from tests.connect.sinks.targets import parsed
+from tests.sql.subscriptions.proxy import running_proxy
+from tests.support.redis_server import RedisServer
+from tests.support.search_node import SearchNode
+
+DATABASE = "copies"
+
+
+def text_rows(connection, query):
+    """PostgreSQL's own text of each value, and the columns' type OIDs."""
+    result = connection.execute(query, prepare=False).pgresult
+    types = {result.fname(index).decode(): result.ftype(index) for index in range(result.nfields)}
+    values = ([result.get_value(row, index) for index in range(result.nfields)] for row in range(result.ntuples))
+    return [{name: None if data is None else data.decode() for name, data in zip(types, row, strict=True)} for row in values], types
+
+
+class Destination:
+    """`rows` returns None for a copy that does not exist."""
+
+    # Whether JSON columns are parsed, and whether a row can lack its NULL columns.
+    embeds_json = omits_nulls = False
+    has_base64 = False
+
+    @contextmanager
+    def route(self):
+        """Yields a sink's URL, and a context manager during which the sink cannot reach the server."""
+        is_down = threading.Event()
+        with running_proxy(lambda: f"tcp://127.0.0.1:{self.port}", lambda: 0 if is_down.is_set() else None) as proxy:
+
+            @contextmanager
+            def outage():
+                """Requests may still arrive, but their responses do not."""
+                is_down.set()
+                proxy.cut()
+                try:
+                    yield
+                finally:
+                    is_down.clear()
+
+            yield self.url.format(address=urlsplit(proxy.url).netloc), outage
+
+    def field(self, column):
+        return column
+
+
+class Postgres(Destination):
+    def __init__(self, services, _):
+        self._server, self.port = services.databases["postgres"], services.databases["postgres"].port
+        self.url = services.create_database("postgres", DATABASE).replace(f"127.0.0.1:{self.port}", "{address}")
+
+    def rows(self, name):
+        with closing(self._server.connect(DATABASE)) as connection:
+            exists = connection.execute("SELECT to_regclass(%s)", [name]).fetchone()[0]
+            return text_rows(connection, f"SELECT * FROM {name}")[0] if exists else None
+
+    def drop(self, name):
+        with closing(self._server.connect(DATABASE)) as connection:
+            connection.execute(f"DROP TABLE IF EXISTS {name}")
+
+
+class MySql(Destination):
+    def __init__(self, services, _):
+        self._server, self.port = services.databases["mysql"], services.databases["mysql"].port
+        self.url = services.create_database("mysql", DATABASE).replace(f"127.0.0.1:{self.port}", "{address}")
+
+    def _cursor(self):
+        login = {"host": "127.0.0.1", "port": self.port, "user": self._server.user, "database": DATABASE, "ssl_disabled": True}
+        connection = pymysql.connect(**login, conv={}, init_command="SET time_zone = '+00:00'", cursorclass=pymysql.cursors.DictCursor)
+        return closing(connection)
+
+    def rows(self, name):
+        with self._cursor() as connection, suppress(pymysql.ProgrammingError):
+            (cursor := connection.cursor()).execute(f"SELECT * FROM {name}")
+            return list(cursor)
+        return None
+
+    def drop(self, name):
+        with self._cursor() as connection:
+            connection.cursor().execute(f"DROP TABLE IF EXISTS {name}")
+
+
+class ClickHouse(Destination):
+    url = f"clickhouse://{{address}}/{DATABASE}"
+
+    def __init__(self, _, stack):
+        self._http = stack.enter_context(
+            httpx.Client(base_url=stack.enter_context(clickhouse_engine.clickhouse()), timeout=300, verify=False)
+        )
+        self.port = self._http.base_url.port
+        self._http.post("/", content=f"CREATE DATABASE {DATABASE}").raise_for_status()
+
+    def rows(self, name):
+        query = f"SELECT * FROM {DATABASE}.{name} SETTINGS output_format_json_quote_denormals = 1 FORMAT JSONEachRow"
+        if (response := self._http.post("/", content=query)).status_code == 404:
+            return None
+        rows = [parsed(line.decode(errors="surrogateescape")) for line in response.raise_for_status().content.split(b"\n") if line]
+        for row in rows:
+            for flag in [column for column in row if column.endswith("_is_null")]:
+                if row.pop(flag):
+                    row[flag.removesuffix("_is_null")] = None
+        return rows
+
+    def drop(self, name):
+        storages = self._http.post("/", content=f"SHOW TABLES FROM {DATABASE} LIKE '_{name}_{'_' * 12}'").text.split()
+        for table in (name, *storages):
+            self._http.post("/", content=f"DROP TABLE IF EXISTS {DATABASE}.{table}").raise_for_status()
+
+
+class Search(Destination):
+    url = "opensearch://{address}"
+    embeds_json = omits_nulls = has_base64 = True
+
+    def __init__(self, services, stack):
+        (directory := Path(services.directory, "search")).mkdir()
+        self._http = stack.enter_context(httpx.Client(base_url=stack.enter_context(SearchNode(directory)).url, timeout=300, verify=False))
+        self.port = self._http.base_url.port
+
+    def field(self, column):
+        return re.sub("^(_.*)", r"\1_", column.replace(".", "_"))
+
+    def rows(self, name):
+        self._http.post(f"/{name}/_refresh")
+        response = self._http.get(f"/{name}/_search?size=10000")
+        return [hit["_source"] for hit in parsed(response.text)["hits"]["hits"]] if response.is_success else None
+
+    def drop(self, name):
+        self._http.delete(f"/{name}")
+
+
+class RedisHashes(Destination):
+    url = "redis://{address}"
+    omits_nulls = True
+
+    def __init__(self, _, stack):
+        server = stack.enter_context(RedisServer("--appendonly", "no"))
+        self.port = server.port
+        self._client = stack.enter_context(Redis.from_url(server.url, decode_responses=True, encoding_errors="surrogateescape"))
+
+    def rows(self, name):
+        rows = map(self._client.hgetall, self._client.keys(f"{name}:*"))
+        return [{column: value for column, value in row.items() if column} for row in rows]
+
+    def drop(self, name):
+        self._client.delete(name, *self._client.keys(f"{name}:*"))
+
+
+class Iceberg(Destination):
+    def __init__(self, services, _):
+        self._directory = Path(services.directory, "lake")
+        self._directory.mkdir()
+        self._catalog = SqlCatalog(
+            "odradek", uri=f"sqlite:///{self._directory}/catalog.db?timeout=300", warehouse=f"file://{self._directory}"
+        )
+
+    @contextmanager
+    def route(self):
+        @contextmanager
+        def outage():
+            with closing(sqlite3.connect(self._directory / "catalog.db", timeout=300, check_same_thread=False)) as connection:
+                connection.execute("BEGIN IMMEDIATE")
+                yield
+
+        yield f"iceberg://{self._directory}", outage
+
+    def rows(self, name):
+        with suppress(NoSuchTableError, FileNotFoundError):
+            return self._catalog.load_table(("default", name)).scan().to_arrow().to_pylist()
+        return None
+
+    def drop(self, name):
+        with suppress(NoSuchTableError):
+            self._catalog.drop_table(("default", name))
+
+
+class Webhook(Destination):
+    url = "http://{address}/changes"
+    embeds_json = omits_nulls = has_base64 = True
+
+    def __init__(self, _, stack):
+        self._tables = {}
+        self._server = stack.enter_context(ScriptedServer(self._answer))
+        self.port = urlsplit(self._server.url).port
+
+    def _answer(self, asked):
+        self._server.asked.clear()
+        for event in parsed(asked.body):
+            rows = self._tables.setdefault(event["table"], {})
+            if event["op"] == "truncate":
+                rows.clear()
+            elif event["op"] == "delete":
+                rows.pop(json.dumps(event["key"], default=float), None)
+            else:
+                rows[json.dumps(event["key"], default=float)] = event["row"]
+        return Answer(204)
+
+    def rows(self, name):
+        return list(self._tables[name].values()) if name in self._tables else None
+
+    def drop(self, name):
+        """A sink cannot notice that, so a webhook keeps its rows."""
+
+
+DESTINATIONS = {
+    "postgres": Postgres, "mysql": MySql, "clickhouse": ClickHouse, "search": Search, "redis": RedisHashes, "iceberg": Iceberg,
+    "webhook": Webhook,
+}  # fmt: skip
