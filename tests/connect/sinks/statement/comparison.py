@@ -33,7 +33,7 @@ def play(services, destinations, seed, *, steps=None, is_verbose=False):
     try:
         playback.run()
     except Exception:
-        playback.faults.append(f"the history ended early: {traceback.format_exc(limit=-3)}")
+        playback.faults.append(f"the history ended early: {traceback.format_exc(limit=-3, chain=False)}")
     outcome = f"{'FAULT' if playback.faults else 'ok'} in {time.monotonic() - started_s:.0f} s {dict(playback.verdicts)}"
     lines = [f"{seed} {playback.relation} {' '.join(playback.steps)} -> {outcome}"]
     print("\n  ".join([*lines, *(playback.log if is_verbose or playback.faults else ()), *playback.faults]), flush=True)

@@ -86,7 +86,9 @@ class MySql(Destination):
 
     def _cursor(self):
         login = {"host": "127.0.0.1", "port": self.port, "user": self._server.user, "database": DATABASE, "ssl_disabled": True}
-        connection = pymysql.connect(**login, conv={}, init_command="SET time_zone = '+00:00'", cursorclass=pymysql.cursors.DictCursor)
+        connection = pymysql.connect(
+            **login, conv=pymysql.converters.encoders, init_command="SET time_zone = '+00:00'", cursorclass=pymysql.cursors.DictCursor
+        )
         return closing(connection)
 
     def rows(self, name):
