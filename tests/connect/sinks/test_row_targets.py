@@ -45,7 +45,7 @@ VALUES = {
     RowType("float", bits=32): (0.1, -3.4e38, math.inf),
     RowType("float"): (5e-324, 1.7976931348623157e308, 0.3, -math.inf),
     MONEY: (Decimal("19.99"), Decimal("-99999999.99"), Decimal("0.00")),
-    RowType("decimal"): (Decimal("0.33333333333333333333"), Decimal("1E+17"), Decimal("1.500")),
+    RowType("decimal"): (Decimal("0.33333333333333333333"), Decimal("1E+17"), Decimal("9999999999.99" + "0" * 28)),
     TEXT: ("", "a:b", "\\N", "\\", 'it\'s "東京"\n🦆', "long" * 200),
     RowType("bytes"): (b"", b"\0\xff\n"),
     RowType("uuid"): ("00112233-4455-6677-8899-aabbccddeeff", "ffffffff-0000-0000-0000-000000000001"),

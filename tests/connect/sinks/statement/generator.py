@@ -1,5 +1,6 @@
 """Generates the tables, writes and migrations of a history. Each method returns the statements of one transaction."""
 
+import random
 from itertools import count
 
 from tests.connect.catalog import every_type
@@ -34,15 +35,27 @@ def quoted(name):
 
 
 class Generator:
-    """`table` has the columns `key`, tag and n, and the `columns`. The table `log` has no key."""
+    """`table` has the columns `key`, tag and n, and the `columns`. Every fifth history has a second table, without a key."""
 
-    def __init__(self, rng, seed):
-        self._rng, self._numbers, self._names = rng, count(1), rng.sample(NAMES, len(NAMES))
+    def __init__(self, seed):
+        self._rng = rng = random.Random(seed)
+        self._numbers, self._names = count(1), rng.sample(NAMES, len(NAMES))
         # Consecutive seeds have all types.
         kinds = [list(TYPES)[(seed * COLUMNS + index) % len(TYPES)] for index in range(COLUMNS)]
         self.columns = {self._name(): kind for kind in (*kinds, rng.choice(list(WIDER)))}
-        self.table, self.key, self.has_limits = "items", "id", False
-        self._is_composite = rng.random() < 0.5
+        self.seed, self.table, self.key, self.has_limits = seed, f"items{seed}", "id", False
+        self._keyless = f"log{seed}" if seed % 5 == 0 else None
+        self._is_composite, self._is_aggregate = rng.random() < 0.5, rng.random() < 0.3
+        self.migrations, self.log = [], []
+
+    @property
+    def tables(self):
+        return [self.table, self._keyless] if self._keyless else [self.table]
+
+    def view_query(self, table):
+        if self._is_aggregate:
+            return f"SELECT n, COUNT(*) AS members, AVG({self.key}) AS mean FROM {table} GROUP BY n"
+        return f"SELECT {self.key}, tag, {', '.join(map(quoted, self.columns))} FROM {table} WHERE n <> 0"
 
     def _name(self):
         return self._names.pop() if self._names and self._rng.random() < 0.3 else f"c{next(self._numbers)}"
@@ -70,8 +83,14 @@ class Generator:
         return f"INSERT INTO {self.table} ({names}) VALUES {', '.join(row() for _ in range(row_count))}"
 
     def setup(self):
-        log = ("CREATE TABLE log (n int, note text)", "ALTER TABLE log REPLICA IDENTITY FULL", "INSERT INTO log VALUES (1, 'a'), (1, 'a')")
-        return [*every_type.POSTGRES_SETUP, self._create(), self._insert(16), *log]
+        statements = [self._create(), self._insert(16)]
+        if log := self._keyless:
+            statements += [f"CREATE TABLE {log} (n int, note text)", f"ALTER TABLE {log} REPLICA IDENTITY FULL"]
+        return statements
+
+    def migration(self):
+        self.migrations.append(self._rng.choice(MIGRATIONS))
+        return getattr(self, self.migrations[-1])()
 
     def writes(self):
         rng = self._rng
@@ -85,10 +104,15 @@ class Generator:
             f"UPDATE {self.table} SET {quoted(name)} = {self._value(kind)}, n = {rng.randrange(4)} WHERE {some()}",
             f"UPDATE {self.table} SET {self.key} = -{self.key} WHERE {some()}",
             f"DELETE FROM {self.table} WHERE {some()}",
-            f"INSERT INTO log VALUES ({rng.randrange(3)}, 'a'), ({rng.randrange(3)}, NULL)",
-            f"DELETE FROM log WHERE ctid IN (SELECT ctid FROM log WHERE n = {rng.randrange(3)} LIMIT 1)",
         ]
+        if log := self._keyless:
+            statements.append(f"INSERT INTO {log} VALUES (1, 'a'), (1, 'a'), ({rng.randrange(3)}, NULL)")
+            statements.append(f"DELETE FROM {log} WHERE ctid IN (SELECT ctid FROM {log} WHERE n = {rng.randrange(3)} LIMIT 1)")
         return rng.sample(statements, len(statements))
+
+    def add_limits(self):
+        self.has_limits = any(LIMITS.intersection(TYPES.get(kind, ())) for kind in self.columns.values())
+        return [self._insert(12)]
 
     def remove_limits(self):
         self.has_limits = False
@@ -156,12 +180,12 @@ class Generator:
         ]
 
     def truncate(self):
-        return [f"TRUNCATE {self.table}, log", self._insert(6)]
+        return [f"TRUNCATE {', '.join(self.tables)}", self._insert(6)]
 
     def recreate_table(self):
         return [f"DROP TABLE {self.table}", self._create(), self._insert(8)]
 
     def rename_table(self):
-        statements = self._alter(f"RENAME TO {(name := f'items{next(self._numbers)}')}")
+        statements = self._alter(f"RENAME TO {(name := f'items{self.seed}_{next(self._numbers)}')}")
         self.table = name
         return statements

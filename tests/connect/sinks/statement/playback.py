@@ -1,224 +1,251 @@
-"""Plays one history, with a sink into each target. Its relation is a table, a view or a whole source.
+"""Plays a *round* of histories. Each is one table with its own types, writes and migrations. They share a database and its incidents.
 
-At a checkpoint, a sink that claims to have the last commit must be equal. One that does not get there must say why. That is a finding
-too, unless the table has values at the limits of their types.
+Seven sinks copy the whole source, one into each target. Some histories also have a sink of their table, or of a view of it.
+A sink that claims to have the last commit must be equal. While tables have values at the limits of their types, a copy may instead
+say why it is not. A sink that stops for any other reason is a finding.
 """
 
 import random
 import time
 from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, suppress
+from typing import NamedTuple
 
 import httpx
 import psycopg
 
 from odradek.client import blocking
-from tests.connect.copies.statement.oracle import Session
-from tests.connect.sinks.statement.generator import MIGRATIONS, Generator, quoted
+from tests.connect.catalog.every_type import POSTGRES_SETUP
+from tests.connect.copies.statement.oracle import OWN_WRITES, Session
+from tests.connect.sinks.statement.generator import Generator
 from tests.connect.sinks.statement.oracle import Expected
 from tests.support.polling import Deadline
 
-RELATIONS = ("table", "view", "source")
 INCIDENTS = ("outage", "kill", "compaction", "drop_copies", "recreate_source", "restart_tasks", "repair")
+# Each step has a migration of every table, and an incident.
 STEPS = 3
-SETTLE_S = 150
-# How long a sink must keep reporting a problem before that counts as its answer.
-REPORTED_S = 12
+SETTLE_S = 420
 COMPACT_NOW = {"max.compaction.lag.ms": "1", "min.compaction.lag.ms": "0", "min.cleanable.dirty.ratio": "0", "delete.retention.ms": "0"}
-EQUAL, REPORTED, STOPPED, SILENT = "equal", "reported a limit", "STOPPED", "SILENT"
+EQUAL, REPORTED, STOPPED, SILENT = "equal", "reported", "STOPPED", "SILENT"
 
 
-class Playback:
-    """`verdicts` counts by verdict, and `faults` has the details. `log` has the statements and the incidents."""
+class Sink(NamedTuple):
+    """`relation` is source, table or view. Only a sink of the whole source has no `history`."""
 
-    def __init__(self, services, destinations, seed, steps=None):
-        self._services, self._destinations, self._name = services, destinations, f"h{seed}"
-        self._rng = rng = random.Random(seed)
-        self.relation, self._generator = RELATIONS[seed % len(RELATIONS)], Generator(rng, seed)
-        self.steps = steps or rng.sample([*rng.choices(MIGRATIONS, k=STEPS), rng.choice(INCIDENTS)], STEPS + 1)
-        self._generator.has_limits = steps is None and rng.random() < 0.4
-        self._is_aggregate = rng.random() < 0.3
-        self.verdicts, self.faults, self.log = Counter(), [], []
+    name: str
+    kind: str
+    relation: str
+    history: Generator | None
+
+
+class Copy(NamedTuple):
+    sink: Sink
+    history: Generator
+    name: str
+    query: str
+
+
+class Round:
+    """`verdicts` counts copies. `faults` has the details by seed, and `log` the incidents."""
+
+    def __init__(self, services, destinations, seeds, incidents=None, report=print):
+        self._services, self._destinations, self._name, self._report = services, destinations, f"r{seeds[0]}", report
+        self._rng = random.Random(seeds[0])
+        self.histories = [Generator(seed) for seed in seeds]
+        # Consecutive rounds have all incidents.
+        first = seeds[0] // len(seeds) * STEPS
+        self._incidents = incidents or [INCIDENTS[(first + step) % len(INCIDENTS)] for step in range(STEPS)]
+        self._sinks = [Sink(f"{self._name}_{kind}", kind, "source", None) for kind in destinations]
+        for history, kind in zip(self.histories, self._rng.sample(list(destinations), len(destinations)), strict=False):
+            self._sinks.append(Sink(f"{self._name}_of{history.seed}", kind, "view" if history.seed % 3 else "table", history))
+        self.verdicts, self.faults = Counter(), {}
         self._copy_names = set()
 
     def run(self):
         self._url = self._services.create_database("postgres", self._name)
         with ExitStack() as stack:
             self._connection = stack.enter_context(closing(self._services.databases["postgres"].connect(self._name)))
-            self._session = stack.enter_context(closing(Session(self._services)))
             self._routes = {kind: stack.enter_context(destination.route()) for kind, destination in self._destinations.items()}
             stack.callback(self._clean_up)
-            self._commit(self._generator.setup())
+            self._connection.execute("; ".join(POSTGRES_SETUP))
+            self._commit(Generator.setup)
             self._create()
             self._play()
 
     def _play(self):
-        generator = self._generator
         self._check("the first copy")
-        for step in self.steps:
-            self._note(f"-- {step}")
-            if step in INCIDENTS:
-                getattr(self, f"_{step}")()
-            else:
-                self._commit(generator.writes())
-                self._commit(getattr(generator, step)())
-                self._replace_view()
-            self._commit(generator.writes())
-            if self._rng.random() < 0.25:
-                self._check(step)
-        if generator.has_limits:
-            self._check("the limits")
-            self._commit(generator.remove_limits())
-        self._check("the end", is_final=True)
+        for incident in self._incidents:
+            self._commit(Generator.writes)
+            self._commit(Generator.migration)
+            self._commit(Generator.writes)
+            self._replace_views()
+            self._note(incident)
+            getattr(self, f"_{incident}")()
+            self._commit(Generator.writes)
+        self._commit(Generator.add_limits)
+        self._check("values at the limits", has_limits=True)
+        self._commit(Generator.remove_limits)
+        self._check("the end")
 
     def _note(self, text):
-        self.log.append(f"{time.strftime('%T')} {text}")
+        self._report(f"{time.strftime('%T')} round {self._name}: {text}")
 
-    def _commit(self, statements):
-        self._note("; ".join(statement[: 90 if statement.startswith("INSERT") else 400] for statement in statements))
-        with self._connection.transaction():
+    def _commit(self, generate):
+        """One transaction for each history."""
+        for history in self.histories:
+            statements = generate(history)
+            history.log.append(
+                f"{time.strftime('%T')} {'; '.join(text[: 60 if text.startswith('INSERT') else 400] for text in statements)}"
+            )
+            with self._connection.transaction():
+                for statement in statements:
+                    self._connection.execute(statement, prepare=False)
+
+    def _require(self, *statements):
+        with closing(Session(self._services, OWN_WRITES)) as session:
             for statement in statements:
-                self._connection.execute(statement, prepare=False)
+                outcome = session.until_accepted(statement)
+                assert not isinstance(outcome, psycopg.Error), f"{statement}: {outcome}"
 
-    def _require(self, statement):
-        outcome = self._session.until_accepted(statement)
-        assert not isinstance(outcome, psycopg.Error), f"{statement}: {outcome}"
+    def _each(self, function, sinks):
+        with ThreadPoolExecutor(len(self._sinks)) as pool:
+            list(pool.map(function, sinks))
 
-    def _view_query(self, table):
-        generator = self._generator
-        if self._is_aggregate:
-            return f"SELECT n, COUNT(*) AS members, AVG({generator.key}) AS mean FROM {table} GROUP BY n"
-        return f"SELECT {generator.key}, tag, {', '.join(map(quoted, generator.columns))} FROM {table} WHERE n <> 0"
+    def _replace_views(self):
+        def replace(sink):
+            table = f"{self._name}.{sink.history.table}"
+            # The read waits until the server knows the table's last migration.
+            definition = f"{sink.name}_view AS {sink.history.view_query(table)}"
+            self._require(f"SELECT COUNT(*) FROM {table}", f"CREATE OR REPLACE MATERIALIZED VIEW {definition}")
 
-    def _replace_view(self):
-        if self.relation == "view":
-            table = f"{self._name}.{self._generator.table}"
-            # The view is planned with the columns that the server knows.
-            self._require("SET 'ksql.query.read.your.writes' = 'true'")
-            self._require(f"SELECT COUNT(*) FROM {table}")
-            self._note(statement := f"CREATE OR REPLACE MATERIALIZED VIEW {self._name}_view AS {self._view_query(table)}")
-            self._require(statement)
+        self._each(replace, [sink for sink in self._sinks if sink.relation == "view"])
 
     def _create(self, more_options=""):
-        name = self._name
-        self._require(f"CREATE SOURCE IF NOT EXISTS {name} FROM '{self._url}'")
-        self._replace_view()
-        relation = {"table": f"{name}.{self._generator.table}", "view": f"{name}_view", "source": f"SOURCE {name}"}[self.relation]
-        naming = f"TABLE_PREFIX = '{name}_'" if self.relation == "source" else f"TABLE_NAME = '{name}_copy'"
-        for kind, (url, _) in self._routes.items():
-            self._require(f"CREATE SINK IF NOT EXISTS {name}_{kind} FROM {relation} INTO '{url}' WITH ({naming}{more_options})")
-        connectors = self._services.worker.request("GET", "/connectors")
-        self._connectors = {kind: next(found for found in connectors if found.startswith(f"{name}_{kind}-sink")) for kind in self._routes}
+        def create(sink):
+            relation, naming = f"SOURCE {self._name}", f"TABLE_PREFIX = '{self._name}_'"
+            if sink.history is not None:
+                relation = f"{sink.name}_view" if sink.relation == "view" else f"{self._name}.{sink.history.table}"
+                naming = f"TABLE_NAME = '{sink.name}'"
+            url, _ = self._routes[sink.kind]
+            self._require(f"CREATE SINK IF NOT EXISTS {sink.name} FROM {relation} INTO '{url}' WITH ({naming}{more_options})")
+
+        self._require(f"CREATE SOURCE IF NOT EXISTS {self._name} FROM '{self._url}'")
+        self._replace_views()
+        self._each(create, self._sinks)
+        self._connectors = {name.partition("-sink-")[0]: name for name in self._services.worker.request("GET", "/connectors")}
+        self._note("created the sinks")
 
     def _clean_up(self):
         self._require(f"DROP SOURCE IF EXISTS {self._name} CASCADE")
-        for destination in self._destinations.values():
-            for name in self._copy_names:
-                destination.drop(name)
+        for kind, name in self._copy_names:
+            self._destinations[kind].drop(name)
         self._connection.close()
         self._services.drop_database("postgres", self._name)
 
     def _control(self, method, path, body=None):
-        for connector in self._connectors.values():
-            self._services.worker.request(method, f"/connectors/{connector}/{path}", body)
+        self._each(
+            lambda sink: self._services.worker.request(method, f"/connectors/{self._connectors[sink.name]}/{path}", body), self._sinks
+        )
 
     def _outage(self):
         with ExitStack() as stack:
             for _, outage in self._routes.values():
                 stack.enter_context(outage())
             for _ in range(3):
-                self._commit(self._generator.writes())
-                time.sleep(1)
+                self._commit(Generator.writes)
+                time.sleep(2)
 
     def _kill(self):
-        self._commit(self._generator.writes())
-        time.sleep(self._rng.random())
+        self._commit(Generator.writes)
+        time.sleep(self._rng.uniform(0, 3))
         self._services.kill("worker", unless_killed_after_s=time.monotonic())
 
     def _restart_tasks(self):
-        self._commit(self._generator.writes())
         self._control("POST", "restart?includeTasks=true")
 
     def _repair(self):
-        self._commit(self._generator.writes())
         self._control("POST", "copy/repair", {"tables": []})
 
     def _drop_copies(self):
-        for destination in self._destinations.values():
-            for name in self._queries():
-                destination.drop(name)
-        # No status can know of that before the sink's next inspection.
-        self._check("the loss of the copies", trusts_claims=False)
+        for copy in self._copies():
+            if self._rng.random() < 0.3:
+                self._destinations[copy.sink.kind].drop(copy.name)
 
     def _recreate_source(self):
         """The new topics start at offset 0, and have none of the deletes in between."""
         self._require(f"DROP SOURCE IF EXISTS {self._name} CASCADE")
-        self._commit(self._generator.writes())
+        self._commit(Generator.writes)
         self._create(", TAKE_OVER = TRUE")
 
     def _compaction(self):
         """The sinks miss deletes whose tombstones are gone."""
-        topics = {table["topic"] for table in self._status(next(iter(self._connectors))).get("tables", ())}
+        topics = {table["topic"] for sink in self._sinks for table in self._status(sink).get("tables", ()) if table["phase"] != "dropped"}
         self._control("PUT", "stop")
+        self._commit(Generator.writes)
         with blocking.Admin(self._services.bootstrap) as admin:
-            for _ in range(3):
-                self._commit(self._generator.writes())
             admin.alter_topic_settings(list(topics), COMPACT_NOW)
-            for _ in range(4):
-                time.sleep(1.5)
-                self._commit(self._generator.writes())
+            for _ in range(3):
+                time.sleep(4)
+                self._commit(Generator.writes)
+            # A tombstone that expires immediately would also be lost for the views, which read these topics.
+            admin.alter_topic_settings(list(topics), dict.fromkeys(COMPACT_NOW.keys() - {"delete.retention.ms"}))
         self._control("PUT", "resume")
 
-    def _queries(self):
-        """PostgreSQL's query for each copy."""
-        name, table = self._name, self._generator.table
-        queries = {f"{name}_copy": self._view_query(table) if self.relation == "view" else f"SELECT * FROM {table}"}
-        if self.relation == "source":
-            queries = {f"{name}_{copied}": f"SELECT * FROM {copied}" for copied in (table, "log")}
-        self._copy_names |= queries.keys()
-        return queries
+    def _copies(self):
+        copies = []
+        for sink in self._sinks:
+            if (history := sink.history) is not None:
+                query = history.view_query(history.table) if sink.relation == "view" else f"SELECT * FROM {history.table}"
+                copies.append(Copy(sink, history, sink.name, query))
+                continue
+            for history in self.histories:
+                copies += [Copy(sink, history, f"{self._name}_{table}", f"SELECT * FROM {table}") for table in history.tables]
+        self._copy_names |= {(copy.sink.kind, copy.name) for copy in copies}
+        return copies
 
-    def _status(self, kind):
+    def _status(self, sink):
         with suppress(httpx.TransportError):
-            if (response := self._services.worker.http.get(f"/connectors/{self._connectors[kind]}/copy")).is_success:
+            if (response := self._services.worker.http.get(f"/connectors/{self._connectors[sink.name]}/copy")).is_success:
                 return response.json()
         return {}
 
-    def _check(self, occasion, *, is_final=False, trusts_claims=True):
-        expected = {name: Expected(self._connection, query) for name, query in self._queries().items()}
+    def _check(self, occasion, *, has_limits=False):
+        pending = [copy for copy in self._copies() if copy.history.has_limits or not has_limits]
+        expected = {query: Expected(self._connection, query) for query in {copy.query for copy in pending}}
         written_ms, deadline = time.time() * 1_000, Deadline(SETTLE_S)
-        pending, problems_since_s = set(self._destinations), {}
-
-        def difference(kind):
-            destination = self._destinations[kind]
-            differences = ((name, rows.difference(destination.rows(name), destination)) for name, rows in expected.items())
-            return "; ".join(f"{name}: {text}" for name, text in differences if text)
-
         while pending:
-            time.sleep(1)
-            for kind in sorted(pending):
-                status = self._status(kind)
-                problem = status.get("problem", "")
-                claims = status.get("phase") == "streaming" and not problem and (status.get("complete_ms") or 0) > written_ms
-                if not problem:
-                    problems_since_s.pop(kind, None)
-                is_reported = problem and time.monotonic() - problems_since_s.setdefault(kind, time.monotonic()) > REPORTED_S
-                if not (claims or (is_reported and self._generator.has_limits) or not deadline.is_ahead):
+            time.sleep(3)
+            statuses = {sink: self._status(sink) for sink in {copy.sink for copy in pending}}
+            is_last = not deadline.is_ahead
+            for copy in list(pending):
+                status = statuses[copy.sink]
+                claims = status.get("phase") == "streaming" and not status["problem"] and (status["complete_ms"] or 0) > written_ms
+                problem = _problem_of(copy, status)
+                if has_limits and problem:
+                    verdict, difference = REPORTED, ""
+                elif claims or has_limits or is_last:
+                    destination = self._destinations[copy.sink.kind]
+                    difference = expected[copy.query].difference(destination.rows(copy.name), destination)
+                    # No status knows of a dropped copy before the sink's next inspection of it.
+                    is_certain = claims and "drop_copies" not in self._incidents
+                    if difference and not (is_certain or is_last):
+                        continue
+                    verdict = (SILENT if difference else EQUAL) if claims else EQUAL if has_limits and not difference else STOPPED
+                else:
                     continue
-                found = difference(kind)
-                if found and claims and not trusts_claims and deadline.is_ahead:
-                    continue
-                pending.remove(kind)
-                verdict = self._verdict(claims, found, problem)
-                self.verdicts[f"{verdict}{' in the end' * is_final}"] += 1
+                pending.remove(copy)
+                self.verdicts[occasion, verdict] += 1
                 if verdict in (STOPPED, SILENT):
-                    self.faults.append(f"{verdict} {kind} after {occasion}: {found or 'it is equal'}. Status: {status!s:.900}")
-        self._note(f"-- checked after {occasion}")
-        assert not any(fault.startswith(STOPPED) for fault in self.faults), "a sink has stopped"
+                    fault = (
+                        f"{verdict} {copy.sink.kind} {copy.name} at {occasion}: {difference or 'equal'}. {status.get('phase')}: {problem}"
+                    )
+                    self.faults.setdefault(copy.history.seed, []).append(fault)
+                    self._note(fault)
+        self._note(f"checked {occasion}")
 
-    def _verdict(self, claims, difference, problem):
-        if claims:
-            return SILENT if difference else EQUAL
-        if problem and self._generator.has_limits:
-            return REPORTED
-        return STOPPED
+
+def _problem_of(copy, status):
+    """The problem of the copy's table, or else one of the whole sink."""
+    problems = {table["target"].rpartition(".")[2]: table["problem"] for table in status.get("tables", ())}
+    return problems.get(copy.name) or ("" if any(problems.values()) else status.get("problem", ""))

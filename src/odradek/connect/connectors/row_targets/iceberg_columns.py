@@ -6,6 +6,7 @@ Every field is optional. UUIDs, JSON and intervals are strings, which every engi
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from decimal import Context, Decimal
 from itertools import chain, count
 from typing import Any, Final, final
 
@@ -20,6 +21,7 @@ from odradek.connect.copying.target import CannotAlter
 from odradek.tables.column_names import without_clashes
 
 _DIGITS_MAX: Final = 38
+_EXACT: Final = Context(prec=_DIGITS_MAX)
 # PostgreSQL's division and AVG usually give at most this many digits.
 _FREE_SCALE: Final = 20
 # Iceberg's libraries fail on other years.
@@ -122,6 +124,7 @@ class ArrowRows:
             present = [value for value in scalars if value is not None]
             if scalar.kind == "decimal":
                 unscaled_integers(present, scalar)
+                values = _with_scale(values, Decimal(1).scaleb(-(scalar.scale or 0)))
             else:
                 require_range(present, *_LIMITS[scalar.kind])
         try:
@@ -139,6 +142,12 @@ class ArrowRows:
             return tuple(values)
 
         return form
+
+
+def _with_scale(values: Sequence[Any], unit: Decimal) -> list[Any]:
+    """Arrow counts trailing zeros as digits. The values must fit."""
+    quantize = _EXACT.quantize
+    return [_with_scale(value, unit) if type(value) is list else value if value is None else quantize(value, unit) for value in values]
 
 
 def values_of(column: pa.Array | pa.ChunkedArray) -> list[Any]:
