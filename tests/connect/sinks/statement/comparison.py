@@ -58,8 +58,9 @@ def main():
     seeds, rounds = range(options.first, options.first + options.count), []
     with running_targets(options.targets, options.log) as (services, destinations):
         for start in range(0, len(seeds), options.round):
-            if time.monotonic() - started_s < 60 * options.minutes:
-                rounds.append(play(services, destinations, seeds[start : start + options.round], options.incidents))
+            if time.monotonic() - started_s > 60 * options.minutes:
+                break
+            rounds.append(play(services, destinations, seeds[start : start + options.round], options.incidents))
     count, faulty = sum(len(played.histories) for played in rounds), sum(len(played.faults) for played in rounds)
     print(f"copies: {_summary(sum((played.verdicts for played in rounds), Counter()))}")
     print(f"{count - faulty} of {count} histories have no fault, after {time.monotonic() - started_s:.0f} s")

@@ -93,7 +93,11 @@ class MySql(Destination):
 
     def rows(self, name):
         with self._cursor() as connection, suppress(pymysql.ProgrammingError):
-            (cursor := connection.cursor()).execute(f"SELECT * FROM {name}")
+            (cursor := connection.cursor()).execute(f"SHOW COLUMNS FROM {name}")
+            # The server prints only six digits of a FLOAT.
+            columns = [("`" + column["Field"].replace("`", "``") + "`", column["Type"] == "float") for column in cursor]
+            items = [f"CAST({column} AS DOUBLE) AS {column}" if is_float else column for column, is_float in columns]
+            cursor.execute(f"SELECT {', '.join(items)} FROM {name}")
             return list(cursor)
         return None
 

@@ -83,6 +83,7 @@ class Round:
             self._note(incident)
             getattr(self, f"_{incident}")()
             self._commit(Generator.writes)
+        self._check("the last migration")
         self._commit(Generator.add_limits)
         self._check("values at the limits", has_limits=True)
         self._commit(Generator.remove_limits)
@@ -237,15 +238,16 @@ class Round:
                 pending.remove(copy)
                 self.verdicts[occasion, verdict] += 1
                 if verdict in (STOPPED, SILENT):
-                    fault = (
-                        f"{verdict} {copy.sink.kind} {copy.name} at {occasion}: {difference or 'equal'}. {status.get('phase')}: {problem}"
-                    )
+                    fault = f"{verdict} {copy.sink.kind} {copy.name} at {occasion}: {difference or 'equal'}. {status.get('phase')}: {problem or status.get('problem')}"
                     self.faults.setdefault(copy.history.seed, []).append(fault)
                     self._note(fault)
         self._note(f"checked {occasion}")
 
 
 def _problem_of(copy, status):
-    """The problem of the copy's table, or else one of the whole sink."""
-    problems = {table["target"].rpartition(".")[2]: table["problem"] for table in status.get("tables", ())}
-    return problems.get(copy.name) or ("" if any(problems.values()) else status.get("problem", ""))
+    """A lasting problem of the copy's table, or of one that it waits for. A migration's problems pass, so they do not count."""
+    tables = status.get("tables", ())
+    for table in tables:
+        if table["target"].rpartition(".")[2] == copy.name and table["phase"] in ("streaming", "blocked"):
+            return table["problem"]
+    return next((table["problem"] for table in tables if table["phase"] == "blocked"), "")
