@@ -238,7 +238,8 @@ class Round:
                 pending.remove(copy)
                 self.verdicts[occasion, verdict] += 1
                 if verdict in (STOPPED, SILENT):
-                    fault = f"{verdict} {copy.sink.kind} {copy.name} at {occasion}: {difference or 'equal'}. {status.get('phase')}: {problem or status.get('problem')}"
+                    shown = f"{status.get('phase')}: {problem or status.get('problem')}"
+                    fault = f"{verdict} {copy.sink.kind} {copy.name} at {occasion}: {difference or 'equal'}. {shown}"
                     self.faults.setdefault(copy.history.seed, []).append(fault)
                     self._note(fault)
         self._note(f"checked {occasion}")
