@@ -219,6 +219,9 @@ def test_a_copy_follows_migrations(url):
             await migrate(target, swapped, reused, [(1, 2, None)], dropped=[text_a], added=reused.columns[2:])
             await migrate(target, reused, moved, [(1, 2, None)])
             assert await target.inspect(first.name) is None
+            if is_in_place:
+                # A crash between the rename and the new state repeats the migration.
+                assert await migrate(target, reused, moved, [(1, 2, None)])
             await target.rebuild(TableChange(moved, rekeyed, {}, (), (), retyped_key, {}), "rekeyed")
             await apply(target, rekeyed, [("1", 2, Decimal("1.25"))])
             await assert_has(target, rekeyed, [("1", 2, Decimal("1.25"))])
@@ -230,13 +233,15 @@ def test_a_replaced_task_neither_commits_nor_overwrites(url):
     table = table_of(("id",), id=INT, v=TEXT)
 
     async def play():
-        async with opened(url) as former, opened(url) as current:
+        async with opened(url) as former, opened(url) as current, opened(url) as late:
             await former.create(table, "first")
             await apply(former, table, [(1, "first")], state="second")
             await current.inspect(table.name)
+            await late.inspect(table.name)
             await apply(current, table, [(1, "current")], state="current")
-            with pytest.raises(RetriableError):
-                await apply(former, table, [(1, "outdated")], state="outdated")
+            for replaced in (former, late):
+                with pytest.raises(RetriableError):
+                    await apply(replaced, table, [(1, "outdated")], state="outdated")
             await assert_has(current, table, [(1, "current")])
             assert (await current.inspect(table.name)).state == "current"
 

@@ -136,29 +136,30 @@ class ClickHouseTarget(RowTarget):
         await self._create(table, state, replaces=former is not None, retired=former.storage if former else "")
 
     async def alter(self, change: TableChange, state: str) -> None:
-        await self._flush()
-        old_location, location = self.location(change.old.name), self.location(change.new.name)
-        copy = await self._copy(change.old.name)
+        former, copy = await self._migrating(change)
+        location = self.location(change.new.name)
         layout, clauses = layouts.altered_layout(copy.layout, change, uuid4().hex)
+        await self._rename(former, location)
         if clauses:
             await self._run(f"ALTER TABLE {quoted(self._database, layout.storage)} {', '.join(clauses)}")
-        await self._switch(old_location, layout, state, replaces=True)
-        await self._rename(old_location, location)
+        await self._switch(location, layout, state, replaces=True)
 
     async def rebuild(self, change: TableChange, state: str) -> None:
-        await self._flush()
-        old_location, location = self.location(change.old.name), self.location(change.new.name)
-        copy = await self._copy(change.old.name)
-        await self._rename(old_location, location)
+        former, copy = await self._migrating(change)
+        await self._rename(former, self.location(change.new.name))
         await self._create(change.new, state, replaces=True, retired=copy.layout.storage)
+
+    async def _migrating(self, change: TableChange) -> tuple[str, _Copy]:
+        """The copy and its location. After a crash, it can have its new name and its old state."""
+        await self._flush()
+        name = change.new.name if await self._comment(self.location(change.old.name)) is None else change.old.name
+        return self.location(name), await self._copy(name)
 
     async def write(self, batch: RowBatch) -> Sequence[Rejection]:
         copy = await self._copy(batch.table.name)
         layout = copy.layout
         if not copy.version:
-            [[stored]] = await self._select(f"SELECT max({VERSION}) FROM {quoted(self._database, layout.storage)}")
-            await self._drop_remains(layout)
-            copy.version = (int(stored) // _EPOCH_VERSIONS + 1) * _EPOCH_VERSIONS
+            await self._start_epoch(self.location(batch.table.name), copy)
         copy.version += 1
         deletes = [key for key in batch.deletes if _is_storable(layout, key)]
         encode = partial(layouts.row_block, layout, deletes=deletes, version=copy.version)
@@ -177,12 +178,24 @@ class ClickHouseTarget(RowTarget):
         await self._flush()
         for name, state in states.items():
             copy = await self._copy(name)
-            if state == copy.state:
-                continue
-            if await self._state(copy.layout.token) != (copy.state, copy.state_version):
-                raise RetriableError(f"another task has written {self.location(name)}")
-            await self._store_state(copy.layout.token, state, copy.state_version + 1)
-            copy.state, copy.state_version = state, copy.state_version + 1
+            if state != copy.state:
+                await self._replace_state(self.location(name), copy, state, copy.state_version + 1)
+
+    async def _start_epoch(self, location: str, copy: _Copy) -> None:
+        """The epoch becomes the state's version, so the next commit of any other task fails, and it starts again above this epoch."""
+        if Layout.parse(await self._comment(location) or "") != copy.layout:
+            raise RetriableError(f"{location} was replaced in ClickHouse")
+        [[stored]] = await self._select(f"SELECT max({VERSION}) FROM {quoted(self._database, copy.layout.storage)}")
+        epoch = max(int(stored) // _EPOCH_VERSIONS, copy.state_version) + 1
+        await self._replace_state(location, copy, copy.state or "", epoch)
+        await self._drop_remains(copy.layout)
+        copy.version = epoch * _EPOCH_VERSIONS
+
+    async def _replace_state(self, location: str, copy: _Copy, state: str, version: int) -> None:
+        if await self._state(copy.layout.token) != (copy.state, copy.state_version):
+            raise RetriableError(f"another task has written {location}")
+        await self._store_state(copy.layout.token, state, version)
+        copy.state, copy.state_version = state, version
 
     async def scan(self, table: Table) -> AsyncGenerator[Sequence[tuple[Key, Any]]]:
         pages = layouts.Pages(self._database, (await self._copy(table.name)).layout)

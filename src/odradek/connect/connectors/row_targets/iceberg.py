@@ -102,7 +102,7 @@ class IcebergTarget(RowTarget):
         await self._call(self._alter, change, state)
 
     async def rebuild(self, change: TableChange, state: str) -> None:
-        await self._call(self._replace, change.old.name, change.new, state)
+        await self._call(lambda: self._replace(self._present_name(change), change.new, state))
 
     async def write(self, batch: RowBatch) -> Sequence[Rejection]:
         return await self._call(self._write, batch)
@@ -185,11 +185,16 @@ class IcebergTarget(RowTarget):
 
     def _alter(self, change: TableChange, state: str) -> None:
         _require_distinct_columns(change.new)
-        copy = self._copy(change.old.name)
+        former = self._present_name(change)
+        copy = self._copy(former)
         schema = altered_schema(copy.table.schema(), change, copy.table.metadata.last_column_id)
         copy.commit()
-        copy.update(state, schema)
-        self._rename(change.old.name, change.new.name)
+        self._rename(former, change.new.name)
+        self._copy(change.new.name).update(state, schema)
+
+    def _present_name(self, change: TableChange) -> TableName:
+        """After a crash, a table can have its new name and its old state."""
+        return change.new.name if self._load(change.old.name) is None else change.old.name
 
     def _replace(self, former: TableName, table: Table, state: str) -> None:
         _require_distinct_columns(table)

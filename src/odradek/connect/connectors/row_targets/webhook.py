@@ -18,7 +18,7 @@ from msgspec.structs import replace
 from odradek.changes.row_text import encode_json
 from odradek.changes.rows import Key, RowBatch, Table, TableChange, TableName
 from odradek.connect.connectors.cdc.prerequisites import Obstacle
-from odradek.connect.connectors.http_server import Response, ServerUnreachable, shown_url
+from odradek.connect.connectors.http_server import Response, ServerUnreachable
 from odradek.connect.connectors.http_sink import HttpEndpoint, HttpSinkSettings
 from odradek.connect.connectors.row_targets.documents import document_builder
 from odradek.connect.copying.target import CannotAlter, Rejection, RowTarget, StoredCopy
@@ -126,5 +126,5 @@ class WebhookTarget(RowTarget):
 
     def _require_success(self, response: Response) -> None:
         if response.status >= 300:
-            url = shown_url(self._settings.http_url)
-            raise ConnectError(f"{url} must answer with a status from 200 to 299, but sent {response.status} {response.shown}")
+            # The URL's path can be a secret.
+            raise ConnectError(f"the webhook must answer with a status from 200 to 299, but sent {response.status} {response.shown}")
