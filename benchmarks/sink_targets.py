@@ -130,12 +130,12 @@ class Bench:
                 with blocking.Admin(self._services.bootstrap) as admin:
                     admin.alter_topic_settings([topic], {"odradek.iceberg.enable": "true", "odradek.iceberg.mode": "keyed"}).all()
             else:
-                worker.request("PUT", "/connectors/released/config", {"topics": topic, **AVRO, **self._config(kind, name, topic)})
+                worker.request("PUT", f"/connectors/released-{kind}/config", {"topics": topic, **AVRO, **self._config(kind, name, topic)})
             wait(lambda: self._has_last_row(kind, name, topic, self._row_counts[table]), f"the released copy in {kind}")
 
         cost = self.cost(copy)
         if kind != "iceberg":
-            worker.request("DELETE", "/connectors/released")
+            worker.request("DELETE", f"/connectors/released-{kind}")
         return cost
 
     def _config(self, kind: str, name: str, topic: str) -> dict[str, str]:

@@ -333,6 +333,10 @@ def test_redis_has_readable_hashes_and_keeps_other_sinks_out_of_their_prefix(red
             f"{table.name}:eu:2": {"region": "eu", "id": "2", "total": "5.00", "tags": '["a"]'},
         }
 
+    with Redis.from_url(redis_url) as client:
+        client.acl_setuser("plain", enabled=True, nopass=True, keys=["*"], commands=["+@all", "-@scripting"])
+    asyncio.run(take_over_with_orders(redis_url.replace("//", "//plain:any@"), table))
+
     async def problems(name):
         async with opened(redis_url) as target:
             return [obstacle.problem for obstacle in await target.check([replace(table, name=TableName("", name))])]

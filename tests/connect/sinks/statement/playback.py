@@ -182,6 +182,8 @@ class Round:
     def _compaction(self):
         """The sinks miss deletes whose tombstones are gone."""
         topics = {table["topic"] for sink in self._sinks for table in self._status(sink).get("tables", ()) if table["phase"] != "dropped"}
+        # A view that has missed a tombstone rightly fails until it is rebuilt, so its input keeps them.
+        topics -= {f"{self._name}.public.{sink.history.table}" for sink in self._sinks if sink.relation == "view"}
         self._control("PUT", "stop")
         self._commit(Generator.writes)
         with blocking.Admin(self._services.bootstrap) as admin:
@@ -189,7 +191,7 @@ class Round:
             for _ in range(3):
                 time.sleep(4)
                 self._commit(Generator.writes)
-            # A tombstone that expires immediately would also be lost for the views, which read these topics.
+            # A sink judges from this setting whether it may have missed a tombstone, so it stays.
             admin.alter_topic_settings(list(topics), dict.fromkeys(COMPACT_NOW.keys() - {"delete.retention.ms"}))
         self._control("PUT", "resume")
 

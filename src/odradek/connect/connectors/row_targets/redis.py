@@ -3,6 +3,9 @@
 A copy's state is in the hash `odradek:sink:PREFIX`, together with the last target that wrote the copy. Each batch is a transaction that
 watches this hash, so a replaced task writes nothing, and a flushed or rolled-back server is noticed. A cluster has no transactions over
 several keys: it is checked before each batch, and a script replaces each row.
+
+The client spends more on a command than on a row, so a single server gets the hashes of a batch as one JSON argument of a script. JSON has
+no bytes, and a user may lack EVAL. Then each hash is a command.
 """
 
 from __future__ import annotations
@@ -22,6 +25,7 @@ from odradek.connect.connectors.redis.sink import answered
 from odradek.connect.connectors.row_targets.key_text import KeyText, StrayKey, has_same_keys
 from odradek.connect.copying.target import CannotAlter, Rejection, RowTarget, StoredCopy
 from odradek.connect.plugin.errors import ConnectError, RetriableError
+from odradek.values.conversion import nullable
 
 STATE_PREFIX: Final = "odradek:sink:"
 # A transaction blocks the server's other clients.
@@ -29,8 +33,9 @@ TRANSACTION_ROWS_MAX: Final = 1_000
 _SCAN_COUNT: Final = 1_000
 _GLOB_CHARACTER: Final = re.compile(r"[\\*?\[\]]")
 _REPLACE_HASH: Final = "redis.call('UNLINK', KEYS[1]) return redis.call('HSET', KEYS[1], unpack(ARGV))"
+_FILL_HASHES: Final = "for i, fields in ipairs(cjson.decode(ARGV[1])) do redis.call('HSET', KEYS[i], unpack(fields)) end"
 # Redis has no empty hash, and no column has an empty name.
-_ALL_NULL: Final = (b"", b"")
+_ALL_NULL: Final = ("", "")
 
 
 @final
@@ -50,6 +55,7 @@ class RedisTarget(RowTarget):
         self._settings = settings
         self._writer = uuid4().hex.encode()
         self._copies: dict[str, _Copy] = {}
+        self._has_scripts: bool | None = None
 
     async def open(self) -> None:
         self._client = redis_client(self._settings, {})
@@ -125,7 +131,7 @@ class RedisTarget(RowTarget):
             raise ConnectError(f"the Redis keys {copy.prefix}:* cannot become {prefix}:*, which exist. Delete those, or use another name")
         if prefix != copy.prefix or not has_same_keys(change.old, change.new):
             async for names in self._key_pages(f"{copy.prefix}:"):
-                await self._apply(copy, [], names)
+                await self._apply(copy, names)
         if prefix == copy.prefix:
             await self.commit({change.new.name: state})
         else:
@@ -138,21 +144,37 @@ class RedisTarget(RowTarget):
         keys, positions, fields_of = KeyText(batch.table), batch.table.key_positions, _field_builder(batch.table)
 
         def name_of(key: Key) -> bytes:
-            return f"{copy.prefix}:{keys.text(key)}".encode(errors="surrogateescape")
+            return _raw(f"{copy.prefix}:{keys.text(key)}")
 
         for start in range(0, max(len(batch.upserts), len(batch.deletes)), TRANSACTION_ROWS_MAX):
             part = slice(start, start + TRANSACTION_ROWS_MAX)
-            hashes = [(name_of(tuple([row[position] for position in positions])), *fields_of(row)) for row in batch.upserts[part]]
-            await self._apply(copy, hashes, [name_of(key) for key in batch.deletes[part]])
-            if hashes:
-                copy.witness = hashes[0][0]
+            rows = batch.upserts[part]
+            names = [name_of(tuple([row[position] for position in positions])) for row in rows]
+            commands = await self._hash_commands(batch.table, names, list(map(fields_of, rows)))
+            deleted = [name_of(key) for key in batch.deletes[part]]
+            await self._apply(copy, deleted if self._settings.is_cluster else deleted + names, commands)
+            if names:
+                copy.witness = names[0]
         return ()
+
+    async def _hash_commands(self, table: Table, names: Sequence[bytes], hashes: Sequence[Sequence[str]]) -> list[Command]:
+        """On a single server, the keys must have been deleted."""
+        if self._settings.is_cluster:
+            return [("EVAL", _REPLACE_HASH, 1, name, *map(_raw, fields)) for name, fields in zip(names, hashes, strict=True)]
+        if self._has_scripts is None:
+            try:
+                self._has_scripts = await answered(self._client.eval("return #cjson.decode('[0]')", 0)) == 1
+            except ConnectError:
+                self._has_scripts = False
+        if self._has_scripts and not any(column.type.kind == "bytes" for column in table.columns):
+            return [("EVAL", _FILL_HASHES, len(names), *names, encode_json(hashes))]
+        return [("HSET", name, *map(_raw, fields)) for name, fields in zip(names, hashes, strict=True)]
 
     async def commit(self, states: Mapping[TableName, str]) -> None:
         for name, state in states.items():
             copy = await self._copy(name)
             if state.encode() != copy.stored[0]:
-                await self._apply(copy, [], [], state.encode())
+                await self._apply(copy, state=state.encode())
 
     async def scan(self, table: Table) -> AsyncGenerator[Sequence[tuple[Key, Any]]]:
         prefix, keys = f"{self.location(table.name)}:", KeyText(table)
@@ -174,7 +196,7 @@ class RedisTarget(RowTarget):
         fields_of = _field_builder(table)
 
         def form(row: Row) -> dict[bytes, bytes]:
-            fields = fields_of(row)
+            fields = list(map(_raw, fields_of(row)))
             return dict(zip(fields[::2], fields[1::2], strict=True))
 
         return form
@@ -187,24 +209,24 @@ class RedisTarget(RowTarget):
             raise RetriableError(f"the Redis key {STATE_PREFIX}{prefix} was deleted")
         return self._copies[prefix]
 
-    async def _apply(self, copy: _Copy, hashes: Sequence[Sequence[bytes]], deleted: Sequence[bytes], state: bytes | None = None) -> None:
-        """Each hash is its name, followed by its fields and values."""
+    async def _apply(
+        self, copy: _Copy, deleted: Sequence[bytes] = (), commands: Sequence[Command] = (), state: bytes | None = None
+    ) -> None:
         state_key, stored = STATE_PREFIX + copy.prefix, [state or copy.stored[0], self._writer]
         claim: Command = ("HSET", state_key, "state", stored[0] or b"", "writer", self._writer)
         if self._settings.is_cluster:
             _require_unchanged(copy, await answered(self._client.hmget(state_key, "state", "writer")))
-            replacements: list[Command] = [("EVAL", _REPLACE_HASH, 1, *fields) for fields in hashes]
-            await self._pipeline([claim, *replacements, *(("UNLINK", name) for name in deleted)])
+            await self._pipeline([claim, *(("UNLINK", name) for name in deleted), *commands])
         else:
             async with self._client.pipeline(transaction=True) as pipeline:
                 await answered(pipeline.watch(state_key))
                 _require_unchanged(copy, await answered(pipeline.hmget(state_key, "state", "writer")))
                 pipeline.multi()
                 pipeline.execute_command(*claim)
-                if hashes or deleted:
-                    pipeline.execute_command("UNLINK", *deleted, *[fields[0] for fields in hashes])
-                for fields in hashes:
-                    pipeline.execute_command("HSET", *fields)
+                if deleted:
+                    pipeline.execute_command("UNLINK", *deleted)
+                for command in commands:
+                    pipeline.execute_command(*command)
                 _raise_first_error(await answered(pipeline.execute(raise_on_error=False)))
         copy.stored = stored
 
@@ -256,27 +278,34 @@ def _overlap(prefix: str, others: Sequence[str]) -> Obstacle | None:
     return None
 
 
-def _field_builder(table: Table) -> Callable[[Row], Sequence[bytes]]:
-    """From a row to the arguments of HSET."""
-    columns = [(column.name.encode(), _value_encoding(column.type)) for column in table.columns]
+def _field_builder(table: Table) -> Callable[[Row], Sequence[str]]:
+    """From a row to the arguments of HSET, before `_raw`."""
+    columns = [(column.name, _value_text(column.type)) for column in table.columns]
 
-    def fields_of(row: Row) -> Sequence[bytes]:
-        fields: list[bytes] = []
-        for (name, encode), value in zip(columns, row, strict=True):
+    def fields_of(row: Row) -> Sequence[str]:
+        fields: list[str] = []
+        for (name, to_text), value in zip(columns, row, strict=True):
             if value is not None:
-                fields += name, encode(value)
+                fields += name, to_text(value)
         return fields or _ALL_NULL
 
     return fields_of
 
 
-def _value_encoding(row_type: RowType) -> Callable[[Any], bytes]:
+def _value_text(row_type: RowType) -> Callable[[Any], str]:
     """Text, JSON and bytes stay as they are. Any other value has its JSON text, without quotes."""
-    if row_type.kind == "bytes":
-        return bytes
-    if row_type.kind in ("string", "uuid", "json", "interval"):
-        return str.encode
-    convert = json_conversion(row_type)
-    if convert is None:
-        return encode_json
-    return lambda value: encode_json(convert(value)).strip(b'"')
+    convert = nullable(json_conversion(row_type))
+    match row_type.kind:
+        case "bytes":
+            return lambda data: data.decode(errors="surrogateescape")
+        case "int" | "string" | "uuid" | "json" | "interval":
+            return str
+        case "decimal":
+            return "{:f}".format
+        case "date" | "time" | "timestamp" | "timestamptz":
+            return convert
+    return lambda value: encode_json(convert(value)).decode().strip('"')
+
+
+def _raw(text: str) -> bytes:
+    return text.encode(errors="surrogateescape")
