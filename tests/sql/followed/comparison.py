@@ -61,6 +61,8 @@ INDEX_QUERIES = (
     "SELECT n.id, n.x FROM notes n WHERE n.k = 1 AND EXISTS (SELECT 1 FROM accounts a WHERE a.k = n.k)",
     "SELECT o.id, o.x FROM orders o WHERE o.k IN (SELECT a.k FROM accounts a WHERE a.id IN (1, 2))",
 )
+# A table with a withheld change is an error until its repair is retried.
+OWN_WRITES_QUERIES = tuple(query for query in (*QUERIES, *INDEX_QUERIES) if "documents" not in query)
 INDEXES = {"accounts_k": "accounts (k)", "accounts_x": "accounts (x)", "orders_k": "orders (k)", "notes_k": "notes (k)"}
 SUBSCRIBED = "SELECT id, k, x FROM accounts"
 FAULTS = ("truncate", "add_column", "rewrite", "replace_index", "kill", "kill_second", "new_table", "change_rare", "withhold")
@@ -307,10 +309,7 @@ class History:
 
     def _read_own_writes(self):
         """No read is retried, not even the first one after a kill."""
-        client, query = self._own_session(has_position=self._rng.random() < 0.5), self._rng.choice((*QUERIES, *INDEX_QUERIES))
-        if "documents" in query:
-            # A blocked table is an error until its repair is retried.
-            return
+        client, query = self._own_session(has_position=self._rng.random() < 0.5), self._rng.choice(OWN_WRITES_QUERIES)
         assert workload.result(client.execute(query)) == self._commits[-1][query], f"{query} lacks commit {len(self._commits) - 1}"
         self.counts["own writes"] += 1
 
