@@ -14,6 +14,7 @@ from odradek.changes.rows import Column, RowType, Table, TableName
 from odradek.changes.view_description import ViewColumn, ViewDescription
 from odradek.connect.copying.comparison import Comparison
 from odradek.connect.copying.decoding import Decoded, Failure
+from odradek.connect.copying.relations import ambiguous_key
 from odradek.connect.copying.shapes import Origin, Shape, holds_all, plan_migration
 from odradek.connect.copying.state import CopyState, parse_state
 from odradek.connect.copying.view_records import ViewDecoder, view_shape
@@ -170,3 +171,10 @@ def test_comparison_reports_and_fixes_only_the_keys_that_have_not_changed():
     assert sorted(change[1:] for change in comparison.take_fixes(10)) == [((2,), (2, same[0], "null")), ((3,), (3, *same)), ((4,), None)]
     assert comparison.take_fixes(10) is None
     comparison.close()
+
+
+def test_only_a_key_without_a_scale_in_several_partitions_is_ambiguous():
+    columns = (Column("amount", RowType("decimal")), Column("price", RowType("decimal", precision=5, scale=2)))
+
+    assert "whose amount changes to an equal number" in ambiguous_key(Table(NAME, columns, ("price", "amount")), 2)
+    assert ambiguous_key(Table(NAME, columns, ("amount",)), 1) == ambiguous_key(Table(NAME, columns, ("price",)), 2) == ""
