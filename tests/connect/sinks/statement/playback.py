@@ -175,6 +175,8 @@ class Round:
 
     def _recreate_source(self):
         """The new topics start at offset 0, and have none of the deletes in between."""
+        # A takeover rejects a database table whose columns are from before a migration.
+        self._check("the old source")
         self._require(f"DROP SOURCE IF EXISTS {self._name} CASCADE")
         self._commit(Generator.writes)
         self._create(", TAKE_OVER = TRUE")

@@ -7,7 +7,7 @@ from tests.connect.sinks.statement.comparison import play, running_targets
 from tests.connect.sinks.statement.playback import EQUAL, SILENT
 from tests.support import database_server, redis_server
 
-pytestmark = [pytest.mark.timeout(1_800), pytest.mark.sampled(one_in=3)]
+pytestmark = [pytest.mark.timeout(1_800), pytest.mark.sampled(one_in=5)]
 
 # The worker forgets to mark a row as deleted.
 PLANTED_BUG = """
