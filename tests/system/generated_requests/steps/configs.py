@@ -75,6 +75,7 @@ class Configs(Generator):
         is_query |= any(it.leader_id < 0 for it in self.sequence.partitions_of(resource["resource_name"]))
         situations = ["repeated policy"] * any(map(_repeats_policy, configs))
         situations += ["dead letter topic"] * any(config["name"] == "errors.deadletterqueue.topic.name" for config in configs)
+        situations += ["copied records"] * any(config["name"] == "errors.deadletterqueue.copy.record.enable" for config in configs)
         await self.send(api, {"resources": resources, "validate_only": is_query}, situations=situations, is_query=is_query)
         if not is_query:
             await self._describe(resource, [config["name"] for config in configs])

@@ -85,14 +85,17 @@ class Writes(PartitionRequests):
             self._producer = response.producer_id
         if self._sent and self.chance(0.2):
             name, index, batch = self.pick(*self._sent[-8:])
-            await self.send("Produce", produce_request(self.sequence, name, {index: [batch]}), self.sequence.leader(name, index)[0])
+            request = produce_request(self.sequence, name, {index: [batch]})
+            await self.send("Produce", request, self.sequence.leader(name, index)[0], situations=["repeated batch"])
             return
         name, (index, *_), node = self.target()
         self._epoch += self.chance(0.05)
         key = (self.sequence.topic_id(name), index, self._epoch)
         first = self.mostly(self._next_sequence[key], 0, 50, 2**31 - 1)
         batch = random_batch(self.sequence) | {"producer_id": self._producer, "producer_epoch": self._epoch, "base_sequence": first}
-        if not errors_in(await self.send("Produce", produce_request(self.sequence, name, {index: [batch]}), node)):
+        is_repeated = any((name, index, first) == (*partition, sent["base_sequence"]) for *partition, sent in self._sent)
+        request = produce_request(self.sequence, name, {index: [batch]})
+        if not errors_in(await self.send("Produce", request, node, situations=["repeated batch"] * is_repeated)):
             self._next_sequence[key] = (first + len(batch["records"])) % 2**31
             self._sent.append((name, index, batch))
 
