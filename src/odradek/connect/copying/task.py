@@ -191,7 +191,8 @@ class CopyTask:
         complete_ms = max(previous.complete_ms or 0, (session and session.complete_ms()) or 0) or None
         await self._entries.store_status(CopyStatus(phase, problem, complete_ms), tables)
         if job is not None:
-            await self._entries.store_job(replace(job, tables=tuple(replace(one, problem=self._shown(one.problem)) for one in job.tables)))
+            compared = tuple(replace(table, problem=self._shown(table.problem)) for table in job.tables)
+            await self._entries.store_job(replace(job, tables=compared))
         if (notice := problem or None) != self._notice:
             self._notice = notice
             self._host.on_notice(notice)
