@@ -90,7 +90,7 @@ STATEMENTS = {
     "DELETE:mine": ["DROP STREAM mine DELETE TOPIC"],
     "": [
         *(f"SHOW {what}{extended}" for what in ("STREAMS", "TABLES", "ALL TOPICS", "QUERIES") for extended in ("", " EXTENDED")),
-        *(f"SHOW {what}" for what in ("VIEWS", "INDEXES", "TYPES", "PROPERTIES", "VARIABLES", "FUNCTIONS", "SOURCES")),
+        *(f"SHOW {what}" for what in ("VIEWS", "INDEXES", "TYPES", "PROPERTIES", "VARIABLES", "FUNCTIONS", "SOURCES", "SINKS")),
         *("DESCRIBE STREAMS", "DESCRIBE TABLES EXTENDED", "DEFINE a = 'b'", "SET 'auto.offset.reset' = 'latest'"),
         *("PAUSE ALL", "TERMINATE ALL", "DROP STREAM IF EXISTS cards DELETE TOPIC", "CREATE TYPE own AS INT", "DROP TYPE own"),
     ],
@@ -114,6 +114,7 @@ STATEMENTS = {
         *("ASSERT VALUES cards (a) VALUES (1)", "ASSERT NO ROWS cards", "ASSERT STREAM cards (a INT) WITH (KAFKA_TOPIC='a')"),
         *("CREATE SINK CONNECTOR c WITH ('connector.class'='c')", "DROP CONNECTOR c", "DESCRIBE CONNECTOR c", "SHOW CONNECTORS"),
         *("CREATE SOURCE other FROM 'postgresql://user@db.example/other'", "DROP SOURCE other", "DESCRIBE SOURCE other"),
+        *("CREATE SINK other FROM totals INTO 'redis://cache.example'", "DROP SINK other", "DESCRIBE SINK other", "PAUSE SINK other"),
     ],
 }
 QUERY = json.dumps({"ksql": "SELECT * FROM orders"})
