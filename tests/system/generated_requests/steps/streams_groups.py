@@ -90,6 +90,9 @@ class StreamsGroups(HeartbeatGroups):
             situations = [*situations, "response possibly lost"]
         if request["member_epoch"] > 0 and "active_tasks" in request and not has_other_tasks:
             situations = [*situations, "valid tasks reported"]
+        is_replacing = request["instance_id"] is not None and request["instance_id"] != self._instance_ids.get(member_id)
+        if is_replacing and request["member_epoch"] == 0 and epoch is not None:
+            situations = [*situations, "member rejoins with another instance id"]
         if not self.epochs:
             situations = [*situations, "first member"]
         if {"b", "c"} <= {member_id, *self.epochs}:
