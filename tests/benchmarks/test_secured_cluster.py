@@ -234,6 +234,7 @@ def test_trial_and_incomplete_run_are_not_published(results, checkout):
         publish.publish(results, checkout)
 
 
+@pytest.mark.timeout(900)
 @pytest.mark.sampled(one_in=3)
 @pytest.mark.skipif(shutil.which("go") is None or sys.platform != "linux", reason="the benchmark needs Go and Linux")
 def test_every_load_passes_its_checks_after_another_one_has_failed(tmp_path):
