@@ -1,0 +1,90 @@
+"""What the maintainer of a view needs from its inputs, and what it returns. Names and types are those of the plan's `ReadStep`s."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from typing import NamedTuple, Protocol
+
+from odradek.sql.adhoc.sources import ColumnBatch
+from odradek.sql.types.sql_types import Row
+from odradek.sql.views.encoding import Change
+
+
+class Relation(Protocol):
+    """A table or a view at one commit. It never changes, and any thread may read it."""
+
+    @property
+    def row_count(self) -> int: ...
+
+    def batches(self, names: Sequence[str]) -> Iterator[ColumnBatch]:
+        """Yield all rows, in the storage types of their columns."""
+
+    def find(self, by: tuple[str, ...], keys: Collection[Row], names: Sequence[str]) -> list[Row]:
+        """Return the rows whose columns `by` have one of these distinct, normalized keys. NULL matches NULL.
+
+        It uses the primary key or a shared index. Without one, it requests the index, and scans meanwhile.
+        """
+
+    def rows_per_key(self, by: tuple[str, ...]) -> float:
+        """Estimate the average number of rows with the same values in these columns."""
+
+    def is_indexed(self, by: tuple[str, ...]) -> bool:
+        """Whether `find` needs no scan."""
+
+
+class InputChange(Protocol):
+    """One input at the commit that a view has reached, and at the next one."""
+
+    @property
+    def before(self) -> Relation: ...
+
+    @property
+    def after(self) -> Relation: ...
+
+    @property
+    def changed_count(self) -> int:
+        """The number of removed and added rows. It is known without decoding them."""
+
+    def changes(self, names: Sequence[str]) -> list[Change]:
+        """Return the net changes of these columns. Views share the list, and must not modify it."""
+
+
+class Changed(NamedTuple):
+    """The changes of a result. A row has the columns of the input of the plan's `ResultStep`."""
+
+    changes: list[Change]
+
+
+class Recomputed(NamedTuple):
+    """All rows of a result, with the columns of `Changed`. Read them to the end before the next call of the maintainer."""
+
+    batches: Iterator[ColumnBatch | list[Change]]
+
+
+class ViewMaintainer(Protocol):
+    """The maps are by `ReadStep.source.name`. The methods block, and one thread at a time calls them.
+
+    After an exception, only `recompute` and `close` may be called.
+    """
+
+    @property
+    def problem_counts(self) -> Mapping[str, int]:
+        """What makes the latest result wrong, under the names of `views.problems`."""
+
+    @property
+    def step_counts(self) -> Mapping[str, int]:
+        """The changes that each step has produced, by step id."""
+
+    def recompute(self, inputs: Mapping[str, Relation], now_ms: int) -> Recomputed:
+        """Forget all state, and compute the result."""
+
+    def advance(self, inputs: Mapping[str, InputChange], now_ms: int) -> Changed | Recomputed:
+        """Apply the changes, or recompute the result if that is cheaper."""
+
+    def is_due(self, now_ms: int) -> bool:
+        """Whether the clock alone may have changed the result."""
+
+    def explain(self) -> str:
+        """Return the steps as a tree, with what each stores and looks up."""
+
+    def close(self) -> None: ...
