@@ -26,6 +26,7 @@ from odradek.supervisor.server_kinds import CONNECT, CONSOLE, REGISTRY, REST, SQ
 from odradek.testing.asking import TIMEOUT_S, ask
 from odradek.testing.faults import Faults
 from odradek.testing.fillable_disk import FillableDisk
+from odradek.testing.held_ports import held_port
 from odradek.testing.moved_time import MovedClock, TimeShift
 from odradek.testing.node_thread import CLIENT_LISTENER, CONTROLLER_LISTENER, INNER_LISTENER, NodeThread
 from odradek.testing.topics import Group, Topic, create_topic
@@ -309,11 +310,13 @@ class Kafka(KafkaCluster):
         super().__init__(1, settings)
 
     def _properties(self, nodes: int, settings: Mapping[str, str]) -> Iterator[dict[str, str]]:
+        client_port = self._port or held_port(HOST, self)
+        inner_port = held_port(HOST, self)
         yield {
             **SINGLE_NODE_PROPERTIES,
             "controller.quorum.bootstrap.servers": _NO_CONTROLLER,
             **settings,
-            **_listeners(f"{HOST}:{self._port}", f"{HOST}:0", f"{HOST}:0"),
+            **_listeners(f"{HOST}:{client_port}", f"{HOST}:{inner_port}", f"{HOST}:0"),
             "log.dirs": _DATA,
         }
 
