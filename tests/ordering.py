@@ -34,7 +34,7 @@ LONG_FILES = (
     "tests/tooling/test_distribution.py",
     "tests/tooling/test_install.py",
     "tests/tooling/test_make_run.py",
-    "tests/tooling/test_released_programs.py",
+    "tests/tooling/test_last_release.py",
 )
 
 
