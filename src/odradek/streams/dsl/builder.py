@@ -9,9 +9,10 @@ from datetime import datetime
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
 
+from odradek.streams.dsl.each_update import spread_each_update
 from odradek.streams.dsl.graph import GlobalStoreStep, Graph, SourceStep, TableSourceStep
 from odradek.streams.dsl.handles import GlobalTable
-from odradek.streams.dsl.materialized import AnySerde, StoreLike, materialized, table_store
+from odradek.streams.dsl.materialized import AnySerde, StoreLike, materialized, reject_ttl, table_store
 from odradek.streams.dsl.optimization import optimize
 from odradek.streams.dsl.stream import Stream
 from odradek.streams.dsl.table import Table
@@ -143,6 +144,7 @@ class StreamsBuilder:
         """Read all partitions of a topic into a table on every instance. It is loaded before processing starts."""
         if materialized(store).history is not None:
             raise TopologyError("a global table cannot be versioned")
+        reject_ttl(materialized(store))
         source, operator, name = self._table_source(topic, store, key, value, timestamp, None, name)
         lookup = operator.lookup()
         assert operator.store is not None
@@ -177,6 +179,7 @@ class StreamsBuilder:
     def topology(self) -> Topology:
         if self._built is None or self._built[0] != self.graph.step_count:
             topology = optimize(self.graph).write()
+            spread_each_update(topology)
             align_partitioners(topology)
             align_query_keys(topology)
             if str(self.settings.get("ensure.explicit.internal.resource.naming")).lower() == "true":
@@ -202,7 +205,7 @@ class StreamsBuilder:
         source = self._source(
             "", checked_name(topic), options.key if key is None else key, options.value if value is None else value, timestamp, offset_reset
         )
-        spec = table_store(self.graph, options, topic + "-", source.key_serde, source.value_serde)
+        spec = table_store(self.graph, options, topic + "-", source.key_serde, source.value_serde, may_expire=True)
         spec.keeps_source_bytes = spec.value_serde is source.value_serde and source.value_serde.reads_input_from_store()
         source.name = names.node("KSTREAM-SOURCE-", name, "-source")
         source.is_table = not source.key_serde.window_suffix_bytes

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, Generic, Literal, TypeVar, overload
 
@@ -13,7 +13,17 @@ from odradek.streams import aggregations
 from odradek.streams.aggregations import Aggregator, Selector
 from odradek.streams.dsl.graph import Graph, ProcessorStep, RepartitionStep
 from odradek.streams.dsl.handles import StreamHandle
-from odradek.streams.dsl.materialized import AnySerde, Materialized, StoreLike, materialized, spec_arguments, table_store
+from odradek.streams.dsl.materialized import (
+    AnySerde,
+    Emit,
+    Materialized,
+    StoreLike,
+    emits_each,
+    materialized,
+    reject_ttl,
+    spec_arguments,
+    table_store,
+)
 from odradek.streams.dsl.result_serdes import aggregate_serde
 from odradek.streams.dsl.table import Table
 from odradek.streams.dsl.windows import Windows
@@ -63,15 +73,28 @@ class _Windowing:
 
     windows: Windows | None = None
     emits_on_close: bool = False
+    emits_each: bool = False
+
+    def emitting(self, emit: Emit) -> _Windowing:
+        """Apply the `emit` argument of the aggregation."""
+        if not emits_each(emit):
+            return self
+        if self.emits_on_close:
+            raise TopologyError('these windows have emit="close", so their aggregation cannot have emit="each"')
+        return replace(self, emits_each=True)
 
     def store(self, graph: Graph, options: Materialized, prefix: str, key: Serde[Any] | None, value: Serde[Any] | None) -> StoreSpec:
         if self.windows is None:
-            return table_store(graph, options, prefix, key, value)
+            spec = table_store(graph, options, prefix, key, value, may_expire=True)
+            spec.emits_each = self.emits_each
+            return spec
+        reject_ttl(options)
         if options.history is not None:
             raise TopologyError("the result of a window aggregation cannot be versioned")
         least = self.windows.retention_ms_min()
         retention_ms = least if options.retention is None else to_ms(options.retention, "retention", minimum=least)
         arguments = spec_arguments(graph, options, prefix, key, value)
+        arguments["emits_each"] = self.emits_each
         arguments["definition"] = (self.windows.definition(),)
         return self.windows.store(
             arguments
@@ -99,20 +122,27 @@ class _Windowing:
 
 
 class AggregatableStream(Generic[K, V, ResultKey]):
-    """The aggregations of a stream. `store` names or configures the result's store. Records with a null key are dropped."""
+    """The aggregations of a stream. `store` names or configures the result's store. Records with a null key are dropped.
+
+    By default, the updates of a key between two commits are combined into one result. `emit="each"` emits every update.
+    """
 
     def __init__(self, grouping: _Grouping, windowing: _Windowing) -> None:
         self._grouping, self._windowing, self._graph = grouping, windowing, grouping.stream.graph
 
-    def count(self, store: StoreLike = None, *, name: str | None = None) -> Table[ResultKey, int]:
+    def count(self, store: StoreLike = None, *, name: str | None = None, emit: Emit = "update") -> Table[ResultKey, int]:
         windows = self._windowing.windows
         if isinstance(store, Materialized) and store.name is None and (windows is None or windows.count_skips_a_name):
             self._graph.names.store("")
-        return self._aggregate("KSTREAM-AGGREGATE-", Aggregation.count(), materialized(store), LONG, name)
+        return self._aggregate("KSTREAM-AGGREGATE-", Aggregation.count(), materialized(store), LONG, name, emit)
 
-    def reduce(self, reducer: Callable[[V, V], V], store: StoreLike = None, *, name: str | None = None) -> Table[ResultKey, V]:
+    def reduce(
+        self, reducer: Callable[[V, V], V], store: StoreLike = None, *, name: str | None = None, emit: Emit = "update"
+    ) -> Table[ResultKey, V]:
         """Combine values of one type. The function takes the result so far and the new value."""
-        return self._aggregate("KSTREAM-REDUCE-", Aggregation.reduce(reducer), materialized(store), self._grouping.stream.value_serde, name)
+        return self._aggregate(
+            "KSTREAM-REDUCE-", Aggregation.reduce(reducer), materialized(store), self._grouping.stream.value_serde, name, emit
+        )
 
     @overload
     def aggregate(
@@ -124,6 +154,7 @@ class AggregatableStream(Generic[K, V, ResultKey]):
         merger: Callable[[A, A], A] | None = None,
         value: AnySerde = None,
         name: str | None = None,
+        emit: Emit = "update",
     ) -> Table[ResultKey, A]: ...
     @overload
     def aggregate(
@@ -135,6 +166,7 @@ class AggregatableStream(Generic[K, V, ResultKey]):
         merger: Callable[[K, A, A], A] | None = None,
         value: AnySerde = None,
         name: str | None = None,
+        emit: Emit = "update",
     ) -> Table[ResultKey, A]: ...
     def aggregate(
         self,
@@ -145,6 +177,7 @@ class AggregatableStream(Generic[K, V, ResultKey]):
         merger: Callable[..., Any] | None = None,
         value: AnySerde = None,
         name: str | None = None,
+        emit: Emit = "update",
     ) -> Any:
         """Fold values into an aggregate. The aggregator takes (value, aggregate) or (key, value, aggregate).
 
@@ -155,46 +188,50 @@ class AggregatableStream(Generic[K, V, ResultKey]):
             materialized(store, None, value),
             self._windowing.aggregation(initializer, UserFunction(aggregator, 2), merger),
         )
-        return self._aggregate("KSTREAM-AGGREGATE-", aggregation, options, aggregate_serde(self._graph, options, aggregation), name)
+        return self._aggregate("KSTREAM-AGGREGATE-", aggregation, options, aggregate_serde(self._graph, options, aggregation), name, emit)
 
-    def sum(self, of: Selector = None, store: StoreLike = None) -> Table[ResultKey, Any]:
+    def sum(self, of: Selector = None, store: StoreLike = None, *, emit: Emit = "update") -> Table[ResultKey, Any]:
         """Add up the values, or what `of` selects: a function of the value, or the name of a field. None is skipped."""
-        return self._single("sum", aggregations.sum(of), store)
+        return self._single("sum", aggregations.sum(of), store, emit)
 
-    def mean(self, of: Selector = None, store: StoreLike = None) -> Table[ResultKey, Any]:
+    def mean(self, of: Selector = None, store: StoreLike = None, *, emit: Emit = "update") -> Table[ResultKey, Any]:
         """The arithmetic mean. `of` is as in `sum`."""
-        return self._single("mean", aggregations.mean(of), store)
+        return self._single("mean", aggregations.mean(of), store, emit)
 
-    def min(self, of: Selector = None, store: StoreLike = None) -> Table[ResultKey, Any]:
+    def min(self, of: Selector = None, store: StoreLike = None, *, emit: Emit = "update") -> Table[ResultKey, Any]:
         """The smallest item. `of` is as in `sum`."""
-        return self._single("min", aggregations.min(of), store)
+        return self._single("min", aggregations.min(of), store, emit)
 
-    def max(self, of: Selector = None, store: StoreLike = None) -> Table[ResultKey, Any]:
+    def max(self, of: Selector = None, store: StoreLike = None, *, emit: Emit = "update") -> Table[ResultKey, Any]:
         """The largest item. `of` is as in `sum`."""
-        return self._single("max", aggregations.max(of), store)
+        return self._single("max", aggregations.max(of), store, emit)
 
-    def first(self, of: Selector = None, store: StoreLike = None) -> Table[ResultKey, Any]:
+    def first(self, of: Selector = None, store: StoreLike = None, *, emit: Emit = "update") -> Table[ResultKey, Any]:
         """The item with the earliest timestamp. `of` is as in `sum`."""
-        return self._single("first", aggregations.first(of), store)
+        return self._single("first", aggregations.first(of), store, emit)
 
-    def last(self, of: Selector = None, store: StoreLike = None) -> Table[ResultKey, Any]:
+    def last(self, of: Selector = None, store: StoreLike = None, *, emit: Emit = "update") -> Table[ResultKey, Any]:
         """The item with the latest timestamp. `of` is as in `sum`."""
-        return self._single("last", aggregations.last(of), store)
+        return self._single("last", aggregations.last(of), store, emit)
 
-    def collect(self, of: Selector = None, store: StoreLike = None) -> Table[ResultKey, Any]:
+    def collect(self, of: Selector = None, store: StoreLike = None, *, emit: Emit = "update") -> Table[ResultKey, Any]:
         """The list of all items in timestamp order, which must fit in one record. `of` is as in `sum`."""
-        return self._single("collect", aggregations.collect(of), store)
+        return self._single("collect", aggregations.collect(of), store, emit)
 
-    def summarize(self, store: StoreLike = None, **columns: Aggregator) -> Table[ResultKey, dict[str, Any]]:
+    def summarize(
+        self, store: StoreLike = None, *, emit: Emit | Aggregator = "update", **columns: Aggregator
+    ) -> Table[ResultKey, dict[str, Any]]:
         """Compute several `aggregations` in one store. Each result is a dict with the names of the arguments."""
+        if isinstance(emit, Aggregator):
+            columns["emit"], emit = emit, "update"
         if not columns or not all(isinstance(each, Aggregator) for each in columns.values()):
             raise TopologyError('summarize needs named aggregations, as in summarize(total=aggregations.sum("cents"))')
-        return self._summarize(columns, store, lambda states: {name: each.finish(states.get(name)) for name, each in columns.items()})
+        return self._summarize(columns, store, emit, lambda states: {name: each.finish(states.get(name)) for name, each in columns.items()})
 
-    def _single(self, name: str, aggregator: Aggregator, store: StoreLike) -> Table[ResultKey, Any]:
-        return self._summarize({name: aggregator}, store, lambda states: aggregator.finish(states.get(name)))
+    def _single(self, name: str, aggregator: Aggregator, store: StoreLike, emit: Emit) -> Table[ResultKey, Any]:
+        return self._summarize({name: aggregator}, store, emit, lambda states: aggregator.finish(states.get(name)))
 
-    def _summarize(self, columns: dict[str, Aggregator], store: StoreLike, view: Callable[[Any], Any]) -> Table[ResultKey, Any]:
+    def _summarize(self, columns: dict[str, Aggregator], store: StoreLike, emit: Emit, view: Callable[[Any], Any]) -> Table[ResultKey, Any]:
         adders = {name: each.adder() for name, each in columns.items()}
 
         def add(key: Any, value: Any, states: Any, record: Any) -> Any:
@@ -204,16 +241,16 @@ class AggregatableStream(Generic[K, V, ResultKey]):
             return {name: each.merge(first.get(name), second.get(name)) for name, each in columns.items()}
 
         aggregation = Aggregation(dict, UserFunction(add, 2), None, UserFunction(merge, 2))
-        table = self._aggregate("KSTREAM-AGGREGATE-", aggregation, _without_value_type(store), UNKNOWN, None)
+        table = self._aggregate("KSTREAM-AGGREGATE-", aggregation, _without_value_type(store), UNKNOWN, None, emit)
         assert table.operator.store is not None
         table.operator.store.view = view
         table.operator.store.definition += tuple(_figure_definition(name, columns[name]) for name in sorted(columns))
         return table.map_values(view)
 
     def _aggregate(
-        self, prefix: str, aggregation: Aggregation, options: Materialized, value_serde: Serde[Any] | None, name: str | None
+        self, prefix: str, aggregation: Aggregation, options: Materialized, value_serde: Serde[Any] | None, name: str | None, emit: Emit
     ) -> Table[ResultKey, Any]:
-        graph, windowing = self._graph, self._windowing
+        graph, windowing = self._graph, self._windowing.emitting(emit)
         store = windowing.store(graph, options, prefix, self._grouping.stream.key_serde, value_serde)
         step = windowing.step(graph.names.node(prefix, name), store, aggregation, options)
         stream = self._grouping.partitioned_by_key(store.name)
@@ -227,11 +264,17 @@ class GroupedStream(AggregatableStream[K, V, K]):
     def __init__(self, stream: StreamHandle[K, V], topic_name: str | None) -> None:
         super().__init__(_Grouping(stream, topic_name), _Windowing())
 
-    def windowed_by(self, windows: Windows, *, emit: Literal["update", "close"] = "update") -> AggregatableStream[K, V, Windowed[K]]:
-        """Aggregate per window. `emit="close"` produces one result per window, when stream time passes its end plus the grace period."""
-        if emit not in ("update", "close"):
-            raise TopologyError(f"emit must be 'update' or 'close', not {emit!r}")
-        return AggregatableStream(self._grouping, _Windowing(windows, emit == "close"))
+    def windowed_by(
+        self, windows: Windows, *, emit: Literal["update", "each", "close"] = "update"
+    ) -> AggregatableStream[K, V, Windowed[K]]:
+        """Aggregate per window. `emit` selects the results.
+
+        "update" emits a window's latest value at each commit, and "each" emits its value after every record. "close" emits one result
+        per window, when stream time passes its end plus the grace period.
+        """
+        if emit not in ("update", "each", "close"):
+            raise TopologyError(f"emit must be 'update', 'each' or 'close', not {emit!r}")
+        return AggregatableStream(self._grouping, _Windowing(windows, emit == "close", emit == "each"))
 
     def count_windows(self, size: int, store: StoreLike = None, *, advance: int | None = None) -> Stream[K, list[V]]:
         """Emit each key's values in lists of `size`, in order of arrival. A list starts every `advance` values, by default `size`."""
@@ -269,8 +312,10 @@ class CogroupedStreams(Generic[K, A, ResultKey]):
             raise TopologyError("this grouped stream is already part of the cogroup")
         return CogroupedStreams(self._aggregators | {stream._grouping: UserFunction(aggregator, 2)}, self._windowing)
 
-    def windowed_by(self, windows: Windows) -> CogroupedStreams[K, A, Windowed[K]]:
-        return CogroupedStreams(self._aggregators, _Windowing(windows))
+    def windowed_by(self, windows: Windows, *, emit: Emit = "update") -> CogroupedStreams[K, A, Windowed[K]]:
+        if emit not in ("update", "each"):
+            raise TopologyError(f"the emit of a cogroup must be 'update' or 'each', not {emit!r}")
+        return CogroupedStreams(self._aggregators, _Windowing(windows).emitting(emit))
 
     def aggregate(
         self,
@@ -280,9 +325,10 @@ class CogroupedStreams(Generic[K, A, ResultKey]):
         merger: Callable[..., A] | None = None,
         value: AnySerde = None,
         name: str | None = None,
+        emit: Emit = "update",
     ) -> Table[ResultKey, A]:
         """Create the table. Session windows also need `merger`, which combines two aggregates."""
-        first, windowing, options = next(iter(self._aggregators)).stream, self._windowing, materialized(store, None, value)
+        first, windowing, options = next(iter(self._aggregators)).stream, self._windowing.emitting(emit), materialized(store, None, value)
         graph, prefix = first.graph, "COGROUPKSTREAM-AGGREGATE-"
         parts = [windowing.aggregation(initializer, adder, merger) for adder in self._aggregators.values()]
         spec = windowing.store(graph, options, prefix, first.key_serde, aggregate_serde(graph, options, parts[0]))

@@ -14,6 +14,7 @@ from typing import Final
 from odradek.streams.dsl.graph import Graph, GraphNode, RepartitionStep, TableSourceStep
 from odradek.streams.dsl.join_steps import StreamJoinStep
 from odradek.streams.errors import TopologyError
+from odradek.streams.stores.expiring import ExpiringSpec
 
 REUSE_SOURCE_TOPICS: Final = "reuse.ktable.source.topics"
 MERGE_REPARTITION_TOPICS: Final = "merge.repartition.topics"
@@ -29,6 +30,11 @@ def optimize(graph: Graph) -> Graph:
         for step in graph.root.children:
             if isinstance(step, TableSourceStep):
                 step.reuses_source_topic = True
+                if isinstance(step.operator.store, ExpiringSpec):
+                    raise TopologyError(
+                        f"the table at {step.location} has a ttl, so it needs a changelog for its deletions; "
+                        f"remove {REUSE_SOURCE_TOPICS} from topology.optimization"
+                    )
     if MERGE_REPARTITION_TOPICS in selected:
         for key_changer, repartitions in _mergeable_repartitions(graph).items():
             if repartitions:

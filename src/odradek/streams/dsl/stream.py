@@ -242,7 +242,7 @@ class Stream(StreamJoins[K, V], AsyncOperators[K, V]):
         graph, options = self.graph, materialized(store, key, value)
         name = graph.names.node("KSTREAM-TOTABLE-", name)
         key_serde, value_serde = serde_or(options.key, self.key_serde), serde_or(options.value, self.value_serde)
-        operator = TableSource(table_store(graph, options, "KSTREAM-TOTABLE-", key_serde, value_serde))
+        operator = TableSource(table_store(graph, options, "KSTREAM-TOTABLE-", key_serde, value_serde, may_expire=True))
         parent = self._through(graph.repartition_step(name, key_serde, value_serde), None, None) if self.needs_repartition else self
         step = graph.add(parent.step, ProcessorStep(name, operator, is_versioned=options.history is not None))
         return Table(graph, step, key_serde, value_serde, parent.sources, operator=operator)

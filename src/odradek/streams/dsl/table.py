@@ -9,7 +9,17 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar, overload
 
 from odradek.streams.dsl.graph import GraphNode, ProcessorStep, RepartitionStep
 from odradek.streams.dsl.handles import Handle
-from odradek.streams.dsl.materialized import AnySerde, Materialized, StoreLike, materialized, spec_arguments, table_store
+from odradek.streams.dsl.materialized import (
+    AnySerde,
+    Emit,
+    Materialized,
+    StoreLike,
+    emits_each,
+    materialized,
+    reject_ttl,
+    spec_arguments,
+    table_store,
+)
 from odradek.streams.dsl.result_serdes import aggregate_serde
 from odradek.streams.dsl.table_joins import TableJoins
 from odradek.streams.errors import TopologyError
@@ -103,6 +113,7 @@ class Table(TableJoins[K, V]):
     ) -> Table[K, V2]:
         """Replace each value with a transformer, which can use the stores in `stores`."""
         options = materialized(store, None, value)
+        reject_ttl(options)
         spec = None if options.name is None else table_store(self.graph, options, "", self.key_serde, None)
         used = [each if isinstance(each, str) else each.spec for each in stores]
         return self._derive("KTABLE-TRANSFORMVALUES-", name, TableTransformValues(self.operator, spec, supplier), options, None, used)
@@ -204,15 +215,21 @@ class GroupedTable(Generic[K, V]):
     _topic_name: str | None
     _repartition: RepartitionStep | None = None
 
-    def count(self, store: StoreLike = None, *, name: str | None = None) -> Table[K, int]:
-        return self._aggregate("KTABLE-AGGREGATE-", Aggregation.count(), materialized(store), LONG, name)
+    def count(self, store: StoreLike = None, *, name: str | None = None, emit: Emit = "update") -> Table[K, int]:
+        return self._aggregate("KTABLE-AGGREGATE-", Aggregation.count(), materialized(store), LONG, name, emit)
 
     def reduce(
-        self, adder: Callable[[V, V], V], subtractor: Callable[[V, V], V], store: StoreLike = None, *, name: str | None = None
+        self,
+        adder: Callable[[V, V], V],
+        subtractor: Callable[[V, V], V],
+        store: StoreLike = None,
+        *,
+        name: str | None = None,
+        emit: Emit = "update",
     ) -> Table[K, V]:
         """Both functions take the result so far and a value."""
         return self._aggregate(
-            "KTABLE-REDUCE-", Aggregation.reduce(adder, subtractor), materialized(store), self._selected.value_serde, name
+            "KTABLE-REDUCE-", Aggregation.reduce(adder, subtractor), materialized(store), self._selected.value_serde, name, emit
         )
 
     @overload
@@ -225,6 +242,7 @@ class GroupedTable(Generic[K, V]):
         *,
         value: AnySerde = None,
         name: str | None = None,
+        emit: Emit = "update",
     ) -> Table[K, V2]: ...
     @overload
     def aggregate(
@@ -236,6 +254,7 @@ class GroupedTable(Generic[K, V]):
         *,
         value: AnySerde = None,
         name: str | None = None,
+        emit: Emit = "update",
     ) -> Table[K, V2]: ...
     def aggregate(
         self,
@@ -246,19 +265,23 @@ class GroupedTable(Generic[K, V]):
         *,
         value: AnySerde = None,
         name: str | None = None,
+        emit: Emit = "update",
     ) -> Any:
         """Both functions take (value, aggregate) or (key, value, aggregate), and return the new aggregate."""
         options, aggregation = (
             materialized(store, None, value),
             Aggregation(initializer, UserFunction(adder, 2), UserFunction(subtractor, 2)),
         )
-        return self._aggregate("KTABLE-AGGREGATE-", aggregation, options, aggregate_serde(self._selected.graph, options, aggregation), name)
+        return self._aggregate(
+            "KTABLE-AGGREGATE-", aggregation, options, aggregate_serde(self._selected.graph, options, aggregation), name, emit
+        )
 
     def _aggregate(
-        self, prefix: str, aggregation: Aggregation, options: Materialized, value_serde: Serde[Any] | None, name: str | None
+        self, prefix: str, aggregation: Aggregation, options: Materialized, value_serde: Serde[Any] | None, name: str | None, emit: Emit
     ) -> Table[K, Any]:
         selected, graph = self._selected, self._selected.graph
         store = table_store(graph, options, "KTABLE-AGGREGATE-", selected.key_serde, value_serde)
+        store.emits_each = emits_each(emit)
         sink_name, source_name = graph.names.node("KSTREAM-SINK-", name, "-sink"), graph.names.node("KSTREAM-SOURCE-", name, "-source")
         if self._repartition is None or self._topic_name is None:
             topic = f"{self._topic_name or store.name}-repartition"

@@ -83,7 +83,7 @@ class StreamAggregate(TableOperator):
                 write(key, add(key, value, row[0]), old, max(row[1], context.timestamp))
 
         if not (isinstance(store, KeyValueStore) and store.forward_on_flush(node.forward, sends_old)):
-            return process
+            return self.with_expiry(node, process, replaces_rows=False)
         encode_key, get, put = store.encode_key, store.cache.get, store.cache.put
 
         def process_cached(key: Any, value: Any) -> None:
@@ -97,7 +97,7 @@ class StreamAggregate(TableOperator):
             else:
                 put(key_bytes, add(key, value, row[0]), timestamp if timestamp > row[1] else row[1])
 
-        return process_cached
+        return self.with_expiry(node, process_cached, replaces_rows=False)
 
 
 class TableAggregate(TableOperator):

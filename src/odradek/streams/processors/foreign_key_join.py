@@ -152,7 +152,7 @@ class ForeignKeyJoin:
             if digest == hash_of(data := encode_value(value)):
                 return True
             # A Java instance may have serialized the same value differently, for example with another order of JSON fields.
-            stored = store.cache.as_flushed(store.serialized)(key) if isinstance(store, KeyValueStore) else None
+            stored = store.as_forwarded(store.serialized)(key) if isinstance(store, KeyValueStore) else None
             if stored is not None and digest == hash_of(stored):
                 return True
             is_comparable = stored is not None and self.left_store_shares_serde

@@ -90,6 +90,8 @@ class NodeContext:
     # `on_flush` can set this to work whose output must be in this commit, but may not fit in memory. The output is sent after each step.
     long_flush: Iterator[object] | None = None
     on_close: Callable[[], object] | None = None
+    # The operator of a table with a TTL sets this. It deletes a key and forwards the deletion.
+    delete_key: Callable[[Any], None] | None = None
     # An operator sets this while it has much work that does not come from input records.
     has_backlog: bool = False
     # If an operator sets this before it opens a lookup, the lookup does not see the cached updates that are not forwarded yet.

@@ -11,6 +11,7 @@ from odradek.streams.processors.functions import UserFunction
 from odradek.streams.processors.node import UNSKIPPABLE, NodeContext, Process
 from odradek.streams.processors.stream_time import Timing
 from odradek.streams.stores.cache import CacheReader
+from odradek.streams.stores.expiring import ExpiringSpec, ExpiringStore
 from odradek.streams.stores.key_value import KeyValueStore
 from odradek.streams.stores.segmented import SegmentedStore
 from odradek.streams.stores.store import Change, StoreSpec, TableStore
@@ -60,7 +61,9 @@ class TableOperator(ABC):
             read: Getter = CacheReader(store.cache, store.encode_key) if isinstance(store, KeyValueStore) else store.read
             if isinstance(store, SegmentedStore):
                 read = store.with_delayed_expiry(read, lambda: node.warn_once(_EXPIRED))
-            return store.cache.as_flushed(read) if node.reads_flushed and isinstance(store, KeyValueStore | SegmentedStore) else read
+            if isinstance(store, ExpiringStore):
+                read = _unless_expired(store, read)
+            return store.as_forwarded(read) if node.reads_flushed and isinstance(store, KeyValueStore | SegmentedStore) else read
 
         return Lookup((name,), open_getter)
 
@@ -106,12 +109,57 @@ class TableOperator(ABC):
 
         return write_cached if store.forward_on_flush(forward, sends_old) else write_and_forward
 
+    def with_expiry(self, node: NodeContext, process: Process, *, replaces_rows: bool) -> Process:
+        """If the table has a TTL, wrap the function that applies a record to it. An aggregation does not replace rows but extends them."""
+        store = self.open_store(node)
+        if not isinstance(store, ExpiringStore):
+            return process
+        context, write, sends_old = node.context, self.writer(node), self.sends_old
+
+        def delete(key: Any) -> None:
+            write(key, None, value_of(store.read(key)) if sends_old else None, context.timestamp)
+
+        def process_expiring(key: Any, value: Any) -> None:
+            if key is None or value is None:
+                process(key, value)
+                return
+            timestamp, row_timestamp = context.timestamp, store.timestamp_of(store.encode_key(key))
+            # A watermark can hold the clock back, and the result must not depend on that.
+            if row_timestamp is not None and store.has_expired(row_timestamp, timestamp):
+                saved = context.save()
+                context.load((None, row_timestamp + store.ttl_ms, ()))
+                delete(key)
+                context.load(saved)
+                row_timestamp = None
+            if store.has_expired(timestamp) and (replaces_rows or row_timestamp is None):
+                node.drop("expired")
+                if row_timestamp is not None:
+                    delete(key)
+                return
+            store.note_write(timestamp)
+            process(key, value)
+
+        node.delete_key = delete
+        return process_expiring
+
+
+def _unless_expired(store: ExpiringStore[Any, Any], read: Getter) -> Getter:
+    """A stream's join passes its record's timestamp. A table's join does not, because it has to agree with the forwarded deletions."""
+
+    def get(key: Any, as_of: int | None = None) -> tuple[Any, int] | None:
+        row = read(key)
+        if row is not None and as_of is not None and store.has_expired(row[1], as_of):
+            return None
+        return row
+
+    return get
+
 
 class TableSource(TableOperator):
     """Turns records into changes. It has a store only if the store is named or another operator needs it."""
 
     def __init__(self, store: StoreSpec) -> None:
-        super().__init__(store if store.is_queryable else None)
+        super().__init__(store if store.is_queryable or isinstance(store, ExpiringSpec) else None)
         self._store_if_needed = store
 
     def enable_old_values(self, force: bool) -> bool:
@@ -136,7 +184,7 @@ class TableSource(TableOperator):
             else:
                 write(key, value, value_of(store.read(key)) if reads_old else None, context.timestamp)
 
-        return process
+        return self.with_expiry(node, process, replaces_rows=True)
 
 
 class DerivedTable(TableOperator):

@@ -13,6 +13,7 @@ from typing import Any
 from odradek.streams.context import TaskContext
 from odradek.streams.errors import ProcessingError, StreamsError, fail
 from odradek.streams.processors.join_misses import JoinMisses
+from odradek.streams.processors.key_expiry import KeyExpiry
 from odradek.streams.processors.node import NodeContext, Process, TaskEnvironment, fan_out
 from odradek.streams.processors.pending_changes import PendingChanges
 from odradek.streams.processors.punctuation import PunctuationQueue
@@ -48,6 +49,7 @@ class Task:
         self.nodes: dict[str, NodeContext] = {}
         # The times of the operators that have a `Timing`, by group.
         self.times: dict[str, OperatorTime] = {}
+        self.expiry = KeyExpiry(self)
         self._timestamp_check = TimestampCheck(self.context, environment)
         self._stream_time_punctuations, self._wall_clock_punctuations = PunctuationQueue(), PunctuationQueue()
         self._nodes_by_code: dict[int, tuple[object, NodeContext]] = {}
@@ -72,6 +74,7 @@ class Task:
                 is_cached,
                 may_skip,
                 self.environment.follows_java,
+                spec.emits_each,
             )
         )
 
@@ -89,6 +92,7 @@ class Task:
     def start(self) -> None:
         """Create and initialize the operators. The stores and `context.offset_metadata` must be restored by now."""
         self._connect_nodes()
+        self.expiry.connect()
         for node in self.nodes.values():
             if node.on_start is not None:
                 try:
@@ -180,6 +184,9 @@ class Task:
     def is_preloaded(self, topic: str) -> bool:
         """Whether an input topic is preloaded, or is a repartition topic downstream of a preloaded one."""
         return bool(self._preloaded) and self._source(topic)[0].name in self._preloaded
+
+    def is_source_preloaded(self, name: str) -> bool:
+        return name in self._preloaded
 
     def _flush_reference_data(self) -> None:
         """A table that is derived from a preloaded one has its rows only after the caches upstream are flushed."""

@@ -14,6 +14,7 @@ from odradek.streams.errors import StoreError
 from odradek.streams.query.model import Entry, InvalidQuery, Page, Query, StoreUnavailable, UnknownStore, Visit, first_page
 from odradek.streams.serdes.serde import SerdeUse
 from odradek.streams.stores.backend import Backend, iterate
+from odradek.streams.stores.expiring import ExpiringSpec, ExpiringStore
 from odradek.streams.stores.indexed import FIRST_KEY, IndexedSpec, IndexedStore, matching_keys
 from odradek.streams.stores.key_value import KeyValueSpec, KeyValueStore
 from odradek.streams.stores.segmented import TIME, SegmentedSpec, SegmentedStore
@@ -26,7 +27,7 @@ from odradek.streams.topology.topology import Topology
 if TYPE_CHECKING:
     from odradek.streams.runtime.worker import Worker
 
-_QUERYABLE: Final = (KeyValueSpec, IndexedSpec, WindowSpec, SessionSpec, VersionedSpec)
+_QUERYABLE: Final = (KeyValueSpec, ExpiringSpec, IndexedSpec, WindowSpec, SessionSpec, VersionedSpec)
 _TIMESTAMP_BYTES: Final = 8
 
 
@@ -103,6 +104,8 @@ def _scan(store: StateStore, codec: StoreCodec, query: Query, partition: int) ->
         return _stored(store.synced(), codec.spec, query, partition)
     if isinstance(store, KeyValueStore):
         visits = _key_values(store, query, partition)
+        if isinstance(store, ExpiringStore):
+            visits = _without_expired(store, visits)
     elif isinstance(store, VersionedStore):
         visits = _versions(store, codec, query, partition) if query.key is not None else _latest_versions(store, query, partition)
     else:
@@ -118,6 +121,13 @@ def _key_values(store: KeyValueStore[Any, Any], query: Query, partition: int) ->
         return
     for key, stored in store.cache.scan(max(query.key_from, query.after or b""), query.key_before):
         yield key, Entry(key, partition, key, stored[_TIMESTAMP_BYTES:], timestamp=_timestamp(stored))
+
+
+def _without_expired(store: ExpiringStore[Any, Any], visits: Iterator[Visit]) -> Iterator[Visit]:
+    """Deleting many expired rows takes several batches, between which queries run."""
+    for position, entry in visits:
+        has_expired = entry is not None and store.has_expired(entry.timestamp)
+        yield position, None if has_expired else entry
 
 
 def _timestamp(stored: bytes) -> int:

@@ -99,6 +99,7 @@ class RunningTask:
         self.state.is_dirty = True
         self.state.hide_uncommitted()
         self.core.start()
+        self.core.expiry.is_batch_limited = True
         self.committed_values = dict(self.core.context.offset_metadata)
         self.async_calls = AsyncOperators(self.core, has_watermarks=has_watermarks)
         self._join_order = JoinOrderCheck(self.core, self.partitions)
@@ -119,6 +120,7 @@ class RunningTask:
     def process(self, count_max: int, lag_of: Callable[[TopicPartition], int | None], now_ms: int) -> int:
         """Process up to `count_max` records, and return their number."""
         self.core.context.is_interrupted = False
+        self.core.expiry.start_batch()
         self._join_order.check(self.queues)
         if self.is_held:
             count_max = 0
@@ -130,7 +132,7 @@ class RunningTask:
             self.state.is_dirty = True
             process(topic, remaining := iter(run))
             if self.core.context.is_interrupted:
-                self.queues.put_back(list(remaining))
+                self.queues.put_back([*self.core.expiry.take_postponed(), *remaining])
                 break
         self.records_processed += count_before - self.queues.count
         return count_before - self.queues.count

@@ -104,8 +104,10 @@ class WatermarkExchange:
         """Apply the watermarks that a task has reached. `positions` are the consumer's."""
         if task.progress is not None:
             was_dirty, task.state.is_dirty, times = task.state.is_dirty, True, [time.now for time in task.core.times.values()]
+            deleted_count = task.core.expiry.deleted_count
             task.progress.advance(task.positions(positions), self._partition_counts, is_mixed=self._is_mixed)
             task.state.is_dirty = was_dirty or times != [time.now for time in task.core.times.values()]
+            task.state.is_dirty |= task.core.expiry.deleted_count > deleted_count
 
     def prepare_turn(self) -> set[TaskId]:
         """Advance the tasks if that is due, and return those that are too far ahead to process records."""

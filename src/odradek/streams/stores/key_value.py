@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from operator import index
 from typing import Any, Generic, TypeVar
@@ -14,6 +14,7 @@ from odradek.streams.stores.store import FlushListener, StateStore, StoreContext
 
 K = TypeVar("K")
 V = TypeVar("V")
+T = TypeVar("T")
 
 
 @dataclass(kw_only=True, eq=False)
@@ -85,7 +86,11 @@ class KeyValueStore(StateStore, Generic[K, V]):
         return True
 
     def forward_on_flush(self, listener: FlushListener, sends_old: bool) -> bool:
-        return self.cache.forward_on_flush(listener, sends_old)
+        return not self._context.emits_each and self.cache.forward_on_flush(listener, sends_old)
+
+    def as_forwarded(self, read: Callable[..., T]) -> Callable[..., T]:
+        """Wrap a function that reads this store, so that it sees only the updates that were forwarded."""
+        return read if self._context.emits_each else self.cache.as_flushed(read)
 
     def restore(self, records: Iterable[RawRecord]) -> None:
         self._context.backend.write([(each.key, stored_form(each.value, each.timestamp_ms)) for each in records if each.key is not None])

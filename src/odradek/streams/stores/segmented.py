@@ -199,7 +199,11 @@ class SegmentedStore(StateStore, Generic[K, V]):
             yield TIME.unpack_from(index_key, 1)[0], backend_key
 
     def forward_on_flush(self, listener: FlushListener, sends_old: bool) -> bool:
-        return self.cache.forward_on_flush(listener, sends_old)
+        return not self._context.emits_each and self.cache.forward_on_flush(listener, sends_old)
+
+    def as_forwarded(self, read: Callable[..., T]) -> Callable[..., T]:
+        """Wrap a function that reads this store, so that it sees only the updates that were forwarded."""
+        return read if self._context.emits_each else self.cache.as_flushed(read)
 
     def restore(self, records: Iterable[RawRecord]) -> None:
         entries = []

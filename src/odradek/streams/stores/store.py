@@ -32,6 +32,8 @@ class StoreContext:
     # True if a handler may skip failed records. A value that cannot be serialized must then fail its own record, not a later flush.
     serializes_each_write: bool = False
     follows_java: bool = False
+    # True if the operator forwards each update itself. The cache then combines only the writes to the backend and the changelog.
+    emits_each: bool = False
 
     def serde_use(self, *, is_key: bool) -> SerdeUse:
         return SerdeUse(self.topic, is_key)
@@ -111,6 +113,8 @@ class StoreSpec(ABC):
     value_serde: Serde[Any]
     logging: bool = True
     caching: bool = False
+    # `emit="each"`: the cache does not combine the table's results.
+    emits_each: bool = False
     in_memory: bool = False
     # Whether queries can read snapshots of the task's key-value stores. The task then keeps all its stores in SQLite.
     has_snapshots: bool = False

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from typing import final
 
 from odradek.streams.processors.stream_time import time_key
+from odradek.streams.stores.expiring import ExpiringSpec
 from odradek.streams.topology.nodes import ProcessorNode, SinkNode, SourceNode
 from odradek.streams.topology.topology import Topology
 
@@ -69,6 +70,7 @@ class WatermarkPlan:
                 members[node.timing.group] = (*members.get(node.timing.group, ()), name)
         self.stores = self._retained_stores(list(members.values()))
         upstreams = [self._upstream(users) for users in (*members.values(), *(store.users for store in self.stores.values()))]
+        upstreams += [self._upstream(self._users(name)) for name, spec in topology.stores.items() if isinstance(spec, ExpiringSpec)]
         # The nodes whose watermark is needed.
         self.needed = set[str]().union(*upstreams)
         self.sinks = {sink for source in self.needed for sink in self.writers.get(source, ())}
@@ -100,10 +102,13 @@ class WatermarkPlan:
         """These nodes and their ancestors, also across repartition topics."""
         return {each for name in names for each in (name, *self._ancestors[name])}
 
+    def _users(self, store: str) -> tuple[str, ...]:
+        return tuple(name for name, node in self._processors.items() if store in node.stores)
+
     def _retained_stores(self, groups: list[tuple[str, ...]]) -> dict[str, RetainedStore]:
         found = {}
         for store, spec in self.topology.stores.items():
-            users = tuple(name for name, node in self._processors.items() if store in node.stores)
+            users = self._users(store)
             if not (spec.has_retention and users):
                 continue
             for nodes in groups:

@@ -6,7 +6,9 @@ from collections.abc import Iterable, Mapping, Sized
 from typing import Final, final
 
 from odradek.streams.durations import TIME_MAX
+from odradek.streams.processors.key_expiry import ExpiringTable
 from odradek.streams.processors.task import Task
+from odradek.streams.topology.nodes import ProcessorNode
 from odradek.streams.watermarks.plan import TimedGroup, WatermarkPlan, metadata_key
 
 NOT_STARTED: Final = -1
@@ -45,6 +47,17 @@ class Propagation:
         self._outputs: dict[str, int] = {}
         for key, time in self._times.items():
             time.seen, time.limit = max(time.seen, self._metadata.get(key, NOT_STARTED)), NOT_STARTED
+        self._unordered_tables = [table for table in task.expiry.tables if not self._is_in_order(table)]
+        for table in self._unordered_tables:
+            table.limit = NOT_STARTED
+
+    def _is_in_order(self, table: ExpiringTable) -> bool:
+        """Whether the table's operators receive records in the order of the input: none are repartitioned, batched or held back."""
+        for node in table.upstream:
+            is_timed = isinstance(node, ProcessorNode) and node.timing is not None
+            if is_timed or node.name in self._plan.writers or self._task.nodes[node.name].on_drain is not None:
+                return False
+        return True
 
     def advance(self, sources: Mapping[str, int], seen: Mapping[str, int], idle_time: int, partition_counts: Mapping[str, int]) -> None:
         """Apply the sources' watermarks, which can emit results. `seen` has the highest timestamps of the operators in all tasks."""
@@ -65,7 +78,18 @@ class Propagation:
                 self._advance_group(group, max([idle_time, *elsewhere]), group.is_ordered(partition_counts))
             elif name in self._plan.sinks:
                 self.published[metadata_key("mark", name)] = watermark
+        for table in self._task.expiry.tables:
+            self._advance_expiry(table, idle_time)
         self.release_stores(is_flushed=False)
+
+    def _advance_expiry(self, table: ExpiringTable, idle_time: int) -> None:
+        watermark = lowest(self._inputs[user] for user in table.users)
+        time = min(idle_time, watermark)
+        if table in self._unordered_tables:
+            table.limit = watermark
+            if watermark < NO_INPUT:
+                time = watermark
+        self._task.expiry.advance(table, time)
 
     def _is_drained(self, calls: Sized) -> bool:
         """A cache upstream of an async operator would start calls after the watermark has passed the operator."""
