@@ -16,6 +16,7 @@ from odradek.sql.ddl.replacing import check_input, retyping_notices, switched
 from odradek.sql.ddl.source_collations import superseded_collations
 from odradek.sql.ddl.topics import topic_to_create
 from odradek.sql.ddl.view_bindings import inherited_bindings
+from odradek.sql.ddl.view_circuits import circuit_database
 from odradek.sql.ddl.view_consistency import with_consistency
 from odradek.sql.ddl.view_inputs import has_other_input_types, has_wider_topic_column, read_steps, retyped_columns
 from odradek.sql.ddl.view_migrations import input_changes, is_outdated
@@ -209,6 +210,7 @@ def _view_query(statement: CreateView, text: str, catalog: Catalog, facts: Facts
         follows_names=_BINDS_IDENTITIES not in facts.recorded[VIEW_PLAN],
         statement=pinned,
         source_names=tuple(one.name for one in sources),
+        database=circuit_database(view, catalog),
     )
     if facts.replanned is not None:
         plan = replace(plan, bindings=inherited_bindings(view_plan_of(catalog.queries[facts.replanned]), sources))

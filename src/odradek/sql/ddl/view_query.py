@@ -45,6 +45,8 @@ class ViewQueryPlan(QueryPlan):
     # Whether the database has renamed a label of an enum that it reads, and whether its statement may still have the former text.
     has_renamed_labels: bool = False
     has_unknown_labels: bool = False
+    # The source in whose circuit it runs. Without one, it is a Streams application.
+    database: str | None = None
 
     @cached_property
     def planned_inputs(self) -> dict[str, Source]:
