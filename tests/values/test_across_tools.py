@@ -14,7 +14,7 @@ from odradek.cli import records
 from odradek.client import ConsumerRecord, Header
 from odradek.connect.converters.choice import converter_for
 from odradek.iceberg.registered_values import RegisteredValues
-from odradek.serde import AvroSerde, JsonSchemaSerde, RegistryClient, RegistryRefused, Schema, SerdeError, primitives
+from odradek.serde import AvroSerde, JsonSchemaSerde, RegistryClient, RegistryRefused, Schema, SerdeError
 from odradek.serde.reader import RecordReader
 from odradek.serde.writer import RecordWriter
 from odradek.sql.formats.codecs import Formats
@@ -33,6 +33,7 @@ from odradek.tables.iceberg_table import IcebergTable
 from odradek.tables.layout import Form
 from odradek.tables.log_position import LogPosition
 from odradek.tables.record_columns import RAW_SCHEMA
+from odradek.values import primitives
 from tests.console.harness import Session, console
 from tests.registry.registry_server import RegistryServer
 from tests.serde.scripted_registry import ScriptedRegistry

@@ -13,9 +13,9 @@ from odradek.serde.avro_json import AvroFromJson
 from odradek.serde.formats.avro import AvroCodec
 from odradek.serde.formats.json_schema import JsonSchemaCodec
 from odradek.serde.formats.protobuf import ProtobufCodec
-from odradek.serde.primitives import shown_primitive
 from odradek.serde.registered_schema import Schema
 from odradek.sql.adhoc.record_filter import sql_condition
+from odradek.values.primitives import shown_primitive
 from odradek.values.text import COLUMNS, DISPLAY
 
 

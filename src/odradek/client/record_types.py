@@ -1,4 +1,4 @@
-"""The type variables that carry a deserializer's result type to `record.key` and `record.value`."""
+"""The type variables that carry the types of keys and values from a client's arguments to its records."""
 
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -12,7 +12,12 @@ if TYPE_CHECKING:
     # A consumer without a deserializer returns bytes.
     KeyOrBytes = typing_extensions.TypeVar("KeyOrBytes", covariant=True, default=bytes | None)
     ValueOrBytes = typing_extensions.TypeVar("ValueOrBytes", covariant=True, default=bytes | None)
+    # A producer without types accepts whatever its serializers do.
+    SentKey = typing_extensions.TypeVar("SentKey", default=Any)
+    SentValue = typing_extensions.TypeVar("SentValue", default=Any)
 else:
+    SentKey = TypeVar("SentKey")
+    SentValue = TypeVar("SentValue")
     Key = TypeVar("Key", covariant=True)
     Value = TypeVar("Value", covariant=True)
     KeyOrBytes = TypeVar("KeyOrBytes", covariant=True)

@@ -27,8 +27,12 @@ class _Field(NamedTuple):
 
 def check_model(model: object) -> None:
     """Raise Misuse unless rows can be built as instances of `model`."""
-    if model is not dict and not is_record_class(model):
+    if model is not dict and not is_record_class(model) and not _is_struct(model):
         raise Misuse(f"the class of the rows must be dict, a dataclass or a pydantic model, not {model!r}")
+
+
+def _is_struct(model: object) -> bool:
+    return isinstance(model, type) and issubclass(model, msgspec.Struct) and not model.__struct_config__.array_like
 
 
 def column_positions(model: type, column_names: Sequence[str]) -> dict[str, int]:
@@ -71,6 +75,8 @@ def _fields(model: Any, column_names: Sequence[str]) -> list[_Field]:
         return [_Field(name, (name,), is_required=True) for name in column_names]
     if is_model(model):
         return [_model_field(name, field) for name, field in model.model_fields.items()]
+    if _is_struct(model):
+        return [_Field(field.encode_name, (field.encode_name, field.name), field.required) for field in msgspec.structs.fields(model)]
     return [
         _Field(field.name, (field.name,), is_required=field.default is field.default_factory is dataclasses.MISSING)
         for field in dataclasses.fields(model)
@@ -106,6 +112,8 @@ def _creator(model: type) -> Convert:
         hints = get_type_hints(model)
     except NameError as error:
         raise Misuse(f"{model.__name__}: the type {error.name} cannot be resolved; define it in the same module as the class") from error
+    if _is_struct(model):
+        hints = {field.encode_name: field.type for field in msgspec.structs.fields(model)}
     adapters = [(name, adapter) for name, hint in hints.items() if (adapter := _ADAPTERS.get(_only_type(hint)))]
 
     def create(values: dict[str, Any]) -> Any:

@@ -12,11 +12,11 @@ from odradek.records.record import Header
 from odradek.serde.errors import SerdeError, refusal_error
 from odradek.serde.formats.codec import open_codec
 from odradek.serde.formats.frame_cells import cell_adapter
-from odradek.serde.primitives import PRIMITIVES
 from odradek.serde.registered_schema import Refusal, RegisteredSchema
 from odradek.serde.registry_client import RegistryClient, registry_path, schema_in_response
 from odradek.values.conversion import nullable
 from odradek.values.model import TypeTooLarge
+from odradek.values.primitives import PRIMITIVES
 
 
 def latest_schema(registry: RegistryClient, subject: str) -> RegisteredSchema | None:

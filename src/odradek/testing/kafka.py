@@ -18,6 +18,8 @@ from typing import TYPE_CHECKING, Final, Self, final
 from odradek.base.identifiers import random_uuid, uuid_to_text
 from odradek.base.real_time import real_monotonic_s
 from odradek.broker.formatting import FormatRequest, InitialQuorum, format_directories
+from odradek.client.formats.resolution import KeyType, ValueType
+from odradek.client.record_types import SentKey, SentValue
 from odradek.config.broker.settings_file import load_broker_settings
 from odradek.config.value_text import given_text
 from odradek.supervisor.free_ports import free_node_ports
@@ -192,11 +194,20 @@ class KafkaCluster:
         """The addresses for `bootstrap.servers`."""
         return ",".join(node.client_address for node in self.nodes.values())
 
-    def create_topic(self, name: str | None = None, *, partitions: int = 1, settings: Mapping[str, object] | None = None) -> Topic:
-        """Create a topic. Without a name, a unique one is generated."""
+    def create_topic(
+        self,
+        name: str | None = None,
+        *,
+        partitions: int = 1,
+        settings: Mapping[str, object] | None = None,
+        key: KeyType[SentKey] | None = None,
+        value: ValueType[SentValue] | None = None,
+    ) -> Topic[SentKey, SentValue]:
+        """Create a topic. Without a name, a unique one is generated. `key` and `value` are those of `topic`."""
         name = name or f"topic-{next(self._topic_numbers)}"
+        topic = self.topic(name, key=key, value=value)
         create_topic(self._inner_addresses(), name, partitions, settings or {})
-        return self.topic(name)
+        return topic
 
     def apply(self, folder: str | PathLike[str], variables: Mapping[str, object] | None = None) -> Mapping[str, str]:
         """Apply a folder as `odradek apply` does. Returns the URLs of the services that it needs: `registry`, `connect` and `sql`."""
@@ -247,9 +258,11 @@ class KafkaCluster:
         if services is not None:
             services.stop()
 
-    def topic(self, name: str) -> Topic:
-        """Return a handle for a topic, which must exist by the time it is used."""
-        return Topic(name, self._inner_addresses)
+    def topic(
+        self, name: str, *, key: KeyType[SentKey] | None = None, value: ValueType[SentValue] | None = None
+    ) -> Topic[SentKey, SentValue]:
+        """Return a handle for a topic, which must exist by the time it is used. `key` and `value` take a type or a serde."""
+        return Topic(name, self._inner_addresses, key, value)
 
     def group(self, group_id: str) -> Group:
         """Return a handle for a consumer group."""

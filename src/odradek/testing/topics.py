@@ -14,7 +14,7 @@ import warnings
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Any, Final, Literal, Self, final
+from typing import Any, Final, Generic, Literal, Self, final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import EARLIEST_TIMESTAMP, TopicPartition
@@ -25,8 +25,12 @@ from odradek.client.admin.core.topic_calls import NewTopic
 from odradek.client.consumer.core.reading_plan import OffsetRange, ReadingPlan
 from odradek.client.consumer.partition_reader import PartitionReader
 from odradek.client.errors import Refused
+from odradek.client.formats.resolution import ByClass, KeyType, ValueType, deserializer_for, serializer_for
 from odradek.client.producer.core.partitioner import partition_of_key
+from odradek.client.producer.core.record_parts import as_bytes, headers_of
 from odradek.client.producer.producer import Producer
+from odradek.client.record_types import KeyOrBytes, SentKey, SentValue, ValueOrBytes
+from odradek.client.serialization import FieldDeserializer, deserializing, pair_serializer
 from odradek.records.record import Record
 from odradek.testing.asking import TIMEOUT_S, aside, ask
 
@@ -38,21 +42,24 @@ Addresses = Callable[[], Sequence[str]]
 
 @final
 @dataclass(frozen=True, slots=True)
-class ReadRecord:
+class ReadRecord(Generic[KeyOrBytes, ValueOrBytes]):
     """A record as a consumer receives it."""
 
     partition: int
     offset: int
     timestamp_ms: int
-    key: bytes | None
-    value: bytes | None
+    key: KeyOrBytes
+    value: ValueOrBytes
     # The last value of each name. `all_headers` also has the earlier ones, in order.
     headers: Mapping[str, bytes | None]
     all_headers: Sequence[tuple[str, bytes | None]] = field(default=(), compare=False, repr=False)
+    # The value's bytes, if the record was read from a topic.
+    _value_data: bytes | None = field(default=None, compare=False, repr=False)
 
     def json(self) -> Any:
         """Parse the value as JSON. Returns None for a tombstone."""
-        return None if self.value is None else json.loads(self.value)
+        data: Any = self.value if self._value_data is None else self._value_data
+        return None if data is None else json.loads(data)
 
 
 class _Handle(str):
@@ -76,8 +83,27 @@ class _Handle(str):
         return self
 
 
-class Topic(_Handle):
-    """A topic name with methods to produce and read records."""
+class Topic(_Handle, Generic[SentKey, SentValue]):
+    """A topic name with methods to produce and read records. `key` and `value` take a type or a serde, as in `value=Order`.
+
+    Without them, `send` writes each object by its own class, and `records` returns bytes.
+    """
+
+    _key: KeyType[Any] | None
+    _value: ValueType[Any] | None
+
+    def __new__(
+        cls, name: str, addresses: Addresses, key: KeyType[SentKey] | None = None, value: ValueType[SentValue] | None = None
+    ) -> Self:
+        # An invalid argument fails here, and not at the first record.
+        deserializer_for("key", key)
+        deserializer_for("value", value)
+        topic = super().__new__(cls, name, addresses)
+        topic._key, topic._value = key, value
+        return topic
+
+    def __reduce__(self) -> tuple[object, ...]:
+        return type(self), (self.name, partial(list, self._addresses()), self._key, self._value)
 
     @property
     def name(self) -> str:
@@ -86,30 +112,35 @@ class Topic(_Handle):
 
     def send(
         self,
-        value: bytes | str | None,
+        value: SentValue | None,
         *,
-        key: bytes | str | None = None,
+        key: SentKey | None = None,
         headers: Mapping[str, bytes | None] | Sequence[tuple[str, bytes | None]] | None = None,
         partition: int | Literal["first"] | None = "first",
         timestamp_ms: int | None = None,
     ) -> int:
         """Produce one record and return its offset. With `partition=None`, the key chooses the partition, as it does in a producer."""
+        serialize = pair_serializer(serializer_for("key", self._key) or ByClass(), serializer_for("value", self._value) or ByClass())
+        record_headers = list(headers_of(headers)) if headers else []
+        key_data, value_data = map(as_bytes, serialize(self.name, key, value, record_headers))
 
         async def produce() -> tuple[int, int]:
             settings = {"max.block.ms": round(RECORDS_TIMEOUT_S * 1_000)}
             # The default clock is the function that `time` had at import, which freezegun cannot replace.
             async with Producer(self._addresses(), settings, time_ns=time.time_ns) as producer:
                 index = 0 if partition == "first" else partition
-                sent = await producer.send(self.name, value, key=key, partition=index, headers=headers, timestamp_ms=timestamp_ms)
+                sent = await producer.send(
+                    self.name, value_data, key=key_data, partition=index, headers=record_headers, timestamp_ms=timestamp_ms
+                )
                 return sent.offset or 0, await producer.partitions(self.name)
 
         offset, count = aside(produce())
-        if partition == "first" and key is not None and partition_of_key(key.encode() if isinstance(key, str) else key, count) != 0:
+        if partition == "first" and key_data is not None and partition_of_key(key_data, count) != 0:
             advice = "pass partition=None to place it by its key, or partition=0"
             warnings.warn(f"the record went to partition 0, but a producer sends its key to another partition: {advice}", stacklevel=2)
         return offset
 
-    def records(self, *, at_least: int = 0, timeout_s: float = RECORDS_TIMEOUT_S) -> list[ReadRecord]:
+    def records(self, *, at_least: int = 0, timeout_s: float = RECORDS_TIMEOUT_S) -> list[ReadRecord[SentKey, SentValue]]:
         """Wait for `at_least` records, then return all of them by partition and offset. Aborted records are omitted.
 
         Raises:
@@ -119,22 +150,24 @@ class Topic(_Handle):
         while True:
             found = ask(self._addresses(), self._read)
             if len(found) >= at_least:
-                return found
+                key_of = deserializing(deserializer_for("key", self._key), is_key=True)
+                value_of = deserializing(deserializer_for("value", self._value), is_key=False)
+                return [_as_read(self.name, partition, record, key_of, value_of) for partition, record in found]
             if real_monotonic_s() > deadline:
                 raise AssertionError(
                     f"topic {self.name!r} has {len(found)} records after {timeout_s:g} s, but expected {at_least}{_standstill(at_least)}"
                 )
             time.sleep(_PAUSE_S)
 
-    async def _read(self, admin: AdminClient) -> list[ReadRecord]:
+    async def _read(self, admin: AdminClient) -> list[tuple[int, Record]]:
         described = (await admin.describe_topics([self.name])).topics.get(self.name)
         partitions = [TopicPartition(self.name, index) for index in described.partitions] if described is not None else []
         reader = PartitionReader(admin.requester, TIMEOUT_S)
         ends = await reader.ends(partitions)
         plan = ReadingPlan({partition: OffsetRange(0, end) for partition, end in ends.items()})
-        found: list[ReadRecord] = []
+        found: list[tuple[int, Record]] = []
         async for read in reader.read(plan):
-            found += [_as_read(read.partition.partition, record) for record in read.records()]
+            found += [(read.partition.partition, record) for record in read.records()]
         return found
 
 
@@ -196,8 +229,7 @@ def create_topic(addresses: Sequence[str], name: str, partitions: int, settings:
     ask(addresses, create)
 
 
-def _as_read(partition: int, record: Record) -> ReadRecord:
-    headers = {header.key: header.value for header in record.headers}
-    return ReadRecord(
-        partition, record.offset, record.timestamp, record.key, record.value, headers, [(one.key, one.value) for one in record.headers]
-    )
+def _as_read(topic: str, partition: int, record: Record, key_of: FieldDeserializer, value_of: FieldDeserializer) -> ReadRecord[Any, Any]:
+    key, value = key_of(topic, record.key, record.headers), value_of(topic, record.value, record.headers)
+    headers = [(header.key, header.value) for header in record.headers]
+    return ReadRecord(partition, record.offset, record.timestamp, key, value, dict(headers), headers, record.value)

@@ -1,6 +1,7 @@
 """JSON has no decimal type, so the JSON rows of a frame with decimal columns name them in a header.
 
 Its value has the scale of each, such as `{"amount":2,"lines":{"net":4}}`. Lists do not add a level.
+The values of a class with `Decimal` fields have it too, with `true` for a field that declares no scale.
 """
 
 from __future__ import annotations
@@ -14,6 +15,7 @@ from odradek.values.model import Field, Type
 
 DECIMALS_HEADER: Final = "__odradek.decimals"
 PRECISION: Final = 38
+ANY_SCALE: Final = True
 
 
 def parse_headers(values: Iterable[bytes | None]) -> list[Any]:

@@ -49,7 +49,7 @@ def send(
     headers: Headers | None = None,
     timestamp_ms: int | None = None,
 ) -> None:
-    """Send a record from a worker's handler, with the worker's serializers. A coroutine calls this without `await`.
+    """Send a record from a worker's handler, in the worker's output formats. A coroutine calls this without `await`.
 
     The record is written when the handler returns, so a call that raises sends nothing. The input is committed only after the brokers have
     acknowledged the record. If they reject it, the call fails.

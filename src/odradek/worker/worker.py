@@ -6,11 +6,13 @@ import asyncio
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
-from typing import Any, Final, final
+from typing import Any, Final, TypeAlias, Unpack, final, overload
 
 from odradek.base.errors import Misuse
 from odradek.client.connection.connector import TokenSource
+from odradek.client.consumer.core.consumer_record import ConsumerRecord
 from odradek.client.errors import OperationTimedOut
+from odradek.client.formats.resolution import AnyDeserializer, ByClass, KeyType, ValueType, can_write, deserializer_for, serializer_for
 from odradek.client.processing.core.options import (
     BATCH_WAIT_S,
     BUFFER_BYTES,
@@ -22,11 +24,15 @@ from odradek.client.processing.core.options import (
     check_handler,
 )
 from odradek.client.processing.core.retry import Retry
+from odradek.client.record_types import Key, Value
 from odradek.client.serialization import Deserializer, RecordDeserializer, RecordSerializer, Serializer, pair_serializer
 from odradek.client.services.programs import check_intercepted, reject_event_loop
 from odradek.worker.launcher import launch
+from odradek.worker.options import WorkerOptions
 from odradek.worker.session import Job, Session
 from odradek.worker.settings import BOOTSTRAP_SERVERS, GROUP_ID, WorkerSettings
+
+Topics: TypeAlias = str | Iterable[str] | re.Pattern[str]
 
 TIMEOUT_S: Final = 60.0
 # With the time to leave the group, this is below the 30 seconds after which Kubernetes kills a pod.
@@ -46,14 +52,124 @@ class Worker:
     >>> worker.run()
     """
 
+    # Each overload fixes the handler's record by `key` and `value` alone, so that a missing argument is an error too.
+    @overload
+    def __init__(
+        self,
+        handler: Callable[[ConsumerRecord[Key, Value]], object],
+        topics: Topics,
+        *,
+        key: KeyType[Key],
+        value: ValueType[Value],
+        batch_size: None = None,
+        **options: Unpack[WorkerOptions],
+    ) -> None: ...
+
+    @overload
+    def __init__(
+        self,
+        handler: Callable[[list[ConsumerRecord[Key, Value]]], object],
+        topics: Topics,
+        *,
+        key: KeyType[Key],
+        value: ValueType[Value],
+        batch_size: int,
+        **options: Unpack[WorkerOptions],
+    ) -> None: ...
+
+    @overload
+    def __init__(
+        self,
+        handler: Callable[[ConsumerRecord[bytes | None, Value]], object],
+        topics: Topics,
+        *,
+        value: ValueType[Value],
+        batch_size: None = None,
+        **options: Unpack[WorkerOptions],
+    ) -> None: ...
+
+    @overload
+    def __init__(
+        self,
+        handler: Callable[[list[ConsumerRecord[bytes | None, Value]]], object],
+        topics: Topics,
+        *,
+        value: ValueType[Value],
+        batch_size: int,
+        **options: Unpack[WorkerOptions],
+    ) -> None: ...
+
+    @overload
+    def __init__(
+        self,
+        handler: Callable[[ConsumerRecord[Key, bytes | None]], object],
+        topics: Topics,
+        *,
+        key: KeyType[Key],
+        batch_size: None = None,
+        **options: Unpack[WorkerOptions],
+    ) -> None: ...
+
+    @overload
+    def __init__(
+        self,
+        handler: Callable[[list[ConsumerRecord[Key, bytes | None]]], object],
+        topics: Topics,
+        *,
+        key: KeyType[Key],
+        batch_size: int,
+        **options: Unpack[WorkerOptions],
+    ) -> None: ...
+
+    # The result of a deserializer is not checked.
+    @overload
     def __init__(
         self,
         handler: Callable[[Any], object],
-        topics: str | Iterable[str] | re.Pattern[str],
+        topics: Topics,
+        *,
+        key: KeyType[Any],
+        value_deserializer: AnyDeserializer,
+        batch_size: int | None = None,
+        **options: Unpack[WorkerOptions],
+    ) -> None: ...
+
+    @overload
+    def __init__(
+        self,
+        handler: Callable[[Any], object],
+        topics: Topics,
+        *,
+        key_deserializer: AnyDeserializer,
+        value: ValueType[Any],
+        batch_size: int | None = None,
+        **options: Unpack[WorkerOptions],
+    ) -> None: ...
+
+    @overload
+    def __init__(
+        self,
+        handler: Callable[[Any], object],
+        topics: Topics,
+        *,
+        key_deserializer: AnyDeserializer | None = None,
+        value_deserializer: AnyDeserializer | None = None,
+        batch_size: int | None = None,
+        **options: Unpack[WorkerOptions],
+    ) -> None: ...
+
+    def __init__(
+        self,
+        handler: Callable[[Any], object],
+        topics: Topics,
         *,
         group_id: str,
         bootstrap: str | Sequence[str] | None = None,
         settings: Mapping[str, object] | None = None,
+        key: KeyType[Any] | None = None,
+        value: ValueType[Any] | None = None,
+        output_key: KeyType[Any] | None = None,
+        output_value: ValueType[Any] | None = None,
         key_deserializer: Deserializer[Any] | RecordDeserializer[Any] | None = None,
         value_deserializer: Deserializer[Any] | RecordDeserializer[Any] | None = None,
         key_serializer: Serializer | RecordSerializer | None = None,
@@ -79,7 +195,9 @@ class Worker:
 
         In `dead_letter`, `{group}` is replaced by the group id. With None, a record that fails for good stops the worker.
         `lifespan` returns an async context manager that is entered before the first record and left after the last, as for a pool.
-        The serializers and `producer_settings` apply to `send`.
+
+        `key` and `value` are the types or serdes of the input. `send` writes keys like `key`, and each value by its own class, unless
+        `output_key`, `output_value` or a serializer is given. `producer_settings` also apply to `send`.
 
         Raises:
             Misuse: an argument is invalid.
@@ -104,7 +222,15 @@ class Worker:
             batch_wait_s=batch_wait_s,
             stop_timeout_s=stop_timeout_s,
         )
-        serialize = pair_serializer(key_serializer, value_serializer)
+        key_deserializer = deserializer_for("key", key, key_deserializer)
+        value_deserializer = deserializer_for("value", value, value_deserializer)
+        if output_key is None and key_serializer is None and can_write(key):
+            key_serializer = serializer_for("key", key)
+        key_serializer = serializer_for("key", output_key, key_serializer, prefix="output_")
+        value_serializer = serializer_for("value", output_value, value_serializer, prefix="output_")
+        serialize = pair_serializer(
+            ByClass() if key_serializer is None else key_serializer, ByClass() if value_serializer is None else value_serializer
+        )
         self._job = Job(
             handler,
             _checked_topics(topics),
@@ -117,8 +243,8 @@ class Worker:
             dict(producer_settings or {}),
         )
         self.settings: dict[str, Any] = dict(settings or {})
-        for name, value in ((GROUP_ID, group_id), (BOOTSTRAP_SERVERS, bootstrap)):
-            if value is not None and self.settings.setdefault(name, value) != value:
+        for name, given in ((GROUP_ID, group_id), (BOOTSTRAP_SERVERS, bootstrap)):
+            if given is not None and self.settings.setdefault(name, given) != given:
                 raise Misuse(f"the setting {name} conflicts with an argument; pass only one of them")
         self._session: Session | None = None
         self._is_stop_pending = False
@@ -171,7 +297,7 @@ class Worker:
         return self._session
 
 
-def _checked_topics(topics: str | Iterable[str] | re.Pattern[str]) -> list[str] | re.Pattern[str]:
+def _checked_topics(topics: Topics) -> list[str] | re.Pattern[str]:
     if isinstance(topics, re.Pattern):
         return topics
     names = list(topics) if isinstance(topics, Iterable) and not isinstance(topics, str) else [topics]

@@ -22,5 +22,5 @@ GENERATE: Final = Entry(
     examples=("odradek generate orders --seed 7 > orders.ndjson", "odradek generate clicks --to clicks --rate 50 -n 100 --skew 1"),
 )
 
-# The binary formats of `odradek.serde.primitives`, which parsing the arguments must not import.
+# The binary formats of `odradek.values.primitives`, which parsing the arguments must not import.
 BINARY_PRIMITIVES = ("short", "int", "long", "float", "double", "boolean")

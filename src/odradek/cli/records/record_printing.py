@@ -129,7 +129,7 @@ def _has_schema_id(record: ConsumerRecord) -> bool:
 
 
 def _with_primitives(keys: str | None, values: str | None, record: ConsumerRecord) -> ConsumerRecord:
-    from odradek.serde.primitives import shown_primitive
+    from odradek.values.primitives import shown_primitive
 
     try:
         key, value = (

@@ -32,6 +32,7 @@ from odradek.client.consumer.core.offsets import OffsetAndMetadata
 from odradek.client.consumer.core.partition_assignor import PartitionAssignor
 from odradek.client.consumer.core.subscription import OnPartitions
 from odradek.client.consumer.errors import ConsumerClosed
+from odradek.client.formats.resolution import KeyType, ValueType
 from odradek.client.keywords import (
     GroupProtocol,
     IsolationLevel,
@@ -89,6 +90,8 @@ class Consumer(Generic[KeyOrBytes, ValueOrBytes]):
         sasl_mechanism: SaslMechanism | None = None,
         sasl_username: str | None = None,
         sasl_password: str | None = None,
+        key: KeyType[KeyOrBytes] | None = None,
+        value: ValueType[ValueOrBytes] | None = None,
         key_deserializer: Deserializer[KeyOrBytes] | RecordDeserializer[KeyOrBytes] | None = None,
         value_deserializer: Deserializer[ValueOrBytes] | RecordDeserializer[ValueOrBytes] | None = None,
         assignors: Sequence[PartitionAssignor] | None = None,
@@ -113,6 +116,8 @@ class Consumer(Generic[KeyOrBytes, ValueOrBytes]):
             sasl_mechanism=sasl_mechanism,
             sasl_username=sasl_username,
             sasl_password=sasl_password,
+            key=key,
+            value=value,
             key_deserializer=key_deserializer,
             value_deserializer=value_deserializer,
             assignors=assignors,

@@ -9,7 +9,7 @@ from concurrent.futures import Future
 from contextlib import contextmanager
 from functools import partial
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Self, final
+from typing import TYPE_CHECKING, Any, Generic, Self, final
 
 from odradek.base.errors import Misuse
 from odradek.base.identifiers import TopicPartition
@@ -23,6 +23,7 @@ from odradek.client.blocking.per_process import PerProcessClient
 from odradek.client.connection.streams import Connector, TokenSource
 from odradek.client.consumer.core.group_membership import GroupMembership
 from odradek.client.consumer.core.offsets import OffsetAndMetadata
+from odradek.client.formats.resolution import KeyType, ValueType
 from odradek.client.frames.serializers import BatchSerializer
 from odradek.client.keywords import (
     Acks,
@@ -38,7 +39,7 @@ from odradek.client.producer.delivery import RecordMetadata
 from odradek.client.producer.interceptors import Interceptor
 from odradek.client.producer.placement import Partitioner
 from odradek.client.producer.transactions import TransactionBlock
-from odradek.client.record_types import Key, Value
+from odradek.client.record_types import Key, SentKey, SentValue, Value
 from odradek.client.runtime.forks import watch_for_fork
 from odradek.client.serialization import RecordSerializer, Serializer, UnreadableRecord
 from odradek.config.client.load import Given
@@ -49,7 +50,7 @@ if TYPE_CHECKING:
 
 
 @final
-class Producer(PerProcessClient[asynchronous_producer.Producer]):
+class Producer(PerProcessClient[asynchronous_producer.Producer[Any, Any]], Generic[SentKey, SentValue]):
     """The blocking form of `odradek.client.Producer`, with the same arguments. Threads and forked children may share it.
 
     >>> with Producer("127.0.0.1:9092") as producer:
@@ -73,6 +74,8 @@ class Producer(PerProcessClient[asynchronous_producer.Producer]):
         sasl_mechanism: SaslMechanism | None = None,
         sasl_username: str | None = None,
         sasl_password: str | None = None,
+        key: KeyType[SentKey] | None = None,
+        value: ValueType[SentValue] | None = None,
         key_serializer: Serializer | RecordSerializer | None = None,
         value_serializer: Serializer | RecordSerializer | None = None,
         partitioner: Partitioner | None = None,
@@ -98,6 +101,8 @@ class Producer(PerProcessClient[asynchronous_producer.Producer]):
             sasl_mechanism=sasl_mechanism,
             sasl_username=sasl_username,
             sasl_password=sasl_password,
+            key=key,
+            value=value,
             key_serializer=key_serializer,
             value_serializer=value_serializer,
             partitioner=partitioner,
@@ -173,9 +178,9 @@ class Producer(PerProcessClient[asynchronous_producer.Producer]):
     def send(
         self,
         topic: str,
-        value: Any = None,
+        value: SentValue | None = None,
         *,
-        key: Any = None,
+        key: SentKey | None = None,
         partition: int | None = None,
         headers: Headers | None = None,
         timestamp_ms: int | None = None,
@@ -224,9 +229,9 @@ class Producer(PerProcessClient[asynchronous_producer.Producer]):
     def send_many(
         self,
         topic: str,
-        values: Iterable[Any],
+        values: Iterable[SentValue | None],
         *,
-        keys: Iterable[Any] | None = None,
+        keys: Iterable[SentKey | None] | None = None,
         partitions: Iterable[int | None] | None = None,
         timestamps_ms: Iterable[int | None] | None = None,
         headers: Iterable[Headers | None] | None = None,

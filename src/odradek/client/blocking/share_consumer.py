@@ -18,6 +18,7 @@ from odradek.client.blocking.lifetime import Lifetime
 from odradek.client.blocking.loop_thread import LoopThread
 from odradek.client.connection.streams import Connector, TokenSource
 from odradek.client.consumer.errors import ConsumerClosed
+from odradek.client.formats.resolution import KeyType, ValueType
 from odradek.client.keywords import (
     SaslMechanism,
     SecurityProtocol,
@@ -58,6 +59,8 @@ class ShareConsumer(Generic[KeyOrBytes, ValueOrBytes]):
         sasl_mechanism: SaslMechanism | None = None,
         sasl_username: str | None = None,
         sasl_password: str | None = None,
+        key: KeyType[KeyOrBytes] | None = None,
+        value: ValueType[ValueOrBytes] | None = None,
         key_deserializer: Deserializer[KeyOrBytes] | RecordDeserializer[KeyOrBytes] | None = None,
         value_deserializer: Deserializer[ValueOrBytes] | RecordDeserializer[ValueOrBytes] | None = None,
         connector: Connector | None = None,
@@ -75,6 +78,8 @@ class ShareConsumer(Generic[KeyOrBytes, ValueOrBytes]):
             sasl_mechanism=sasl_mechanism,
             sasl_username=sasl_username,
             sasl_password=sasl_password,
+            key=key,
+            value=value,
             key_deserializer=key_deserializer,
             value_deserializer=value_deserializer,
             connector=connector,

@@ -44,6 +44,7 @@ from odradek.client.consumer.rebalancing import ConsumerRebalancing
 from odradek.client.consumer.record_delivery import RecordDelivery
 from odradek.client.consumer.record_processing import RecordProcessing
 from odradek.client.consumer.subscribing import PartitionSharing, assignors_of
+from odradek.client.formats.resolution import KeyType, ValueType, deserializer_for
 from odradek.client.keywords import (
     GroupProtocol,
     IsolationLevel,
@@ -113,6 +114,8 @@ class Consumer(RecordProcessing[KeyOrBytes, ValueOrBytes], ReadingPositions, Par
         sasl_mechanism: SaslMechanism | None = None,
         sasl_username: str | None = None,
         sasl_password: str | None = None,
+        key: KeyType[KeyOrBytes] | None = None,
+        value: ValueType[ValueOrBytes] | None = None,
         key_deserializer: Deserializer[KeyOrBytes] | RecordDeserializer[KeyOrBytes] | None = None,
         value_deserializer: Deserializer[ValueOrBytes] | RecordDeserializer[ValueOrBytes] | None = None,
         assignors: Sequence[PartitionAssignor] | None = None,
@@ -121,14 +124,18 @@ class Consumer(RecordProcessing[KeyOrBytes, ValueOrBytes], ReadingPositions, Par
         rng: random.Random | None = None,
         time_ns: Callable[[], int] = time.time_ns,
     ) -> None:
-        """Without deserializers, keys and values are bytes. `assignors` replaces `partition.assignment.strategy`.
+        """`key` and `value` take a type or a serde, as in `value=Order`. Without them or a deserializer, keys and values are bytes.
+
+        `assignors` replaces `partition.assignment.strategy`.
 
         `auto.offset.reset=by_duration:...` counts back from `time_ns`.
 
         Raises:
             SettingError: a setting is unknown, has an invalid value, or conflicts with its keyword.
-            Misuse: there is no such assignment strategy, or `assignors` conflicts with the settings.
+            Misuse: there is no such assignment strategy, `assignors` conflicts with the settings, or `key` or `value` is invalid.
         """
+        key_deserializer = deserializer_for("key", key, key_deserializer)
+        value_deserializer = deserializer_for("value", value, value_deserializer)
         self._settings = client_settings(
             setting.CONSUMER_SETTINGS,
             bootstrap,

@@ -21,6 +21,7 @@ from odradek.client.producer.core.record_parts import Headers
 from odradek.client.producer.delivery import Delivery
 from odradek.client.producer.placement import WaitingRecord, as_client_error
 from odradek.client.producer.record_sending import RecordSending
+from odradek.client.record_types import SentKey, SentValue
 from odradek.client.serialization import RecordSerializer, Serializer
 
 log = logging.getLogger("odradek.client")
@@ -29,7 +30,7 @@ log = logging.getLogger("odradek.client")
 _FRAME_NOTES_MAX: Final = 1_000
 
 
-class BulkSending(RecordSending):
+class BulkSending(RecordSending[SentKey, SentValue]):
     """The bulk methods of `Producer`."""
 
     # Whether a serializer with headers, an interceptor or tracing needs to see each record.
@@ -84,9 +85,9 @@ class BulkSending(RecordSending):
     async def send_many(
         self,
         topic: str,
-        values: Iterable[Any],
+        values: Iterable[SentValue | None],
         *,
-        keys: Iterable[Any] | None = None,
+        keys: Iterable[SentKey | None] | None = None,
         partitions: Iterable[int | None] | None = None,
         timestamps_ms: Iterable[int | None] | None = None,
         headers: Iterable[Headers | None] | None = None,

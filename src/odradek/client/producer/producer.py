@@ -30,6 +30,7 @@ from odradek.client.connection.requester import Requester
 from odradek.client.connection.topic_leaders import TopicLeaders
 from odradek.client.errors import BufferFull as BufferFull
 from odradek.client.errors import ClientError, NoBrokersAvailable, OperationTimedOut
+from odradek.client.formats.resolution import KeyType, ValueType, serializer_for
 from odradek.client.history.write_history import WriteHistory
 from odradek.client.keywords import (
     Acks,
@@ -57,6 +58,7 @@ from odradek.client.producer.sender import Sender
 from odradek.client.producer.transactional_sending import CLEANUP_S, TransactionalSending
 from odradek.client.producer.transactions import ProducerIdentity
 from odradek.client.producer.unfinished_records import UnfinishedRecords
+from odradek.client.record_types import SentKey, SentValue
 from odradek.client.runtime.abandonment import ClosedWhenAbandoned
 from odradek.client.runtime.client_tasks import ClientTasks
 from odradek.client.runtime.forks import FORKED, watch_for_fork
@@ -85,7 +87,7 @@ _LEVELS: Final = {
 
 
 @final
-class Producer(BulkSending, TransactionalSending, ClosedWhenAbandoned):
+class Producer(BulkSending[SentKey, SentValue], TransactionalSending, ClosedWhenAbandoned):
     """Writes records. Common settings are keywords, and `settings` takes any setting by its Kafka name.
 
     >>> async with Producer("127.0.0.1:9092", {"max.block.ms": 5000}, linger_ms=20) as producer:
@@ -109,6 +111,8 @@ class Producer(BulkSending, TransactionalSending, ClosedWhenAbandoned):
         sasl_mechanism: SaslMechanism | None = None,
         sasl_username: str | None = None,
         sasl_password: str | None = None,
+        key: KeyType[SentKey] | None = None,
+        value: ValueType[SentValue] | None = None,
         key_serializer: Serializer | RecordSerializer | None = None,
         value_serializer: Serializer | RecordSerializer | None = None,
         partitioner: Partitioner | None = None,
@@ -118,12 +122,16 @@ class Producer(BulkSending, TransactionalSending, ClosedWhenAbandoned):
         rng: random.Random | None = None,
         time_ns: Callable[[], int] = time.time_ns,
     ) -> None:
-        """Without serializers, keys and values are bytes or text. `time_ns` is the clock for record timestamps.
+        """`key` and `value` take a type or a serde, as in `value=Order`. Without them or a serializer, keys and values are bytes or text.
+
+        `time_ns` is the clock for record timestamps.
 
         Raises:
             SettingError: a setting is unknown, has an invalid value, or conflicts with its keyword.
-            Misuse: settings contradict each other, or a serializer or the partitioner has no known form.
+            Misuse: settings contradict each other, `key` or `value` is invalid, or a serializer or the partitioner has no known form.
         """
+        key_serializer = serializer_for("key", key, key_serializer)
+        value_serializer = serializer_for("value", value, value_serializer)
         self._settings = client_settings(
             setting.PRODUCER_SETTINGS,
             bootstrap,

@@ -6,17 +6,18 @@ mypyc would make it faster, but would remove the docstring of `send`, which user
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from typing import Any
+from typing import Any, Generic
 
 from odradek.client.arguments import check_timestamp
 from odradek.client.errors import BufferFull as BufferFull
 from odradek.client.producer.core.record_parts import Headers
 from odradek.client.producer.delivery import Delivery
 from odradek.client.producer.placement import RecordPlacement, WaitingRecord
+from odradek.client.record_types import SentKey, SentValue
 from odradek.config.client.producer_settings import BUFFER_MEMORY
 
 
-class RecordSending(ABC):
+class RecordSending(ABC, Generic[SentKey, SentValue]):
     """The `send` method of `Producer`."""
 
     _placement: RecordPlacement
@@ -29,9 +30,9 @@ class RecordSending(ABC):
     def send(
         self,
         topic: str,
-        value: Any = None,
+        value: SentValue | None = None,
         *,
-        key: Any = None,
+        key: SentKey | None = None,
         partition: int | None = None,
         headers: Headers | None = None,
         timestamp_ms: int | None = None,

@@ -30,6 +30,7 @@ from odradek.client.connection.topic_leaders import TopicLeaders
 from odradek.client.consumer.errors import ConsumerClosed
 from odradek.client.consumer.group_coordinator import GroupCoordinator
 from odradek.client.errors import BrokerError, OperationTimedOut
+from odradek.client.formats.resolution import KeyType, ValueType, deserializer_for
 from odradek.client.keywords import (
     SaslMechanism,
     SecurityProtocol,
@@ -81,17 +82,22 @@ class ShareConsumer(ClosedWhenAbandoned, Generic[KeyOrBytes, ValueOrBytes]):
         sasl_mechanism: SaslMechanism | None = None,
         sasl_username: str | None = None,
         sasl_password: str | None = None,
+        key: KeyType[KeyOrBytes] | None = None,
+        value: ValueType[ValueOrBytes] | None = None,
         key_deserializer: Deserializer[KeyOrBytes] | RecordDeserializer[KeyOrBytes] | None = None,
         value_deserializer: Deserializer[ValueOrBytes] | RecordDeserializer[ValueOrBytes] | None = None,
         connector: Connector | None = None,
         token: TokenSource | None = None,
         rng: random.Random | None = None,
     ) -> None:
-        """Without deserializers, keys and values are bytes.
+        """`key` and `value` take a type or a serde, as in `value=Order`. Without them or a deserializer, keys and values are bytes.
 
         Raises:
             SettingError: a setting is missing, unknown or invalid, or does not apply to share groups.
+            Misuse: `key` or `value` is invalid.
         """
+        key_deserializer = deserializer_for("key", key, key_deserializer)
+        value_deserializer = deserializer_for("value", value, value_deserializer)
         values = self._settings = client_settings(
             SHARE_CONSUMER_SETTINGS,
             bootstrap,

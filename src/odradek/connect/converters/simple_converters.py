@@ -12,7 +12,7 @@ from odradek.connect.data.errors import DataError
 from odradek.connect.data.schema import BYTES, OPTIONAL_STRING, Schema, TypeName
 from odradek.connect.plugin.settings import NoSettings, setting
 from odradek.records.record import Header
-from odradek.serde.primitives import PRIMITIVES
+from odradek.values.primitives import PRIMITIVES
 
 _OPTIONAL_BYTES: Final = BYTES.as_optional()
 _FORMATS: Final = {"boolean": "boolean", "int16": "short", "int32": "int", "int64": "long", "float32": "float", "float64": "double"}

@@ -29,7 +29,7 @@ from odradek.console.redaction import is_redacted
 from odradek.console.view.formats import counted
 from odradek.serde import RegistryError, SerdeError
 from odradek.serde.frame import without_schema_header
-from odradek.serde.primitives import BINARY_PRIMITIVES
+from odradek.values.primitives import BINARY_PRIMITIVES
 
 routes: Final = Routes()
 

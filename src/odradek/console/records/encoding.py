@@ -12,8 +12,8 @@ from odradek.console.errors import Failure
 from odradek.serde import RegistryClient, RegistryError
 from odradek.serde.formats.codec import UnknownMessage
 from odradek.serde.frame import find_frame
-from odradek.serde.primitives import BINARY_PRIMITIVES
 from odradek.serde.writer import RecordWriter, latest_schema, primitive_bytes
+from odradek.values.primitives import BINARY_PRIMITIVES
 
 Encoder = Callable[[bytes, list[Header]], bytes | None]
 # A page must not wait long for a registry that is down.

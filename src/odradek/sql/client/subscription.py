@@ -39,6 +39,21 @@ def subscribe(
 def subscribe(
     server: str,
     name: str,
+    *,
+    value: type[RowT],
+    after: str | None = ...,
+    allow_incomplete: bool = ...,
+    reconnect_timeout_s: float | None = ...,
+    user: tuple[str, str] | None = ...,
+    token: str | None = ...,
+    tls_ca: str | None = ...,
+) -> Subscription[RowT]: ...
+
+
+@overload
+def subscribe(
+    server: str,
+    name: str,
     model: type[RowT],
     *,
     after: str | None = ...,
@@ -55,6 +70,7 @@ def subscribe(
     name: str,
     model: type[Any] = dict,
     *,
+    value: type[Any] | None = None,
     after: str | None = None,
     allow_incomplete: bool = False,
     reconnect_timeout_s: float | None = 300.0,
@@ -64,12 +80,19 @@ def subscribe(
 ) -> Subscription[Any]:
     """Subscribe to the materialized view or followed table `name`, at the SQL server with the URL `server`, or at several with commas.
 
-    Rows are instances of `model`: `dict`, a dataclass or a pydantic model. `after` is the position of an earlier batch. If that is no
-    longer valid, the first batch is a snapshot. With `allow_incomplete`, a wrong or stale result is a warning instead of an error.
+    Rows are instances of `value`: `dict`, a dataclass, or a msgspec or pydantic model. `model` is its former name.
+    `after` is the position of an earlier batch. If that is no longer valid, the first batch is a snapshot.
+    With `allow_incomplete`, a wrong or stale result is a warning instead of an error.
 
     The subscription connects when it is first read. It replaces a lost connection for up to `reconnect_timeout_s`, or forever with None.
     `user`, `token` and `tls_ca` are those of `connect`.
     """
+    if value is not None:
+        if model is not dict:
+            raise Misuse("value= and model both set the class of the rows: pass only one of them")
+        if not isinstance(value, type):
+            raise Misuse(f"value= must be dict, a dataclass, or a msgspec or pydantic model, not {value!r}; a subscription needs no serde")
+        model = value
     if not isinstance(model, type):
         raise Misuse(f"the model must be dict, a dataclass or a pydantic model, not {model!r}; pass a position as after=")
     if not isinstance(after, str | None):

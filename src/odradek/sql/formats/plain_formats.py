@@ -7,10 +7,10 @@ import re
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 
-from odradek.serde.primitives import NUMBERS, PRIMITIVES
 from odradek.sql.formats.scalars import scalar_text, text_parser
 from odradek.sql.types.sql_types import Row, SqlType
 from odradek.values.conversion import Convert
+from odradek.values.primitives import NUMBERS, PRIMITIVES
 
 _FORMATS: Final = {"INTEGER": "int", "BIGINT": "long", "DOUBLE": "double", "STRING": "string", "BYTES": "bytes"}
 

@@ -20,7 +20,7 @@ from odradek.streams.errors import TopologyError
 from odradek.streams.processors.api import Processor, StoreDefinition, custom_processor
 from odradek.streams.processors.functions import with_all_arguments
 from odradek.streams.processors.tables import TableSource
-from odradek.streams.serdes.inference import UNKNOWN, ClientSerde, SerdeLike, serde_or
+from odradek.streams.serdes.inference import UNKNOWN, SourceKey, SourceValue, serde_or
 from odradek.streams.serdes.primitives import BYTES, STRING
 from odradek.streams.topology.copartitioning import align_partitioners, align_query_keys
 from odradek.streams.topology.description import describe
@@ -63,8 +63,8 @@ class StreamsBuilder:
         self,
         topics: str | Iterable[str] | re.Pattern[str],
         *,
-        key: SerdeLike[K] | ClientSerde | None = None,
-        value: SerdeLike[V] | ClientSerde | None = None,
+        key: SourceKey[K] | None = None,
+        value: SourceValue[V] | None = None,
         timestamp: TimestampFunction | None = None,
         offset_reset: str | None = None,
         partitioner: str | KeyPartitioner = "murmur2",
@@ -110,8 +110,8 @@ class StreamsBuilder:
         topic: str,
         store: StoreLike = None,
         *,
-        key: SerdeLike[K] | ClientSerde | None = None,
-        value: SerdeLike[V] | ClientSerde | None = None,
+        key: SourceKey[K] | None = None,
+        value: SourceValue[V] | None = None,
         timestamp: TimestampFunction | None = None,
         offset_reset: str | None = None,
         partitioner: str | KeyPartitioner = "murmur2",
@@ -136,8 +136,8 @@ class StreamsBuilder:
         topic: str,
         store: StoreLike = None,
         *,
-        key: SerdeLike[K] | ClientSerde | None = None,
-        value: SerdeLike[V] | ClientSerde | None = None,
+        key: SourceKey[K] | None = None,
+        value: SourceValue[V] | None = None,
         timestamp: TimestampFunction | None = None,
         name: str | None = None,
     ) -> GlobalTable[K, V]:

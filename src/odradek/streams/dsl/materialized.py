@@ -9,14 +9,14 @@ from typing import Any, Literal, TypeAlias
 from odradek.streams.dsl.graph import Graph
 from odradek.streams.durations import Duration, to_ms
 from odradek.streams.errors import TopologyError
-from odradek.streams.serdes.inference import ClientSerde, SerdeLike, serde_or
+from odradek.streams.serdes.inference import SourceKey, SourceValue, serde_or
 from odradek.streams.serdes.serde import Serde
 from odradek.streams.stores.expiring import ExpiringSpec
 from odradek.streams.stores.key_value import KeyValueSpec
 from odradek.streams.stores.store import StoreSpec
 from odradek.streams.stores.versioned import VersionedSpec
 
-AnySerde: TypeAlias = SerdeLike[Any] | ClientSerde | None
+AnySerde: TypeAlias = SourceKey[Any] | SourceValue[Any] | None
 # With "update", an aggregation combines the updates of a key between two commits into one result. "each" emits all of them.
 Emit: TypeAlias = Literal["update", "each"]
 

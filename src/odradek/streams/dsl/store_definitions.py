@@ -21,8 +21,8 @@ V = TypeVar("V")
 def key_value_store(
     name: str,
     *,
-    key: SerdeLike[K] | ClientSerde,
-    value: SerdeLike[V] | ClientSerde,
+    key: SerdeLike[K] | ClientSerde[K],
+    value: SerdeLike[V] | ClientSerde[V],
     logging: bool = True,
     caching: bool = False,
     in_memory: bool = False,
@@ -35,8 +35,8 @@ def key_value_store(
 def window_store(
     name: str,
     *,
-    key: SerdeLike[K] | ClientSerde,
-    value: SerdeLike[V] | ClientSerde,
+    key: SerdeLike[K] | ClientSerde[K],
+    value: SerdeLike[V] | ClientSerde[V],
     size: Duration,
     retention: Duration,
     retain_duplicates: bool = False,
@@ -56,8 +56,8 @@ def window_store(
 def session_store(
     name: str,
     *,
-    key: SerdeLike[K] | ClientSerde,
-    value: SerdeLike[V] | ClientSerde,
+    key: SerdeLike[K] | ClientSerde[K],
+    value: SerdeLike[V] | ClientSerde[V],
     retention: Duration,
     logging: bool = True,
     caching: bool = False,

@@ -19,8 +19,8 @@ V = TypeVar("V")
 def versioned_store(
     name: str,
     *,
-    key: SerdeLike[K] | ClientSerde,
-    value: SerdeLike[V] | ClientSerde,
+    key: SerdeLike[K] | ClientSerde[K],
+    value: SerdeLike[V] | ClientSerde[V],
     history: Duration,
     logging: bool = True,
     caching: bool = False,

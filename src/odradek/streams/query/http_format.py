@@ -12,9 +12,9 @@ from uuid import UUID
 
 import msgspec
 
+from odradek.client.formats.json_format import encode_json
 from odradek.streams.query.model import LIMIT_DEFAULT, Entry, InvalidQuery, Page, Query
 from odradek.streams.query.scans import StoreCodec
-from odradek.streams.serdes.json_serde import encode_json
 from odradek.streams.serdes.registry import RegistrySerde
 from odradek.streams.stores.backend import prefix_end
 

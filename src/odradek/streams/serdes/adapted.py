@@ -9,7 +9,7 @@ from odradek.base.dependency_errors import DependencyUnavailable
 from odradek.base.errors import Misuse
 from odradek.client.producer.core.record_parts import as_bytes
 from odradek.client.serialization import deserializing, serializing
-from odradek.client.serializer_forms import Form, Method, Recognized, recognize
+from odradek.client.serializer_forms import Form, Method, Recognized, called_with, recognize
 from odradek.streams.errors import FatalError, TopologyError
 from odradek.streams.serdes.registry import RegistrySerde
 from odradek.streams.serdes.serde import Serde, SerdeUse
@@ -18,7 +18,9 @@ T = TypeVar("T")
 
 
 def object_serde(given: Any) -> Serde[Any]:
-    """The serde for an object with the methods `serialize` and `deserialize`."""
+    """The serde for an object with the methods `serialize` and `deserialize`, or for one like `ChangeSerde` that only reads."""
+    if not hasattr(given, "serialize") and _recognize(given, "deserialize").form is Form.RECORD:
+        return RegistrySerde(given)
     if callable(given) or _recognize(given, "serialize").form is Form.RECORD:
         return RegistrySerde(given)
     return AdaptedSerde(given, given, is_immutable=False)
@@ -36,6 +38,15 @@ class AdaptedSerde(Serde[T]):
 
     def reads_input_from_store(self) -> bool:
         return self._decode.form is Form.DATA
+
+    def for_clients(self, *, is_key: bool) -> tuple[Any, Any]:
+        """The clients would choose another form for some functions that take only the data."""
+        serializer, deserializer = self._serializer, self._deserializer
+        if self._encode.form is Form.DATA:
+            serializer = called_with(self._encode.function, "data")
+        if self._decode.form is Form.DATA:
+            deserializer = called_with(self._decode.function, "data")
+        return serializer, deserializer
 
     def encoder(self, use: SerdeUse) -> Callable[[T], bytes]:
         function = self._encode.function

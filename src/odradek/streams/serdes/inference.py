@@ -4,18 +4,21 @@ from __future__ import annotations
 
 import types
 import typing
-import uuid
 from collections.abc import Callable, Iterable
 from enum import Enum
 from functools import lru_cache
 from numbers import Number
 from typing import Any, Protocol, TypeAlias, TypeVar
 
+from odradek.client.formats.json_format import encode_json
+from odradek.client.formats.resolution import KeySerde, ValueSerde
+from odradek.client.formats.type_formats import format_of, without_none
+from odradek.client.record_types import Value
 from odradek.streams.durations import Duration, to_ms
 from odradek.streams.errors import TopologyError
 from odradek.streams.records import Windowed
 from odradek.streams.serdes.adapted import object_serde
-from odradek.streams.serdes.json_serde import encode_json, is_json_type, json
+from odradek.streams.serdes.json_serde import json
 from odradek.streams.serdes.primitives import BOOLEAN, BYTES, DOUBLE, LONG, STRING, UUID
 from odradek.streams.serdes.round_trip import or_tagged
 from odradek.streams.serdes.serde import FunctionSerde, Serde, SerdeUse
@@ -25,30 +28,33 @@ from odradek.streams.serdes.windowed import SessionWindowedSerde, TimeWindowedSe
 T = TypeVar("T")
 
 
-class ClientSerde(Protocol):
+class ClientSerde(Protocol[Value]):
     """A serde of `odradek.serde`, such as `AvroSerde`."""
 
     def serialize(self, topic: str, data: Any) -> bytes | None: ...
-    def deserialize(self, topic: str, data: bytes | None) -> Any: ...
+    def deserialize(self, topic: str, data: bytes | None) -> Value | None: ...
 
 
 SerdeLike: TypeAlias = type[T] | Serde[T]
+# What a source takes as `key=` and `value=`.
+SourceKey: TypeAlias = SerdeLike[T] | ClientSerde[T] | KeySerde[T]
+SourceValue: TypeAlias = SerdeLike[T] | ClientSerde[T] | ValueSerde[T]
 
-_PRIMITIVES: dict[Any, Serde[Any]] = {
-    str: STRING,
-    bytes: BYTES,
-    int: LONG,
-    float: DOUBLE,
-    bool: BOOLEAN,
-    uuid.UUID: UUID,
+_PRIMITIVES: dict[str, Serde[Any]] = {
+    "string": STRING,
+    "bytes": BYTES,
+    "long": LONG,
+    "double": DOUBLE,
+    "boolean": BOOLEAN,
+    "uuid": UUID,
 }
 
 
-def serde_for(given: SerdeLike[T] | ClientSerde) -> Serde[T]:
+def serde_for(given: SourceValue[T] | SourceKey[T]) -> Serde[T]:
     """Return the serde for a `key=` or `value=` argument."""
     if isinstance(given, Serde):
         return given
-    if not isinstance(given, type) and hasattr(given, "serialize") and hasattr(given, "deserialize"):
+    if not isinstance(given, type) and hasattr(given, "deserialize"):
         return object_serde(given)
     serde = inferred_serde(given)
     if serde is None:
@@ -59,7 +65,7 @@ def serde_for(given: SerdeLike[T] | ClientSerde) -> Serde[T]:
     return serde
 
 
-def serde_or(given: SerdeLike[T] | ClientSerde | None, inherited: Serde[Any] | None) -> Serde[Any] | None:
+def serde_or(given: SourceValue[Any] | SourceKey[Any] | None, inherited: Serde[Any] | None) -> Serde[Any] | None:
     return inherited if given is None else serde_for(given)
 
 
@@ -75,25 +81,15 @@ def session_windowed(key: SerdeLike[T]) -> Serde[Windowed[T]]:
 
 def inferred_serde(kind: Any) -> Serde[Any] | None:
     """Return the serde for a type, or None if the type is unknown or has no serde."""
-    kind = _without_none(kind)
-    while isinstance(kind, typing.NewType):
-        kind = kind.__supertype__
-    if kind in (None, Any, object, type(None)) or isinstance(kind, (TypeVar, str)) or Windowed in (kind, typing.get_origin(kind)):
+    found = format_of(kind)
+    if found is None or Windowed in (found.kind, typing.get_origin(found.kind)):
         return None
-    return _PRIMITIVES.get(kind) or _json_serde(kind)
+    return _PRIMITIVES.get(found.name) or _json_serde(found.kind)
 
 
 @lru_cache(maxsize=1024)
-def _json_serde(kind: Any) -> Serde[Any] | None:
-    return json(kind) if is_json_type(kind) else None
-
-
-def _without_none(kind: Any) -> Any:
-    if typing.get_origin(kind) in (typing.Union, types.UnionType):
-        others = [part for part in typing.get_args(kind) if part is not type(None)]
-        if len(others) == 1:
-            return others[0]
-    return kind
+def _json_serde(kind: Any) -> Serde[Any]:
+    return json(kind)
 
 
 def result_type(function: Callable[..., Any]) -> Any:
@@ -104,7 +100,7 @@ def result_type(function: Callable[..., Any]) -> Any:
     # Only the return annotation is resolved, because the parameters may name types that exist only for the type checker.
     holder = types.SimpleNamespace(__annotations__={"return": annotation})
     try:
-        return _without_none(typing.get_type_hints(holder, getattr(function, "__globals__", {}))["return"])
+        return without_none(typing.get_type_hints(holder, getattr(function, "__globals__", {}))["return"])
     except (NameError, TypeError):
         return None
 

@@ -9,13 +9,12 @@ import enum
 import types
 import typing
 import uuid
-from collections import deque
 from collections.abc import Callable
-from functools import partial
 from typing import Any, TypeVar
 
 import msgspec
 
+from odradek.client.formats.json_format import json_functions
 from odradek.streams.serdes.model_fields import has_varying_default
 from odradek.streams.serdes.record_classes import is_pydantic_model
 from odradek.streams.serdes.round_trip import (
@@ -27,7 +26,6 @@ from odradek.streams.serdes.round_trip import (
     untyped_encoder,
 )
 from odradek.streams.serdes.serde import InputUse, Serde, SerdeUse
-from odradek.streams.serdes.tagged import is_numpy_scalar
 
 T = TypeVar("T")
 
@@ -53,12 +51,9 @@ _UNTYPED = (object, dict, list, tuple, set, frozenset)
 
 def json(kind: type[T]) -> Serde[T]:
     """Return a serde that writes `kind` as JSON and validates what it reads. `json(int)` writes `42`, whereas `int` is Java's Long."""
-    if is_pydantic_model(kind):
-        model: Any = kind
-        write = partial(model.__pydantic_serializer__.to_json, by_alias=True, round_trip=True)
-        return JsonSerde(write, write, model.model_validate_json, is_immutable(kind), declared_type=kind)
-    decode: Callable[[bytes], T] = msgspec.json.Decoder(Any if kind is object else kind, dec_hook=_decode_custom).decode
-    return JsonSerde(encode_json, _encode_sorted, decode, is_immutable(kind), _kind=kind, declared_type=kind)
+    encode_key, encode_value, decode = json_functions(kind)
+    checked_kind = None if is_pydantic_model(kind) else kind
+    return JsonSerde(encode_value, encode_key, decode, is_immutable(kind), _kind=checked_kind, declared_type=kind)
 
 
 @dataclasses.dataclass(eq=False)
@@ -91,35 +86,6 @@ class JsonSerde(Serde[T]):
 
     def for_sink(self) -> Serde[T]:
         return dataclasses.replace(self, _is_read_back=False)
-
-
-def is_json_type(kind: Any) -> bool:
-    """Whether JSON can represent the type, so that a serde for it reads back what it wrote."""
-    try:
-        return is_pydantic_model(kind) or not isinstance(msgspec.inspect.type_info(kind), msgspec.inspect.CustomType)
-    except (TypeError, NameError):
-        return False
-
-
-def _encode_custom(value: Any) -> Any:
-    if is_numpy_scalar(value):
-        return value.item()
-    if isinstance(value, deque):
-        return list(value)
-    if is_pydantic_model(type(value)):
-        return value.model_dump(mode="json", by_alias=True, round_trip=True)
-    raise TypeError(f"{type(value).__name__} cannot be written as JSON; use a dataclass, or pass a Serde as key= or value=")
-
-
-def _decode_custom(kind: Any, value: Any) -> Any:
-    if is_pydantic_model(kind):
-        return kind.model_validate_json(encode_json(value))
-    raise TypeError(f"{kind} cannot be read from JSON; use a dataclass, or pass a Serde as key= or value=")
-
-
-encode_json: Callable[[Any], bytes] = msgspec.json.Encoder(enc_hook=_encode_custom).encode
-# Keys are compared as bytes, so equal dicts and sets need equal bytes. The fields of a class keep their declared order.
-_encode_sorted: Callable[[Any], bytes] = msgspec.json.Encoder(enc_hook=_encode_custom, order="deterministic").encode
 
 
 def is_immutable(kind: Any, enclosing: tuple[Any, ...] = ()) -> bool:

@@ -6,8 +6,8 @@ from collections.abc import Callable
 from typing import TypeVar
 from uuid import UUID as Uuid
 
-from odradek.serde.primitives import primitives
 from odradek.streams.serdes.serde import FunctionSerde, Serde
+from odradek.values.primitives import primitives
 
 _FORMATS = primitives(encode_hint="; pass the right type as key= or value=", decode_hint="; use json(int) or json(float) for text")
 

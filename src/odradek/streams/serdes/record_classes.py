@@ -3,20 +3,15 @@
 from __future__ import annotations
 
 import dataclasses
-import sys
 from enum import Enum
 from typing import Any
 
 import msgspec
 
+from odradek.client.formats.json_format import is_pydantic_model as is_pydantic_model
 from odradek.streams.errors import FatalError
 
 _classes: dict[str, type] = {}
-
-
-def is_pydantic_model(kind: Any) -> bool:
-    pydantic = sys.modules.get("pydantic")
-    return pydantic is not None and isinstance(kind, type) and issubclass(kind, pydantic.BaseModel)
 
 
 def is_record_class(kind: type) -> bool:

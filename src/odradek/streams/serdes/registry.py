@@ -9,7 +9,7 @@ import odradek.serde
 from odradek.base.dependency_errors import dependency_failure
 from odradek.serde import SerdeError
 from odradek.serde.frame import without_schema_header
-from odradek.streams.errors import FatalError
+from odradek.streams.errors import FatalError, TopologyError
 from odradek.streams.serdes.serde import Serde, SerdeUse
 
 if TYPE_CHECKING:
@@ -41,7 +41,13 @@ class RegistrySerde(Serde[T]):
         self._serde = serde
         self.declared_type = getattr(serde, "_model", None)
 
+    def for_clients(self, *, is_key: bool) -> tuple[Any, Any]:
+        return self._serde, self._serde
+
     def encoder(self, use: SerdeUse) -> Callable[[T], bytes]:
+        if not hasattr(self._serde, "serialize"):
+            name, argument = type(self._serde).__name__, "key" if use.is_key else "value"
+            raise TopologyError(f"{name} only reads, so it cannot write {use.topic}; map the records, and pass their type as {argument}=")
         serialize, (topic, is_key, context) = self._serde.serialize, use
 
         def encode(value: T) -> bytes:

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable
-from typing import Any, Generic, NamedTuple, TypeVar
+from functools import lru_cache
+from typing import Any, Final, Generic, NamedTuple, TypeVar
 
 from odradek.client.serialization import Deserializer, Serializer
 from odradek.streams.context import TaskContext
 
 T = TypeVar("T")
+
+_TOPICS_MAX: Final = 1_000
 
 
 class SerdeUse(NamedTuple):
@@ -48,6 +51,20 @@ class Serde(ABC, Generic[T]):
     def for_sink(self) -> Serde[T]:
         """The serde for an output topic, which the application does not have to read back."""
         return self
+
+    def for_clients(self, *, is_key: bool) -> tuple[Any, Any]:
+        """The serializer and the deserializer with which producers and consumers use this serde."""
+        sink = self.for_sink()
+        encoder_of = lru_cache(_TOPICS_MAX)(lambda topic: sink.encoder(SerdeUse(topic, is_key)))
+        decoder_of = lru_cache(_TOPICS_MAX)(lambda topic: self.decoder(InputUse(topic, is_key)))
+
+        def serialize(topic: str, data: Any) -> bytes | None:
+            return None if data is None else encoder_of(topic)(data)
+
+        def deserialize(topic: str, data: bytes | None) -> Any:
+            return None if data is None else decoder_of(topic)(data)
+
+        return serialize, deserialize
 
     @staticmethod
     def of(encode: Serializer, decode: Deserializer[T], *, is_immutable: bool = False) -> Serde[T]:

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import base64
 import math
-import sys
 from collections import Counter, OrderedDict, defaultdict, deque
 from collections.abc import Callable, Iterable
 from datetime import UTC, date, datetime, time, timedelta, tzinfo
@@ -22,6 +21,7 @@ from zoneinfo import ZoneInfo
 
 import msgspec
 
+from odradek.client.formats.json_format import is_numpy_scalar as is_numpy_scalar
 from odradek.streams.context import logger
 from odradek.streams.serdes.record_classes import class_name, rebuild, state_of
 
@@ -54,10 +54,6 @@ def is_plain(value: Any, depth: int = 0) -> bool:
     elif kind is not list:
         return kind in _JSON_SCALARS
     return _JSON_SCALARS.issuperset(map(type, value)) or (depth < DEPTH_MAX and all(is_plain(item, depth + 1) for item in value))
-
-
-def is_numpy_scalar(value: Any) -> bool:
-    return "numpy" in sys.modules and isinstance(value, sys.modules["numpy"].generic)
 
 
 def has_variable_offset(zone: tzinfo | None) -> bool:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final, final
 from odradek.cli.kafka_scripts.common.client_properties import is_true
 from odradek.cli.kafka_scripts.common.script_options import OptionMistake
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
-from odradek.serde.primitives import shown_primitive
+from odradek.values.primitives import shown_primitive
 
 if TYPE_CHECKING:
     from odradek.client.share.record import ShareRecord

@@ -1,0 +1,1 @@
+"""What `key=` and `value=` mean. The clients, workers, Streams and the test fixtures all resolve them here."""
