@@ -93,6 +93,9 @@ def _class_parts(name: str, cls: type, documented: set[object]) -> Iterator[str]
     for method in methods.values():
         if method.name == "__init__" or not method.name.startswith("_"):
             overloads = [item for item in functions if item.name == method.name and "overload" in _decorators(item)]
+            if any(overload.args.kwarg for overload in overloads):
+                # Only the implementation lists all keywords.
+                overloads = []
             title = name if method.name == "__init__" else f"{name}.{method.name}"
             yield _code("\n".join(_signature(title, one) for one in overloads or [method]))
             yield from _prose(method)
