@@ -71,7 +71,7 @@ class IndexedTable:
 
     def resume(self, state):
         layout = TableLayout(self.source, captured_names(self.source), state.columns, state.next_number)
-        self.start_writer(checkpoints.snapshot_of(state, layout))
+        self.start_writer(checkpoints.snapshot_of(state, layout, self.upkeep))
 
     def start_writer(self, snapshot):
         self.writer = TableWriter(snapshot, lambda batch: batch, Formats(self.registry), self.partition_count, self.upkeep)

@@ -29,6 +29,8 @@ CHECKPOINT: Final = "checkpoint"
 # A cache must not take the last space from a broker or a view on the same disk. The smaller reserve applies.
 RESERVED_BYTES: Final = 2 << 30
 RESERVED_FRACTION: Final = 0.05
+# A smaller block stays in memory until the next checkpoint.
+FILE_BYTES_MIN: Final = 128 << 10
 # A smaller block of an index stays in memory until the next checkpoint.
 INDEX_FILE_BYTES_MIN: Final = 128 << 10
 # Indexes give way to tables. They stop at this share of the tables' limit, and at this multiple of the reserve.

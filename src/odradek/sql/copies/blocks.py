@@ -72,6 +72,9 @@ class Block:
             return np.ones(self.row_count, bool)
         return np.unpackbits(np.frombuffer(self.live_bits, np.uint8), count=self.row_count, bitorder="little").view(bool)
 
+    def live_rows(self) -> Numbers:
+        return np.arange(self.row_count) if self.live_bits is None else np.flatnonzero(self.live_flags())
+
     def only_live(self, rows: pa.RecordBatch, start: int = 0) -> pa.RecordBatch:
         """Filter consecutive rows of this block, which begin at `start`."""
         if self.live_bits is None:
@@ -81,7 +84,10 @@ class Block:
     def without(self, live_rows: Numbers) -> Block:
         flags = self.live_flags()
         flags[live_rows] = False
-        return replace(self, live_count=self.live_count - len(live_rows), live_bits=np.packbits(flags, bitorder="little").tobytes())
+        return self.with_live(flags)
+
+    def with_live(self, flags: Numbers) -> Block:
+        return replace(self, live_count=int(np.count_nonzero(flags)), live_bits=np.packbits(flags, bitorder="little").tobytes())
 
     def find(self, wanted: SortedKeys) -> tuple[Numbers, Numbers] | None:
         """Return the positions of the wanted keys that are live here, and their rows."""
@@ -127,6 +133,30 @@ def key_order(changes: pa.RecordBatch) -> Numbers:
     if len(changes) == 1:
         return np.zeros(1, np.int64)
     return numbers_of(pc.sort_indices(changes.column(KEY)))
+
+
+def latest_of_each_key(changes: pa.RecordBatch) -> Numbers:
+    """Return row numbers in key order."""
+    order = key_order(changes)
+    if len(order) == 1:
+        return order
+    keys = changes.column(KEY).take(arrow_of(order))
+    is_last = np.append(flags_of(pc.not_equal(keys[:-1], keys[1:])), True)
+    latest: Numbers = order[is_last]
+    return latest
+
+
+def rows_only_in(own: Sequence[Block], others: Sequence[Block]) -> Iterator[Block]:
+    """Yield blocks with the live rows that are not live in the same batch or file among `others`. A merged row counts as another one."""
+    by_content = {id(block.content): block for block in others}
+    for block in own:
+        other = by_content.get(id(block.content))
+        if other is None:
+            yield block
+        elif other is not block and other.live_bits is not None:
+            rest = block.with_live(block.live_flags() & ~other.live_flags())
+            if rest.live_count:
+                yield rest
 
 
 def new_blocks(changes: pa.RecordBatch, order: Numbers, level: int, store: Store) -> Iterator[Block]:

@@ -1,4 +1,4 @@
-"""The indexes that a followed table may have: those of its database, and those of CREATE INDEX."""
+"""The indexes that a followed table or a view may have: those of its database, and those of CREATE INDEX."""
 
 from __future__ import annotations
 
@@ -12,9 +12,9 @@ from odradek.sql.views.indexes import is_indexable, key_index_columns
 
 def index_definitions(source: Source, catalog: Catalog) -> dict[tuple[str, ...], str]:
     """Map the columns of each index to its name. An index ends before a column that it cannot have. The key serves its own prefixes."""
-    assert source.upstream is not None
-    database = catalog.databases.get(source.upstream.database)
-    table = None if database is None else database.tables.get(source.upstream.collection)
+    table = None
+    if source.upstream is not None and (database := catalog.databases.get(source.upstream.database)) is not None:
+        table = database.tables.get(source.upstream.collection)
     candidates = [(index.name, [field.upper() for field in index.fields]) for index in (table.indexes if table else ())]
     candidates += [(index.name, list(index.columns)) for index in catalog.indexes_of(source.name)]
     captured = captured_names(source)

@@ -3,7 +3,7 @@
 A reader requests an index. One thread builds it from a snapshot, while the table's writer continues. The writer's next commit applies the
 difference between that snapshot and its own, and adopts the index. From then on each commit updates it.
 
-An index is only a cache. One that is damaged, has no space, or is no longer defined is dropped, and never fails a commit.
+An index is only a cache, and never fails a commit. One that is damaged, has no space, or is neither defined nor leased is dropped.
 """
 
 from __future__ import annotations
@@ -11,6 +11,7 @@ from __future__ import annotations
 import logging
 import threading
 import time
+import weakref
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import Final, NamedTuple, final
@@ -37,6 +38,13 @@ INDEXES_PER_TABLE_MAX: Final = 64
 # The writer leaves a larger difference to the builder's thread.
 ADOPTED_ROWS_MAX: Final = 20_000
 _RETRIES_S: Final = Backoff(60.0, 3_600.0)
+
+# After a start, the indexes that views had leased stay for this long, so that those views can lease them again.
+_LEASE_GRACE_S: Final = 3_600.0
+
+
+class _Lease:
+    """It exists for as long as a view looks rows up in an index."""
 
 
 class _Cancelled(Exception):
@@ -77,7 +85,7 @@ class IndexBuilder:
 
 @final
 class IndexUpkeep:
-    """The indexes of one table's copy. Any thread may call `request`, `discard` and `close`. The other methods belong to its writer."""
+    """The indexes of one table's copy. Any thread may call the methods for readers. The others belong to its writer."""
 
     def __init__(self, builder: IndexBuilder, directory: CopyDirectory) -> None:
         self._builder = builder
@@ -95,6 +103,8 @@ class IndexUpkeep:
         self._building = threading.Lock()
         self._defined_by: tuple[Catalog, Source] | None = None
         self._defined: set[tuple[str, ...]] = set()
+        self._leases: weakref.WeakValueDictionary[IndexColumns, _Lease] = weakref.WeakValueDictionary()
+        self._grace_ends_s: dict[IndexColumns, float] = {}
 
     # Readers
 
@@ -108,6 +118,21 @@ class IndexUpkeep:
                 return
             self._requested.add(columns)
         self._builder.submit(lambda: self._build(columns, None))
+
+    def lease(self, columns: IndexColumns) -> object:
+        with self._lock:
+            self._grace_ends_s.pop(columns, None)
+            return self._leases.setdefault(columns, _Lease())
+
+    def is_leased(self, columns: IndexColumns) -> bool:
+        grace_end_s = self._grace_ends_s.get(columns)
+        return columns in self._leases or (grace_end_s is not None and self._builder.now_s() < grace_end_s)
+
+    def await_lease(self, columns: IndexColumns) -> None:
+        """Keep a loaded index that a view had leased when it was saved."""
+        with self._lock:
+            if columns not in self._leases:
+                self._grace_ends_s.setdefault(columns, self._builder.now_s() + _LEASE_GRACE_S)
 
     def discard(self, columns: IndexColumns, error: SqlError) -> None:
         """Drop an index that is damaged, or that a checkpoint has no space for. The next read requests a damaged one again."""
@@ -180,12 +205,20 @@ class IndexUpkeep:
 
     def updated(self, snapshot: TableSnapshot, removed: pa.RecordBatch, added: pa.RecordBatch) -> dict[IndexColumns, TableIndex]:
         """Return the indexes after a commit of these `indexed_rows`."""
+        return self._changed(snapshot, lambda index: index.updated(snapshot.layout, removed, added, self._directory.store_index))
+
+    def caught_up(self, snapshot: TableSnapshot, removed: Sequence[Block], added: Sequence[Block]) -> dict[IndexColumns, TableIndex]:
+        """Like `updated`, in bounded memory, for the live rows of these blocks."""
+        store = self._directory.store_index
+        return self._changed(snapshot, lambda index: index.caught_up(snapshot.layout, removed, added, store, lambda: None))
+
+    def _changed(self, snapshot: TableSnapshot, change: Callable[[TableIndex], TableIndex]) -> dict[IndexColumns, TableIndex]:
         indexes = {}
         for columns, index in snapshot.indexes.items():
             try:
                 # The tables need the space more.
                 self._directory.budget.check_index_space(0)
-                indexes[columns] = index.updated(snapshot.layout, removed, added, self._directory.store_index)
+                indexes[columns] = change(index)
             except SqlError as error:
                 self._fail(columns, error)
         return indexes
@@ -222,7 +255,7 @@ class IndexUpkeep:
         if known is None or known[0] is not catalog or known[1] is not source:
             self._defined = {key_index_columns(source.schema), *index_definitions(source, catalog)}
             self._defined_by = catalog, source
-        return tuple([column.name for column in columns]) in self._defined
+        return tuple([column.name for column in columns]) in self._defined or self.is_leased(columns)
 
     # Both
 

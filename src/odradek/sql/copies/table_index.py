@@ -11,7 +11,6 @@ from collections.abc import Callable, Iterator, Sequence
 from functools import cached_property
 from typing import Final, final
 
-import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
@@ -22,13 +21,13 @@ from odradek.sql.collations.known import keys_checksum
 from odradek.sql.copies.arrays import arrow_of, concatenated
 from odradek.sql.copies.block_rows import HAS_ROW, KEY, BlockRows, SortedKeys, value_getter
 from odradek.sql.copies.block_search import BlockSearch, Entry
-from odradek.sql.copies.blocks import Block, Store, key_order, new_blocks
+from odradek.sql.copies.blocks import Block, Store, key_order, new_blocks, rows_only_in
 from odradek.sql.copies.merging import merged
 from odradek.sql.copies.table_layout import TableLayout, encoded_values
 from odradek.sql.errors import SqlError
 from odradek.sql.functions.standard.source_values import text_key_function
 from odradek.sql.types.sql_types import STRING
-from odradek.sql.views.indexes import IndexColumns, TextKey, is_indexable
+from odradek.sql.views.indexes import IndexColumns, TextKey, is_indexable, value_encoder
 
 # Where the row's stored key starts in an entry.
 _KEY_START: Final = "key_start"
@@ -61,7 +60,7 @@ def index_signature(layout: TableLayout, columns: IndexColumns) -> str | None:
 
 def indexed_rows(layout: TableLayout, names: Sequence[str], batch: pa.RecordBatch, row_numbers: Numbers) -> pa.RecordBatch:
     """Return the stored keys and these columns of some changes, except deletes."""
-    wanted = [KEY, HAS_ROW, *(layout.stored_names[name] for name in names)]
+    wanted = [KEY, HAS_ROW, *layout.extra_names, *(layout.stored_names[name] for name in names)]
     present = set(batch.schema.names)
     rows = layout.select(batch.select([name for name in wanted if name in present]).take(arrow_of(row_numbers)), wanted)
     has_row = rows.column(HAS_ROW)
@@ -99,7 +98,7 @@ class TableIndex:
 
     def updated(self, layout: TableLayout, removed: pa.RecordBatch, added: pa.RecordBatch, store: Store) -> TableIndex:
         """Apply one commit. Both batches are `indexed_rows`, in key order."""
-        compared = [KEY, *(layout.stored_names[name] for name in self.names)]
+        compared = [KEY, *layout.extra_names, *(layout.stored_names[name] for name in self.names)]
         if all(removed.column(name).equals(added.column(name)) for name in compared):
             return self
         if len(removed) and len(added):
@@ -119,9 +118,9 @@ class TableIndex:
         """Turn the index of a table with `old_blocks` into that of one with `table_blocks`. `check` raises to cancel."""
 
         def entries_only_in(own: Sequence[Block], others: Sequence[Block]) -> Iterator[pa.RecordBatch]:
-            for block, row_numbers in _rows_only_in(own, others):
+            for block in rows_only_in(own, others):
                 check()
-                rows = indexed_rows(layout, self.names, block.read(), row_numbers)
+                rows = indexed_rows(layout, self.names, block.read(), block.live_rows())
                 if len(rows):
                     yield self._entries(layout, rows)
 
@@ -137,8 +136,14 @@ class TableIndex:
         for name, text_key in self.columns:
             values, column = rows.column(layout.stored_names[name]), layout.source.schema.column(name)
             assert column is not None
+            unstorable = layout.unstorable_values(rows, name)
+            if text_key is not None and unstorable:
+                raise UnusableIndex("A value has no sort key.")
             if text_key is not None and applies_text_keys:
                 parts.append(encoded_values(STRING, _text_keys(text_key, values)))
+            elif unstorable:
+                exact = [unstorable.get(row, value) for row, value in enumerate(layout.storages[name].values(values))]
+                parts.append(pa.array(list(map(value_encoder(column.type), exact)), pa.binary()))
             else:
                 parts.append(encoded_values(column.type, values))
         keys = rows.column(KEY)
@@ -177,21 +182,9 @@ def _without(blocks: Sequence[Block], entries: pa.RecordBatch) -> list[Block]:
     return [block for block in remaining if block.live_count]
 
 
-def _rows_only_in(own: Sequence[Block], others: Sequence[Block]) -> Iterator[tuple[Block, Numbers]]:
-    """Yield the live rows that are not live in the same batch or file among `others`. So a merged row counts as a different one."""
-    by_content = {id(block.content): block for block in others}
-    for block in own:
-        other = by_content.get(id(block.content))
-        if other is not block:
-            flags = block.live_flags() if other is None else block.live_flags() & ~other.live_flags()
-            if flags.any():
-                yield block, np.flatnonzero(flags)
-
-
 def changed_row_count(old_blocks: Sequence[Block], new_blocks: Sequence[Block]) -> int:
     """The number of entries that `caught_up` computes."""
-    differences = (*_rows_only_in(old_blocks, new_blocks), *_rows_only_in(new_blocks, old_blocks))
-    return sum(len(row_numbers) for _, row_numbers in differences)
+    return sum(block.live_count for block in (*rows_only_in(old_blocks, new_blocks), *rows_only_in(new_blocks, old_blocks)))
 
 
 def _combined(batches: Iterator[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:

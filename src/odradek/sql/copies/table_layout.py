@@ -1,4 +1,4 @@
-"""The columns and keys in the blocks of a Debezium table.
+"""The columns and keys in the blocks of a Debezium table. `view_layout.py` adapts them for a view.
 
 A stored key starts with the bytes that an index of the primary key would have, so the ranges of `index_reads` select rows by key.
 A stored column is named by a number that is never reused. A block from before a column was added has that column's missing value.
@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 from itertools import count
-from typing import Final, NamedTuple, final
+from typing import Any, Final, NamedTuple
 
 import numpy as np
 import pyarrow as pa
@@ -66,9 +66,11 @@ def captured_names(source: Source) -> set[str]:
     return {column.name for column in source_columns(source)} - missing.keys()
 
 
-@final
 class TableLayout:
     """Stores the columns with these `names`. Those that equal an `earlier` one keep its number. Others start at `next_number`."""
+
+    # The stored columns that `unstorable_values` needs.
+    extra_names: tuple[str, ...] = ()
 
     def __init__(
         self, source: Source, names: Collection[str], earlier: Mapping[str, StoredColumn] | None = None, next_number: int = 0
@@ -78,6 +80,7 @@ class TableLayout:
         self.stored_names = {"ROWPARTITION": PARTITION, "ROWOFFSET": OFFSET}
         if source.timestamp is None:
             self.stored_names["ROWTIME"] = TIMESTAMP
+        self._types = {column.name: column.type for column in source_columns(source)}
         self.columns = [column for column in source_columns(source) if column.name in names and column.name not in self.stored_names]
         self.storages = {column.name: storage_of(column.type) for column in self.columns}
         self.missing_values = missing_values(source)
@@ -116,16 +119,34 @@ class TableLayout:
         known, stored_names = rows.getters, self.stored_names
         return [known.get(stored_names[name]) or self._new_getter(rows, name) for name in names]
 
+    def scan_getters(self, rows: BlockRows, names: Sequence[str]) -> list[Getter]:
+        """Like `getters`, but each value has the form that it has in its Arrow column."""
+        return self.getters(rows, names)
+
+    def exact_rows(self, rows: BlockRows, numbers: Sequence[int], names: Sequence[str]) -> list[Row]:
+        return _rows(self.getters(rows, names), numbers)
+
+    def scanned_rows(self, rows: BlockRows, numbers: Sequence[int], names: Sequence[str]) -> list[Row]:
+        return _rows(self.scan_getters(rows, names), numbers)
+
+    def unstorable_values(self, rows: pa.RecordBatch, name: str) -> dict[int, Any]:
+        """By row number, the values that a column has as NULL, because Arrow cannot store them. Only a view has any."""
+        return {}
+
+    def type_of(self, name: str) -> SqlType:
+        return self._types[name]
+
     def _new_getter(self, rows: BlockRows, name: str) -> Getter:
-        stored_name, storage = self.stored_names[name], self.storages.get(name)
-        position = rows.batch.schema.get_field_index(stored_name)
-        if position < 0:
+        stored_name = self.stored_names[name]
+        if rows.batch.schema.get_field_index(stored_name) < 0:
             missing_value = self.missing_values.get(name)
             return lambda _: missing_value
-        stored = value_getter(rows.batch.column(position))
-        getter = stored if storage is None or storage.is_plain else lambda row: storage.load(stored(row))
-        rows.getters[stored_name] = getter
+        getter = rows.getters[stored_name] = self._stored_getter(rows, name)
         return getter
+
+    def _stored_getter(self, rows: BlockRows, name: str) -> Getter:
+        stored, storage = value_getter(rows.batch.column(self.stored_names[name])), self.storages.get(name)
+        return stored if storage is None or storage.is_plain else lambda row: storage.load(stored(row))
 
     def stored_key(self, key: Row | bytes) -> bytes:
         if isinstance(key, bytes):
@@ -148,6 +169,10 @@ class TableLayout:
             return pa.array(list(map(self.stored_key, keys)), pa.binary())
         parts = [encoded_values(sql_type, array) for sql_type, array in pairs]
         return parts[0] if len(parts) == 1 else pc.binary_join_element_wise(*parts, b"")
+
+
+def _rows(getters: Sequence[Getter], numbers: Sequence[int]) -> list[Row]:
+    return list(zip(*[map(get, numbers) for get in getters], strict=True)) if getters else [()] * len(numbers)
 
 
 def encoded_values(sql_type: SqlType, array: pa.Array) -> pa.Array:

@@ -1,4 +1,4 @@
-"""The latest row of each key of a Debezium table at some offsets, and what is known to be wrong with those rows."""
+"""The latest row of each key of a Debezium table at some offsets, and what is known to be wrong with them. Or the rows of a view."""
 
 from __future__ import annotations
 
@@ -24,6 +24,7 @@ from odradek.sql.copies.block_files import BlockFile
 from odradek.sql.copies.block_rows import HAS_ROW, KEY, BlockRows, Getter
 from odradek.sql.copies.block_search import BlockSearch, Entry, OpenBlocks, Unverified
 from odradek.sql.copies.blocks import BLOCK_BYTES, TIMESTAMP, Block, following, key_order, ordered_slices
+from odradek.sql.copies.column_copy import UnstorableValue
 from odradek.sql.copies.table_index import TableIndex
 from odradek.sql.copies.table_layout import PARTITION, POSITION, TAG, TableLayout
 from odradek.sql.errors import IncompleteChange, SqlError
@@ -81,6 +82,11 @@ class IndexRequests(Protocol):
 
     def discard(self, columns: IndexColumns, error: SqlError) -> None: ...
 
+    def lease(self, columns: IndexColumns) -> object:
+        """Keep an index, even without a definition, for as long as the result exists."""
+
+    def is_leased(self, columns: IndexColumns) -> bool: ...
+
 
 @final
 class TableSnapshot:
@@ -119,6 +125,8 @@ class TableSnapshot:
 
     def report(self, used: Collection[str], ends: Mapping[int, int], formats: Formats, run: Run) -> None:
         """Report the faults that concern these columns, after all records up to `ends` were applied."""
+        if self.source.view is not None:
+            return
         tags = self._relevant_tags(used)
         counts: Counter[str] = Counter()
         for tag, count in self.tag_counts.items():
@@ -177,8 +185,12 @@ class TableSnapshot:
             batch, keys = opened.batch, opened.keys
             bounds = [(keys.search(start), keys.search(end)) for start, end in ranges]
             is_small = sum(end - start for start, end in bounds) < BATCH_ROWS
-            wanted = [*stored_names, HAS_ROW, KEY] if is_small else [*stored_names, HAS_ROW]
+            wanted = [*stored_names, HAS_ROW, *self.layout.extra_names]
+            if is_small:
+                wanted.append(KEY)
             rows = concatenated([block.only_live(self.layout.select(batch[start:end], wanted), start) for start, end in bounds])
+            if self.layout.extra_names:
+                self._check_storable(rows, names)
             # For a small part, this also ends the reference to the mapped file.
             if is_small or rows.column(HAS_ROW).false_count:
                 rows = rows.filter(rows.column(HAS_ROW))
@@ -191,6 +203,12 @@ class TableSnapshot:
                 small = []
         if small:
             yield ColumnBatch(sum(map(len, small)), _in_key_order(small).columns[: len(names)])
+
+    def _check_storable(self, rows: pa.RecordBatch, names: Sequence[str]) -> None:
+        for name in names:
+            if self.layout.unstorable_values(rows, name):
+                message = f"A value does not fit its type: the column {name} of {self.source.name} is {self.layout.type_of(name)}."
+                raise UnstorableValue(message, hint="Cast the expression to a wider type.")
 
     def changes(self, names: Sequence[str], after: bytes = b"") -> Iterator[ChangeBatch]:
         """Yield the changes whose stored keys are larger than `after`, in the order of those keys."""

@@ -20,7 +20,7 @@ from odradek.sql.adhoc.topics import location
 from odradek.sql.adhoc.unreadable_records import UnreadableRecords
 from odradek.sql.copies.arrays import arrow_of, concatenated, flags_of, numbers_of
 from odradek.sql.copies.block_rows import KEY, SortedKeys
-from odradek.sql.copies.blocks import TIMESTAMP, Block, Store, key_order, new_blocks
+from odradek.sql.copies.blocks import TIMESTAMP, Block, Store, key_order, latest_of_each_key, new_blocks
 from odradek.sql.copies.bulk_events import BulkEvents, consumer_records
 from odradek.sql.copies.column_copy import UnstorableValue
 from odradek.sql.copies.index_upkeep import IndexUpkeep
@@ -190,7 +190,7 @@ class TableWriter:
         """This updates `tag_counts`."""
         changes = concatenated(self._pending)
         self._pending = []
-        latest = _latest_of_each_key(changes)
+        latest = latest_of_each_key(changes)
         keys = SortedKeys(changes.column(KEY).take(arrow_of(latest)))
         tags = numbers_of(changes.column(TAG), np.int32)[latest]
         is_kept = (tags != 0) | self._compares_stamps
@@ -242,17 +242,6 @@ class TableWriter:
             unreadable_from=self._unreadable_from,
             last_event=self._last_event,
         )
-
-
-def _latest_of_each_key(changes: pa.RecordBatch) -> Numbers:
-    """Return row numbers in key order."""
-    order = key_order(changes)
-    if len(order) == 1:
-        return order
-    keys = changes.column(KEY).take(arrow_of(order))
-    is_last = np.append(flags_of(pc.not_equal(keys[:-1], keys[1:])), True)
-    latest: Numbers = order[is_last]
-    return latest
 
 
 def _supersedes(changes: pa.RecordBatch, change_rows: Numbers, known: pa.RecordBatch, known_rows: Numbers) -> Numbers:

@@ -19,7 +19,7 @@ from odradek.client.history.completeness import TableTopic
 from odradek.client.history.core.completeness import Cause
 from odradek.sql.catalog.model import Source
 from odradek.sql.copies import checkpoints
-from odradek.sql.copies.block_files import BlockFile, CopyDirectory, DamagedCopy
+from odradek.sql.copies.block_files import FILE_BYTES_MIN, BlockFile, CopyDirectory, DamagedCopy
 from odradek.sql.copies.checkpoints import CopyState, Following
 from odradek.sql.copies.index_upkeep import IndexBuilder, IndexUpkeep
 from odradek.sql.copies.table_layout import TableLayout, captured_names, key_signature
@@ -33,8 +33,6 @@ from odradek.sql.formats.codecs import Formats
 
 log = logging.getLogger("odradek.sql")
 
-# A smaller block stays in memory until the next checkpoint.
-FILE_BYTES_MIN: Final = 128 << 10
 CHECKPOINT_INTERVAL_MS: Final = 30_000
 # See `TableLog.may_lack_deletes`. It covers a restart.
 TRUSTED_MS: Final = 600_000
@@ -109,7 +107,7 @@ class StoredTable:
 
     def _adapt(self, state: CopyState, source: Source) -> None:
         layout = TableLayout(source, captured_names(source), state.columns, state.next_number)
-        adapted = self._log_of(checkpoints.snapshot_of(state, layout), state.following)
+        adapted = self._log_of(checkpoints.snapshot_of(state, layout, self._indexes), state.following)
         for name, column in layout.stored.items():
             starts = state.progress.field_starts.get(name.upper())
             if column.number < state.next_number or starts is None:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Final, final
 
@@ -72,15 +72,17 @@ class TableState:
 @final
 @dataclass(frozen=True, eq=False)
 class Version:
-    """`tables` is by name, and lacks those that were being loaded or repaired. `catalog` is by collection.
+    """`tables` is by name, and lacks those that were being loaded or repaired. A circuit's version also has its views.
 
-    The catalog was read after the tables' records had been written, so it has every change of state that concerns them.
+    `catalog` is by collection. It was read after the tables' records had been written, so it has every change of state that concerns them.
     The tables have no change from after `position`.
     """
 
     tables: Mapping[str, TableState]
     catalog: Mapping[str, CatalogTable]
     position: ReadPosition
+    # By name, why a view is at an earlier commit than the tables. `tables` has its last rows, if it has had any.
+    detached: Mapping[str, str] = field(default_factory=dict)
 
     def described(self, name: str) -> CatalogTable | None:
         state = self.tables.get(name)
@@ -88,7 +90,13 @@ class Version:
         return None if upstream is None else self.catalog.get(upstream.collection)
 
     def has(self, name: str, used: Collection[str] | None) -> bool:
-        """Whether these columns of a table equal the database's at this commit. See `CatalogTable.offsets_for`."""
+        """Whether these columns of a table equal the database's at this commit. See `CatalogTable.offsets_for`.
+
+        A view only has to be present, and may be detached.
+        """
+        state = self.tables.get(name)
+        if state is not None and state.snapshot.source.view is not None:
+            return True
         described = self.described(name)
         ready_offsets = None if described is None else described.offsets_for(used)
         return ready_offsets is not None and has_offsets(self.tables[name].snapshot, ready_offsets)

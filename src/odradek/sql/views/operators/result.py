@@ -15,7 +15,11 @@ from odradek.sql.views.plan import ResultStep
 # Takes the key columns, and the value columns or None for a deletion.
 Publish: TypeAlias = Callable[[Row, Row | None], None]
 
-_ONLY_ROW: Final = ("0",)
+ONLY_ROW: Final = ("0",)
+
+
+def row_digest(packed_row: bytes) -> bytes:
+    return blake2b(packed_row, digest_size=16).digest()
 
 
 @final
@@ -36,7 +40,7 @@ class KeyedResult(Operator):
     def accept(self, side: int, items: list[Change]) -> None:
         by_key: defaultdict[Row, list[Change]] = defaultdict(list)
         for row, weight in self._consolidate(items):
-            by_key[self._key_of(row) or _ONLY_ROW].append((row[self._width :], weight))
+            by_key[self._key_of(row) or ONLY_ROW].append((row[self._width :], weight))
         if self._is_ordered:
             for key, changes in by_key.items():
                 values, weight = changes[0] if changes[0][1] > 0 else changes[-1]
@@ -74,7 +78,7 @@ class KeylessResult(Operator):
 
     def accept(self, side: int, items: list[Change]) -> None:
         prefix, packed = self._weights.prefix, [(pack(row), weight) for row, weight in self._consolidate(items)]
-        changes = {prefix + blake2b(data, digest_size=16).digest(): (data, weight) for data, weight in packed}
+        changes = {prefix + row_digest(data): (data, weight) for data, weight in packed}
         totals = self._weights.add_weights({entry: weight for entry, (_, weight) in changes.items()})
         for entry, (data, weight) in changes.items():
             self.jobs.append((entry[len(prefix) :].hex(), data, max(totals[entry] - weight, 0), max(totals[entry], 0)))

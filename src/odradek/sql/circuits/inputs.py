@@ -1,0 +1,263 @@
+"""Presents snapshots to the maintainer of a view, under the names and types of its plan.
+
+The views of a circuit share the snapshots, their indexes and their decoded changes. The methods raise DamagedCopy.
+"""
+
+from __future__ import annotations
+
+import random
+import threading
+import weakref
+from collections import Counter
+from collections.abc import Callable, Collection, Hashable, Iterator, Mapping, Sequence
+from decimal import Decimal
+from typing import Any, Final, NamedTuple, final
+
+import pyarrow as pa
+
+from odradek.sql.adhoc.sources import ColumnBatch
+from odradek.sql.copies.differences import SnapshotDifference, difference
+from odradek.sql.copies.key_lookups import LookupPath, find_rows, lookup_path, wanted_index
+from odradek.sql.copies.table_layout import ALL_KEYS, TableLayout
+from odradek.sql.copies.table_snapshot import IndexRequests, TableSnapshot
+from odradek.sql.duck.storage import storage_of
+from odradek.sql.errors import SqlError
+from odradek.sql.types.sql_types import BIGINT, INTEGER, NUMERIC, ArrayType, DecimalType, Row, SqlType
+from odradek.sql.views.encoding import Change, are_plain, normalized, pack
+from odradek.sql.views.indexes import IndexColumns
+from odradek.sql.views.sources import ViewSource
+
+# An estimate of the rows per key counts those of this many sampled keys.
+_SAMPLED_KEYS: Final = 64
+# It decodes about this many of their rows at most.
+_COUNTED_ROWS_MAX: Final = 50_000
+# It is made again when the table has grown or shrunk by this factor.
+_ESTIMATE_GROWTH_MAX: Final = 2
+
+
+class InputMismatch(SqlError):
+    """A column that a view reads is gone, or has a type that the view's plan cannot read."""
+
+
+class _Estimate(NamedTuple):
+    row_count: int
+    rows_per_key: float
+
+
+# All views share the estimates of a table, by their columns.
+_estimates: Final[weakref.WeakKeyDictionary[TableLayout, dict[frozenset[str], _Estimate]]] = weakref.WeakKeyDictionary()
+
+
+@final
+class SharedChanges:
+    """The differences of one round, each of which is computed and decoded once. Any thread may use it."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._differences: dict[tuple[TableSnapshot | None, TableSnapshot], SnapshotDifference] = {}
+        self._changes: dict[tuple[SnapshotDifference, tuple[str, ...]], list[Change]] = {}
+
+    def difference(self, before: TableSnapshot, after: TableSnapshot) -> SnapshotDifference:
+        with self._lock:
+            found = self._differences.get((before, after))
+        if found is None:
+            found = difference(before, after)
+            with self._lock:
+                found = self._differences.setdefault((before, after), found)
+        return found
+
+    def changes(self, changed: SnapshotDifference, names: tuple[str, ...]) -> list[Change]:
+        with self._lock:
+            found = self._changes.get((changed, names))
+        if found is None:
+            found = changed.changes(names)
+            with self._lock:
+                self._changes[changed, names] = found
+        return found
+
+
+@final
+class ViewInput:
+    """One input of one view. It keeps the indexes that the view has used, until `close`.
+
+    `used` are the plan's names. `renames` maps those to the current ones, where they differ.
+    """
+
+    def __init__(self, source: ViewSource, used: Collection[str], renames: Mapping[str, str] | None = None) -> None:
+        self.name = source.name
+        self.types = {column.name: column.type for column in source.columns if column.name in used}
+        self._renames = renames or {}
+        # By layout, the current name of each used column.
+        self._bindings: weakref.WeakKeyDictionary[TableLayout, dict[str, str]] = weakref.WeakKeyDictionary()
+        self._leases: dict[IndexColumns, tuple[IndexRequests, object]] = {}
+
+    def relation(self, snapshot: TableSnapshot) -> SnapshotRelation:
+        """Raises InputMismatch."""
+        return SnapshotRelation(self, snapshot, self._names_in(snapshot.layout))
+
+    def change(self, before: TableSnapshot, after: TableSnapshot, shared: SharedChanges) -> SnapshotChange:
+        """Raises InputMismatch."""
+        return SnapshotChange(self.relation(before), self.relation(after), shared)
+
+    def close(self) -> None:
+        self._leases.clear()
+
+    def lease(self, requests: IndexRequests, columns: IndexColumns) -> None:
+        known = self._leases.get(columns)
+        if known is None or known[0] is not requests:
+            self._leases[columns] = requests, requests.lease(columns)
+
+    def _names_in(self, layout: TableLayout) -> dict[str, str]:
+        names = self._bindings.get(layout)
+        if names is None:
+            names = self._bindings[layout] = {name: self._checked_name(layout, name) for name in self.types}
+        return names
+
+    def _checked_name(self, layout: TableLayout, planned_name: str) -> str:
+        name, table = self._renames.get(planned_name, planned_name), layout.source.name
+        if name not in layout.stored_names:
+            raise InputMismatch(f"The column {name} of {table} cannot be read any more.")
+        if not _can_read(self.types[planned_name], layout.type_of(name)):
+            raise InputMismatch(f"The column {name} of {table} has changed from {self.types[planned_name]} to {layout.type_of(name)}.")
+        return name
+
+
+def _can_read(planned: SqlType, stored: SqlType) -> bool:
+    """Whether each stored value is one of the planned type as it is."""
+    if isinstance(planned, DecimalType) and isinstance(stored, DecimalType):
+        return planned.scale == stored.scale and planned.precision >= stored.precision
+    if isinstance(planned, ArrayType) and isinstance(stored, ArrayType):
+        return _can_read(planned.item, stored.item)
+    return planned == stored or (planned, stored) == (BIGINT, INTEGER)
+
+
+@final
+class SnapshotRelation:
+    """See `maintenance.contract.Relation`. `names` maps the plan's names to the snapshot's."""
+
+    def __init__(self, view_input: ViewInput, snapshot: TableSnapshot, names: Mapping[str, str]) -> None:
+        self.snapshot = snapshot
+        self.names = names
+        self._input = view_input
+        self._paths: dict[tuple[str, ...], LookupPath] = {}
+
+    @property
+    def row_count(self) -> int:
+        return self.snapshot.row_count
+
+    def current(self, names: Sequence[str]) -> tuple[str, ...]:
+        return tuple([self.names[name] for name in names])
+
+    def batches(self, names: Sequence[str]) -> Iterator[ColumnBatch]:
+        """A decimal column is Arrow's decimal if the snapshot has it so, even if the plan's type is stored as text."""
+        current, layout = self.current(names), self.snapshot.layout
+        types = [(self._input.types[name], layout.type_of(self.names[name])) for name in names]
+        for batch in self.snapshot.select(current, ALL_KEYS):
+            arrays = [_converted(array, planned, stored) for array, (planned, stored) in zip(batch.arrays, types, strict=True)]
+            yield ColumnBatch(batch.row_count, arrays)
+
+    def find(self, by: tuple[str, ...], keys: Collection[Row], names: Sequence[str]) -> list[Row]:
+        if not keys:
+            return []
+        layout, current_by, current = self.snapshot.layout, self.current(by), self.current(names)
+        path = self._path(by)
+        self._keep_index(path, current_by)
+        identify = _identifier([layout.type_of(name) for name in current_by])
+        wanted = set(map(identify, keys))
+        found: list[Row] = []
+        for rows, numbers in find_rows(self.snapshot, path, current_by, keys):
+            values = layout.scanned_rows(rows, numbers, current_by)
+            matching = [number for number, key in zip(numbers, values, strict=True) if identify(key) in wanted]
+            found += layout.scanned_rows(rows, matching, current)
+        return found
+
+    def is_indexed(self, by: tuple[str, ...]) -> bool:
+        return bool(self._path(by).names)
+
+    def rows_per_key(self, by: tuple[str, ...]) -> float:
+        if self._path(by).is_whole_key or not self.row_count:
+            return 1.0
+        if not by:
+            return float(self.row_count)
+        estimates, current = _estimates.setdefault(self.snapshot.layout, {}), self.current(by)
+        known = estimates.get(frozenset(current))
+        if known is None or not 1 / _ESTIMATE_GROWTH_MAX < known.row_count / self.row_count < _ESTIMATE_GROWTH_MAX:
+            known = estimates[frozenset(current)] = _Estimate(self.row_count, _rows_per_key(self.snapshot, current))
+        return known.rows_per_key
+
+    def _path(self, by: tuple[str, ...]) -> LookupPath:
+        path = self._paths.get(by)
+        if path is None:
+            path = self._paths[by] = lookup_path(self.snapshot, self.current(by))
+        return path
+
+    def _keep_index(self, path: LookupPath, by: Sequence[str]) -> None:
+        requests = self.snapshot.index_requests
+        if requests is None:
+            return
+        if path.table_index is not None:
+            self._input.lease(requests, path.table_index.columns)
+        elif not path.names and (columns := wanted_index(self.snapshot, by)):
+            self._input.lease(requests, columns)
+            requests.request(columns)
+
+
+@final
+class SnapshotChange:
+    """See `maintenance.contract.InputChange`."""
+
+    def __init__(self, before: SnapshotRelation, after: SnapshotRelation, shared: SharedChanges) -> None:
+        self.before = before
+        self.after = after
+        self._shared = shared
+        old, new = before.snapshot, after.snapshot
+        if old.layout is new.layout or all(old.layout.stored_names[name] == new.layout.stored_names[name] for name in after.names.values()):
+            self._difference = shared.difference(old, new)
+        else:
+            # A block that both snapshots share has other values for a column that has been replaced.
+            self._difference = SnapshotDifference(old.layout, new.layout, difference(None, old).added, difference(None, new).added)
+
+    @property
+    def changed_count(self) -> int:
+        return self._difference.count
+
+    def changes(self, names: Sequence[str]) -> list[Change]:
+        return self._shared.changes(self._difference, self.after.current(names))
+
+
+def _converted(array: pa.Array, planned: SqlType, stored: SqlType) -> pa.Array:
+    if planned == stored or pa.types.is_decimal128(array.type) or pa.types.is_int64(array.type):
+        return array
+    return storage_of(planned).array(storage_of(stored).values(array))
+
+
+def _identifier(types: Sequence[SqlType]) -> Callable[[Row], Hashable]:
+    """Return the function whose results are equal exactly if GROUP BY treats two keys as equal."""
+    if all(isinstance(sql_type, DecimalType) or are_plain([sql_type]) for sql_type in types):
+        return tuple
+    return lambda key: tuple(map(_identity, types, key))
+
+
+def _identity(sql_type: SqlType, value: Any) -> Hashable:
+    if sql_type == NUMERIC and isinstance(value, Decimal) and not value.is_nan():
+        return value
+    return pack(normalized(sql_type, value))
+
+
+def _rows_per_key(snapshot: TableSnapshot, by: Sequence[str]) -> float:
+    """The harmonic mean of the counts of sampled rows' keys estimates the average count, whatever the skew."""
+    # The same rows give the same estimate, and thus the same plan.
+    rng, layout = random.Random(0), snapshot.layout
+    keys: list[Row] = []
+    for block, count in Counter(rng.choices(snapshot.blocks, [block.live_count for block in snapshot.blocks], k=_SAMPLED_KEYS)).items():
+        live_rows = block.live_rows()
+        keys += layout.scanned_rows(block.open(), [int(live_rows[rng.randrange(len(live_rows))]) for _ in range(count)], by)
+    identify = _identifier([layout.type_of(name) for name in by])
+    counts = dict.fromkeys(map(identify, keys), 0.0)
+    for rows, numbers in find_rows(snapshot, LookupPath(()), by, keys):
+        # Frequent keys need no exact count.
+        stride = 1 + len(numbers) * len(snapshot.blocks) // _COUNTED_ROWS_MAX
+        for key in map(identify, layout.scanned_rows(rows, numbers[::stride], by)):
+            if key in counts:
+                counts[key] += stride
+    return len(keys) / sum(1 / max(1.0, counts[identify(key)]) for key in keys)
