@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, MutableMapping, Sequence
 from functools import lru_cache
 from hashlib import blake2b
 from typing import Final, final
@@ -202,20 +202,36 @@ def _key_name(step_id: str, key: bytes) -> str:
     return f"{_UNREADABLE_KEY}{step_id}:{blake2b(key, digest_size=8).hexdigest()}"
 
 
-@final
-class Problems:
-    """Reports the problems of one step in one task."""
+class RowProblems:
+    """Counts the rows for which one step fails."""
 
-    def __init__(self, context: TaskContext, log: Callable[[ProcessingFailure], None], step_id: str) -> None:
+    def __init__(self, counts: MutableMapping[str, int], log: Callable[[ProcessingFailure], None], step_id: str) -> None:
         # The weight of the row that is being evaluated. Removing a row fails again, which cancels its count.
         self.weight = 1
-        self._counts = context.offset_metadata
+        self._counts = counts
         self._log = log
         self._step_id = step_id
-        self._unreadable_keys = {name for name in self._counts if name.startswith(f"{_UNREADABLE_KEY}{step_id}:")}
 
     def count(self, name: str, amount: int) -> None:
         self._counts[name] = max(-_COUNT_MAX, min(self._counts.get(name, 0) + amount, _COUNT_MAX))
+
+    def on_error(self, message: str, cause: BaseException | None, row: Row | None) -> None:
+        is_warning = isinstance(cause, NumericTextWarning)
+        if not is_warning:
+            self.count(FAILED, self.weight)
+            if sqlstate := (cause and sqlstate_of(cause)) or sqlstate_of_text(message):
+                self.count(_FAILED_WITH + sqlstate, self.weight)
+        if is_warning or self.weight > 0:
+            row_error_handler(self._log, self._step_id)(message, cause, row)
+
+
+@final
+class Problems(RowProblems):
+    """Reports the problems of one step in one task."""
+
+    def __init__(self, context: TaskContext, log: Callable[[ProcessingFailure], None], step_id: str) -> None:
+        super().__init__(context.offset_metadata, log, step_id)
+        self._unreadable_keys = {name for name in self._counts if name.startswith(f"{_UNREADABLE_KEY}{step_id}:")}
 
     def note_unreadable_offset(self, offset: int) -> None:
         self._counts.setdefault(_FIRST_UNREADABLE, offset)
@@ -246,12 +262,3 @@ class Problems:
                 self.count(f"{prefix}{table}\0{cause}\0{column[:_NAME_LENGTH_MAX]}", found[cause, column])
             elif not index:
                 self.count(f"{prefix}\0{cause}\0...", found[cause, column])
-
-    def on_error(self, message: str, cause: BaseException | None, row: Row | None) -> None:
-        is_warning = isinstance(cause, NumericTextWarning)
-        if not is_warning:
-            self.count(FAILED, self.weight)
-            if sqlstate := (cause and sqlstate_of(cause)) or sqlstate_of_text(message):
-                self.count(_FAILED_WITH + sqlstate, self.weight)
-        if is_warning or self.weight > 0:
-            row_error_handler(self._log, self._step_id)(message, cause, row)

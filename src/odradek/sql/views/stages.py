@@ -16,8 +16,8 @@ from odradek.sql.planner.flow import tuple_text
 from odradek.sql.syntax.expressions import Expression, FunctionCall
 from odradek.sql.types.sql_types import STRING
 from odradek.sql.views.encoding import Change
-from odradek.sql.views.plan import Flow, Step
-from odradek.sql.views.problems import Problems
+from odradek.sql.views.plan import Flow, Stage, Step
+from odradek.sql.views.problems import RowProblems
 from odradek.sql.views.relations import SingleValue, Variable
 from odradek.streams.processors.pacer import Pacer
 
@@ -31,21 +31,37 @@ def scope_of(slots: Mapping[Variable, int], functions: Functions) -> Scope:
 
 
 def compile_flow(
-    flow: Flow, step: Step, side: int, functions: Functions, problems: Problems, pacer: Pacer
+    flow: Flow, step: Step, side: int, functions: Functions, problems: RowProblems, pacer: Pacer
 ) -> Callable[[list[Change]], list[Change]]:
     """Return the function from the producer's output to one input of a step."""
-    columns, sorted_text = step.inputs[side].columns, [key.variable for key in step.sort_keys() if key.variable.type == STRING]
-    if not (flow.stages or sorted_text) and flow.producer.columns == list(columns):
+    return compile_stages(flow.producer.columns, flow.stages, step.inputs[side].columns, sorted_text_of(step), functions, problems, pacer)
+
+
+def sorted_text_of(step: Step) -> list[Variable]:
+    return [key.variable for key in step.sort_keys() if key.variable.type == STRING]
+
+
+def compile_stages(
+    given: Sequence[Variable],
+    stages: Sequence[Stage],
+    columns: Sequence[Variable],
+    sorted_text: Sequence[Variable],
+    functions: Functions,
+    problems: RowProblems,
+    pacer: Pacer,
+) -> Callable[[list[Change]], list[Change]]:
+    """Return the function from rows with the `given` columns to rows with `columns`."""
+    if not (stages or sorted_text) and list(given) == list(columns):
         return lambda changes: changes
-    slots, width = slots_of(flow.producer.columns), len(flow.producer.columns)
+    slots, width = slots_of(given), len(given)
     writer, scope = Writer(problems.on_error), scope_of(slots, functions)
     with writer.function(["changes"]) as name:
         writer.line("result = []")
         with writer.block("for row, weight in changes:"):
-            if flow.stages:
+            if stages:
                 writer.line(f"{writer.constant(problems)}.weight = weight")
                 writer.line(f"if {writer.constant(pacer)}.is_due: {writer.constant(pacer.pause)}()")
-            for kind, expression, target in flow.stages:
+            for kind, expression, target in stages:
                 if target is not None and isinstance(expression, Variable):
                     slots[target] = slots[expression]
                     continue

@@ -43,7 +43,7 @@ class TaskSection(IntEnum):
 class Section:
     """The entries of one purpose. All keys start with `prefix`, which the caller adds. To write, set a key of `writes`; None deletes."""
 
-    def __init__(self, prefix: bytes, backend: Backend, unlogged: dict[bytes, bytes | None]) -> None:
+    def __init__(self, prefix: bytes, backend: Backend, unlogged: dict[bytes, bytes | None] | None = None) -> None:
         self.prefix = prefix
         self.writes: dict[bytes, bytes | None] = {}
         self._backend = backend
@@ -53,7 +53,8 @@ class Section:
         """Apply the writes, and return the backend for reading."""
         if self.writes:
             self._backend.write(self.writes.items())
-            self._unlogged.update(self.writes)
+            if self._unlogged is not None:
+                self._unlogged.update(self.writes)
             self.writes.clear()
         return self._backend
 

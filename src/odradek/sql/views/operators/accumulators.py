@@ -21,9 +21,8 @@ from odradek.sql.planner.flow import tuple_text
 from odradek.sql.types.sql_types import BIGINT, BYTES, DOUBLE, NUMERIC, DecimalType, Row, SqlType
 from odradek.sql.views.encoding import Change, are_plain, key_getter, order_encoder, pack, row_decoder, tail_of, with_tail
 from odradek.sql.views.operators import standard_sums
-from odradek.sql.views.operators.ordered_values import OrderedValues
 from odradek.sql.views.plan import AggregateStep
-from odradek.sql.views.problems import Problems
+from odradek.sql.views.problems import RowProblems
 from odradek.sql.views.relations import Call
 
 # The key of a group, and what to add to its state.
@@ -129,13 +128,16 @@ class Accumulators:
         function: Callable[[Sequence[Any], Sequence[Any]], list[Any]] = writer.finish(name)
         return function
 
-    def finisher(self, problems: Problems, ordered: Mapping[Call, OrderedValues]) -> Callable[[Row, Sequence[Any], int], Change]:
-        """Return the function from a group's key, its state and a weight to a change of the output."""
+    def finisher(self, problems: RowProblems, ordered: Mapping[Call, Callable[[Any], Any]]) -> Callable[[Row, Sequence[Any], int], Change]:
+        """Return the function from a group's key, its state and a weight to a change of the output.
+
+        For a percentile or a collection, `ordered` has the function from its slot to its result.
+        """
         writer = Writer(None)
         with writer.function(["key", "state", "weight"]) as name:
             writer.line(f"{writer.constant(problems)}.weight = weight")
             results = (
-                f"{writer.constant(ordered[call].result)}(state[{self.slots[call]}])"
+                f"{writer.constant(ordered[call])}(state[{self.slots[call]}])"
                 if call in ordered
                 else f"{writer.constant(self.result(call, problems.on_error))}(state)"
                 for call in self._step.calls

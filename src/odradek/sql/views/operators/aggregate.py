@@ -41,7 +41,8 @@ class Aggregate(Operator):
             for call in accumulators.slots
             if call.is_ordered
         }
-        self._merge, self._finish = accumulators.merger(), accumulators.finisher(resources.problems, self._ordered)
+        self._merge = accumulators.merger()
+        self._finish = accumulators.finisher(resources.problems, {call: values.result for call, values in self._ordered.items()})
         self._distinct = {call: accumulators.combiner(call) for call in self._values if call.distinct}
         self._combine = None if step.is_preaggregated else accumulators.combiner()
         if step.is_preaggregated:
@@ -138,6 +139,15 @@ class Aggregate(Operator):
     def _first_candidate(self, section: Section, key: Row) -> bytes | None:
         prefix = section.prefix + self._encode_key(key)
         return next((entry[len(prefix) :] for entry in section.first_positive(prefix, 1)), None)
+
+
+@final
+class PartialAggregate(Aggregate):
+    """Returns the keys and the state of each group, so that a later aggregate can add those states. No call may store values."""
+
+    def __init__(self, step: AggregateStep, resources: Resources) -> None:
+        super().__init__(step, resources)
+        self._finish = lambda key, state, weight: ((*key, *state), weight)
 
 
 @final

@@ -10,7 +10,7 @@ from typing import Any, Final, TypeVar
 from odradek.sql.functions.registry import Functions
 from odradek.sql.views.encoding import Change, batch_decoder
 from odradek.sql.views.plan import ROW_BYTES, Step
-from odradek.sql.views.problems import Problems
+from odradek.sql.views.problems import RowProblems
 from odradek.sql.views.state import Section
 from odradek.streams.processors.pacer import Pacer
 
@@ -23,7 +23,7 @@ PAGE_ROWS: Final = 2_048
 @dataclass(frozen=True)
 class Resources:
     functions: Functions
-    problems: Problems
+    problems: RowProblems
     # Opens a section of the step's state by its number, from 0.
     section: Callable[[int], Section]
     # Sends items to one input of this step in all other tasks.

@@ -51,6 +51,7 @@ class ClockTest(Operator):
         bound = Variable("BOUND", number=-1, type=type_of(step.bound, scope) or step.value.type)
         pair = scope_of(slots_of([step.value, bound]), functions)
         self._test = compile_value(Comparison(step.operator, step.value, bound), pair, self._problems.on_error)
+        self.bound_type = bound.type
         self._decode_bound = row_decoder([bound.type])
         saved = self._saved.synced().get(self._saved.prefix) or pack((0, None, self._rows.prefix, False))
         self.clock_ms, self._bound, self._floor, self._has_failed = row_decoder([BIGINT, bound.type, BYTES, BOOLEAN])(saved)
@@ -59,13 +60,10 @@ class ClockTest(Operator):
         """The clock never goes back, because the rows that have expired are gone."""
         if now_ms < (self.clock_ms or 0):
             return
-        old, prefix = self._bound, self._rows.prefix
+        old = self._bound
         self.clock_ms, self._bound = now_ms, self._checked_bound(now_ms)
-        if (old_key := self._key(old)) != (new_key := self._key(self._bound)):
-            # Every row compares differently with NULL and NaN.
-            are_ordered = all(one is not None and one == one for one in (old, self._bound))
-            start, end = sorted((old_key, new_key)) if are_ordered else (prefix, prefix)
-            self.jobs.append((start, end + END, pack((old,))))
+        if (passed := self._passed_range(old, self._bound)) is not None:
+            self.jobs.append((*passed, pack((old,))))
         if (floor := self._floor_at(now_ms)) > self._floor:
             self.jobs.append((self._floor, floor, None))
             self._floor = floor
@@ -90,10 +88,48 @@ class ClockTest(Operator):
         return bound
 
     def _floor_at(self, now_ms: int) -> bytes:
+        floor = self.floor_value(now_ms)
+        return b"" if floor is None else self._key(floor)
+
+    def floor_value(self, now_ms: int) -> Any:
+        """Return the value below which no row is stored, or None."""
         with suppress(EvaluationError):
-            if self._step.slack_ms is not None and (floor := self._bound_at(now_ms - self._step.slack_ms)) is not None:
-                return self._key(floor)
-        return b""
+            if self._step.slack_ms is not None:
+                return self._bound_at(now_ms - self._step.slack_ms)
+        return None
+
+    @property
+    def bound(self) -> Any:
+        return self._bound
+
+    def is_due(self, now_ms: int) -> bool:
+        """Whether a tick at this time may have any output, or change the count of failures."""
+        if now_ms < (self.clock_ms or 0):
+            return False
+        try:
+            bound = self._bound_at(now_ms)
+        except EvaluationError:
+            return not self._has_failed
+        if self._has_failed:
+            return True
+        passed = self._passed_range(self._bound, bound)
+        return passed is not None and bool(self._rows.synced().scan(*passed, 1))
+
+    def _passed_range(self, old: Any, new: Any) -> tuple[bytes, bytes] | None:
+        """Return the entries whose result can differ for two bounds."""
+        if (old_key := self._key(old)) == (new_key := self._key(new)):
+            return None
+        # Every row compares differently with NULL and NaN.
+        are_ordered = all(one is not None and one == one for one in (old, new))
+        start, end = sorted((old_key, new_key)) if are_ordered else (self._rows.prefix, self._rows.prefix)
+        return start, end + END
+
+    def tested(self, changes: list[Change]) -> list[Change]:
+        """Return the output for these rows at the current time, without storing them."""
+        test, index, bound = self._test, self._index, self._bound
+        if self._step.is_filter:
+            return [change for change in changes if test((change[0][index], bound))]
+        return [((*row, test((row[index], bound))), weight) for row, weight in changes]
 
     def accept(self, side: int, items: list[Change]) -> None:
         # Only IS [NOT] DISTINCT FROM can change its result for NULL.

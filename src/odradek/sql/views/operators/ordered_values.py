@@ -6,9 +6,10 @@ Each value has an entry with its weight. The group's state has only a small *sum
 from __future__ import annotations
 
 import math
+from bisect import bisect_right
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from decimal import Decimal
-from itertools import chain, repeat
+from itertools import accumulate, chain, repeat
 from typing import Any, final
 
 from odradek.sql.adhoc.run import picker
@@ -94,6 +95,10 @@ class OrderedValues:
     def result(self, summary: bytes | None) -> Any:
         raise NotImplementedError
 
+    def result_of(self, weights: Mapping[bytes, int]) -> Any:
+        """Return the result for a group that is not stored, given the positive weights of its entries."""
+        raise NotImplementedError
+
     def _summarize(self, summary: bytes | None, prefix: bytes, added: Mapping[bytes, int]) -> bytes | None:
         raise NotImplementedError
 
@@ -138,6 +143,13 @@ class Percentile(OrderedValues):
     def result(self, summary: bytes | None) -> Any:
         return summary and self.values.arguments(unpack(summary)[-1])[0]
 
+    def result_of(self, weights: Mapping[bytes, int]) -> Any:
+        if not weights:
+            return None
+        entries = sorted(weights)
+        ends = list(accumulate(self._copies(weights[entry]) for entry in entries))
+        return percentile(self._call, ends[-1], lambda rank: self.values.arguments(entries[bisect_right(ends, rank)])[0])
+
 
 @final
 class Collection(OrderedValues):
@@ -149,18 +161,28 @@ class Collection(OrderedValues):
 
     def _summarize(self, summary: bytes | None, prefix: bytes, added: Mapping[bytes, int]) -> bytes | None:
         size = unpack(summary)[0] if summary else 0
-        size += sum(copies * (1 + len(tail_of(entry)) // VALUE_BYTES) for entry, copies in added.items())
+        size += _size_of(added.items())
         return pack((size, prefix)) if size else None
 
     def result(self, summary: bytes | None) -> Any:
         size, prefix = unpack(summary) if summary else (0, b"")
+        return self._folded(size, self._scan(prefix, prefix + END) if size else ())
+
+    def result_of(self, weights: Mapping[bytes, int]) -> Any:
+        entries = [(entry, self._copies(weights[entry])) for entry in sorted(weights)]
+        return self._folded(_size_of(entries), entries)
+
+    def _folded(self, size: int, entries: Iterable[tuple[bytes, int]]) -> Any:
         if size > (self._call.constant or 0):
             self._problems.count(OVER_LIMIT, self._problems.weight)
             return None
         self.cost += size
-        entries = self._scan(prefix, prefix + END) if size else ()
         try:
             return self._fold(chain.from_iterable(repeat(self.values.arguments(entry), copies) for entry, copies in entries))
         except (ValueError, ArithmeticError) as error:
             self._problems.on_error(f"Error computing the collection of {self._call.arguments[0].name}: {error}", None, None)
             return None
+
+
+def _size_of(entries: Iterable[tuple[bytes, int]]) -> int:
+    return sum(copies * (1 + len(tail_of(entry)) // VALUE_BYTES) for entry, copies in entries)

@@ -9,12 +9,12 @@ from typing import final
 from odradek.sql.types.sql_types import Row
 from odradek.sql.views.encoding import Change, consolidator, key_getter, order_encoder, pack, with_tail
 from odradek.sql.views.plan import ROW_BYTES, WINDOW_ROW_BYTES_MAX, TileStep, WindowStep
-from odradek.sql.views.problems import OVERSIZED_IN_WINDOW, Problems
+from odradek.sql.views.problems import OVERSIZED_IN_WINDOW, RowProblems
 
 
 @final
 class Positions:
-    def __init__(self, step: WindowStep | TileStep, prefix: bytes, problems: Problems) -> None:
+    def __init__(self, step: WindowStep | TileStep, prefix: bytes, problems: RowProblems) -> None:
         rows = step.inputs[0]
         self._prefix = prefix
         self._problems = problems

@@ -52,8 +52,8 @@ class _Top(Operator):
                 near = [one for one in deltas if one <= boundary]
                 new = positions.first_positive(positions.prefix + group, step.last + len(near))
                 old = new | {one: totals[one] - deltas[one] for one in near}
-            self._rank(old, before)
-            if (last := self._rank(new, after)) != boundary:
+            add_visible(step, old, before)
+            if (last := add_visible(step, new, after)) != boundary:
                 boundaries.writes[boundaries.prefix + group] = None if last == END else last
             if step.stores_only_top:
                 written |= {one: delta for one, weight in new.items() if (delta := weight * (one <= last) - old.get(one, 0))}
@@ -61,21 +61,22 @@ class _Top(Operator):
         positions.add_weights(written)
         return before, after, cost
 
-    def _rank(self, weights: Mapping[bytes, int], visible: _Visible) -> bytes:
-        """Add a group's visible positions. Return its boundary, or END if it is not full."""
-        step, rank = self._step, 1
-        for position, weight in sorted(weights.items()):
-            if weight <= 0:
-                continue
-            if weight == 1 or step.function != "ROW_NUMBER":
-                if step.first <= rank <= step.last:
-                    visible[position, rank * step.shows_rank] = 1
-            elif numbers := range(max(rank, step.first), min(rank + weight, step.last + 1)):
-                visible.update({(position, number): 1 for number in numbers} if step.shows_rank else {(position, 0): len(numbers)})
-            rank += 1 if step.function == "DENSE_RANK" else weight
-            if rank > step.last:
-                return position
-        return END
+
+def add_visible(step: TopStep, weights: Mapping[bytes, int], visible: _Visible) -> bytes:
+    """Add a group's visible positions. Return its boundary, or END if it is not full."""
+    rank = 1
+    for position, weight in sorted(weights.items()):
+        if weight <= 0:
+            continue
+        if weight == 1 or step.function != "ROW_NUMBER":
+            if step.first <= rank <= step.last:
+                visible[position, rank * step.shows_rank] = 1
+        elif numbers := range(max(rank, step.first), min(rank + weight, step.last + 1)):
+            visible.update({(position, number): 1 for number in numbers} if step.shows_rank else {(position, 0): len(numbers)})
+        rank += 1 if step.function == "DENSE_RANK" else weight
+        if rank > step.last:
+            return position
+    return END
 
 
 @final

@@ -20,7 +20,7 @@ from odradek.sql.views.operators.frames import COPY_BYTES, Segment, row_of
 from odradek.sql.views.operators.positions import Positions
 from odradek.sql.views.operators.window_functions import Results, Running, WindowFunction, implementation
 from odradek.sql.views.plan import WindowStep
-from odradek.sql.views.problems import OVER_LIMIT
+from odradek.sql.views.problems import OVER_LIMIT, RowProblems
 from odradek.streams.stores.backend import iterate
 
 # A segment starts with this many rows before a mark and a few times as many after it, and doubles as needed.
@@ -153,17 +153,6 @@ class Window(Operator):
                 self._emit(self._decode(row_of(self._changed)), results, problem, -1)
                 yield cost_of(mark) + cost_of(value) - 1
 
-    def _reach(self, segment: Segment) -> Callable[[int], tuple[int, int]]:
-        bounds = [one.reach(segment) for one in self._functions]
-
-        def reach(index: int) -> tuple[int, int]:
-            low, high = index, index + 1
-            for start, end in bounds:
-                low, high = min(low, start(index)), max(high, end(index))
-            return low, high
-
-        return reach
-
     def _load(self, partition: bytes, count: int) -> tuple[_Neighbors, Segment, int]:
         """Read enough rows to recompute up to the cursor. Also return the index of the first row that needs it."""
         if partition == self._last_partition:
@@ -175,7 +164,7 @@ class Window(Operator):
         near.read_later(count)
         while True:
             segment = Segment([key for key, _ in near.entries], self._decode, self._step.order, self._step.inputs[0].columns)
-            reach, position, later = self._reach(segment), near.position, segment.count - near.position
+            reach, position, later = reach_of(self._functions, segment), near.position, segment.count - near.position
             first = position if self._next else self._first_affected(segment, reach, position)
             if first == segment.count:
                 return near, segment, first
@@ -211,7 +200,7 @@ class Window(Operator):
     def _recompute(self, partition: bytes, count: int) -> Iterator[int]:
         """Recompute one segment, and clear the cursor if no later row is affected."""
         near, segment, first = self._load(partition, count)
-        keys, sizes, reach, carries = segment.keys, segment.sizes, self._reach(segment), self._carries(near, segment, first)
+        keys, sizes, reach, carries = segment.keys, segment.sizes, reach_of(self._functions, segment), self._carries(near, segment, first)
         results: list[Results] = []
         # Reading a row costs much less than recomputing it.
         cost = sizes[-1] // 8
@@ -226,7 +215,8 @@ class Window(Operator):
             if not (results or is_over_limit):
                 results = [one.results(segment, carries.get(one, ())) for one in self._functions]
             old = unpack(near.entries[index][1])
-            new = [*self._evaluate(() if is_over_limit else results, index), [one[index + 1] for one in carries.values()]]
+            values, problem = results_at(() if is_over_limit else results, index, len(self._functions))
+            new = [pack(values), problem, [one[index + 1] for one in carries.values()]]
             cost += self._update(segment, index, old, new)
             self._distance += (sizes[index + 1] - sizes[index]) * (keys[index] > self._changed)
             is_unaffected = old[2] == new[2] and (self._distance > self._limit or (low > 0 and keys[low - 1] > self._changed))
@@ -238,17 +228,6 @@ class Window(Operator):
         if near.has_end:
             yield from self._pass_marks(partition + END)
             self._next = b""
-
-    def _evaluate(self, results: Sequence[Results], index: int) -> tuple[bytes, str | None]:
-        """Return a row's packed results, and why any of them is missing."""
-        values: list[Any] = [None] * len(self._functions)
-        problem = None if results else OVER_LIMIT
-        for number, result in enumerate(results):
-            try:
-                values[number] = result(index)
-            except (ValueError, ArithmeticError) as error:
-                problem = str(error)
-        return pack(values), problem
 
     def _update(self, segment: Segment, index: int, old: list[Any], new: list[Any]) -> int:
         """Replace the value of an entry, and return the cost."""
@@ -263,8 +242,37 @@ class Window(Operator):
 
     def _emit(self, row: Row, results: bytes, problem: str | None, weight: int) -> None:
         self.output.append((row + self._decode_results(results), weight))
-        if problem == OVER_LIMIT:
-            self._problems.count(OVER_LIMIT, weight)
-        elif problem is not None:
-            self._problems.weight = weight
-            self._problems.on_error(problem, None, None)
+        if problem is not None:
+            report(self._problems, problem, weight)
+
+
+def reach_of(functions: Sequence[WindowFunction], segment: Segment) -> Callable[[int], tuple[int, int]]:
+    bounds = [one.reach(segment) for one in functions]
+
+    def reach(index: int) -> tuple[int, int]:
+        low, high = index, index + 1
+        for start, end in bounds:
+            low, high = min(low, start(index)), max(high, end(index))
+        return low, high
+
+    return reach
+
+
+def results_at(results: Sequence[Results], index: int, count: int) -> tuple[list[Any], str | None]:
+    """Return a row's `count` results, and why any of them is missing. `results` is empty if the row's reach exceeds the limit."""
+    values: list[Any] = [None] * count
+    problem = None if results else OVER_LIMIT
+    for number, result in enumerate(results):
+        try:
+            values[number] = result(index)
+        except (ValueError, ArithmeticError) as error:
+            problem = str(error)
+    return values, problem
+
+
+def report(problems: RowProblems, problem: str, weight: int) -> None:
+    if problem == OVER_LIMIT:
+        problems.count(OVER_LIMIT, weight)
+    else:
+        problems.weight = weight
+        problems.on_error(problem, None, None)

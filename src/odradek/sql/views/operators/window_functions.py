@@ -278,10 +278,10 @@ class _Distribution(WindowFunction):
             return lambda index: starts[groups[index]] / max(count - 1, 1)
         if self.call.function == "CUME_DIST":
             return lambda index: starts[groups[index] + 1] / count
-        return lambda index: _tile(index, count, segment.rows[index][self.columns[0]])
+        return lambda index: tile_of(index, count, segment.rows[index][self.columns[0]])
 
 
-def _tile(index: int, count: int, tiles: int | None) -> int | None:
+def tile_of(index: int, count: int, tiles: int | None) -> int | None:
     if tiles is None:
         return None
     if tiles < 1:

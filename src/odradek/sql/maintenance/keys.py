@@ -1,0 +1,55 @@
+"""The keys by which rows are looked up. Two keys are equal in Python exactly if GROUP BY treats their values as equal."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from functools import partial
+from typing import Any, TypeAlias
+
+from odradek.sql.adhoc.run import picker
+from odradek.sql.binder.comparable import is_container
+from odradek.sql.types.sql_types import Row, SqlType
+from odradek.sql.views.encoding import Change, are_plain, normalized, pack
+from odradek.sql.views.relations import Variable
+
+# The positions of some columns in a row.
+Positions: TypeAlias = tuple[int, ...]
+KeyOf: TypeAlias = Callable[[Row], Row]
+
+
+def key_function(columns: Sequence[Variable], by: Positions) -> KeyOf:
+    """A container becomes bytes, so that it is hashable. Every NaN becomes the same object, which makes tuples equal."""
+    if are_plain(columns[index].type for index in by):
+        pick: KeyOf = picker(by)
+        return pick
+    parts = [(index, _normalizer(columns[index].type)) for index in by]
+    return lambda row: tuple([normalize(row[index]) for index, normalize in parts])
+
+
+def _normalizer(sql_type: SqlType) -> Callable[[Any], Any]:
+    if is_container(sql_type):
+        return lambda value: None if value is None else pack(normalized(sql_type, value))
+    return partial(normalized, sql_type)
+
+
+def by_key(changes: Iterable[Change], key_of: KeyOf) -> dict[Row, list[Change]]:
+    groups: dict[Row, list[Change]] = {}
+    for change in changes:
+        key = key_of(change[0])
+        if key in groups:
+            groups[key].append(change)
+        else:
+            groups[key] = [change]
+    return groups
+
+
+def negated(changes: Iterable[Change]) -> list[Change]:
+    return [(row, -weight) for row, weight in changes]
+
+
+def matchable(keys: Iterable[Row], null_rejecting: Positions, *, matches_nan: bool) -> set[Row]:
+    """Return the keys that can satisfy the equalities of a join. `null_rejecting` has the positions that are compared with `=`."""
+    found = {key for key in keys if None not in key or all(key[index] is not None for index in null_rejecting)}
+    if matches_nan:
+        return found
+    return {key for key in found if all(value == value for value in key)}
