@@ -23,6 +23,7 @@ def small_blocks(monkeypatch):
     monkeypatch.setattr(block_files, "INDEX_FILE_BYTES_MIN", 600)
     monkeypatch.setattr(block_files, "_sync", lambda _: None)
     monkeypatch.setattr(key_lookups, "_SCANNED_KEYS_MIN", 150)
+    monkeypatch.setattr(key_lookups, "PAGE_ROWS", 70)
 
 
 def orders(path, count=0, partition_count=1):
@@ -111,6 +112,14 @@ def test_lookup_scans_and_rebuilds_when_its_index_is_damaged(tmp_path):
         assert found() == [(number,) for number in range(3, 300, 10)]
         table.settle()
         assert table.built == built
+
+
+def test_lookup_stops_soon_after_its_limit(tmp_path):
+    table = orders(tmp_path, 500)
+    reader = new_input(table)
+    for by, key in [("SHOP", 1), ("NOTE", "a"), ("NOTE", "a")]:
+        assert 100 < len(reader.relation(table.writer.snapshot).find((by,), [(key,)], ["ID"], rows_max=100)) <= 170
+        table.settle()
 
 
 def test_estimates_are_close_to_the_average_rows_per_key(tmp_path):

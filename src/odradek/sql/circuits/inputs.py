@@ -18,6 +18,7 @@ import pyarrow as pa
 from odradek.sql.adhoc.sources import ColumnBatch
 from odradek.sql.copies.differences import SnapshotDifference, difference
 from odradek.sql.copies.key_lookups import LookupPath, find_rows, lookup_path, wanted_index
+from odradek.sql.copies.table_index import UnusableIndex
 from odradek.sql.copies.table_layout import ALL_KEYS, TableLayout
 from odradek.sql.copies.table_snapshot import IndexRequests, TableSnapshot
 from odradek.sql.duck.storage import storage_of
@@ -29,8 +30,8 @@ from odradek.sql.views.sources import ViewSource
 
 # An estimate of the rows per key counts those of this many sampled keys.
 _SAMPLED_KEYS: Final = 64
-# It decodes about this many of their rows at most.
-_COUNTED_ROWS_MAX: Final = 50_000
+# It decodes about this many rows of each page at most.
+_COUNTED_ROWS_MAX: Final = 512
 # It is made again when the table has grown or shrunk by this factor.
 _ESTIMATE_GROWTH_MAX: Final = 2
 
@@ -156,19 +157,28 @@ class SnapshotRelation:
             arrays = [_converted(array, planned, stored) for array, (planned, stored) in zip(batch.arrays, types, strict=True)]
             yield ColumnBatch(batch.row_count, arrays)
 
-    def find(self, by: tuple[str, ...], keys: Collection[Row], names: Sequence[str]) -> list[Row]:
+    def find(self, by: tuple[str, ...], keys: Collection[Row], names: Sequence[str], rows_max: int | None = None) -> list[Row]:
         if not keys:
             return []
-        layout, current_by, current = self.snapshot.layout, self.current(by), self.current(names)
-        path = self._path(by)
+        current_by, current, path = self.current(by), self.current(names), self._path(by)
         self._keep_index(path, current_by)
-        identify = _identifier([layout.type_of(name) for name in current_by])
+        try:
+            return self._find(path, current_by, keys, current, rows_max)
+        except UnusableIndex:
+            self._paths[by] = LookupPath(())
+            return self._find(self._paths[by], current_by, keys, current, rows_max)
+
+    def _find(self, path: LookupPath, by: Sequence[str], keys: Collection[Row], names: Sequence[str], rows_max: int | None) -> list[Row]:
+        layout = self.snapshot.layout
+        identify = _identifier([layout.type_of(name) for name in by])
         wanted = set(map(identify, keys))
         found: list[Row] = []
-        for rows, numbers in find_rows(self.snapshot, path, current_by, keys):
-            values = layout.scanned_rows(rows, numbers, current_by)
+        for rows, numbers in find_rows(self.snapshot, path, by, keys):
+            values = layout.scanned_rows(rows, numbers, by)
             matching = [number for number, key in zip(numbers, values, strict=True) if identify(key) in wanted]
-            found += layout.scanned_rows(rows, matching, current)
+            found += layout.scanned_rows(rows, matching, names)
+            if rows_max is not None and len(found) > rows_max:
+                break
         return found
 
     def is_indexed(self, by: tuple[str, ...]) -> bool:
@@ -256,7 +266,7 @@ def _rows_per_key(snapshot: TableSnapshot, by: Sequence[str]) -> float:
     counts = dict.fromkeys(map(identify, keys), 0.0)
     for rows, numbers in find_rows(snapshot, LookupPath(()), by, keys):
         # Frequent keys need no exact count.
-        stride = 1 + len(numbers) * len(snapshot.blocks) // _COUNTED_ROWS_MAX
+        stride = 1 + len(numbers) // _COUNTED_ROWS_MAX
         for key in map(identify, layout.scanned_rows(rows, numbers[::stride], by)):
             if key in counts:
                 counts[key] += stride

@@ -5,7 +5,6 @@ The result can have further rows, because close values can have the same bytes i
 
 from __future__ import annotations
 
-import sys
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Sequence
 from typing import Any, Final, NamedTuple, TypeAlias
@@ -18,9 +17,10 @@ from odradek.sql.copies.arrays import flags_of
 from odradek.sql.copies.block_files import DamagedCopy
 from odradek.sql.copies.block_rows import HAS_ROW, BlockRows, SortedKeys
 from odradek.sql.copies.block_search import BlockSearch, Entry, OpenBlocks
-from odradek.sql.copies.differences import matches
+from odradek.sql.copies.blocks import following
+from odradek.sql.copies.differences import PAGE_ROWS, matches
 from odradek.sql.copies.table_index import TableIndex, UnusableIndex, stored_key_of
-from odradek.sql.copies.table_snapshot import TableSnapshot
+from odradek.sql.copies.table_snapshot import KeyRanges, TableSnapshot
 from odradek.sql.duck.storage import Storage, storage_of
 from odradek.sql.errors import SqlError
 from odradek.sql.types.sql_types import DecimalType, Row
@@ -70,49 +70,60 @@ def wanted_index(snapshot: TableSnapshot, by: Collection[str]) -> IndexColumns:
 
 
 def find_rows(snapshot: TableSnapshot, path: LookupPath, by: Sequence[str], keys: Collection[Row]) -> Iterator[Found]:
-    """`keys` have the values of `by`. Raises DamagedCopy for a block of the table, but not for one of an index."""
+    """`keys` have the values of `by`. Raises DamagedCopy, and UnusableIndex after it has discarded the path's index."""
     if not keys or not snapshot.blocks:
-        return iter(())
+        return
     is_dense = len(keys) >= _SCANNED_KEYS_MIN and len(keys) * _SCANNED_ROWS_PER_RANGE > snapshot.row_count
     if not path.names or (is_dense and not path.is_whole_key and all(_is_comparable(snapshot, name) for name in path.names)):
-        return _scan(snapshot, by, keys)
+        yield from _scan(snapshot, by, keys)
+        return
     positions = list(map(by.index, path.names))
     opened = OpenBlocks(may_verify=True)
     if path.is_whole_key:
         stored_key = snapshot.layout.stored_key
-        found = _by_stored_keys(snapshot, {stored_key(tuple([key[position] for position in positions])) for key in keys}, opened)
-        return iter(found + _grouped(snapshot.search.scan(opened, *_UNFIT_KEYS, sys.maxsize, False)))
-    encoders = [(position, value_encoder(snapshot.layout.type_of(by[position]))) for position in positions]
-    prefixes = {b"".join([encode(key[position]) for position, encode in encoders]) for key in keys}
-    if path.table_index is None:
-        entries = _with_prefixes(snapshot.search, prefixes, opened)
-        return iter(_grouped(entries + snapshot.search.scan(opened, *_UNFIT_KEYS, sys.maxsize, False)))
-    indexed = _by_index(snapshot, path.table_index, prefixes, opened)
-    return _scan(snapshot, by, keys) if indexed is None else iter(indexed)
-
-
-def _by_index(snapshot: TableSnapshot, index: TableIndex, prefixes: Collection[bytes], opened: OpenBlocks) -> list[Found] | None:
-    """Return None if the index is unusable."""
-    error: SqlError
-    try:
-        stored_keys = list(map(stored_key_of, _with_prefixes(index.search, prefixes, opened)))
-    except DamagedCopy as damage:
-        error = damage
+        yield from _by_stored_keys(snapshot, {stored_key(tuple([key[position] for position in positions])) for key in keys}, opened)
+        prefixes = set()
     else:
+        encoders = [(position, value_encoder(snapshot.layout.type_of(by[position]))) for position in positions]
+        prefixes = {b"".join([encode(key[position]) for position, encode in encoders]) for key in keys}
+    ranges = [(prefix, prefix + END) for prefix in prefixes]
+    if path.table_index is not None:
+        yield from _by_index(snapshot, path.table_index, ranges, opened)
+    else:
+        for entries in _pages(snapshot.search, [*ranges, _UNFIT_KEYS], opened):
+            yield from _grouped(entries)
+
+
+def _by_index(snapshot: TableSnapshot, index: TableIndex, ranges: KeyRanges, opened: OpenBlocks) -> Iterator[Found]:
+    pages = _pages(index.search, ranges, opened)
+    while True:
+        try:
+            stored_keys = list(map(stored_key_of, next(pages, ())))
+        except DamagedCopy as error:
+            raise _discarded(snapshot, index, UnusableIndex(error.message)) from error
+        if not stored_keys:
+            return
         found = _by_stored_keys(snapshot, stored_keys, opened)
-        if sum([len(numbers) for _, numbers in found]) == len(stored_keys):
-            return found
-        error = UnusableIndex("The index has an entry without a row.")
+        if sum([len(numbers) for _, numbers in found]) != len(stored_keys):
+            raise _discarded(snapshot, index, UnusableIndex("The index has an entry without a row."))
+        yield from found
+
+
+def _discarded(snapshot: TableSnapshot, index: TableIndex, error: UnusableIndex) -> UnusableIndex:
     if snapshot.index_requests is not None:
         snapshot.index_requests.discard(index.columns, error)
-    return None
+    return error
 
 
-def _with_prefixes(search: BlockSearch, prefixes: Collection[bytes], opened: OpenBlocks) -> list[Entry]:
+def _pages(search: BlockSearch, ranges: KeyRanges, opened: OpenBlocks) -> Iterator[list[Entry]]:
     entries: list[Entry] = []
-    for prefix in prefixes:
-        entries += search.scan(opened, prefix, prefix + END, sys.maxsize, False)
-    return entries
+    for start, end in ranges:
+        entries += search.scan(opened, start, end, PAGE_ROWS - len(entries), False)
+        while len(entries) == PAGE_ROWS:
+            yield entries
+            entries = search.scan(opened, following(entries[-1][0]), end, PAGE_ROWS, False)
+    if entries:
+        yield entries
 
 
 def _by_stored_keys(snapshot: TableSnapshot, stored_keys: Collection[bytes], opened: OpenBlocks) -> list[Found]:
@@ -155,8 +166,9 @@ def _scan(snapshot: TableSnapshot, by: Sequence[str], keys: Collection[Row]) -> 
         columns = layout.select(rows.batch, [layout.stored_names[name] for name in value_sets]).columns
         for column, value_set in zip(columns, value_sets.values(), strict=True):
             flags &= flags_of(pc.is_in(column, value_set, skip_nulls=False))
-        if flags.any():
-            yield rows, np.flatnonzero(flags).tolist()
+        numbers = np.flatnonzero(flags)
+        for start in range(0, len(numbers), PAGE_ROWS):
+            yield rows, numbers[start : start + PAGE_ROWS].tolist()
 
 
 def _value_set(storage: Storage, values: Collection[Any]) -> pa.Array:

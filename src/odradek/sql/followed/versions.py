@@ -6,6 +6,7 @@ transaction through a `Pin`, which expires.
 
 from __future__ import annotations
 
+import itertools
 from collections import deque
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -25,6 +26,7 @@ from odradek.sql.formats.codecs import Formats
 PIN_MS_MAX: Final = 600_000
 # Each version that is pinned can keep a bitmap for every block, and the blocks that were merged since.
 PINNED_VERSIONS_MAX: Final = 256
+_NUMBERS: Final = itertools.count(1)
 
 
 @final
@@ -83,6 +85,8 @@ class Version:
     position: ReadPosition
     # By name, why a view is at an earlier commit than the tables. `tables` has its last rows, if it has had any.
     detached: Mapping[str, str] = field(default_factory=dict)
+    # A later version of a follower has a larger one. A circuit's version has that of the follower's version from which it was computed.
+    number: int = field(default_factory=_NUMBERS.__next__)
 
     def described(self, name: str) -> CatalogTable | None:
         state = self.tables.get(name)
@@ -129,6 +133,8 @@ class Pins:
     def __init__(self) -> None:
         # The oldest is first.
         self._pins: deque[Pin] = deque()
+        # The number of the latest version that any statement has read.
+        self.read_number = 0
 
     def add(self, version: Version) -> Pin:
         if not self._pins or self._pins[-1].version is not version:
@@ -141,7 +147,7 @@ class Pins:
 
     def expire(self, latest: Version | None, now_ms: int) -> None:
         for pin in self._pins:
-            if pin.version is latest:
+            if pin.version is latest or (pin.version is not None and latest is not None and pin.version.number == latest.number):
                 continue
             if pin.replaced_ms is None:
                 pin.replaced_ms = now_ms
