@@ -95,7 +95,7 @@ def _replace_view(statement: CreateView, text: str, catalog: Catalog, facts: Fac
     # The old query is hidden from a user who may only read the view.
     previous = {one for old in catalog.writers(name) for one in view_plan_of(old).statement.properties}
     omitted = [one for one in ("CONSISTENCY", "RETENTION") if one in previous and one not in statement.properties]
-    omitted = [name for name in omitted if name != "CONSISTENCY" or not plan.view.transactions]
+    omitted = [name for name in omitted if name != "CONSISTENCY" or not (plan.view.transactions or plan.database)]
     notices = (*plan.view.notices, *(f"The view loses its {one}, because this statement does not set it." for one in omitted))
     notices += tuple(retyping_notices(plan, catalog))
     return Command(catalog, identifier, message, create_topic=topic, start=start, stop=stop, created=plan.sink, notices=notices)
@@ -249,7 +249,8 @@ def _new_plan(statement: CreateView, clause: WithClause, catalog: Catalog, facts
     reads = read_steps(view)
     for step in reads:
         step.source.definition.check_captured([column.name for column in step.columns])
-    if facts.replanned is None or view_plan_of(catalog.queries[facts.replanned]).view.transactions:
+    previous = None if facts.replanned is None else view_plan_of(catalog.queries[facts.replanned])
+    if previous is None or previous.view.transactions or (previous.database and not circuit_database(view, catalog)):
         view = with_consistency(view, old, clause, catalog, facts)
     labels = LabelCheck(query, [step.source.definition for step in reads], facts.functions)
     view = replace(view, notices=(*view.notices, *labels.warnings))

@@ -8,6 +8,7 @@ from typing import Final
 
 from odradek.sql.catalog.catalog import Catalog
 from odradek.sql.catalog.model import Source
+from odradek.sql.ddl.view_circuits import circuit_database
 from odradek.sql.ddl.view_inputs import read_steps
 from odradek.sql.errors import SqlError
 from odradek.sql.planner.environment import Facts
@@ -24,7 +25,10 @@ def with_consistency(view: ViewPlan, old: Source | None, clause: WithClause, cat
     existing = None if old is None else facts.topic(old.topic)
     partitions = clause.integer("PARTITIONS", 1) or (existing.partitions if existing else 1)
     stated = clause.choice("CONSISTENCY", ("EVENTUAL", "TRANSACTION"))
-    if (stated or _default_consistency(inputs, partitions)) == "TRANSACTION":
+    is_in_circuit = circuit_database(view, catalog) is not None
+    # A circuit needs no log. During a rolling upgrade, a server of an earlier release runs the same plan, and does.
+    has_log = not is_in_circuit or _default_consistency(inputs, partitions) == "TRANSACTION"
+    if has_log and (stated or _default_consistency(inputs, partitions)) == "TRANSACTION":
         try:
             return with_transaction_log(view, clause.text("TRANSACTION_TOPIC"), facts)
         except SqlError as error:
@@ -33,7 +37,7 @@ def with_consistency(view: ViewPlan, old: Source | None, clause: WithClause, cat
             raise
     if "TRANSACTION_TOPIC" in clause:
         raise clause.error("TRANSACTION_TOPIC", "TRANSACTION_TOPIC applies only with CONSISTENCY = 'TRANSACTION'.")
-    if not _has_database_changes(view.topics, catalog):
+    if is_in_circuit or not _has_database_changes(view.topics, catalog):
         return view
     return replace(view, notices=(*view.notices, f"{_PARTIAL}: {_reason(inputs, partitions, is_stated=stated is not None)}"))
 

@@ -18,6 +18,7 @@ from odradek.sql.catalog.bindings import reuse_cause
 from odradek.sql.catalog.catalog import Catalog, PersistentQuery
 from odradek.sql.catalog.model import Source
 from odradek.sql.ddl.source_collations import superseded_collations
+from odradek.sql.ddl.view_circuits import circuit_database, view_database
 from odradek.sql.ddl.view_query import ViewQueryPlan
 from odradek.sql.syntax.queries import BoundColumn, TableBinding
 from odradek.sql.types.schema import Column
@@ -105,6 +106,16 @@ def input_changes(query: PersistentQuery, catalog: Catalog) -> Iterator[InputCha
             yield from _table_changes(planned, current, plan.used_columns(name), binding)
         elif current is not None and current.view is not None:
             yield from _view_changes(planned, current, plan.used_columns(name))
+            if plan.database not in (None, view_database(name, catalog)):
+                yield InputChange(Effect.CHANGED, f"{name} no longer reads only the source {plan.database}", is_migration=False)
+    if plan.database is None and _may_join_circuit(plan, catalog):
+        yield InputChange(Effect.WIDENED, "all of its inputs belong to one source now", is_migration=False)
+
+
+def _may_join_circuit(plan: ViewQueryPlan, catalog: Catalog) -> bool:
+    """The names in its steps are those of its creation, so this is only tested while they are current."""
+    has_names = all(name == planned.name for name, planned in plan.planned_inputs.items())
+    return has_names and bool(catalog.databases) and circuit_database(plan.view, catalog) is not None
 
 
 def _bound(column: Column, binding: TableBinding | None) -> BoundColumn:

@@ -13,12 +13,15 @@ from odradek.security.acl import AclOperation, ResourceKind
 from odradek.sql.answers import Entity
 from odradek.sql.catalog.model import Source
 from odradek.sql.catalog.plan import QueryPlan
+from odradek.sql.circuits.membership import circuit_of
+from odradek.sql.circuits.publication import publication_group
 from odradek.sql.ddl.commands import plan_command
 from odradek.sql.ddl.view_query import ViewQueryPlan
 from odradek.sql.errors import SqlError, nearest
 from odradek.sql.json_values import field_json, type_json
 from odradek.sql.reads.client_queries import ClientQueries
 from odradek.sql.reads.plans import Route
+from odradek.sql.running.circuit_runner import CircuitRunner
 from odradek.sql.running.freshness import view_staleness_s
 from odradek.sql.running.peers import Peers
 from odradek.sql.running.persistent import PersistentQueries
@@ -222,7 +225,10 @@ class Descriptions:
         cluster = self._services.cluster
         partitions = await cluster.partitions(filter(self._permissions.sees_topic, deployment.query.plan.topics))
         starts, ends = await cluster.start_offsets(partitions), await cluster.end_offsets(partitions)
-        committed = await cluster.committed_offsets(deployment.application_id)
+        runner = self._queries.runners.get(deployment.query.id)
+        committed = runner.view.input_offsets() if isinstance(runner, CircuitRunner) else None
+        if committed is None:
+            committed = await cluster.committed_offsets(deployment.application_id)
         by_topic: dict[str, list[Entity]] = {}
         for one in partitions:
             offsets = {"logStartOffset": starts[one], "logEndOffset": ends[one], "consumerOffset": committed.get(one, 0)}
@@ -311,7 +317,11 @@ class Descriptions:
         runner = self._queries.runners.get(query.id)
         running = None if runner is None else runner.running
         may_read = await self._permissions.may_read(query.plan.topics)
-        return _description(query.id, query.statement, query.plan, running and running.query.counts()) | {
+        described = _description(query.id, query.statement, query.plan, running and running.query.counts())
+        if isinstance(runner, CircuitRunner):
+            described |= await self._of_circuit(runner)
+        return {
+            **described,
             "sinks": [query.sink] if query.sink else [],
             "topology": running.query.app.describe() if running else "",
             "overriddenProperties": deployment.record.streams_properties,
@@ -321,10 +331,16 @@ class Descriptions:
             **_owner(deployment),
             "queryWarnings": await self._query_warnings(query.id),
             "state": self._state_of(deployment),
-            "consumerGroupId": deployment.application_id,
-            "recordCounts": None if running is None else await self._record_counts(query.id, running),
+            "consumerGroupId": described["consumerGroupId"] or deployment.application_id,
+            "recordCounts": described.get("recordCounts") if running is None else await self._record_counts(query.id, running),
             **({"view": view} if (view := await self._view(deployment)) else {}),
         }
+
+    async def _of_circuit(self, runner: CircuitRunner) -> Entity:
+        log, plan = self._services.processing_log, runner.explain()
+        counts = {"processed": runner.member.work.change_count, "processingLogTopic": log.topic if log.exists else None}
+        described = {"consumerGroupId": runner.publication.group, "recordCounts": counts | await runner.view.record_counts()}
+        return described if plan is None else described | {"executionPlan": plan}
 
     async def _view(self, deployment: Deployment) -> Entity | None:
         """The progress of a query that maintains a materialized view."""
@@ -333,8 +349,13 @@ class Descriptions:
             return None
         runner, state = self._queries.runners.get(query.id), self._state_of(deployment)
         progress = (runner and runner.view) or ViewProgress(cluster, group, plan)
+        database = circuit_of(self._services.state.catalog, query)
+        if database is not None:
+            group = publication_group(self._services, database, deployment)
         topics = [one for one in plan.topics if query.id in self._state.deployments or self._permissions.sees_topic(one)]
-        if (measured := await self._queries.unless_retired(deployment, progress.measure())) is None:
+        # An embedded engine knows the lag of a circuit view only while it computes that.
+        is_measured = runner is not None or database is None
+        if (measured := await self._queries.unless_retired(deployment, progress.measure()) if is_measured else (None, 100)) is None:
             return None
         lag, percent = measured
         is_switching = self._services.state.phase_of(query.sink) == "SWITCHING"
@@ -357,7 +378,8 @@ class Descriptions:
             "delaySeconds": None if runner is None else progress.delay.seconds,
             "cpuSeconds": None if usage is None else round(usage.cpu_s, 2),
             "stateBytes": None if usage is None else usage.state_bytes,
-            "consistency": "TRANSACTION" if plan.view.transactions else "EVENTUAL",
+            "consistency": "TRANSACTION" if plan.view.transactions or plan.database else "EVENTUAL",
+            "detached": runner.detachment() if isinstance(runner, CircuitRunner) else None,
         }
 
     async def _usage(self, query_id: str) -> ViewUsage | None:

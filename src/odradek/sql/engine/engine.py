@@ -132,6 +132,7 @@ class Engine:
                 await services.plans.save()
             stack.push_async_callback(self.catalogs.close)
             await stack.enter_async_context(self._following(is_server=is_server))
+            stack.callback(self.queries.circuits.directories.release)
             stack.push_async_callback(self.queries.close)
             await self.queries.start()
             self.catalogs.start(follows_all=self._runs_all)
@@ -174,7 +175,12 @@ class Engine:
             now_ms=wall_clock_ms,
             follows_all=is_server,
         )
-        return services.followers.running(parts, keeps_files=is_server or bool(settings.validated_streams[STATE_DIR]))
+        circuits = self.queries.circuits
+        circuits.directories = TableDirectories(
+            StreamsSettings(f"{settings.topic_prefix}view-rows", settings.streams), budget, index_builder
+        )
+        circuits.keeps_files = is_server or bool(settings.validated_streams[STATE_DIR])
+        return services.followers.running(parts, keeps_files=circuits.keeps_files)
 
     def session(self, caller: Caller | None = None, *, shows_tombstones: bool = True) -> EngineSession:
         """Without `caller`, the session has the engine's own permissions, and is not audited."""

@@ -16,6 +16,7 @@ from typing import Final, NamedTuple, TypeAlias, final
 
 from odradek.base.backoff import Backoff
 from odradek.base.errors import OdradekError
+from odradek.changes.commits.commit_order import Mark
 from odradek.changes.commits.positions import Position, identifies_server, includes
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.consumer.partition_reader import ReadBatches
@@ -39,6 +40,7 @@ ACTIVE_POLL_S: Final = 0.1
 _WAITING_POLL_S: Final = 0.01
 _ACTIVE_MS: Final = 5_000
 _EAGER_MS: Final = 1_000
+_PASSIVE_EAGER_MS: Final = 100
 # `recent` returns a version that was the latest one this long ago at most.
 RECENT_MS: Final = 1_000
 # A database that is restored from a disk snapshot uses its positions again, with the same timeline or server id. So a source's position
@@ -88,6 +90,8 @@ class _Demand:
     first_round: int
     started_ms: int
     is_unordered: bool
+    # A circuit's demand does not count as a read, and no table's failure ends it.
+    is_passive: bool
 
 
 @final
@@ -97,6 +101,8 @@ class SourceFollower:
     def __init__(self, database: DatabaseSource, engine: EngineParts) -> None:
         self.id = database.id
         self.pins = Pins()
+        # They are called after each round.
+        self.round_listeners: set[Callable[[], None]] = set()
         self._database = database
         self._engine = engine
         self._wake = asyncio.Event()
@@ -121,6 +127,28 @@ class SourceFollower:
     @property
     def tables(self) -> Mapping[str, FollowedTable]:
         return self._set.tables
+
+    # For circuits
+
+    @property
+    def version(self) -> Version | None:
+        return self._rounds.version
+
+    @property
+    def covered(self) -> Mark | None:
+        return self._rounds.covered
+
+    @property
+    def is_behind(self) -> bool:
+        """Whether the last round has left a transaction that the version lacks."""
+        order = self._rounds.order
+        return self._rounds.has_more or (order is not None and order.waiting_since is not None)
+
+    async def await_latest(self, names: Collection[str]) -> None:
+        """Like `await_topics`, and load these tables first. The follower returns to its idle pace afterwards."""
+        with self._demand(names, is_passive=True) as demand:
+            while not self._is_latest(demand):
+                await self._next_round(demand)
 
     # For readers
 
@@ -253,18 +281,19 @@ class SourceFollower:
         return self._read_ms
 
     @contextmanager
-    def _demand(self, names: Collection[str], *, is_unordered: bool = False) -> Iterator[_Demand]:
+    def _demand(self, names: Collection[str], *, is_unordered: bool = False, is_passive: bool = False) -> Iterator[_Demand]:
         if not self._requested.issuperset(names) and not self._engine.follows_all:
             self._requested.update(names)
             self._definitions = None
-        demand = _Demand(names=names, first_round=self._set.round_number + 1, started_ms=self._engine.now_ms(), is_unordered=is_unordered)
+        first_round, now_ms = self._set.round_number + 1, self._engine.now_ms()
+        demand = _Demand(names=names, first_round=first_round, started_ms=now_ms, is_unordered=is_unordered, is_passive=is_passive)
         self._demands.add(demand)
         self._wake.set()
         try:
             yield demand
         finally:
             self._demands.remove(demand)
-            if not is_unordered:
+            if not (is_unordered or is_passive):
                 now_ms = self._note_read()
                 for table in filter(None, map(self._set.tables.get, names)):
                     table.read_ms = now_ms
@@ -276,7 +305,7 @@ class SourceFollower:
             if self._finished_round >= demand.first_round:
                 break
         failures = [self._failure] if self._failure_count >= _FAILED_ROUNDS_MAX else []
-        for name in demand.names:
+        for name in () if demand.is_passive else demand.names:
             table = self._set.tables.get(name)
             if table is None and self._definitions is not None:
                 raise SqlError(f"The table {name} was dropped.")
@@ -321,8 +350,9 @@ class SourceFollower:
         if self._rounds.has_more:
             return 0.0
         now_ms = self._engine.now_ms()
-        if any(now_ms - demand.started_ms < _EAGER_MS for demand in self._demands):
+        if any(now_ms - demand.started_ms < (_PASSIVE_EAGER_MS if demand.is_passive else _EAGER_MS) for demand in self._demands):
             return _WAITING_POLL_S
+        self._is_active = bool(self._demands) or 0 <= now_ms - self._read_ms < _ACTIVE_MS
         return ACTIVE_POLL_S if self._is_active else IDLE_POLL_S
 
     async def _round(self, definitions: Catalog) -> None:
@@ -346,7 +376,7 @@ class SourceFollower:
             requests.awaited.update(demand.names)
             if demand.is_unordered:
                 requests.unordered.update(demand.names)
-            if demand.first_round == self._set.round_number or self._failure is not None:
+            if not demand.is_passive and (demand.first_round == self._set.round_number or self._failure is not None):
                 requests.inspected.update(name for name in demand.names if demand.is_unordered or not self._was_just_inspected(name))
         has_reader = any(not demand.is_unordered for demand in self._demands)
         requests.is_active = has_reader or 0 <= self._engine.now_ms() - self._read_ms < _ACTIVE_MS
@@ -374,6 +404,8 @@ class SourceFollower:
         self._finished_round = self._set.round_number
         self._round_ended.set()
         self._round_ended = asyncio.Event()
+        for listener in self.round_listeners:
+            asyncio.get_running_loop().call_soon(listener)
 
     def _note_failure(self, error: Exception) -> None:
         if self._failure_count == _FAILED_ROUNDS_MAX - 1:

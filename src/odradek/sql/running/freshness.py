@@ -13,7 +13,8 @@ from typing import Final, final
 from odradek.base.prometheus import Family, Metric, Value, escaped
 from odradek.changes.catalog import TableStatus
 from odradek.changes.readability import STALENESS_WARNING_MS
-from odradek.sql.running.runner import QueryRunner
+from odradek.sql.running.runner_base import Runner
+from odradek.sql.running.running_view import RunningView
 from odradek.sql.running.view_progress import ViewProgress
 from odradek.sql.server.services import Services
 from odradek.sql.sources.source_catalogs import SourceCatalogs, staleness_s
@@ -31,7 +32,7 @@ _CHECKS_PER_LIMIT: Final = 6
 _POLL_S: Final = 0.5
 
 
-def view_staleness_s(view: ViewProgress) -> float | None:
+def view_staleness_s(view: RunningView) -> float | None:
     """None if no database source feeds the view, and during its backfill."""
     return staleness_s(min(view.complete_ms.values(), default=None))
 
@@ -40,10 +41,10 @@ def view_staleness_s(view: ViewProgress) -> float | None:
 class Freshness:
     """`runners` has the current runner of each query."""
 
-    def __init__(self, services: Services, catalogs: SourceCatalogs, runners: Mapping[str, QueryRunner]) -> None:
+    def __init__(self, services: Services, catalogs: SourceCatalogs, runners: Mapping[str, Runner]) -> None:
         self._services, self._catalogs, self._runners = services, catalogs, runners
 
-    def of_inputs(self, runner: QueryRunner) -> dict[str, int]:
+    def of_inputs(self, runner: Runner) -> dict[str, int]:
         """By database source, the time up to which all inputs of a view have its commits."""
         found: dict[str, int] = {}
         for name in runner.deployment.query.sources:
@@ -59,7 +60,7 @@ class Freshness:
             return {} if complete_ms is None else {source.upstream.database: complete_ms}
         query = catalog.materializing(name)
         runner = None if query is None else self._runners.get(query.id)
-        return {} if runner is None or runner.view is None else runner.view.complete_ms
+        return {} if runner is None or runner.view is None else runner.view.topic_complete_ms
 
     async def await_next_check(self, view: ViewProgress, delay_s_max: float) -> None:
         """The check of a view prompts those of its readers, so the intervals do not add up along a chain of views."""

@@ -20,7 +20,7 @@ from odradek.sql.ddl.replacing import switched
 from odradek.sql.ddl.view_migrations import is_outdated
 from odradek.sql.ddl.view_query import view_plan_of
 from odradek.sql.dialect import Dialect
-from odradek.sql.running.view_progress import ViewProgress
+from odradek.sql.running.running_view import RunningView
 from odradek.sql.server.processing_log import is_failure
 from odradek.sql.server.services import Services
 from odradek.sql.server.state import Deployment, State
@@ -57,13 +57,14 @@ class _Definition(NamedTuple):
 class OutputGuard:
     """`obstacle` is why the result was wrong at the last `examine`. The coroutines raise OdradekError and TimeoutError."""
 
-    def __init__(self, services: Services, queries: PersistentQueries, deployment: Deployment, progress: ViewProgress) -> None:
+    def __init__(self, services: Services, queries: PersistentQueries, deployment: Deployment, progress: RunningView) -> None:
         self.obstacle: ViewCondition | None = None
         self._services, self._queries, self._deployment, self._progress = services, queries, deployment, progress
         # The latest request of each compute task.
         self._requests: dict[int, Clearance] = {}
         self._has_requests = asyncio.Event()
-        self._is_attached = False
+        # A circuit holds its views' output itself, and needs only `obstacle`.
+        self._is_attached = view_plan_of(deployment.query).database is not None
         self._definition: _Definition | None = None
         self._tables: list[_Table] = []
         # The obstacle in inputs other than `_tables`, which takes requests to find.

@@ -14,8 +14,13 @@ from typing import Any, Final, TypeVar, final
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import OdradekError
 from odradek.changes.view_status import ViewCondition, reason_of
+from odradek.sql.catalog.databases import DatabaseSource
+from odradek.sql.circuits.circuits import Circuits
+from odradek.sql.circuits.membership import circuit_of
 from odradek.sql.errors import SqlError
 from odradek.sql.planner.preloading import awaited_tables
+from odradek.sql.running.circuit_runner import CircuitRunner
+from odradek.sql.running.circuit_upkeep import CircuitUpkeep
 from odradek.sql.running.freshness import Freshness
 from odradek.sql.running.garbage_collection import collect_garbage
 from odradek.sql.running.index_builder import build_indexes
@@ -26,6 +31,7 @@ from odradek.sql.running.replacement import Replacement
 from odradek.sql.running.replacement_waits import ReplacementWaits
 from odradek.sql.running.replanner import Replanner
 from odradek.sql.running.runner import QueryRunner
+from odradek.sql.running.runner_base import Runner
 from odradek.sql.running.view_reports import ViewReports
 from odradek.sql.running.view_usage import ViewUsage, total_usage
 from odradek.sql.running.visible_commits import await_visible_commits
@@ -39,7 +45,6 @@ from odradek.sql.sources.source_health import SourceHealth
 from odradek.streams.assignment.task_id import HostInfo
 from odradek.streams.query.model import StoreUnavailable
 from odradek.streams.runtime.state_directory import application_directory
-from odradek.streams.runtime.status import State as InstanceState
 from odradek.streams.runtime.worker import Worker
 from odradek.streams.settings import StreamsSettings
 
@@ -70,14 +75,16 @@ class PersistentQueries:
     """A server runs all queries. An embedded engine, which has no `peers`, runs those that `demand` names unless `runs_all` is set."""
 
     def __init__(self, services: Services, catalogs: SourceCatalogs, peers: Peers | None, *, runs_all: bool) -> None:
-        self.runners: dict[str, QueryRunner] = {}
+        self.runners: dict[str, Runner] = {}
+        self.circuits = Circuits(services, catalogs, None if peers is None else peers.endpoint)
         self.freshness = Freshness(services, catalogs, self.runners)
         self._services = services
         self.catalogs = catalogs
         self.source_health = SourceHealth(services.cluster, catalogs)
         self.replanner = Replanner(services, self)
         self.waits = ReplacementWaits(services, self)
-        self._replanning: asyncio.Task[None] | None = None
+        self._upkeep = CircuitUpkeep(services, self, self._internal_topics, self._directory)
+        self._background: list[asyncio.Task[None]] = []
         self._started_s = asyncio.get_running_loop().time()
         self._peers = peers
         self._endpoint = None if peers is None else peers.endpoint
@@ -104,22 +111,25 @@ class PersistentQueries:
         self._is_open = True
         # A headless server has no command topic.
         if not services.settings[QUERIES_FILE]:
-            self._replanning = asyncio.create_task(self.replanner.run(), name="sql replans")
+            self._background.append(asyncio.create_task(self.replanner.run(), name="sql replans"))
+            self._background.append(asyncio.create_task(self._upkeep.run(runs_all=self._endpoint is not None), name="sql circuits"))
         self.reconcile()
 
     async def close(self) -> None:
         """Stop the queries. The next start of a server resumes an unfinished cleanup."""
         self._is_open = False
-        if self._replanning is not None:
-            self._replanning.cancel()
-            await asyncio.wait([self._replanning])
+        while self._background:
+            self._background[-1].cancel()
+            await asyncio.wait([self._background.pop()])
         for application_id, task in self._tasks.items():
             if application_id in self._cleaned and self._endpoint is not None:
                 task.cancel()
         for runner in self.runners.values():
             runner.stop()
+        self.circuits.define(is_closing=True)
         self._reconcile_replacements(())
         await asyncio.gather(*self._tasks.values(), return_exceptions=True)
+        await self.circuits.close()
         self.runners.clear()
         if self._collection is not None:
             self._collection.cancel()
@@ -135,29 +145,56 @@ class PersistentQueries:
         starts_s, now_s = self._switch_starts_s, asyncio.get_running_loop().time()
         switching = [name for name, one in wanted.items() if one.phase == "SWITCHING" and (name in self.runners or name in starts_s)]
         self._switch_starts_s = {name: starts_s.get(name, now_s) for name in switching}
-        wanted = {name: one for name, one in wanted.items() if state.phase_of(one.query.sink) != "SWITCHING"}
+        # A circuit keeps computing its views during a switch, and only stops publishing them.
+        databases = {name: circuit_of(state.catalog, deployment.query) for name, deployment in wanted.items()}
+        wanted = {name: one for name, one in wanted.items() if databases[name] or state.phase_of(one.query.sink) != "SWITCHING"}
         for name, runner in list(self.runners.items()):
             old, new = runner.deployment, wanted.get(name)
-            if new is None or new.record is not old.record or new.is_repartitioned != old.is_repartitioned:
+            is_same = new is not None and new.record is old.record and new.is_repartitioned == old.is_repartitioned
+            if new is None or not is_same or runner.is_in_circuit != (databases[name] is not None):
                 self.runners.pop(name).stop()
             elif new.query is not old.query:
                 runner.follow_rename(new)
         for name, deployment in wanted.items():
-            if name not in self.runners:
-                runner = QueryRunner(self._services, self.catalogs, deployment, self._endpoint, partial(self._is_paused, name))
-                self.runners[name] = runner
-                if runner.view is not None:
-                    runner.view.inputs_complete_ms = partial(self.freshness.of_inputs, runner)
-                    runner.remedy = partial(self._remedy, runner)
-                    runner.output = OutputGuard(self._services, self, deployment, runner.view)
-                if runner.view is not None and deployment.phase == "LIVE" and name in starts_s:
-                    runner.view.note_complete(starts_s[name])
-                self._spawn(deployment.application_id, self._run(runner))
+            if name in self.runners:
+                continue
+            if (database := databases[name]) is None:
+                self._start_application(deployment, starts_s.get(name))
+            else:
+                self._start_in_circuit(deployment, database)
+        self.circuits.define()
         for application_id in state.retired.keys() - self._cleaned:
             self._cleaned.add(application_id)
             self._spawn(application_id, self._clean_up(application_id))
 
-    def _remedy(self, runner: QueryRunner) -> str:
+    def _start_application(self, deployment: Deployment, switch_start_s: float | None) -> None:
+        name = deployment.query.id
+        runner = self.runners[name] = QueryRunner(self._services, self.catalogs, deployment, self._endpoint, partial(self._is_paused, name))
+        if runner.view is not None:
+            runner.view.inputs_complete_ms = partial(self.freshness.of_inputs, runner)
+            runner.remedy = partial(self._remedy, runner)
+            runner.output = OutputGuard(self._services, self, deployment, runner.view)
+        if runner.view is not None and deployment.phase == "LIVE" and switch_start_s is not None:
+            runner.view.note_complete(switch_start_s)
+        self._spawn(deployment.application_id, self._run(runner))
+
+    def _start_in_circuit(self, deployment: Deployment, database: DatabaseSource) -> None:
+        services, name = self._services, deployment.query.id
+        runner = CircuitRunner(services, self.circuits, database, deployment, partial(self._is_paused, name), is_embedded=not self._peers)
+        self.runners[name] = runner
+        runner.remedy = partial(self._remedy, runner)
+        runner.output = OutputGuard(services, self, deployment, runner.view)
+        self._upkeep.reports[runner] = ViewReports(services, self, runner, runner.output)
+        self._spawn(deployment.application_id, self._run_in_circuit(runner))
+
+    async def _run_in_circuit(self, runner: CircuitRunner) -> None:
+        try:
+            await runner.run()
+        finally:
+            reports = self._upkeep.reports.pop(runner)
+        await reports.remove_if_dropped()
+
+    def _remedy(self, runner: Runner) -> str:
         return self.replanner.remedy(str(runner.deployment.query.sink))
 
     def runs(self, view: str) -> bool:
@@ -169,7 +206,7 @@ class PersistentQueries:
         if runner.has_failed or asyncio.get_running_loop().time() > self._started_s + _JOIN_S:
             return True
         candidates = [runner] if self._peers is None else self.runners.values()
-        return any(other.running is not None and other.running.instance.state is InstanceState.RUNNING for other in candidates)
+        return any(other.has_joined for other in candidates)
 
     def _reconcile_replacements(self, query_ids: Collection[str]) -> None:
         for query_id in self._replacements.keys() - query_ids:
@@ -191,6 +228,9 @@ class PersistentQueries:
 
     async def check_servers(self, record_version: int) -> None:
         """Raises SqlError unless the other servers can apply such a command. It would stop a server of an earlier release."""
+        for runner in self.runners.values():
+            if isinstance(runner, CircuitRunner) and runner.view_output.is_foreign and self._peers is not None:
+                raise SqlError("A server of an earlier release has to be upgraded first.")
         for host in await self.other_servers():
             assert self._peers is not None
             try:
@@ -203,7 +243,7 @@ class PersistentQueries:
         """The servers that are in the group of a persistent query."""
         if self._endpoint is None:
             return set()
-        hosts: set[HostInfo] = set()
+        hosts = await self.circuits.servers()
         calls = [runner.call_unless_busy(attrgetter("assignment")) for runner in self.runners.values()]
         for assignments in await asyncio.gather(*calls):
             for assignment in assignments:
@@ -262,7 +302,10 @@ class PersistentQueries:
 
     async def indexed(self, view: str, timeout_s: float) -> None:
         """Wait until this server's tasks of a view have their indexes, or for `timeout_s`."""
-        if (query := self._services.state.catalog.materializing(view)) and (runner := self.runners.get(query.id)):
+        query = self._services.state.catalog.materializing(view)
+        runner = None if query is None else self.runners.get(query.id)
+        # A circuit builds an index when a read first needs it, as for a followed table.
+        if isinstance(runner, QueryRunner):
             with suppress(TimeoutError):
                 await asyncio.wait_for(self._build_indexes(runner), timeout_s)
 
@@ -284,7 +327,7 @@ class PersistentQueries:
 
         while True:
             feeders = (self.runners.get(one.query.id) for one in self.upstream(runner.deployment.query.sources))
-            if not any(one and one.view and one.view.is_backfilling for one in feeders):
+            if not any(one and one.view and one.view.is_topic_backfilling for one in feeders):
                 with suppress(OdradekError, TimeoutError):
                     lag_log.start_check()
                     view.delay.start_check()
@@ -340,15 +383,23 @@ class PersistentQueries:
             self._demanded.update(one.query.id for one in feeding)
             self.reconcile()
 
-    async def catch_up(self, sources: Iterable[str], *, is_urgent: bool = False) -> None:
+    def demand_circuits(self, source_ids: Collection[str]) -> None:
+        """Start all views of these database sources."""
+        catalog = self._services.state.catalog
+        databases = {query.sink: circuit_of(catalog, query) for query in catalog.queries.values()}
+        self.demand([str(view) for view, database in databases.items() if database is not None and database.id in source_ids])
+
+    async def catch_up(self, sources: Iterable[str], *, is_urgent: bool = False, awaits_topics: bool = False) -> None:
         """Wait until the queries that feed these sources have committed the records that exist now. Paused queries are skipped.
 
         With `is_urgent`, the first polls follow each other quickly, and views commit early for them.
+        A circuit view has its rows before its topic has. Its topic counts with `awaits_topics`, or if a Streams application reads it.
         """
-        for deployment in self.upstream(sources):
-            runner = self.runners.get(deployment.query.id)
+        feeding = [(deployment, self.runners.get(deployment.query.id)) for deployment in self.upstream(sources)]
+        read_topics = {name for deployment, runner in feeding if runner and not runner.is_in_circuit for name in deployment.query.sources}
+        for deployment, runner in feeding:
             if runner is not None and not deployment.is_paused:
-                await self.catch_up_query(runner, is_urgent=is_urgent)
+                await self.catch_up_query(runner, is_urgent=is_urgent, awaits_topic=awaits_topics or deployment.query.sink in read_topics)
 
     async def refresh(self, view: str, permissions: Permissions) -> None:
         """Like `catch_up`, but raise SqlError if a query cannot catch up. A failed one is retried, as its cause may be gone."""
@@ -358,7 +409,7 @@ class PersistentQueries:
         for query in (one.query for one in self.upstream([view])):
             runner = self.runners.get(query.id)
             while runner is not None and await runner.recover(started_s):
-                await self.catch_up_query(runner)
+                await self.catch_up_query(runner, awaits_topic=True)
                 if runner.is_active:
                     break
             if runner is None or not runner.is_active:
@@ -376,11 +427,15 @@ class PersistentQueries:
         tables = awaited_tables(query.plan)
         while tables and all(one.query.id != query.id for one in self.upstream(tables)):
             with suppress(TimeoutError):
-                await asyncio.wait_for(self.catch_up(tables), _PRELOAD_ROUND_S)
+                await asyncio.wait_for(self.catch_up(tables, awaits_topics=True), _PRELOAD_ROUND_S)
                 return
             runner.warnings = [f"the query starts when the queries that write {', '.join(tables)} have caught up (PRELOAD)."]
 
-    async def catch_up_query(self, runner: QueryRunner, *, is_urgent: bool = False) -> None:
+    async def catch_up_query(self, runner: Runner, *, is_urgent: bool = False, awaits_topic: bool = False) -> None:
+        if isinstance(runner, CircuitRunner):
+            await runner.catch_up(awaits_topic=awaits_topic)
+            return
+        assert isinstance(runner, QueryRunner), "there is no other kind"
         cluster, deployment = self._services.cluster, runner.deployment
         quick_delays_s = list(_URGENT_POLLS_S) if is_urgent else []
         clock = asyncio.get_running_loop().time
@@ -396,9 +451,7 @@ class PersistentQueries:
 
         if runner.awaits_key:
             await runner.recover(asyncio.get_running_loop().time())
-        while runner.is_active and not (
-            runner.runs_elsewhere or (runner.running and runner.running.instance.state is InstanceState.RUNNING)
-        ):
+        while runner.is_active and not (runner.runs_elsewhere or runner.has_joined):
             await asyncio.sleep(_POLL_S)
         if runner.view is not None:
             if await self.unless_retired(deployment, runner.view.catch_up(pause, is_repeated=is_urgent)):

@@ -6,7 +6,8 @@ SWITCHING: both have stopped. One transaction writes the difference to the view'
 A slow server can pause the old query so late that it is ahead again. The replacement then returns to the first phase.
 
 Until that transaction commits, the view's topic and the old query's state are untouched.
-Writers of commands fence each other, so only the server with the new query's first compute task acts. Correctness does not depend on that.
+Writers of commands fence each other, so only the server with the new query's first compute task acts, or its publisher. Correctness does
+not depend on that. A view in a circuit keeps computing through all phases. For it, to pause or to stop is to publish nothing.
 """
 
 from __future__ import annotations
@@ -26,12 +27,12 @@ from odradek.base.errors import OdradekError
 from odradek.client import ClientError, TopicPartition
 from odradek.sql.ddl.replacing import check_input
 from odradek.sql.ddl.view_query import view_plan_of
+from odradek.sql.running.circuit_runner import CircuitRunner
 from odradek.sql.running.topic_difference import TopicDifference, topic_difference
 from odradek.sql.server.command_log import is_fenced
 from odradek.sql.server.services import Services
 from odradek.sql.server.state import STORED_PLAN_RECORD_VERSION, CommandRecord, Deployment, Phase
 from odradek.sql.server.view_descriptions import send_with_switch
-from odradek.sql.views.publisher import ROWS
 
 if TYPE_CHECKING:
     from odradek.sql.running.persistent import PersistentQueries
@@ -55,6 +56,10 @@ _TIMEOUT_MS_MAX: Final = 900_000
 _RECORDS_PER_MS: Final = 5
 
 
+def _is_in_circuit(deployment: Deployment) -> bool:
+    return view_plan_of(deployment.query).database is not None
+
+
 @final
 class Replacement:
     """`failure` is why the last attempt to switch has failed, until a command has reported that to all servers."""
@@ -71,8 +76,12 @@ class Replacement:
         return self._services.state.deployments[self._id]
 
     @property
+    def _old(self) -> Deployment:
+        return self._services.state.replaced_by(self._deployment)
+
+    @property
     def _old_group(self) -> str:
-        return self._services.state.replaced_by(self._deployment).application_id
+        return self._old.application_id
 
     @property
     def _input_topics(self) -> tuple[str, ...]:
@@ -113,8 +122,10 @@ class Replacement:
         clock = asyncio.get_running_loop().time
         deadline_s = clock() + _PHASE_S_MAX
         while (phase := self._deployment.phase) != "SWITCHING":
+            if phase == "BACKFILLING":
+                self._passed = None
             runner = self._queries.runners.get(self._id)
-            if runner and self._is_backfilled() and any(await runner.call_unless_busy(lambda worker: 0 in worker.local_stores(ROWS))):
+            if runner and await runner.leads_replacement():
                 return
             if phase == "BACKFILLING":
                 deadline_s = clock() + _PHASE_S_MAX
@@ -130,9 +141,10 @@ class Replacement:
         await difference.read()
         if deployment.phase == "SWITCHING":
             async with asyncio.timeout(_PHASE_S_MAX):
-                for group in (self._old_group, deployment.application_id):
-                    while self._deployment is deployment and await self._cluster.member_client_ids(group):
+                for stopping in (self._old, deployment):
+                    while self._deployment is deployment and await self._cluster.member_client_ids(stopping.application_id):
                         await asyncio.sleep(_POLL_S)
+                    await self._await_unpublished(stopping, deployment)
             if await self._is_old_query_ahead():
                 await self._enter("BACKFILLING", deployment)
                 return
@@ -143,14 +155,10 @@ class Replacement:
                 has_passed = await self._pass_old_query()
             await self._enter("SWITCHING" if has_passed else "BACKFILLING", deployment)
         else:
-            await self._queries.catch_up(deployment.query.sources)
+            await self._queries.catch_up(deployment.query.sources, awaits_topics=not _is_in_circuit(deployment))
             if await self._catch_up():
                 await self._check_input()
                 await self._enter("CATCHING_UP", deployment)
-
-    def _is_backfilled(self) -> bool:
-        runner = self._queries.runners.get(self._id)
-        return bool(runner and runner.running and runner.is_active and runner.view and not runner.view.is_backfilling)
 
     async def _catch_up(self) -> bool:
         if (runner := self._queries.runners.get(self._id)) is None or runner.view is None:
@@ -161,6 +169,7 @@ class Replacement:
             return runner.is_active
 
         if not await runner.view.catch_up(pause):
+            await asyncio.sleep(_IDLE_POLL_S)
             return False
         # While a wrong result is held, the staging topic lacks rows, which the switch would delete from the view's topic.
         if runner.output is not None and not await runner.output.settle(pause):
@@ -170,6 +179,8 @@ class Replacement:
 
     async def _pass_old_query(self) -> bool:
         """Other servers pause the old query a little later, so this repeats until its offsets stay the same."""
+        deployment = self._deployment
+        await self._await_unpublished(self._old, deployment)
         while True:
             before = await self._cluster.committed_offsets(self._old_group)
             ends = await self._cluster.end_offsets(await self._cluster.partitions(self._input_topics))
@@ -179,8 +190,16 @@ class Replacement:
             if before == await self._cluster.committed_offsets(self._old_group):
                 return True
 
+    async def _await_unpublished(self, stopping: Deployment, expected: Deployment) -> None:
+        """Wait until the publisher of a circuit view has confirmed that it writes no more records, unless the phase changes."""
+        runner = self._queries.runners.get(stopping.query.id)
+        if isinstance(runner, CircuitRunner):
+            await runner.await_stopped_output(lambda: self._deployment is expected)
+
     async def _is_old_query_ahead(self) -> bool:
-        """Both queries must have stopped."""
+        """Both queries must have stopped. A circuit commits no input offsets, so only the server that has seen it pass can tell."""
+        if self._passed is None and (_is_in_circuit(self._old) or _is_in_circuit(self._deployment)):
+            return True
         passed = self._passed or await self._cluster.committed_offsets(self._deployment.application_id)
         old_offsets = await self._cluster.committed_offsets(self._old_group)
         topics = self._input_topics

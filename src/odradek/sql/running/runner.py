@@ -5,8 +5,6 @@ from __future__ import annotations
 import asyncio
 import logging
 import re
-import time
-from collections import deque
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -16,19 +14,19 @@ from typing import Any, Final, TypeVar, final
 
 from odradek.base.backoff import Backoff, RestartDelays
 from odradek.base.errors import OdradekError
-from odradek.client import ClientError, NewTopic
+from odradek.client import ClientError
 from odradek.client.consumer.newest_records import newest_records
 from odradek.client.history.table_watch import stored_warnings
-from odradek.security.sentences import who
-from odradek.sql.ddl.view_migrations import unreadable_view_columns
-from odradek.sql.ddl.view_query import ViewQueryPlan, view_plan_of
-from odradek.sql.errors import IncompleteChange, SqlError
+from odradek.sql.circuits.election import EMBEDDED_CLIENT
+from odradek.sql.circuits.preparation import create_staging_topic
+from odradek.sql.ddl.view_query import ViewQueryPlan
+from odradek.sql.errors import IncompleteChange
 from odradek.sql.faults import INCOMPLETE, Finding
 from odradek.sql.planner.processing_log import ProcessingFailure
 from odradek.sql.planner.realignment import Realignment
 from odradek.sql.planner.topology import RunnableQuery, build
-from odradek.sql.running.output_guard import OutputGuard
 from odradek.sql.running.repartitioning import carry_over_progress, find_realignments
+from odradek.sql.running.runner_base import Runner
 from odradek.sql.running.view_limits import look_up_limits
 from odradek.sql.running.view_placement import view_placement
 from odradek.sql.running.view_progress import ViewProgress
@@ -37,7 +35,6 @@ from odradek.sql.server.cluster import Cluster
 from odradek.sql.server.failure_marks import MARK_NAME, failure_mark
 from odradek.sql.server.services import Services
 from odradek.sql.server.settings import (
-    ERRORS_KEPT,
     QUERIES_FILE,
     RETRY_INITIAL_MS,
     RETRY_MAX_MS,
@@ -46,16 +43,16 @@ from odradek.sql.server.settings import (
     SqlSettings,
 )
 from odradek.sql.server.state import Deployment
-from odradek.sql.server.visibility import allows
 from odradek.sql.sources.source_catalogs import SourceCatalogs
 from odradek.sql.sources.view_fences import ViewFences
 from odradek.sql.sources.view_starts import ViewStarts
 from odradek.sql.views.key_change import KeyChanged, last_use_of_key_ms
 from odradek.sql.views.problems import total_counts
+from odradek.sql.views.publisher import ROWS
 from odradek.sql.views.topology import RunnableView
 from odradek.streams.assignment.partitions import PartitionCountChanged
 from odradek.streams.assignment.task_id import HostInfo
-from odradek.streams.errors import RecordError, ValueTooLarge
+from odradek.streams.errors import ValueTooLarge
 from odradek.streams.query.routing import Router
 from odradek.streams.query.scans import StoreCodec
 from odradek.streams.runtime.clients import Environment
@@ -65,12 +62,9 @@ from odradek.streams.runtime.status import distinct_warnings, dropped_by_reason
 from odradek.streams.runtime.time_sharing import TimeAccount
 from odradek.streams.runtime.worker import Worker
 from odradek.streams.settings import StreamsSettings
-from odradek.web.access.caller import Need
 
 log = logging.getLogger("odradek.sql")
 
-# The client id of an engine that runs inside a shell or a program. It has no endpoint, so it must not take partitions from a server.
-_EMBEDDED_CLIENT: Final = "odradek-sql-embedded"
 _MEMBERS_CHECK_S: Final = 1.0
 _RECOVERY_POLL_S: Final = 0.1
 _KEY_CHECK_S: Final = 5.0
@@ -108,6 +102,11 @@ def needs_thread(deployment: Deployment) -> bool:
     return deployment.record.owner is not None and _COSTLY.search(deployment.query.statement) is not None
 
 
+def _belongs_to_circuit(deployment: Deployment) -> bool:
+    """Such a view has this runner only while its source is being dropped."""
+    return isinstance(deployment.query.plan, ViewQueryPlan) and deployment.query.plan.database is not None
+
+
 def build_query(
     services: Services,
     deployment: Deployment,
@@ -140,81 +139,45 @@ def build_query(
 
 
 @final
-class QueryRunner:
+class QueryRunner(Runner):
     """Without an `endpoint`, the engine is embedded, and runs the query only while no server does."""
+
+    view: ViewProgress | None
 
     def __init__(
         self, services: Services, catalogs: SourceCatalogs, deployment: Deployment, endpoint: HostInfo | None, is_paused: Callable[[], bool]
     ) -> None:
-        self.deployment = deployment
+        super().__init__(services, deployment, is_paused)
         self.has_thread = needs_thread(deployment)
-        self.running: Running | None = None
-        self.errors: deque[dict[str, Any]] = deque(maxlen=services.settings[ERRORS_KEPT])
-        self.warnings: list[str] = []
         self._missed: list[str] = []
-        self.has_failed = False
+        self._has_failed = self._runs_elsewhere = False
         # Whether the view has stopped until a source table has its former key again.
         self.awaits_key = False
         self._key_uses_ms: dict[str, int] = {}
-        # Why the query is suspended. It then processes nothing, but keeps its offsets and its state.
-        self.denial: str | None = None
-        self._owner = services.access.owner(deployment.record.owner)
-        self._owner.request = f"query {deployment.query.id}"
-        self._checks_owner = False
-        self.runs_elsewhere = False
-        # Whether a pull query has waited for the records that were there when the query started.
-        self.is_warm = False
         plan = deployment.query.plan
         self.view = ViewProgress(services.cluster, deployment.application_id, plan) if isinstance(plan, ViewQueryPlan) else None
-        # Set for a view.
-        self.output: OutputGuard | None = None
-        # What is done, or can be done, about a view whose plan is wrong.
-        self.remedy: Callable[[], str] = str
         self.time_account = None if self.view is None else TimeAccount(services.view_time)
         self._state_path: Path | None = None
-        self._services = services
         self._catalogs = catalogs
         self._endpoint = endpoint
-        self._is_paused = is_paused
-        self._stopping = asyncio.Event()
         # The delay before the next run, and the loop's time at the start of the run that failed last.
         self._delay: asyncio.Future[Any] | None = None
         self._failed_start_s = 0.0
         if problem := deployment.query.problem:
             self.denial = f"the query has stopped, because {problem}. Its result is outdated: drop it, and create it again."
-            self.errors.append({"timestamp": time.time_ns() // 1_000_000, "errorMessage": self.denial, "type": "USER"})
+            self._add_error(self.denial, "USER")
 
     @property
-    def status(self) -> str:
-        return "ERROR" if self.has_failed or self.denial else "PAUSED" if self._is_paused() else "RUNNING"
+    def has_failed(self) -> bool:
+        return self._has_failed
 
     @property
-    def is_active(self) -> bool:
-        """Whether waiting for the query's progress makes sense."""
-        return self.status == "RUNNING" and not self._stopping.is_set()
+    def runs_elsewhere(self) -> bool:
+        return self._runs_elsewhere
 
-    def _missing_permissions(self) -> list[tuple[str, str]]:
-        return [(operation.name, topic) for operation, topic in self.deployment.needs if not allows(self._owner, operation, topic)]
-
-    def check_owner(self) -> None:
-        """Suspend or resume the query according to its owner's current ACLs."""
-        if not self._checks_owner:
-            return
-        owner, missing, denial = self._owner, self._missing_permissions(), None
-        if missing:
-            acls = " and ".join(f"{operation.title()} on the topic {topic}" for operation, topic in missing)
-            cause = f"lacks {acls}" if owner.meets(Need.READ) else "was deleted"
-            denial = (
-                f"the query is suspended, because its owner {who(owner.principal)} {cause}. Its result is outdated until that is fixed."
-            )
-        elif not owner.has_acls and not self.runs_elsewhere:
-            denial = "the query is suspended, because it has an owner, whose ACLs only a server with --kafka-acls can enforce."
-        if denial is not None and denial != self.denial:
-            for operation, topic in missing:
-                owner.audit(operation, "TOPIC", topic, allowed=False)
-            self.errors.append({"timestamp": time.time_ns() // 1_000_000, "errorMessage": denial, "type": "USER"})
-            log.warning("a persistent query is suspended", extra={"query": self.deployment.query.id, "reason": denial})
-        self.denial = denial
+    @property
+    def has_joined(self) -> bool:
+        return self.running is not None and self.running.instance.state is InstanceState.RUNNING
 
     def _is_held(self) -> bool:
         """Streams calls this before each batch. Another thread must not change the runner."""
@@ -250,9 +213,11 @@ class QueryRunner:
         if self.view is not None and deployment.query.sink is not None:
             self.deployment, self.view.name = deployment, deployment.query.sink
 
-    def stop(self) -> None:
-        """Make `run` commit and return."""
-        self._stopping.set()
+    async def leads_replacement(self) -> bool:
+        """That is the server with the first compute task."""
+        if not (self.running and self.is_active and self.view) or self.view.is_backfilling:
+            return False
+        return any(await self.call_unless_busy(lambda worker: 0 in worker.local_stores(ROWS)))
 
     async def recover(self, since_s: float) -> bool:
         """Return whether the query is active. If a run that started before `since_s` has failed, restart it first, without the delay."""
@@ -265,7 +230,7 @@ class QueryRunner:
         return self.is_active
 
     async def run(self, wait_for_inputs: Callable[[], Awaitable[None]]) -> None:
-        if self.deployment.query.problem:
+        if self.deployment.query.problem or _belongs_to_circuit(self.deployment):
             await self._stopping.wait()
             return
         settings, clock = self._services.settings, asyncio.get_running_loop().time
@@ -277,7 +242,7 @@ class QueryRunner:
         while not self._stopping.is_set():
             started_s = clock()
             try:
-                self.runs_elsewhere = self._endpoint is None and bool(await self._members())
+                self._runs_elsewhere = self._endpoint is None and bool(await self._members())
                 self._checks_owner = self.deployment.record.owner is not None
                 if not self.runs_elsewhere and await self._unless_stopped(wait_for_inputs()):
                     await self._run_instance()
@@ -297,7 +262,7 @@ class QueryRunner:
             last_use_ms = await self._last_use_of_key_ms(change)
             if last_use_ms > change.timestamp_ms:
                 self._key_uses_ms[change.source.topic] = last_use_ms
-                self.has_failed = self.awaits_key = False
+                self._has_failed = self.awaits_key = False
                 return
             self._failed_start_s = started_s
             if not self.awaits_key:
@@ -330,23 +295,13 @@ class QueryRunner:
 
     async def faults(self) -> list[Finding]:
         """What is known to make the query's result wrong or incomplete. Call `update_warnings` first."""
-        found, missed = [], self._missed
-        if self.has_failed:
-            error = self.errors[-1]["errorMessage"].rstrip(".")
-            found.append(Finding(f"the query failed: {error}. It resumes when the cause is gone.", INCOMPLETE))
-        if self.denial is not None:
-            found.append(Finding(self.denial, INCOMPLETE))
+        found, missed = self._stop_faults(has_failed=self.has_failed), self._missed
         if self.view is not None:
             of_workers = await self.call_unless_busy(Worker.offset_values)
             faults, counts = await self.view.faults({partition: values for local in of_workers for partition, values in local.items()})
             found += faults + [Finding(text, INCOMPLETE) for text in self._retyped_inputs()]
             missed = stored_warnings(self.deployment.query.plan.topics, counts)
         return found + [Finding(text, INCOMPLETE) for text in missed]
-
-    def _retyped_inputs(self) -> list[str]:
-        query = self.deployment.query
-        causes = unreadable_view_columns(query, self._services.state.catalog)
-        return [f"the view no longer follows its input: {cause}. {self.remedy()}" for cause in causes]
 
     async def _read_missed_records(self, topics: list[str]) -> None:
         """The committed offsets also cover the tasks of other servers."""
@@ -377,7 +332,7 @@ class QueryRunner:
 
     async def _run_instance(self) -> None:
         services, deployment = self._services, self.deployment
-        extra = {"client.id": _EMBEDDED_CLIENT} if self._endpoint is None else {"application.server": str(self._endpoint)}
+        extra = {"client.id": EMBEDDED_CLIENT} if self._endpoint is None else {"application.server": str(self._endpoint)}
         offset_values: dict[str, int] = {}
         query = await asyncio.to_thread(build_query, services, deployment, extra, None, offset_values)
         if deployment.is_repartitioned:
@@ -460,20 +415,16 @@ class QueryRunner:
             await asyncio.sleep(_MEMBERS_CHECK_S)
             if self.has_failed:
                 healthy_checks = healthy_checks + 1 if await _is_working(instance) else 0
-                self.has_failed = healthy_checks < _HEALTHY_CHECKS
+                self._has_failed = healthy_checks < _HEALTHY_CHECKS
             if self._endpoint is None:
                 with suppress(Exception):
-                    if not all(client_id.startswith(_EMBEDDED_CLIENT) for client_id in await self._members()):
+                    if not all(client_id.startswith(EMBEDDED_CLIENT) for client_id in await self._members()):
                         return
         await self._stopping.wait()
 
     def _note(self, error: Exception) -> None:
-        query_id = self.deployment.query.id
-        self.has_failed, message = True, _explained(error, query_id, is_view=self.view is not None)
-        kind = "USER" if isinstance(error, RecordError | SqlError) else "SYSTEM"
-        self.errors.append({"timestamp": time.time_ns() // 1_000_000, "errorMessage": message, "type": kind})
-        log.error("a persistent query failed and will be restarted", extra={"query": query_id, "reason": message})
-        self._services.processing_log.record_crash(query_id, message)
+        self._has_failed = True
+        self._report_failure(error, _explained(error, self.deployment.query.id, is_view=self.view is not None))
 
 
 async def _prepare_staging_topic(cluster: Cluster, deployment: Deployment) -> None:
@@ -481,10 +432,7 @@ async def _prepare_staging_topic(cluster: Cluster, deployment: Deployment) -> No
     if deployment.phase == "LIVE":
         await cluster.delete_topics([deployment.staging_topic])
     elif not await cluster.committed_offsets(deployment.application_id):
-        plan = view_plan_of(deployment.query)
-        limit = await cluster.retention_settings(plan.sink.topic, ["max.message.bytes"])
-        settings = {"cleanup.policy": "compact"} | {name: value for name, value in limit.items() if value}
-        await cluster.create_topic(deployment.staging_topic, NewTopic(plan.partitions, await cluster.internal_replicas(), settings))
+        await create_staging_topic(cluster, deployment)
 
 
 async def _is_working(instance: Instance) -> bool:

@@ -6,18 +6,21 @@ from collections.abc import Mapping
 
 from odradek.sql.ddl.view_query import view_plan_of
 from odradek.sql.planner.environment import ViewHealth
-from odradek.sql.running.runner import QueryRunner
+from odradek.sql.running.runner_base import Runner
 from odradek.sql.running.view_progress import ViewProgress
 from odradek.sql.server.services import Services
 from odradek.sql.views.problems import unreadable_offsets
 
 
-async def view_health(services: Services, runners: Mapping[str, QueryRunner], query_id: str) -> ViewHealth:
+async def view_health(services: Services, runners: Mapping[str, Runner], query_id: str) -> ViewHealth:
     """A view that has not started is not wrong. Raises ClientError."""
     deployment = services.state.deployments.get(query_id)
     if deployment is None:
         return ViewHealth()
     cluster, plan = services.cluster, view_plan_of(deployment.query)
+    if plan.database is not None:
+        runner = runners.get(query_id)
+        return ViewHealth(runner is not None and runner.view is not None and (runner.has_failed or await runner.view.has_errors()))
     offsets = (await cluster.admin.committed_offsets([deployment.application_id])).single()
     has_failed = query_id in runners and runners[query_id].has_failed
     is_wrong = has_failed or await ViewProgress(cluster, deployment.application_id, plan).has_errors()

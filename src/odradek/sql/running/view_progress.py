@@ -75,6 +75,14 @@ class ViewProgress:
         return self._complete_s is None
 
     @property
+    def is_topic_backfilling(self) -> bool:
+        return self.is_backfilling
+
+    @property
+    def topic_complete_ms(self) -> Mapping[str, int]:
+        return self.complete_ms
+
+    @property
     def is_behind(self) -> bool:
         return self._complete_s is not None and self._now_s() - self._complete_s > BEHIND_S
 

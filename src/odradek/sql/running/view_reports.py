@@ -1,4 +1,4 @@
-"""Reports the condition of a materialized view to the readers of its topic, such as sinks. Every server that runs the view does this."""
+"""Reports the condition of a materialized view to the readers of its topic, such as sinks."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from odradek.client.admin.admin_client import wall_clock_ms
 from odradek.client.history.view_heartbeats import ViewHeartbeat, view_heartbeat_group, write_view_heartbeat
 from odradek.sql.ddl.view_query import view_plan_of
 from odradek.sql.running.output_guard import OutputGuard
-from odradek.sql.running.runner import QueryRunner
+from odradek.sql.running.runner_base import Runner
 from odradek.sql.server.services import Services
 from odradek.sql.sources.source_catalogs import DENIED_RETRY_S, LOOKUP_S_MAX
 from odradek.sql.sources.source_health import Origin
@@ -32,21 +32,24 @@ _REPEAT_MS: Final = 9_000
 
 @final
 class ViewReports:
-    def __init__(self, services: Services, queries: PersistentQueries, runner: QueryRunner, guard: OutputGuard) -> None:
+    def __init__(self, services: Services, queries: PersistentQueries, runner: Runner, guard: OutputGuard) -> None:
         self._services, self._queries, self._runner, self._guard = services, queries, runner, guard
         self._topic = view_plan_of(runner.deployment.query).sink.topic
         self._written: ViewHeartbeat | None = None
         self._denied_until_s = 0.0
 
     async def run(self) -> None:
-        """A replacement has no readers yet, but its guard needs the same news."""
         while True:
             await asyncio.sleep(CHECK_S)
-            # During an outage, the last heartbeat ages.
-            with suppress(OdradekError, TimeoutError):
-                obstacle = await self._guard.examine(is_thorough=False)
-                if self._runner.deployment.phase == "LIVE" and not self._runner.runs_elsewhere:
-                    await self._report(obstacle)
+            await self.check()
+
+    async def check(self) -> None:
+        """A replacement has no readers yet, but its guard needs the same news."""
+        # During an outage, the last heartbeat ages.
+        with suppress(OdradekError, TimeoutError):
+            obstacle = await self._guard.examine(is_thorough=False)
+            if self._runner.deployment.phase == "LIVE" and self._runner.reports_status:
+                await self._report(obstacle)
 
     async def _report(self, obstacle: ViewCondition | None) -> None:
         condition = obstacle or _staleness(self._runner) or self._input_staleness() or ViewCondition.CURRENT
@@ -73,7 +76,7 @@ class ViewReports:
         progress = self._runner.view
         if progress is None or not self._services.state.catalog.sinks_of([name]):
             return None
-        return min(progress.complete_ms.values(), default=None)
+        return min(progress.topic_complete_ms.values(), default=None)
 
     def _input_staleness(self) -> ViewCondition | None:
         queries = self._queries
@@ -95,11 +98,11 @@ class ViewReports:
                     await self._services.cluster.admin.delete_groups([view_heartbeat_group(self._topic)])
 
 
-def _staleness(runner: QueryRunner) -> ViewCondition | None:
+def _staleness(runner: Runner) -> ViewCondition | None:
     if runner.status == "ERROR":
         return ViewCondition.FAILED
     if runner.status == "PAUSED":
         return ViewCondition.PAUSED
-    if runner.view is not None and (runner.view.is_backfilling or runner.view.is_behind):
+    if runner.view is not None and (runner.view.is_topic_backfilling or runner.view.is_behind):
         return ViewCondition.BEHIND
     return None

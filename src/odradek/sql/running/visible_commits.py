@@ -10,7 +10,7 @@ from contextlib import suppress
 from typing import Final
 
 from odradek.sql.running.peers import Peers
-from odradek.sql.running.runner import QueryRunner
+from odradek.sql.running.runner_base import Runner
 from odradek.sql.views.publisher import ROWS
 from odradek.streams.query.model import StoreUnavailable
 from odradek.streams.runtime.worker import Worker
@@ -18,7 +18,7 @@ from odradek.streams.runtime.worker import Worker
 _POLL_S: Final = 0.002
 
 
-async def await_visible_commits(runner: QueryRunner, peers: Peers | None) -> None:
+async def await_visible_commits(runner: Runner, peers: Peers | None) -> None:
     """Wait for all servers. One that cannot be reached returns no rows either, and an older one does not hold back its writes."""
     await await_local_commits(runner)
     if peers is None or runner.running is None:
@@ -33,7 +33,7 @@ async def await_visible_commits(runner: QueryRunner, peers: Peers | None) -> Non
             await peers.post(host, "commits", {"queryId": runner.deployment.query.id}, bool)
 
 
-async def await_local_commits(runner: QueryRunner) -> None:
+async def await_local_commits(runner: Runner) -> None:
     """Wait for the outcome of the commits that this server's workers have requested so far."""
     awaited = await _open_commits(runner)
     while awaited:
@@ -41,7 +41,7 @@ async def await_local_commits(runner: QueryRunner) -> None:
         awaited &= await _open_commits(runner)
 
 
-async def _open_commits(runner: QueryRunner) -> set[tuple[int, int]]:
+async def _open_commits(runner: Runner) -> set[tuple[int, int]]:
     """The position of each committing worker, with the number of its commit."""
     if runner.running is None:
         return set()

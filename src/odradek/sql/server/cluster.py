@@ -16,6 +16,7 @@ from odradek.client import Admin, AdminClient, BrokerError, ClientError, Consume
 from odradek.client.admin.core.offset_calls import ListOffsets
 from odradek.client.connection.core.lookups import RecentLeaders
 from odradek.client.connection.requester import Deadline
+from odradek.client.consumer.core.fetch_calls import IsolationLevel
 from odradek.client.history.completeness import TableTopic
 from odradek.client.history.core.completeness import Cause
 from odradek.client.history.core.divergence import LogDiverged
@@ -162,6 +163,16 @@ class Cluster:
 
     async def end_offsets(self, partitions: Collection[TopicPartition]) -> dict[TopicPartition, int]:
         return (await self.admin.offsets_at(partitions, LATEST_TIMESTAMP, timeout_s=self.timeout_s)).all()
+
+    async def available_end_offsets(self, partitions: Collection[TopicPartition]) -> dict[TopicPartition, int]:
+        """Like `end_offsets`, without the partitions that have an error."""
+        return (await self.admin.offsets_at(partitions, LATEST_TIMESTAMP, timeout_s=self.timeout_s)).done if partitions else {}
+
+    async def poll_stable_offsets(self, partitions: Collection[TopicPartition]) -> dict[TopicPartition, int]:
+        """Like `poll_end_offsets`, for the last stable offsets."""
+        lookup = self._polled_leaders.lookup(asyncio.get_running_loop().time())
+        call = ListOffsets(LATEST_TIMESTAMP, isolation_level=IsolationLevel.READ_COMMITTED, lookup=lookup)
+        return (await self.admin.requester.ask(call, partitions, Deadline.after(self.timeout_s))).all()
 
     async def poll_end_offsets(self, partitions: Collection[TopicPartition]) -> dict[TopicPartition, int]:
         """Like `end_offsets`, for a caller that repeats this many times a second."""

@@ -168,8 +168,9 @@ class CommandLog:
         """Apply the commands that are committed by now, if the topic exists."""
         await self.wait_until_current()
         await self.open(create=False)
-        if self._reader is not None:
-            await self._reader.catch_up()
+        if (reader := self._reader) is not None:
+            # On the reader's own connection, this request would wait for its long poll.
+            await reader.reached(await self._cluster.poll_stable_offsets([self._partition]))
 
     async def reached(self, offset: int) -> None:
         """Wait until the records before `offset` are applied."""

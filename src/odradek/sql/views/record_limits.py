@@ -60,6 +60,10 @@ class OversizedRows:
         """Call this for each change of the result. A deletion has the size 0."""
         is_oversized = size_bytes > self._bytes_max
         if self._omitted.update(key, is_omitted=is_oversized):
-            message = f"The row with the key {_KEYS.repr(list(key))} takes {size_bytes:,} bytes, but the limit is {self._bytes_max:,}."
-            self._problems.log(ProcessingFailure("serialization", message, ()))
+            self._problems.log(oversized_failure(key, size_bytes, self._bytes_max))
         return is_oversized
+
+
+def oversized_failure(key: Row, size_bytes: int, bytes_max: int) -> ProcessingFailure:
+    message = f"The row with the key {_KEYS.repr(list(key))} takes {size_bytes:,} bytes, but the limit is {bytes_max:,}."
+    return ProcessingFailure("serialization", message, ())
