@@ -1,6 +1,7 @@
 """Streams and persistent SQL queries compared with warm Kafka Streams: input records per CPU second, and peak memory.
 
     python -m benchmarks.streams [--jobs map,window,regroup,join] [--libraries odradek,sql,java,quix] [--quick]
+    python -m benchmarks.streams --jobs hopping,uncached --libraries odradek,quix
 
 It prints a Markdown table and its method. Run it in a compiled checkout (`make compile`). Quix Streams runs only if you name it, and is
 then installed into a separate, cached environment.
@@ -42,6 +43,9 @@ from tests.streams.differential import java_driver
 from tests.support import reference_kafka
 
 JOBS: Final = {"map": "Filter and map", "window": "Tumbling window", "regroup": "Repartition and window", "join": "Stream-table join"}
+# These run only if you name them, and only in Streams and Quix Streams. Both write every update of a hopping mean.
+UPDATE_JOBS: Final = {"hopping": "Hopping mean, every update", "uncached": "The same with caching=False in Streams"}
+WINDOWS_PER_RECORD: Final = 5
 GUARANTEES: Final = {"at_least_once": "at least once", "exactly_once_v2": "exactly once"}
 LIBRARIES: Final = {"odradek": "Streams", "sql": "SQL", "java": "Kafka Streams", "quix": "Quix Streams"}
 QUIX_VERSION: Final = "3.28.1"
@@ -214,7 +218,8 @@ def measure(broker: Broker, directory: Path, library: str, run: Runner, job: str
     marks = int(passes * orders * UNTIMED_SHARE) + table_count, passes * orders + table_count
     result = run([broker.address, job, guarantee, str(work), output, *map(str, marks)])
     written = sum(end_offsets(broker, output, PARTITION_COUNT))
-    expected = {"map": orders // 2, "window": USER_COUNT * 0.99, "regroup": 1_000, "join": orders}[job]
+    expected_by_job = {"map": orders // 2, "window": USER_COUNT * 0.99, "regroup": 1_000, "join": orders}
+    expected = orders * WINDOWS_PER_RECORD if job in UPDATE_JOBS else expected_by_job[job]
     # Quix Streams stops in mid-input, and emits a window only when it closes.
     if written < (expected if library != "quix" else 0 if job in ("window", "regroup") else expected * 0.9):
         raise NotMeasurable(f"{output} wrote {written} records instead of at least {expected:.0f}")
@@ -256,24 +261,25 @@ def node_with_input(order_count: int) -> Iterator[tuple[Broker, Path]]:
 
 
 def table(results: Results, libraries: Sequence[str]) -> str:
-    """Medians, with their ratios to Kafka Streams."""
+    """Medians, with their ratios to Kafka Streams, or else to Quix Streams."""
+    peer = "java" if "java" in libraries else "quix"
     names = [LIBRARIES[library] for library in libraries]
     lines = [f"| Job | {' | '.join(names)} | Peak MiB, in the same order |", f"|---|{'--:|' * (len(names) + 1)}"]
 
     def cells(medians: Mapping[str, float]) -> list[str]:
-        java = medians.get("java")
-        return [f"{value:.0f}" + (f" ({value / java:.2f}×)" if java and name != "java" else "") for name, value in medians.items()]
+        base = medians.get(peer)
+        return [f"{value:.0f}" + (f" ({value / base:.2f}×)" if base and name != peer else "") for name, value in medians.items()]
 
     for (job, guarantee), found in results.items():
         rates = cells({name: statistics.median(run.records_per_cpu_s / 1_000 for run in found[name]) for name in libraries})
         memory = cells({name: statistics.median(run.peak_mib for run in found[name]) for name in libraries})
-        lines.append(f"| {JOBS[job]}, {GUARANTEES[guarantee]} | {' | '.join(rates)} | {' / '.join(memory)} |")
+        lines.append(f"| {(JOBS | UPDATE_JOBS)[job]}, {GUARANTEES[guarantee]} | {' | '.join(rates)} | {' / '.join(memory)} |")
     return "\n".join(lines)
 
 
 def method(options: argparse.Namespace) -> str:
     text = (
-        f"Thousands of input records per CPU second of the application's process, and the ratios to Kafka Streams. Each is the median of "
+        f"Thousands of input records per CPU second of the application's process, and the ratios to the peer. Each is the median of "
         f"{options.runs} runs, in which the libraries take turns. A run is a new application with one worker. It reads {options.orders:,} "
         f"JSON orders of about 150 bytes, with {USER_COUNT:,} keys in {PARTITION_COUNT} partitions; the first {UNTIMED_SHARE:.0%} are not "
         f"timed. The windows are one minute long, and the joined table has {USER_COUNT:,} rows. Settings are the defaults, but SQL uses "
@@ -283,15 +289,20 @@ def method(options: argparse.Namespace) -> str:
         "first run. SQL's memory is that of the whole server. "
     )
     if "quix" in options.libraries:
-        text += f"Quix Streams {QUIX_VERSION} reads the first {QUIX_ORDER_COUNT:,} orders, and emits only closed windows. "
+        text += f"Quix Streams {QUIX_VERSION} reads the first {QUIX_ORDER_COUNT:,} orders, and emits only closed tumbling windows. "
+    if UPDATE_JOBS.keys() & set(options.jobs):
+        text += (
+            f"For the hopping mean, both libraries write {WINDOWS_PER_RECORD} results per order, and commit every 5 s, which is the default "
+            "of Quix Streams. "
+        )
     return textwrap.fill(f"{text}{machine.description()}; {machine.today()}.", 140, break_on_hyphens=False)
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(prog="benchmarks.streams", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    choices = {"jobs": JOBS, "guarantees": GUARANTEES, "libraries": LIBRARIES}
+    choices = {"jobs": JOBS | UPDATE_JOBS, "guarantees": GUARANTEES, "libraries": LIBRARIES}
     for name, known in choices.items():
-        default = [one for one in known if one != "quix"]
+        default = [one for one in known if one != "quix" and one not in UPDATE_JOBS]
         parser.add_argument(f"--{name}", type=lambda text: text.split(","), default=default, help=f"default: {','.join(default)}")
     parser.add_argument("--runs", type=int, choices=range(1, 10, 2), default=3, help="a cell is the median of this many runs")
     parser.add_argument("--quick", action="store_true", help="a trial with few records, in which Java is not warm")
@@ -299,6 +310,8 @@ def main() -> int:
     for name, known in choices.items():
         if not set(getattr(options, name)) <= set(known):
             parser.error(f"--{name} takes some of {','.join(known)}")
+    if UPDATE_JOBS.keys() & set(options.jobs) and not set(options.libraries) <= {"odradek", "quix"}:
+        parser.error(f"the jobs {','.join(UPDATE_JOBS)} need --libraries odradek,quix")
     options.orders, options.warm_up_runs = (QUICK_ORDER_COUNT, 0) if options.quick else (ORDER_COUNT, JAVA_WARM_UP_RUNS)
     try:
         with node_with_input(options.orders) as (broker, directory):

@@ -9,7 +9,7 @@ from contextlib import asynccontextmanager
 
 from msgspec import Struct
 
-from odradek.streams import Streams, minutes, tumbling
+from odradek.streams import Materialized, Streams, hopping, minutes, seconds, tumbling
 from odradek.streams.runtime import launcher
 from odradek.streams.runtime.instance import Instance
 
@@ -72,6 +72,13 @@ def application(bootstrap: str, job: str, guarantee: str, directory: str, output
         grouped.windowed_by(tumbling(minutes(1), grace=0 if job == "window" else minutes(60))).aggregate(
             lambda: Totals(0, 0), add
         ).to_stream().to(output)
+    elif job in ("hopping", "uncached"):
+        app.settings["commit.interval.ms"] = 5_000
+        windows = orders.group_by_key().windowed_by(
+            hopping(minutes(1), seconds(12), grace=0), emit="each" if job == "hopping" else "update"
+        )
+        means = windows.mean("price", Materialized(caching=job == "hopping")).to_stream()
+        means.map(lambda window, mean: (window.key, {"start": window.start, "end": window.end, "mean": mean})).to(output)
     else:
         orders.join(app.table("users", value=User), enrich).to(output)
     return app

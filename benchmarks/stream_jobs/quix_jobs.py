@@ -44,6 +44,8 @@ def main(arguments: list[str]) -> None:
         results = orders.update(count).join_asof(users, on_merge=enrich)
     elif job == "window":
         results = orders.update(count).tumbling_window(60_000).agg(count=windows.Count(), sum=windows.Sum("price")).final()
+    elif job in ("hopping", "uncached"):
+        results = orders.update(count).hopping_window(60_000, 12_000).agg(mean=windows.Mean("price")).current()
     elif job == "regroup":
         regrouped = orders.update(count).group_by("item").update(count)
         results = regrouped.tumbling_window(60_000, grace_ms=3_600_000).agg(count=windows.Count(), sum=windows.Sum("price")).final()

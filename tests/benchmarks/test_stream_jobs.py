@@ -12,6 +12,8 @@ from benchmarks.stream_jobs.odradek_jobs import Enriched, Order, Sale, Totals, U
         ("map", [Sale(0, "ada", "FOOD", 10)]),
         ("window", [Totals(1, 5), Totals(2, 10)]),
         ("regroup", [Totals(1, 5), Totals(2, 10)]),
+        ("hopping", [{"start": 0, "end": 60_000, "mean": 5}] * 2),
+        ("uncached", [{"start": 0, "end": 60_000, "mean": 5}] * 2),
         ("join", [Enriched(0, 5, "Ada", "gold"), Enriched(1, 5, "Ada", "gold")]),
     ],
 )

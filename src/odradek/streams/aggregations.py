@@ -10,6 +10,7 @@ import builtins
 import operator
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
+from functools import lru_cache
 from typing import Any, TypeAlias
 
 from odradek.streams.errors import TopologyError
@@ -37,12 +38,20 @@ class Aggregator:
 
     def adder(self) -> Callable[[Any, Any, Any, Any], Any]:
         """Return the function that adds a record to a state. The state is None until there is an item."""
-        of = with_all_arguments(self.of) if callable(self.of) else self.of
+        select = with_all_arguments(self.of) if callable(self.of) else None
+        field = self.of if isinstance(self.of, str) else None
+        start, combine = self.start, self.combine
 
         def add(key: Any, value: Any, state: Any, record: Any) -> Any:
-            if value is not None and of is not None:
-                value = of(key, value, record) if callable(of) else value[of] if isinstance(value, Mapping) else getattr(value, of)
-            return state if value is None else self.merge(state, self.start(value, record.timestamp))
+            if value is None:
+                return state
+            if field is not None:
+                value = value[field] if _is_mapping(type(value)) else getattr(value, field)
+            elif select is not None:
+                value = select(key, value, record)
+            if value is None or (started := start(value, record.timestamp)) is None:
+                return state
+            return started if state is None else combine(state, started)
 
         return add
 
@@ -50,7 +59,14 @@ class Aggregator:
         return other if state is None else state if other is None else self.combine(state, other)
 
 
+@lru_cache(maxsize=1_024)
+def _is_mapping(kind: Any) -> bool:
+    return issubclass(kind, Mapping)
+
+
 def _number(item: Any) -> Any:
+    if type(item) is int or type(item) is float:
+        return item
     if isinstance(item, str | bytes | list | tuple):
         raise TypeError(f"{item!r:.60} is not a number; convert it first")
     # numpy's numbers overflow, and its booleans add up to True.

@@ -232,15 +232,21 @@ class AggregatableStream(Generic[K, V, ResultKey]):
         return self._summarize({name: aggregator}, store, emit, lambda states: aggregator.finish(states.get(name)))
 
     def _summarize(self, columns: dict[str, Aggregator], store: StoreLike, emit: Emit, view: Callable[[Any], Any]) -> Table[ResultKey, Any]:
-        adders = {name: each.adder() for name, each in columns.items()}
+        adders = [(name, each.adder()) for name, each in columns.items()]
 
         def add(key: Any, value: Any, states: Any, record: Any) -> Any:
-            return {name: adder(key, value, states.get(name), record) for name, adder in adders.items()}
+            # Before Python 3.12, a comprehension costs one more call.
+            added = {}
+            for name, adder in adders:
+                added[name] = adder(key, value, states.get(name), record)
+            return added
 
         def merge(first: Any, second: Any) -> Any:
             return {name: each.merge(first.get(name), second.get(name)) for name, each in columns.items()}
 
-        aggregation = Aggregation(dict, UserFunction(add, 2), None, UserFunction(merge, 2))
+        adder = UserFunction(add, 2)
+        adder.needs_only_timestamp = not any(callable(each.of) and UserFunction(each.of).parameter_count == 3 for each in columns.values())
+        aggregation = Aggregation(dict, adder, None, UserFunction(merge, 2))
         table = self._aggregate("KSTREAM-AGGREGATE-", aggregation, _without_value_type(store), UNKNOWN, None, emit)
         assert table.operator.store is not None
         table.operator.store.view = view

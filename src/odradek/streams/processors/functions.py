@@ -32,6 +32,8 @@ class UserFunction:
             raise TopologyError(f"{name} must take ({given}), (key, {given}) or (key, {given}, record)")
         self.omits_key = self._extra == 0
         self.parameter_count = operands + self._extra
+        # If this is set, a function with two operands gets the task's context in place of the metadata, which need not be created then.
+        self.needs_only_timestamp = False
 
     def shortest(self, context: TaskContext) -> Callable[..., Any]:
         """Like `with_key`, but a function that omits the key stays as it is."""
@@ -42,6 +44,8 @@ class UserFunction:
         function, metadata = self.function, context.metadata
         if self._extra == 1:
             return function
+        if self._extra == 2 and self.needs_only_timestamp:
+            return lambda key, first, second: function(key, first, second, context)
         if self._extra == 2:
             return lambda *arguments: function(*arguments, metadata())
         if self._operands == 1:

@@ -30,7 +30,7 @@ DEPTH_MAX: Final = 100
 _JSON_SCALARS: Final = frozenset({str, int, float, bool, type(None)})
 # Numbers, times and text. An object type would make numpy read the bytes of a record as a pointer.
 _NUMPY_KINDS: Final = "biufcmMSU"
-_TEXT: Final = frozenset({str})
+_LOOPED_ITEMS_MAX: Final = 16
 # By type: the conversions to and from JSON.
 _SCALARS: Final[dict[type, tuple[Callable[[Any], Any], Callable[[Any], Any]]]] = {
     **{kind: (str, kind) for kind in (float, complex, Decimal, Fraction, UUID)},
@@ -49,11 +49,20 @@ _TYPES: Final[dict[str, Any]] = {
 def is_plain(value: Any, depth: int = 0) -> bool:
     """Whether the value consists of exactly the types that JSON is read as."""
     kind = type(value)
-    if kind is dict and _TEXT.issuperset(map(type, value)):
+    if kind is dict:
+        for key in value:
+            if type(key) is not str:
+                return False
         value = value.values()
     elif kind is not list:
         return kind in _JSON_SCALARS
-    return _JSON_SCALARS.issuperset(map(type, value)) or (depth < DEPTH_MAX and all(is_plain(item, depth + 1) for item in value))
+    # For a few items, a loop takes less time than creating the iterators.
+    if len(value) > _LOOPED_ITEMS_MAX and _JSON_SCALARS.issuperset(map(type, value)):
+        return True
+    for item in value:  # noqa: SIM110
+        if type(item) not in _JSON_SCALARS and not (depth < DEPTH_MAX and is_plain(item, depth + 1)):
+            return False
+    return True
 
 
 def has_variable_offset(zone: tzinfo | None) -> bool:

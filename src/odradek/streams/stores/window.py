@@ -10,7 +10,7 @@ from typing import Any, TypeVar
 from odradek.streams.durations import TIME_MAX
 from odradek.streams.records import RawRecord, Windowed
 from odradek.streams.stores.segment_keys import window_key_reader
-from odradek.streams.stores.segmented import SegmentedSpec, SegmentedStore
+from odradek.streams.stores.segmented import TIME, SegmentedSpec, SegmentedStore
 from odradek.streams.stores.store import StoreContext
 
 K = TypeVar("K")
@@ -48,6 +48,10 @@ class WindowStore(SegmentedStore[K, V]):
 
     def time_ordered(self, key: bytes, suffix: bytes) -> bytes:
         return suffix[:8] + key + suffix[8:]
+
+    def key_frame(self, start: int) -> tuple[bytes, bytes]:
+        """What precedes and what follows the escaped key in the backend keys of a window."""
+        return TIME.pack(start // self.segment_ms), b"\0\0" + WINDOW_SUFFIX.pack(start, 0)
 
     def get(self, key: K, start: int) -> V | None:
         found = self._get(key, start, WINDOW_SUFFIX.pack(start, 0))
