@@ -15,7 +15,7 @@ def example(name):
 
 def test_the_snippets_of_the_manual_run(tmp_path):
     snippets = fenced_blocks(guide_and_reference("streams.md"), "python")
-    assert len(snippets) == 4
+    assert len(snippets) == 5
     (tmp_path / "manual.py").write_text("\n".join(snippets))
     runpy.run_path(str(tmp_path / "manual.py"))
 

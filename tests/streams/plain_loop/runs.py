@@ -52,14 +52,13 @@ def has_tables(seed):
     return seed % 3 > 0
 
 
-def run(seed, settings=None, omitted=frozenset(), *, tables=False):
+def run(seed, settings=None, omitted=frozenset(), *, tables=False, run_class=None):
     """Return the simulation's outcome. `settings` override those that the seed selects, and `omitted` has `parts` of its case."""
     world = World(seed)
     scene = cluster_scene(world, ClusterPlan(brokers_count=1), NODE_SETTINGS | SINGLE_NODE)
     with tempfile.TemporaryDirectory() as directory:
-        return run_scenario(
-            world, (_TableRun if tables else _WindowRun)(seed, scene, Path(directory), settings or {}, omitted).run(), scene
-        )
+        run_class = run_class or (_TableRun if tables else _WindowRun)
+        return run_scenario(world, run_class(seed, scene, Path(directory), settings or {}, omitted).run(), scene)
 
 
 class _Run:

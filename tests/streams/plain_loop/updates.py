@@ -15,6 +15,7 @@ from odradek.streams.backends.sqlite import SqliteDatabase
 from odradek.streams.processors.task import Task
 from odradek.streams.stores.backend import MemoryBackend
 from odradek.streams.testing.driver import TestDriver
+from tests.streams.plain_loop.update_runs import check_runtime
 
 KEYS = ("a", "b", "a\0", "ü", "", "k5", "k6")
 
@@ -240,3 +241,5 @@ if __name__ == "__main__":
     for each_seed in range(first, first + count):
         check_each_update(each_seed)
         check_expiry(each_seed)
+        if each_seed % 10 == 0:
+            check_runtime(each_seed)
