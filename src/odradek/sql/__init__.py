@@ -29,7 +29,7 @@ else:
             "subscribe": "odradek.sql.client.subscription",
             "table_function": "odradek.sql.functions.user_functions",
         },
-        extra="sql",
+        extra="sql-client",
     )
 
 __all__ = [

@@ -81,7 +81,7 @@ class Session:
                 producer = Producer(settings=self.settings.producer(self.job.producer_settings), token=self.job.token)
                 admin = await stack.enter_async_context(Admin(settings=self.settings.admin, token=self.job.token))
                 if self._has_server:
-                    with import_hint("the HTTP server of a worker", "registry"):
+                    with import_hint("the HTTP server of a worker", "worker"):
                         from odradek.worker.server import serving_worker
                     await stack.enter_async_context(serving_worker(self, self.settings, admin))
                 await self._check_topics(admin)

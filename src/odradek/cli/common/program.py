@@ -3,22 +3,19 @@
 from __future__ import annotations
 
 import argparse
-import importlib
-import importlib.util
 import logging
 import sys
-import traceback
 from collections.abc import Collection
 from pathlib import Path
-from types import ModuleType
 from typing import Any, Final, Protocol, TypeVar
 
 from odradek.base.structured_log import ROOT_LOGGER_NAME, LogFormat, configure, set_level
 from odradek.cli.common.assignments import parse_assignments
 from odradek.cli.common.chosen_cluster import BOOTSTRAP_SERVERS, add_bootstrap_arguments, settings_for
+from odradek.cli.common.program_import import failure_location, import_program
 from odradek.cli.problems import CommandFailed, ExitCode
 
-_FORMS: Final = "FILE.py, FILE.py:NAME or MODULE:NAME"
+_FORMS: Final = "FILE.py or MODULE, with :NAME to choose one of several"
 
 
 class Program(Protocol):
@@ -37,12 +34,17 @@ def add_program_arguments(parser: argparse.ArgumentParser, help_text: str = _FOR
 def add_run_arguments(parser: argparse.ArgumentParser, *, served: str, metavar: str) -> None:
     add_program_arguments(parser, metavar=metavar)
     parser.add_argument("--listen", metavar="[HOST:]PORT", help=f"serve {served}; the default host is 127.0.0.1")
+    parser.add_argument("--reload", action="store_true", help="for development: commit and restart when a Python file changes")
     parser.add_argument("-q", "--quiet", action="store_true", help="log only warnings and errors")
     add_bootstrap_arguments(parser)
 
 
 def prepare_run(options: argparse.Namespace, app: Program, *, listener_setting: str, logger_name: str) -> None:
     """Apply `--listen` and `--quiet`. A program that has set up logging keeps its handlers."""
+    from odradek.base.child_process import on_parent_exit, stop_gracefully
+
+    # The child of `--reload` must not outlive it.
+    on_parent_exit(stop_gracefully)
     if options.listen is not None:
         app.settings[listener_setting] = options.listen
     if options.quiet and logging.getLogger(logger_name).hasHandlers():
@@ -80,44 +82,26 @@ def load_program(options: argparse.Namespace, kind: type[P], context_settings: C
 def _imported(text: str, kind: type[P]) -> P:
     from odradek.client.services.programs import RunIntercepted, intercepting_run
 
-    if not is_program(text):
-        raise CommandFailed(f"{text!r} is not a program", help_line=f"write {_FORMS}", code=ExitCode.WRONG_USAGE)
     source, _, name = text.partition(":")
+    if not is_program(text) and not all(map(str.isidentifier, source.split("."))):
+        raise CommandFailed(f"{text!r} is not a program", help_line=f"write {_FORMS}", code=ExitCode.WRONG_USAGE)
     if source.endswith(".py") and not Path(source).is_file():
         raise CommandFailed(f"the file {source} does not exist")
     try:
         with intercepting_run():
-            module = _module(source, kind)
+            module = import_program(source, f"__{kind.__name__.lower()}_application__")
     except RunIntercepted as intercepted:
         if name or not isinstance(intercepted.app, kind):
             raise CommandFailed(f"{source} calls run() on import", help_line='put it below `if __name__ == "__main__":`') from None
         return intercepted.app
     except Exception as error:
-        raise CommandFailed(f"{source} cannot be loaded: {type(error).__name__}: {error}", why=_location(error, source)) from error
+        location = failure_location(error)
+        is_missing = location is None and isinstance(error, ModuleNotFoundError)
+        help_line = "run the command in the directory that has the module or its package, or name the file" if is_missing else None
+        raise CommandFailed(f"{source} cannot be loaded: {type(error).__name__}: {error}", why=location, help_line=help_line) from error
     found = {key: value for key, value in vars(module).items() if isinstance(value, kind) and name in ("", key)}
     if not found:
         raise CommandFailed(f"{source} has no {kind.__name__} object{name and f' named {name}'} at its top level")
     if len(set(map(id, found.values()))) > 1:
         raise CommandFailed(f"{source} has several applications: {', '.join(found)}", help_line=f"choose one: {source}:{min(found)}")
     return next(iter(found.values()))
-
-
-def _module(source: str, kind: type[Program]) -> ModuleType:
-    """As with `python FILE` and `python -m`, the program can import its neighbors."""
-    if not source.endswith(".py"):
-        sys.path.insert(0, str(Path.cwd()))
-        return importlib.import_module(source)
-    path = Path(source).resolve()
-    sys.path.insert(0, str(path.parent))
-    # The file's own name could shadow a module that is in use. Pickled state can refer to this name.
-    spec = importlib.util.spec_from_file_location(f"__{kind.__name__.lower()}_application__", path)
-    assert spec is not None
-    assert spec.loader is not None
-    module = sys.modules[spec.name] = importlib.util.module_from_spec(spec)
-    spec.loader.exec_module(module)
-    return module
-
-
-def _location(error: Exception, source: str) -> str | None:
-    frames = [frame for frame in traceback.extract_tb(error.__traceback__) if frame.filename == str(Path(source).resolve())]
-    return f"{source}:{frames[-1].lineno}: {frames[-1].line}" if frames else None

@@ -14,6 +14,10 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(options: argparse.Namespace) -> int:
+    if options.reload:
+        from odradek.cli.common.reloading import run_reloading
+
+        return run_reloading(options, "streams")
     app = load_application(options)
     prepare_run(options, app, listener_setting="query.listener", logger_name="odradek.streams")
     app.run()

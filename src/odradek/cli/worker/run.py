@@ -14,6 +14,10 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(options: argparse.Namespace) -> int:
+    if options.reload:
+        from odradek.cli.common.reloading import run_reloading
+
+        return run_reloading(options, "worker")
     from odradek.config.client.admin_settings import ADMIN_SETTINGS
     from odradek.config.client.consumer_settings import CONSUMER_SETTINGS
     from odradek.worker.settings import HTTP_LISTENER

@@ -1,0 +1,87 @@
+"""Imports a program from a file or a module name, and shows where that failed."""
+
+from __future__ import annotations
+
+import importlib
+import importlib.util
+import sys
+import sysconfig
+import traceback
+from pathlib import Path
+from types import ModuleType
+from typing import Final
+
+from odradek.base.interpreted import PACKAGE_DIRECTORY
+
+_LINES_SHOWN_MAX: Final = 8
+
+
+def import_program(source: str, script_name: str) -> ModuleType:
+    """`source` is a file or a module. A file outside a package gets `script_name`, because its own name could shadow a module."""
+    if not source.endswith(".py"):
+        sys.path.insert(0, str(Path.cwd()))
+        return importlib.import_module(source)
+    path = Path(source).resolve()
+    root = import_root(path)
+    parts = path.relative_to(root).with_suffix("").parts
+    if len(parts) == 1 or "." in parts[-1] or parts[0] in sys.modules:
+        return _run_script(path, script_name)
+    # The package must win against an installed copy, but a neighbor such as `shop/queue.py` must not shadow a library.
+    sys.path.insert(0, str(root))
+    sys.path.append(str(path.parent))
+    importlib.import_module(parts[0])
+    sys.path.remove(str(root))
+    sys.path.append(str(root))
+    return importlib.import_module(".".join(parts).removesuffix(".__init__"))
+
+
+def import_root(path: Path) -> Path:
+    """The directory that contains a file's outermost package, or else the file."""
+    root = path.parent
+    while root.name.isidentifier() and (root / "__init__.py").is_file():
+        root = root.parent
+    return root
+
+
+def _run_script(path: Path, name: str) -> ModuleType:
+    """The file can import its neighbors, as with `python FILE`. Below the working directory, it is also part of a namespace package."""
+    sys.path.insert(0, str(path.parent))
+    sys.path.append(str(Path.cwd()))
+    spec = importlib.util.spec_from_file_location(name, path)
+    assert spec is not None
+    assert spec.loader is not None
+    module = sys.modules[name] = importlib.util.module_from_spec(spec)
+    packages = path.parent.relative_to(Path.cwd()).parts if path.is_relative_to(Path.cwd()) else ()
+    if packages and all(map(str.isidentifier, packages)):
+        # As with `python -m`, relative imports follow the specification's name, and not `__name__`.
+        spec.name = ".".join((*packages, path.stem.replace(".", "_")))
+        module.__package__ = spec.parent
+    spec.loader.exec_module(module)
+    return module
+
+
+def failure_location(error: Exception) -> str | None:
+    """The application's lines that led to an error, with the innermost last. If there are none, those of the libraries."""
+    frames = [frame for frame in traceback.extract_tb(error.__traceback__) if not _is_loader(frame.filename)]
+    own = [frame for frame in frames if not _is_library(frame.filename)]
+    lines = [_line(frame.filename, frame.lineno, frame.line) for frame in own or frames]
+    if isinstance(error, SyntaxError) and error.filename is not None:
+        lines.append(_line(error.filename, error.lineno, error.text))
+    return "\n".join(lines[-_LINES_SHOWN_MAX:]) or None
+
+
+def _is_loader(file: str) -> bool:
+    return file.startswith("<frozen ") or file == importlib.__file__ or Path(file).resolve().is_relative_to(PACKAGE_DIRECTORY)
+
+
+def _is_library(file: str) -> bool:
+    """A compiled module's file name is relative to where it was built."""
+    path = Path(file)
+    is_installed = "site-packages" in path.parts or path.is_relative_to(sysconfig.get_path("stdlib"))
+    return is_installed or not path.is_absolute()
+
+
+def _line(file: str, number: int | None, text: str | None) -> str:
+    path = Path(file)
+    shown = path.relative_to(Path.cwd()) if path.is_relative_to(Path.cwd()) else path
+    return f"{shown}:{number}: {(text or '').strip()}"
