@@ -6,6 +6,7 @@ import re
 import shlex
 import signal
 import socket
+import sqlite3
 import subprocess
 import sys
 from contextlib import closing, contextmanager
@@ -53,6 +54,16 @@ def take_the_tour(session, process):
     assert "cents" in page("topic/customer-spend/search?limit=1")
     assert ">ordered_at</th>" in page("topic/orders/search?columns=1&limit=1")
 
+    sidebar = page("sql")
+    assert "Reads: orders" in sidebar
+    for topic in ("shipments", "customer-spend"):
+        assert f"SELECT * FROM `{topic}` LIMIT 100;" in sidebar
+    assert "shop-spend-changelog" not in sidebar
+    for dialect in ("standard", "ksqldb"):
+        assert "cents" in session.post("sql/run", {"sql": "SELECT * FROM `customer-spend` LIMIT 100;", "dialect": dialect}).text.lower()
+    definition = page(re.search(r'Read by: shelf_revenue</p>\s*<p><a class="small" href="/c/local/([^"]*)">Definition', sidebar)[1])
+    assert re.search(r"Reads:\s+orders.*Read by:\s+<a [^>]*>shelf_revenue</a>", definition, re.DOTALL)
+
     session.post("topic/payments.dead/dead-letters/retry?group=billing", {"records": "0:0"}).raise_for_status()
 
     read_until(process, "The retry succeeded")
@@ -77,6 +88,10 @@ def test_every_part_has_results_and_ctrl_c_cleans_up(tmp_path):
         with psycopg.connect(url, autocommit=True) as connection:
             for statement in (query, *re.findall(r"```sql\n(SELECT.*?)```", pages, re.DOTALL)):
                 assert connection.execute(statement).fetchall()
+            file, update = shlex.split(re.search(r"^    sqlite3 (.*)", guide, re.MULTILINE)[1])
+            with closing(sqlite3.connect(file, timeout=60)) as database, database:
+                assert database.execute(update).rowcount == 1
+            wait_until(lambda: connection.execute("SELECT * FROM shelf_revenue WHERE shelf = 'window'").fetchall())
         session = Session(re.search(r"^  Console +(\S+)", guide, re.MULTILINE)[1] + "/c/local/")
         with closing(session.client):
             take_the_tour(session, process)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import shlex
 import signal
 import tempfile
 from contextlib import suppress
@@ -58,7 +59,7 @@ async def _run(addresses: Addresses, directory: Path, rate: int) -> None:
                     tasks.create_task(work)
                 await shop.wait_for_results()
                 start.reschedule(None)
-                print_line(_guide(addresses, rate))
+                print_line(_guide(addresses, rate, shop.database_file))
         except TimeoutError:
             raise CommandFailed(
                 f"the demo was not ready after {START_S:.0f} seconds", help_line="check the machine's load, and run it again"
@@ -67,7 +68,7 @@ async def _run(addresses: Addresses, directory: Path, rate: int) -> None:
             raise failures.exceptions[0] from None
 
 
-def _guide(addresses: Addresses, rate: int) -> str:
+def _guide(addresses: Addresses, rate: int, database: Path) -> str:
     return f"""
 {addresses.table()}
 
@@ -82,5 +83,9 @@ Or read the orders and the view in another terminal:
     odradek consume orders -n 3 -b {addresses.bootstrap} --registry {addresses.url(REGISTRY)}
     odradek sql --server {addresses.url(SQL)} -e "{QUERY}"
     psql {addresses.postgres_url} -c "{QUERY}"
+
+The view shelf_revenue follows the shop's SQLite database. Move a product, and watch its chart:
+
+    sqlite3 {shlex.quote(str(database))} "UPDATE products SET shelf = 'window' WHERE name = 'desk'"
 
 The console is at {addresses.url(CONSOLE)}   stop and delete the data: Ctrl-C"""

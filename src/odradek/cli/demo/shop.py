@@ -5,6 +5,7 @@ orders (Avro) -> materialized view   -> product_revenue
                                      -> payments  -> Consumer.process -> payments.dead
                                      -> shipments -> share group -> dlq.shipments
 dlq.shipments -> file connector      -> oversized.txt
+shop.db       -> JDBC connector      -> products -> materialized view with product_revenue -> shelf_revenue
 """
 
 from __future__ import annotations
@@ -13,14 +14,17 @@ import asyncio
 import json
 import random
 import time
+from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
+from itertools import islice
 from pathlib import Path
 from typing import Any, Final, final
 
 import httpx
 
 import odradek.sql
+from odradek.cli.demo import product_database
 from odradek.cli.demo.billing import DEAD_LETTERS, PAYMENTS, Billing
 from odradek.cli.demo.servers import Addresses
 from odradek.cli.problems import CommandFailed
@@ -44,10 +48,14 @@ REQUEST_TIMEOUT_S: Final = 60.0
 POLL_S: Final = 0.3
 
 QUERY: Final = "SELECT * FROM product_revenue ORDER BY dollars DESC"
+SHELF_QUERY: Final = "SELECT * FROM shelf_revenue"
 STATEMENTS: Final = """
 CREATE STREAM orders WITH (KAFKA_TOPIC = 'orders', VALUE_FORMAT = 'AVRO');
 CREATE MATERIALIZED VIEW product_revenue WITH (KAFKA_TOPIC = 'product_revenue') AS
   SELECT product, count(*) AS orders, round(sum(cents) / 100.0, 2) AS dollars FROM orders GROUP BY product;
+CREATE TABLE products (name text PRIMARY KEY, shelf text) WITH (KAFKA_TOPIC = 'products', KEY_FORMAT = 'KAFKA', VALUE_FORMAT = 'JSON');
+CREATE MATERIALIZED VIEW shelf_revenue WITH (KAFKA_TOPIC = 'shelf_revenue') AS
+  SELECT shelf, sum(dollars) AS dollars FROM product_revenue JOIN products ON name = product GROUP BY shelf;
 """
 
 
@@ -67,6 +75,7 @@ class Shop:
 
     def __init__(self, addresses: Addresses, directory: Path) -> None:
         self.oversized_file = directory / "oversized.txt"
+        self.database_file = directory / "shop.db"
         self.billing = Billing(addresses.bootstrap)
         self._addresses = addresses
         self._directory = directory
@@ -74,13 +83,14 @@ class Shop:
         self._has_schema = asyncio.Event()
 
     async def prepare(self) -> None:
-        """Create the topics, the share group's configuration and the connector."""
+        """Create the topics, the share group's configuration, the database and the connectors."""
         topics = {
             "orders": NewTopic(partition_count=3),
             "shipments": NewTopic(partition_count=3),
             PAYMENTS: NewTopic(partition_count=3),
             DEAD_LETTERS: NewTopic(partition_count=1, settings=KEEPING_SETTINGS),
             "customer-spend": NewTopic(partition_count=3, settings={"cleanup.policy": "compact"}),
+            product_database.TOPIC: NewTopic(partition_count=1, settings={"cleanup.policy": "compact"}),
             DLQ: NewTopic(partition_count=1, settings={"errors.deadletterqueue.group.enable": "true", **KEEPING_SETTINGS}),
         }
         group = {
@@ -92,20 +102,23 @@ class Shop:
         async with Admin(self._addresses.bootstrap) as admin:
             (await admin.create_topics(topics)).all()
             (await admin.settings.alter({Resource(ResourceType.GROUP, SHARE_GROUP): group})).all()
-        connector = {
+        report = {
             "connector.class": "FileStreamSink",
             "topics": DLQ,
             "file": str(self.oversized_file),
             "value.converter": "org.apache.kafka.connect.storage.StringConverter",
         }
+        product_database.create_database(self.database_file, {dict(each.value)["product"] for each in islice(_samples(), FIRST_ORDERS)})
+        connectors = {"oversized-report": report, "product-database": product_database.connector_settings(self.database_file)}
         async with httpx.AsyncClient(timeout=REQUEST_TIMEOUT_S, trust_env=False) as http:
-            response = await http.put(f"{self._addresses.url(CONNECT)}/connectors/oversized-report/config", json=connector)
-        if response.is_error:
-            raise CommandFailed("the demo's connector was not created", why=response.text)
+            for name, settings in connectors.items():
+                response = await http.put(f"{self._addresses.url(CONNECT)}/connectors/{name}/config", json=settings)
+                if response.is_error:
+                    raise CommandFailed(f"the demo's connector {name} was not created", why=response.text)
 
     async def run_orders(self, rate: int) -> None:
         """Produce `rate` orders per second. The first one registers the schema."""
-        made = samples("orders", random.Random(7), keys=CUSTOMERS, skew=1, start_ms=int(time.time() * 1_000), step_ms=0)
+        made = _samples()
         async with Producer(self._addresses.bootstrap, value_serializer=self._serde) as producer:
             count = FIRST_ORDERS
             while True:
@@ -147,17 +160,23 @@ class Shop:
             await consumer.process(pack, concurrency=50)
 
     async def wait_for_results(self) -> None:
-        """Create the view, and return when records have reached the end of every branch."""
+        """Create the views, and return when records have reached the end of every branch."""
         await self._has_schema.wait()
         await asyncio.to_thread(self._execute, STATEMENTS)
         await self.billing.wait_for_dead_letter()
-        while not (self.oversized_file.exists() and self.oversized_file.stat().st_size and await asyncio.to_thread(self._execute, QUERY)):
+        while not (self.oversized_file.exists() and self.oversized_file.stat().st_size):
+            await asyncio.sleep(POLL_S)
+        while not await asyncio.to_thread(self._execute, SHELF_QUERY):
             await asyncio.sleep(POLL_S)
 
     def _execute(self, statements: str) -> bool:
         """Return whether the last statement has a row."""
         with odradek.sql.connect(self._addresses.url(SQL), dialect="standard") as sql:
             return bool(sql.execute(statements).fetchall())
+
+
+def _samples() -> Iterator[Any]:
+    return samples("orders", random.Random(7), keys=CUSTOMERS, skew=1, start_ms=int(time.time() * 1_000), step_ms=0)
 
 
 def _order_of(sample: dict[str, Any], ordered_at: datetime) -> Order:

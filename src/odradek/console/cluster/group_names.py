@@ -5,9 +5,10 @@ from __future__ import annotations
 import re
 from typing import Final
 
+from odradek.client.display.platform_topics import has_state_suffix
+
 # The service ID is between the prefix and `query_`.
 _QUERY_GROUP: Final = re.compile(r"_confluent-ksql-.*?query_(.+)")
-_INTERNAL_TOPIC: Final = re.compile(r"-(?:changelog|repartition|subscription-(?:registration|response)(?:-\d+)?-topic)$", re.IGNORECASE)
 
 
 def query_id(group_id: str) -> str | None:
@@ -21,4 +22,4 @@ def group_label(group_id: str) -> str:
 
 def is_internal_topic(topic: str, group_id: str) -> bool:
     """Whether the topic is named like a changelog or repartition topic of the Streams application with this group."""
-    return topic.startswith(f"{group_id}-") and _INTERNAL_TOPIC.search(topic) is not None
+    return topic.startswith(f"{group_id}-") and has_state_suffix(topic)

@@ -21,7 +21,7 @@ from odradek.console.cluster.sql_responses import QUERY_HEADERS, parse_columns, 
 from odradek.console.errors import Failure
 from odradek.console.http.page import Change, Page, Routes, command_line
 from odradek.console.http.streaming import Event
-from odradek.console.pages.sql_catalog import read_catalog, type_name
+from odradek.console.pages.sql_catalog import dependencies, read_catalog, type_name
 from odradek.console.pages.sql_charts import DISPLAYS, chart_events
 from odradek.console.pages.sql_secrets import check_sources, connector_secrets
 from odradek.console.redaction import hiding, redacted_json
@@ -94,7 +94,7 @@ async def query_page(page: Page) -> Response:
     query = next((one for one in found["queryDescriptions"] if one["id"] == query_id), None)
     if query is None:
         raise Failure(f"The query {query_id} does not exist", "It may have been terminated.", status=404)
-    return page.render("sql/query.html", query=redacted_json(query))
+    return page.render("sql/query.html", query=redacted_json(query), dependencies=dependencies(query, found["queryDescriptions"]))
 
 
 def _script(page: Page) -> tuple[list[syntax.Statement], dict[str, str]]:

@@ -1,10 +1,11 @@
-"""Reads what the SQL editor shows next to its text: the sources with their columns, and the server's dialect."""
+"""Reads what the SQL editor shows next to its text: the sources with their columns, the other topics, and the server's dialect."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
+from odradek.client.display.platform_topics import has_state_suffix, is_platform_topic
 from odradek.console.charts.column_types import is_number_type, is_time_type
 from odradek.console.cluster.services import Service
 from odradek.sql.dialect import DIALECT_SETTING, Dialect
@@ -20,12 +21,14 @@ class SourceColumn(NamedTuple):
 
 
 class Source(NamedTuple):
-    """`kind` is stream, table or view."""
+    """`kind` is stream, table or view. `query_id` is the query that defines it, and `read_by` has the sources derived from it."""
 
     name: str
     kind: str
     topic: str
     columns: list[SourceColumn]
+    query_id: str | None
+    read_by: list[str]
 
     @property
     def has_time(self) -> bool:
@@ -47,25 +50,50 @@ class Catalog(NamedTuple):
     sources: list[Source]
     dialects: Mapping[str, str]
     default_dialect: str
+    # The topics that no source declares. ksqlDB cannot query those, so it has none here.
+    topics: list[str]
+
+    def inputs_of(self, source: Source) -> list[str]:
+        return [other.name for other in self.sources if source.name in other.read_by]
 
 
 async def read_catalog(server: Service) -> Catalog:
     """Raises Failure."""
-    body = {"ksql": "DESCRIBE STREAMS; DESCRIBE TABLES; SHOW PROPERTIES;"}
-    streams, tables, listed = await server.call("POST", "ksql", body=body)
+    body = {"ksql": "DESCRIBE STREAMS; DESCRIBE TABLES; SHOW PROPERTIES; SHOW TOPICS;"}
+    streams, tables, listed, shown = await server.call("POST", "ksql", body=body)
     sources = list(map(_source, [*streams["sourceDescriptions"], *tables["sourceDescriptions"]]))
     sources.sort(key=lambda source: (source.is_internal, source.name))
     settings = {setting["name"]: setting.get("value") for setting in listed["properties"]}
     if DIALECT_SETTING not in settings:
-        return Catalog(sources, {"": _DIALECT_NAMES["ksqldb"]}, "")
+        return Catalog(sources, {"": _DIALECT_NAMES["ksqldb"]}, "", [])
     default = Dialect.of(settings).settings[DIALECT_SETTING]
-    return Catalog(sources, _DIALECT_NAMES | {default: f"{_DIALECT_NAMES[default]}, the server's default"}, default)
+    undeclared = {topic["name"] for topic in shown["topics"]} - {source.topic for source in sources}
+    topics = sorted(name for name in undeclared if not is_platform_topic(name, ()) and not has_state_suffix(name))
+    return Catalog(sources, _DIALECT_NAMES | {default: f"{_DIALECT_NAMES[default]}, the server's default"}, default, topics)
 
 
 def _source(described: Mapping[str, Any]) -> Source:
     columns = [SourceColumn(field["name"], _type_text(field["schema"]), field.get("type") == "KEY") for field in described["fields"]]
     kind = "view" if described.get("isView") else described["type"].lower()
-    return Source(described["name"], kind, described["topic"], columns)
+    query_id = next((query["id"] for query in described.get("writeQueries", ())), None)
+    return Source(described["name"], kind, described["topic"], columns, query_id, described.get("sourceConstraints", []))
+
+
+class Dependency(NamedTuple):
+    """A stream, table, view or topic, and the query that writes it, if any."""
+
+    name: str
+    query_id: str | None
+
+
+def dependencies(query: Mapping[str, Any], queries: Sequence[Mapping[str, Any]]) -> dict[str, list[Dependency]]:
+    """What a query reads, and what is computed from its result. The arguments are from SHOW QUERIES EXTENDED."""
+    writers = {sink: each["id"] for each in queries for sink in each.get("sinks", ())}
+    readers = [each for each in queries if not set(query.get("sinks", ())).isdisjoint(each.get("sources", ()))]
+    return {
+        "Reads": [Dependency(name, writers.get(name)) for name in query.get("sources", ())],
+        "Read by": [Dependency(sink, each["id"]) for each in readers for sink in each.get("sinks", ())],
+    }
 
 
 def type_name(name: str) -> str:
