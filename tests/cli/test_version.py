@@ -26,8 +26,9 @@ def test_version_is_one_line_for_people(capsys: pytest.CaptureFixture[str]) -> N
     assert "compiled" in line or "interpreted" in line
 
 
-def test_verbose_version_prints_one_module_a_line(capsys: pytest.CaptureFixture[str]) -> None:
+def test_verbose_version_counts_the_modules(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["version", "-v"]) == 0
 
     printed = capsys.readouterr().out
-    assert all(f"  {name} " in printed for name in hot_modules())
+    assert f" of {len(hot_modules())} modules are compiled" in printed
+    assert not all(name in printed for name in hot_modules())

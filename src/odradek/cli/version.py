@@ -25,7 +25,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     from odradek.cli.output.report import add_output_argument
 
     add_output_argument(parser)
-    parser.add_argument("-v", "--verbose", action="store_true", help="add the commit, the data format, and which modules are compiled")
+    parser.add_argument("-v", "--verbose", action="store_true", help="add the commit, the data format, and how much is compiled")
 
 
 def run(options: argparse.Namespace) -> int:
@@ -52,9 +52,12 @@ def _how_it_runs(compiled: Mapping[str, bool], stale: Sequence[str]) -> str:
 def _print_details(compiled: Mapping[str, bool], stale: Sequence[str]) -> None:
     print("commit {commit}, data format {data_format}".format_map(_release()))
     print(f"Python at {sys.executable}")
-    width = max((len(name) for name in compiled), default=0)
-    for name, is_machine_code in compiled.items():
-        print(f"  {name:<{width}}  {'compiled' if is_machine_code else 'interpreted'}{', older than its source' if name in stale else ''}")
+    interpreted = [name for name, is_machine_code in compiled.items() if not is_machine_code]
+    print(f"{len(compiled) - len(interpreted)} of {len(compiled)} modules are compiled; -o json lists them")
+    for name in interpreted if any(compiled.values()) else ():
+        print(f"  {name} is interpreted")
+    for name in stale:
+        print(f"  {name} is older than its source")
     if note := interpreted_notice():
         print(f"install note: {note}")
 

@@ -109,6 +109,21 @@ def test_deleted_topic_is_gone(shell: Shell, topic: str) -> None:
     assert topic not in shell("topic", "list").out
 
 
+def test_list_hides_the_topics_of_services_on_a_terminal(shell: Shell, work: ClusterWork, monkeypatch: pytest.MonkeyPatch) -> None:
+    hidden, shown = ["_service", "lister-totals-changelog"], "prices-changelog"
+    for name in (*hidden, shown):
+        work.create_topic(name, 1)
+    work.commit("lister", shown, {0: 0})
+    monkeypatch.setattr("odradek.cli.topic.list.terminal_width", lambda: 200)
+
+    listed = shell("topic", "list")
+
+    assert [name for name in (*hidden, shown, "__consumer_offsets") if name in listed.out] == [shown]
+    assert "internal topics; add --all" in listed.err
+    for options in (["--all"], ["-o", "json"]):
+        assert all(name in shell("topic", "list", *options).out for name in hidden)
+
+
 def test_list_has_internal_topics_unless_told_otherwise(shell: Shell, work: ClusterWork) -> None:
     work.commit("readers", "made", {0: 0}) if "made" in shell("topic", "list").out else work.find_coordinator("readers", 0)
 

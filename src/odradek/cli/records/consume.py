@@ -9,10 +9,12 @@ import re
 import sys
 import time
 from collections.abc import Sequence
+from contextlib import suppress
 from functools import partial
 from typing import Final
 
 from odradek.base.allocator_tuning import keep_freed_memory
+from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import InvalidInput
 from odradek.base.identifiers import TopicPartition
 from odradek.cli.common.assignments import parse_assignments
@@ -31,6 +33,7 @@ from odradek.cli.records.record_printing import BY_SCHEMA, DECODINGS, RecordPrin
 from odradek.cli.records.record_rate import RecordRate
 from odradek.client.consumer.consumer import Consumer
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
+from odradek.client.errors import BrokerError
 from odradek.client.selection.condition import condition
 from odradek.client.selection.position import END
 from odradek.client.selection.record_filter import Predicate
@@ -132,6 +135,18 @@ async def _consume(options: argparse.Namespace) -> int:
     return ExitCode.DONE
 
 
+async def _partition_count(consumer: Consumer, topic: str) -> int:
+    try:
+        return await consumer.partition_count(topic)
+    except BrokerError as error:
+        if error.code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
+            with suppress(BrokerError):
+                await consumer.partition_count(topic.upper())
+                help_line = f"did you mean {topic.upper()}? SQL names the topic of a view or a table in upper case"
+                raise CommandFailed(str(error), help_line=help_line) from error
+        raise
+
+
 async def _print_records(consumer: Consumer, options: argparse.Namespace, printing: RecordPrinting, line: StatusLine | PlainLines) -> None:
     wanted = ConsumeRange(consumer, options.begin, options.until, is_in_group=options.group is not None)
     if options.group is not None:
@@ -141,7 +156,7 @@ async def _print_records(consumer: Consumer, options: argparse.Namespace, printi
             [
                 TopicPartition(topic, index)
                 for topic in options.topics
-                for index in (options.partition or range(await consumer.partition_count(topic)))
+                for index in (options.partition or range(await _partition_count(consumer, topic)))
             ]
         )
     is_watched = options.until is None and not options.follow and sys.stdout.isatty() and sys.stderr.isatty()

@@ -21,7 +21,7 @@ from odradek.cli.common.target_topic import find_topic
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.cli.records import BINARY_PRIMITIVES
 from odradek.cli.records.record_writing import STANDARD_INPUT, RecordWriting
-from odradek.client.files.record_input import CSV, FORMATS, format_of
+from odradek.client.files.record_input import CSV, FORMATS, JSON, RECORDS, format_of
 from odradek.config.client.producer_settings import PRODUCER_SETTINGS
 
 if TYPE_CHECKING:
@@ -72,6 +72,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     times.add_argument("--time-from", metavar="FIELD", help="the value field with an ISO time or milliseconds")
     parser.add_argument("-Z", "--empty-is-null", action="store_true", help="an empty value deletes its key (a tombstone)")
     parser.add_argument("-z", "--compression", choices=CODECS, default="none")
+    parser.add_argument("--records-from", metavar="FIELD", help="JSON: the nested array with the records, such as features")
     parser.add_argument("--infer-types", action="store_true", help="CSV: write numbers, booleans and ISO dates, not text")
     parser.add_argument("--decimal", choices=(".", ","), metavar="MARK", help="CSV: . or , if the file is ambiguous")
     parser.add_argument("--date-order", choices=("dmy", "mdy", "ymd"), metavar="ORDER", help="CSV: dmy, mdy or ymd")
@@ -95,6 +96,10 @@ def _line_number(text: str) -> int:
 
 
 def run(options: argparse.Namespace) -> int:
+    if options.records_from is not None:
+        options.format = options.format or JSON
+        if options.format not in (JSON, RECORDS):
+            raise CommandFailed(f"--records-from needs JSON, not --format {options.format}", code=ExitCode.WRONG_USAGE)
     options.infer_types |= bool(options.decimal or options.date_order)
     if (options.infer_types or options.header_line) and CSV not in {options.format or format_of(name) for name in options.files}:
         raise CommandFailed("the CSV options need a CSV file", help_line="add --format csv", code=ExitCode.WRONG_USAGE)

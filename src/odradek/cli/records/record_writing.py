@@ -240,7 +240,8 @@ class RecordWriting:
         suggests_types = not (options.infer_types or options.values or self._encode_value)
         for name in options.files:
             with closing(self._opened(name)) as file:
-                records = records_in(file, _title(name), options.format or format_of(name), self._delimiter, csv=csv, on_note=_note)
+                format_ = options.format or format_of(name)
+                records = records_in(file, _title(name), format_, self._delimiter, csv=csv, array_path=options.records_from, on_note=_note)
                 for record in islice(records, SUGGESTION_ROWS_MAX):
                     if suggests_types and record.is_row and _suggest_types(record):
                         suggests_types = False

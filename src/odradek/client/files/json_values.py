@@ -8,7 +8,7 @@ from __future__ import annotations
 import codecs
 import json
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Generator, Iterable, Iterator
 from io import BufferedReader
 from itertools import chain
 from typing import Final, final
@@ -22,6 +22,7 @@ LOOKAHEAD_BYTES: Final = 4 << 20
 _CHUNK_BYTES: Final = 1 << 20
 # The parser reports a truncated literal, number or escape at its start, which is less than this far from the end of the text.
 _TOKEN_CHARACTERS_MAX: Final = 16
+_FIELDS_NAMED_MAX: Final = 8
 _SPACE: Final = re.compile(r"[ \t\r\n]*")
 # A JSON string cannot contain a line break, so every line break is whitespace.
 _LINE_BREAK: Final = re.compile(r"(?<![ \t\r])[ \t\r]*+\n[ \t\r\n]*")
@@ -45,6 +46,15 @@ def values_in(stream: BufferedReader, name: str) -> Iterator[Found]:
         yield from _Scanner(first, stream, name, number).values()
     else:
         yield from _lines(enumerate(chain([first], stream), number), name)
+
+
+def elements_in(stream: BufferedReader, name: str, path: str) -> Iterator[Found]:
+    """Yield the elements of the array at `path` in each value of a stream. `a.b` is the field of that name, or the field `b` of `a`.
+
+    Raises:
+        InvalidInput: the input is not valid JSON, or a value has no such array.
+    """
+    return _Scanner(b"", stream, name, 1).nested_elements(path)
 
 
 def _needs_lookahead(line: bytes) -> bool:
@@ -94,6 +104,55 @@ class _Scanner:
         while self._peek():
             yield self._value()
 
+    def nested_elements(self, path: str) -> Iterator[Found]:
+        while self._peek():
+            line = self._line
+            fields: list[str] = []
+            if not (yield from self._elements_at(path, fields)):
+                known = f"it has {', '.join(fields)}" if fields else "it is not an object with fields"
+                raise invalid_line(self._name, line, f"the value has no array {path}", known)
+
+    def _elements_at(self, path: str, fields: list[str], parent: str = "") -> Generator[Found, None, bool]:
+        """Read one value, and return whether it has the array. `fields` receives the paths of the first fields that were skipped."""
+        if self._peek() != "{":
+            self._value()
+            return False
+        is_found = False
+        for _ in self._items("}"):
+            if self._peek() != '"':
+                raise self._expected("property name enclosed in double quotes")
+            field = parent + str(self._value()[2])
+            if self._peek() != ":":
+                raise self._expected("':' delimiter")
+            self._advance(self._position + 1)
+            if self._peek() == "[" and field == path:
+                is_found = True
+                for _ in self._items("]"):
+                    yield self._value()
+            elif self._peek() == "{" and path.startswith(f"{field}."):
+                is_found |= yield from self._elements_at(path, fields, f"{field}.")
+            else:
+                self._value()
+                if len(fields) < _FIELDS_NAMED_MAX:
+                    fields.append(field[:40])
+        return is_found
+
+    def _items(self, closing: str) -> Iterator[None]:
+        """Read the brackets and commas of an array or an object. The caller reads one item in each step."""
+        self._advance(self._position + 1)
+        has_more = self._peek() != closing
+        while has_more:
+            yield
+            if self._peek() not in (",", closing):
+                raise self._expected("',' delimiter")
+            if has_more := self._peek() == ",":
+                self._advance(self._position + 1)
+                self._peek()
+        self._advance(self._position + 1)
+
+    def _expected(self, what: str) -> InvalidInput:
+        return self._invalid(json.JSONDecodeError(f"Expecting {what}", self._text, self._position))
+
     def _is_array_to_split(self) -> bool:
         while len(self._text) < LOOKAHEAD_BYTES and self._read():
             pass
@@ -116,7 +175,7 @@ class _Scanner:
             yield self._value()
             separator = self._peek()
         if separator != "]":
-            raise self._invalid(json.JSONDecodeError("Expecting ',' delimiter", self._text, self._position))
+            raise self._expected("',' delimiter")
         self._advance(self._position + 1)
         if self._peek():
             raise invalid_line(self._name, self._line, "more JSON follows the array", remedy)
@@ -156,7 +215,7 @@ class _Scanner:
         pending = len(self._text) - self._position
         if pending > VALUE_CHARACTERS_MAX:
             what = f"the value is longer than {VALUE_CHARACTERS_MAX >> 20} MiB"
-            raise invalid_line(self._name, self._line, what, "write one value per line, for example with jq -c '.items[]'")
+            raise invalid_line(self._name, self._line, what, "write one value per line, or select its array with --records-from FIELD")
         line_start = self._text.rfind("\n", 0, self._position) + 1
         self._columns_dropped = self._position - line_start + (0 if line_start else self._columns_dropped)
         self._text, self._position = self._text[self._position :], 0

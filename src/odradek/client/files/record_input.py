@@ -22,7 +22,7 @@ from odradek.client.files.csv_rows import CsvOptions, rows_in
 from odradek.client.files.csv_totals import noting_totals
 from odradek.client.files.decompression import SUFFIXES, compression_of, decompressed
 from odradek.client.files.input_record import InputRecord
-from odradek.client.files.json_values import values_in
+from odradek.client.files.json_values import elements_in, values_in
 from odradek.client.producer.core.line_block import LineBlock
 
 # Binary formats that could be mistaken for text, by their magic bytes.
@@ -59,9 +59,10 @@ def records_in(
     key_delimiter: bytes | None = None,
     *,
     csv: CsvOptions | None = None,
+    array_path: str | None = None,
     on_note: Callable[[str], None] = lambda _: None,
 ) -> Iterator[InputRecord]:
-    """Yield the records of one file as it is read.
+    """Yield the records of one file as it is read. In JSON, `array_path` selects a nested array that has the records.
 
     Raises:
         InvalidInput: a line does not match the format. The message names the line.
@@ -70,7 +71,8 @@ def records_in(
         yield InputRecord(file.read())
         return
     if format_ in (JSON, RECORDS):
-        for number, text, parsed in values_in(_utf8_stream(file, name), name):
+        stream = _utf8_stream(file, name)
+        for number, text, parsed in values_in(stream, name) if array_path is None else elements_in(stream, name, array_path):
             yield InputRecord(text, fields=parsed) if format_ == JSON else _printed_record(parsed, text, name, number)
         return
     if format_ in (CSV, PARQUET):
