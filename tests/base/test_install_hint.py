@@ -49,10 +49,10 @@ def test_command_replaces_included_extras_with_their_libraries():
     assert [library for library in libraries if "odradek" in library] == []
 
 
-@pytest.mark.parametrize(("statement", "extra"), [("import odradek.streams", "streams"), ("from odradek.sql import connect", "sql")])
+@pytest.mark.parametrize(("statement", "extra"), [("import odradek.streams", "streams"), ("from odradek.sql import connect", "sql-client")])
 def test_import_without_its_extra_prints_the_command(statement, extra):
     program = f"import sys; sys.modules['msgspec'] = None; {statement}"
 
     error = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True).stderr.splitlines()[-1]
 
-    assert error == f"ModuleNotFoundError: odradek.{extra} needs msgspec: {install_command(extra)}"
+    assert error == f"ModuleNotFoundError: {statement.split()[1]} needs msgspec: {install_command(extra)}"

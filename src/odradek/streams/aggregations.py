@@ -46,7 +46,8 @@ class Aggregator:
             if value is None:
                 return state
             if field is not None:
-                value = value[field] if _is_mapping(type(value)) else getattr(value, field)
+                kind: Any = type(value)
+                value = value[field] if _is_mapping(kind) else getattr(value, field)
             elif select is not None:
                 value = select(key, value, record)
             if value is None or (started := start(value, record.timestamp)) is None:

@@ -52,7 +52,7 @@ def _source_directories(source: str) -> list[Path]:
         spec = None if is_here else importlib.util.find_spec(top_level)
         if spec is None:
             return [here]
-        found = [Path(each) for each in spec.submodule_search_locations or [Path(spec.origin or "").parent]]
+        found = [Path(each) for each in spec.submodule_search_locations or [str(Path(spec.origin or "").parent)]]
     return sorted({here if directory.is_relative_to(here) else directory for directory in found})
 
 

@@ -51,9 +51,7 @@ FORMS: Final = ("text", "schema", *BINARY_PRIMITIVES)
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.usage = "%(prog)s TOPIC [FILE...] [options]"
     parser.add_argument("topic", metavar="TOPIC", help=argparse.SUPPRESS)
-    parser.add_argument(
-        "files", nargs="*", default=[STANDARD_INPUT], metavar="FILE", help="may be compressed; default: lines of standard input"
-    )
+    parser.add_argument("files", nargs="*", default=[STANDARD_INPUT], metavar="FILE", help=argparse.SUPPRESS)
     parser.add_argument(
         "-f",
         "--format",
@@ -72,7 +70,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     times.add_argument("--time-from", metavar="FIELD", help="the value field with an ISO time or milliseconds")
     parser.add_argument("-Z", "--empty-is-null", action="store_true", help="an empty value deletes its key (a tombstone)")
     parser.add_argument("-z", "--compression", choices=CODECS, default="none")
-    parser.add_argument("--records-from", metavar="FIELD", help="JSON: the nested array with the records, such as features")
+    parser.add_argument("--records-from", metavar="FIELD", help="JSON: a nested array of records, such as features")
     parser.add_argument("--infer-types", action="store_true", help="CSV: write numbers, booleans and ISO dates, not text")
     parser.add_argument("--decimal", choices=(".", ","), metavar="MARK", help="CSV: . or , if the file is ambiguous")
     parser.add_argument("--date-order", choices=("dmy", "mdy", "ymd"), metavar="ORDER", help="CSV: dmy, mdy or ymd")
