@@ -292,8 +292,8 @@ def method(options: argparse.Namespace) -> str:
         text += f"Quix Streams {QUIX_VERSION} reads the first {QUIX_ORDER_COUNT:,} orders, and emits only closed tumbling windows. "
     if UPDATE_JOBS.keys() & set(options.jobs):
         text += (
-            f"For the hopping mean, both libraries write {WINDOWS_PER_RECORD} results per order, and commit every 5 s, which is the default "
-            "of Quix Streams. "
+            f"For the hopping mean, both libraries write {WINDOWS_PER_RECORD} results per order, and commit every 5 s, which is the "
+            "default of Quix Streams. "
         )
     return textwrap.fill(f"{text}{machine.description()}; {machine.today()}.", 140, break_on_hyphens=False)
 
