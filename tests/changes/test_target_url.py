@@ -75,6 +75,7 @@ def test_a_url_gives_the_settings_of_its_connector_and_marks_its_secrets(url, co
         ("redis://h/orders", "database number"),
         ("redis://a,b/1", "Redis Cluster"),
         ("iceberg://", "directory"),
+        ("iceberg+file://data/lake", "absolute directory"),
         ("iceberg:///lake?token=SECRET", "directory"),
     ],
 )

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 import re
-from base64 import b64encode
+from base64 import b64decode, b64encode
 from collections.abc import Callable
 from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
@@ -12,6 +12,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
+from odradek.changes.row_objects import to_datetime
 from odradek.changes.rows import Row, RowType, Table
 from odradek.values.conversion import Convert, nullable
 
@@ -60,7 +61,7 @@ def time_text(microseconds: int) -> str:
 
 def timestamp_text(microseconds: float) -> str:
     try:
-        return (_EPOCH + timedelta(0, 0, microseconds)).isoformat()
+        return to_datetime(microseconds).isoformat()
     except OverflowError:
         if not isinstance(microseconds, int):
             return date_text(microseconds)
@@ -155,14 +156,29 @@ def _groups(pattern: re.Pattern[str], text: str, expected: str) -> tuple[str, ..
     return found.groups("")
 
 
-def _json_decimal(number: Decimal) -> Any:
+def json_float(number: float) -> float | str:
+    """JSON has no NaN and no infinities, so those become strings."""
+    return number if number - number == 0 else _NON_FINITE[repr(number)]
+
+
+def json_decimal(number: Decimal) -> Any:
+    """It has no exponent. `str` gives 0E-8 for a zero with a scale of 8."""
     return msgspec.Raw(f"{number:f}") if number.is_finite() else str(number)
 
 
+def json_bytes(data: bytes) -> str:
+    return b64encode(data).decode()
+
+
+def parse_bytes(text: str) -> bytes:
+    """The inverse of `json_bytes`. Raises ValueError."""
+    return b64decode(text, validate=True)
+
+
 _TO_JSON: Final[dict[str, Convert]] = {
-    "float": lambda number: number if number - number == 0 else _NON_FINITE[repr(number)],
-    "decimal": _json_decimal,
-    "bytes": lambda data: b64encode(data).decode(),
+    "float": json_float,
+    "decimal": json_decimal,
+    "bytes": json_bytes,
     # Valid JSON has line breaks only between its tokens.
     "json": lambda text: msgspec.Raw(text.replace("\n", " ").replace("\r", " ")),
     "date": date_text,

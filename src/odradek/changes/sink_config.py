@@ -10,13 +10,12 @@ from urllib.parse import quote, urlencode
 from odradek.base.errors import SettingError
 from odradek.changes.database_url import addresses_text, is_database_url, url_of, url_parts
 from odradek.changes.target_url import EXAMPLES, SECRET_PROPERTIES, WEBHOOK, is_target_url, parse_target_url
+from odradek.changes.url_options import KEY_PASSWORD_SETTING, TLS_SETTINGS
 
 SECRET_NAMES: Final = ("PASSWORD", "SSL_PASSWORD", "TOKEN")
 # It replaces the path and the query of a webhook, either of which can be its credential.
 OMITTED_PATH: Final = "/..."
-_KEY_PASSWORD: Final = "tls.key.password"
 _DATABASE_SECRETS: Final = {"PASSWORD": "connection.password"}
-_TLS_SETTINGS: Final = {"sslmode": "tls.mode", "sslrootcert": "tls.ca.file", "sslcert": "tls.certificate.file", "sslkey": "tls.key.file"}
 _DATABASE_EXAMPLES: Final = ("postgresql://user:password@host:5432/database", "mysql://user:password@host:3306/database")
 
 
@@ -51,15 +50,15 @@ def _database_target(text: str, secrets: Mapping[str, str]) -> SinkTarget:
     if "," in parts.get("host", "") or parts.get("host", "").startswith("/"):
         raise SettingError("A sink needs one host name or IP address in its URL. Use the primary's address.")
     url = url_of(kind, parts)
-    driver_options = {name: value for name, value in url.options.items() if name not in (*_TLS_SETTINGS, "schema")}
+    driver_options = {name: value for name, value in url.options.items() if name not in (*TLS_SETTINGS, "schema")}
     address = f"jdbc:{kind}://{addresses_text([(url.host, url.port)])}/{quote(url.database, safe='')}"
     config = {
         "connector.class": "debezium-jdbc-sink",
         "connection.url": f"{address}?{urlencode(driver_options)}" if driver_options else address,
         "connection.username": url.user,
     }
-    config |= {setting: url.options[name] for name, setting in _TLS_SETTINGS.items() if name in url.options}
-    of_url = {"connection.password": url.password, _KEY_PASSWORD: url.key_password}
+    config |= {setting: url.options[name] for name, setting in TLS_SETTINGS.items() if name in url.options}
+    of_url = {"connection.password": url.password, KEY_PASSWORD_SETTING: url.key_password}
     config |= {setting: secret for setting, secret in of_url.items() if secret is not None}
     named = _add_secrets(config, secrets, _DATABASE_SECRETS, kind)
     schema = url.options.get("schema", "")
@@ -85,7 +84,7 @@ def _other_target(text: str, secrets: Mapping[str, str]) -> SinkTarget:
 
 def _add_secrets(config: dict[str, str], given: Mapping[str, str], settings: Mapping[str, str], kind: str) -> dict[str, str]:
     """Return the secrets that the configuration then has, by their names in a statement."""
-    settings = {**settings, "SSL_PASSWORD": _KEY_PASSWORD}
+    settings = {**settings, "SSL_PASSWORD": KEY_PASSWORD_SETTING}
     for name, secret in given.items():
         if name not in settings:
             raise SettingError(f"A {kind} target has no {name}. It can have {' and '.join(settings)}.")

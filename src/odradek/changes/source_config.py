@@ -14,7 +14,7 @@ from odradek.changes.database_url import POSTGRESQL as POSTGRESQL
 from odradek.changes.database_url import DatabaseUrl as DatabaseUrl
 from odradek.changes.database_url import addresses_text
 from odradek.changes.database_url import parse_url as parse_url
-from odradek.changes.url_options import LIBPQ_OPTIONS, SERVER_OPTIONS, TLS_OPTIONS
+from odradek.changes.url_options import KEY_PASSWORD_SETTING, LIBPQ_OPTIONS, SERVER_OPTIONS, TLS_OPTIONS, TLS_SETTINGS
 
 CONNECTOR_CLASSES: Final = {POSTGRESQL: "postgres-changes", MYSQL: "mysql-changes"}
 CATALOG_DEFAULTS: Final = "table.catalog.defaults"
@@ -30,7 +30,7 @@ _TRANSACTION_SEGMENT_BYTES: Final = 64 << 20
 # The setting for each option of a URL.
 _OPTIONS: Final = {
     POSTGRESQL: {name: f"database.{name}" for name in (*TLS_OPTIONS, *SERVER_OPTIONS)},
-    MYSQL: {"sslmode": "tls.mode", "sslrootcert": "tls.ca.file", "sslcert": "tls.certificate.file", "sslkey": "tls.key.file"},
+    MYSQL: TLS_SETTINGS,
 }
 _AVRO: Final = "io.confluent.connect.avro.AvroConverter"
 # PostgreSQL's names have 63 bytes, including the suffixes that the connector adds.
@@ -98,7 +98,7 @@ def source_config(
     if url.password is not None:
         config["database.password"] = url.password
     if url.key_password is not None:
-        config["tls.key.password"] = url.key_password
+        config[KEY_PASSWORD_SETTING] = url.key_password
     if url.other_hosts:
         config["database.other.hosts"] = addresses_text(url.other_hosts)
     if tables is not None:

@@ -13,6 +13,7 @@ from typing import Final, NamedTuple, final
 from urllib.parse import quote, unquote
 
 from odradek.base.errors import SettingError
+from odradek.changes.url_options import KEY_PASSWORD_SETTING, TLS_SETTINGS
 
 CLICKHOUSE: Final = "clickhouse"
 SEARCH: Final = "search"
@@ -43,13 +44,7 @@ _SCHEMES: Final[Mapping[str, tuple[str, bool | None]]] = {
 }
 _URL: Final = re.compile(r"([A-Za-z][A-Za-z0-9+:]*)://([^/?#]*)([^?#]*)(?:\?([^#]*))?(?:#(.*))?", re.DOTALL)
 _ADDRESS: Final = re.compile(r"(\[[0-9A-Fa-f:.]+\]|[\w.-]+)(?::([0-9]{1,5}))?")
-_TLS_SETTINGS: Final = {
-    "sslmode": "tls.mode",
-    "sslrootcert": "tls.ca.file",
-    "sslcert": "tls.certificate.file",
-    "sslkey": "tls.key.file",
-    "sslpassword": "tls.key.password",
-}
+_TLS_SETTINGS: Final = {**TLS_SETTINGS, "sslpassword": KEY_PASSWORD_SETTING}
 _TLS_MODES: Final = ("require", "verify-ca", "verify-full")
 _CLICKHOUSE_TLS_PORTS: Final = (443, 8443)
 _ICEBERG_SETTINGS: Final = (
@@ -59,7 +54,7 @@ _ICEBERG_SETTINGS: Final = (
 _SECRET_OPTIONS: Final = frozenset({"password", "sslpassword", "api_key", "token", "credential", "s3.secret-access-key", "authorization"})
 _SECRET_SETTINGS: Final = frozenset(
     {
-        "password", "connection.password", "connection.api.key", "redis.password", "tls.key.password", "http.headers.authorization",
+        "password", "connection.password", "connection.api.key", "redis.password", KEY_PASSWORD_SETTING, "http.headers.authorization",
         "iceberg.token", "iceberg.credential", "iceberg.s3.secret.access.key",
     }
 )  # fmt: skip
@@ -124,6 +119,9 @@ def parse_target_url(text: str) -> TargetUrl:
     kind, is_encrypted = _SCHEMES[scheme.lower()]
     if kind != WEBHOOK and (found[5] is not None or (authority and "@" in path + query)):
         raise SettingError(f"The target URL has a #, or an @ after its host. {_ESCAPE_HINT}")
+
+    if scheme.lower() == "iceberg+file" and authority:
+        raise SettingError("The target URL has a host, but iceberg+file needs an absolute directory. Write it as iceberg:///directory.")
 
     # A webhook's query belongs to its receiver, and a fragment is never sent.
     options = _options(fragment if kind == WEBHOOK else query)

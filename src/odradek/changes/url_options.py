@@ -9,7 +9,10 @@ from typing import Final
 from odradek.base.errors import SettingError
 
 LOCATION_OPTIONS: Final = ("user", "password", "sslpassword", "host", "port", "dbname")
-TLS_OPTIONS: Final = ("sslmode", "sslrootcert", "sslcert", "sslkey")
+# The connector setting for each option. The key's password is separate, because it is a secret.
+TLS_SETTINGS: Final = {"sslmode": "tls.mode", "sslrootcert": "tls.ca.file", "sslcert": "tls.certificate.file", "sslkey": "tls.key.file"}
+KEY_PASSWORD_SETTING: Final = "tls.key.password"
+TLS_OPTIONS: Final = tuple(TLS_SETTINGS)
 # These go to libpq as they are. None of them names a file or a host, or is a secret.
 LIBPQ_OPTIONS: Final = (
     "application_name", "channel_binding", "connect_timeout", "keepalives", "keepalives_count", "keepalives_idle", "keepalives_interval",

@@ -3,19 +3,19 @@
 from __future__ import annotations
 
 import json
-from dataclasses import replace
+from collections.abc import Mapping
 from datetime import datetime, timedelta
-from functools import partial
-from typing import Any, Final
+from typing import Final
 
-from odradek.base.java.numbers import shortest_float32
-from odradek.changes.column_types import connect_name, exact_decimal, logical_type
+from odradek.changes.column_types import connect_name, logical_type
+from odradek.changes.event_values import column_decoding
+from odradek.changes.row_objects import to_date, to_datetime, to_time_or_duration
 from odradek.changes.row_text import interval_parts
-from odradek.values.conversion import Convert, nullable
-from odradek.values.model import PER_SECOND, TIME_KINDS, Type
-from odradek.values.scalars import to_python
+from odradek.values.conversion import Convert, chained, nullable
+from odradek.values.model import Type
 
-_MICROSECONDS_PER_SECOND: Final = PER_SECOND["us"]
+# By the kind of a decoded value.
+_OBJECTS: Final[Mapping[str, Convert]] = {"date": to_date, "time": to_time_or_duration, "timestamp": to_datetime}
 
 
 def column_conversion(written: Type) -> Convert:
@@ -27,16 +27,6 @@ def column_conversion(written: Type) -> Convert:
 
 
 def _scalar_conversion(written: Type) -> Convert | None:
-    meaning = logical_type(written)
-    if meaning.kind == "decimal":
-        return partial(exact_decimal, scale=meaning.scale)
-    if meaning.kind == "time":
-        return _time_conversion(meaning)
-    if meaning.kind in TIME_KINDS:
-        # A timestamp with a time zone is text, so a number has none.
-        return to_python(replace(meaning, is_local=True))
-    if meaning.kind == "float" and meaning.bits == 32:
-        return shortest_float32
     match connect_name(written):
         case "io.debezium.time.ZonedTimestamp":
             return datetime.fromisoformat
@@ -46,21 +36,7 @@ def _scalar_conversion(written: Type) -> Convert | None:
             return lambda count: timedelta(microseconds=count)
         case "io.debezium.data.Json":
             return json.loads
-        case "io.debezium.data.Bits":
-            return partial(int.from_bytes, byteorder="little")
-    return None
-
-
-def _time_conversion(meaning: Type) -> Convert:
-    """MySQL's TIME can be negative, or 24 hours and more. It is then a duration."""
-    per_second = PER_SECOND[meaning.unit]
-    to_time = nullable(to_python(meaning))
-
-    def convert(count: int) -> Any:
-        duration = timedelta(microseconds=count * _MICROSECONDS_PER_SECOND // per_second)
-        return duration if duration.days else to_time(count)
-
-    return convert
+    return chained(column_decoding(written), _OBJECTS.get(logical_type(written).kind))
 
 
 def _interval(text: str) -> timedelta | str:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import base64
 import datetime
 import re
 from collections.abc import Callable, Collection, Sequence
@@ -12,7 +11,8 @@ from typing import Any, Final, TypeAlias
 
 import msgspec
 
-from odradek.changes.row_text import parse_time
+from odradek.changes.row_objects import to_date, to_datetime, to_time_or_duration
+from odradek.changes.row_text import decode_json, encode_json, json_bytes, json_decimal, json_float, parse_bytes, parse_time
 from odradek.sql.formats.json_coercion import coercion
 from odradek.sql.formats.scalars import fit_decimal
 from odradek.sql.formats.standard_values import from_text, to_text
@@ -33,17 +33,17 @@ from odradek.sql.types.sql_types import (
     SqlType,
     StructType,
 )
+from odradek.values.scalars import days_of
 
 Convert: TypeAlias = Callable[[Any], Any]
 
-encode: Final = msgspec.json.Encoder(decimal_format="number").encode
-decode: Final = msgspec.json.Decoder(float_hook=Decimal).decode
+encode: Final = encode_json
+decode: Final = decode_json
 
 _EPOCH: Final = datetime.datetime(1970, 1, 1)
 _MS: Final = datetime.timedelta(milliseconds=1)
 _DAY_MS: Final = 86_400_000
 _CLOCK_TEXT: Final = re.compile(r"-?\d+:\d\d:\d\d(?:\.\d+)?")
-_NON_FINITE: Final = {"nan": "NaN", "inf": "Infinity", "-inf": "-Infinity"}
 
 
 def _or_number(convert: Convert) -> Convert:
@@ -59,7 +59,7 @@ def _or_number(convert: Convert) -> Convert:
 
 
 def _time_text(ms: int) -> str:
-    return (_EPOCH + ms * _MS).time().isoformat("milliseconds" if ms % 1_000 else "seconds" if ms % 60_000 else "minutes")
+    return to_datetime(ms * 1_000).time().isoformat("milliseconds" if ms % 1_000 else "seconds" if ms % 60_000 else "minutes")
 
 
 def _timestamp_ms(text: str) -> int:
@@ -93,24 +93,19 @@ def _time_micros(text: str) -> int:
     return parse_time(text) if _CLOCK_TEXT.fullmatch(text) else int(from_text(TIME_US)(text))
 
 
-def _time_or_duration(micros: int) -> datetime.time | datetime.timedelta:
-    return as_datetime(micros).time() if 0 <= micros < _DAY_MS * 1_000 else datetime.timedelta(microseconds=micros)
-
-
 def _text_or_number(parse: Convert) -> Convert:
     return lambda value: parse(value) if isinstance(value, str) else _exactly(int, 64)(value)
 
 
 _TO_JSON: Final[dict[str, Convert]] = {
-    "DOUBLE": lambda value: value if value - value == 0 else _NON_FINITE[repr(value)],
-    # As in ksqlDB, a DECIMAL has no exponent. `str` gives 0E-8 for a zero with a scale of 8.
-    "DECIMAL": lambda value: msgspec.Raw(format(value, "f")) if "E" in str(value) else value,
-    "DECFLOAT": lambda value: msgspec.Raw(format(value, "f")),
+    "DOUBLE": json_float,
+    "DECIMAL": lambda value: json_decimal(value) if "E" in str(value) else value,
+    "DECFLOAT": json_decimal,
     **{one.base: _or_number(to_text(one)) for one in (TIME_US, TIMESTAMP_US, TIMESTAMP_TZ)},
-    "BYTES": lambda value: base64.b64encode(value).decode(),
-    "DATE": with_infinite(TEXT_BY_DAYS, _or_number(lambda days: (_EPOCH.date() + datetime.timedelta(days)).isoformat())),
+    "BYTES": json_bytes,
+    "DATE": with_infinite(TEXT_BY_DAYS, _or_number(lambda days: to_date(days).isoformat())),
     "TIME": _or_number(_time_text),
-    "TIMESTAMP": _or_number(lambda ms: (_EPOCH + ms * _MS).isoformat(timespec="milliseconds")),
+    "TIMESTAMP": _or_number(lambda ms: to_datetime(ms * 1_000).isoformat(timespec="milliseconds")),
 }
 _FROM_JSON: Final[dict[str, Convert]] = {
     "BOOLEAN": _exactly(bool),
@@ -122,8 +117,8 @@ _FROM_JSON: Final[dict[str, Convert]] = {
     **{one.base: _text_or_number(from_text(one)) for one in (TIMESTAMP_US, TIMESTAMP_TZ)},
     "TIME_US": _text_or_number(_time_micros),
     "DECFLOAT": Decimal,
-    "BYTES": lambda text: base64.b64decode(text, validate=True),
-    "DATE": _text_or_number(with_infinite(DAYS_BY_TEXT, lambda text: (datetime.date.fromisoformat(text) - _EPOCH.date()).days)),
+    "BYTES": parse_bytes,
+    "DATE": _text_or_number(with_infinite(DAYS_BY_TEXT, lambda text: days_of(datetime.date.fromisoformat(text)))),
     "TIME": _text_or_number(lambda text: _timestamp_ms(f"1970-01-01T{text}")),
     "TIMESTAMP": _text_or_number(_timestamp_ms),
 }
@@ -135,10 +130,10 @@ _INSERTED: Final[dict[str, Convert]] = _FROM_JSON | {
     "TIME": lambda value: _time_of_day(_FROM_JSON["TIME"](value)),
 }
 _TO_PYTHON: Final[dict[str, Convert]] = {
-    "DATE": with_infinite(TEXT_BY_DAYS, _or_number(lambda days: _EPOCH.date() + datetime.timedelta(days))),
-    "TIME": _or_number(lambda ms: (_EPOCH + ms * _MS).time()),
-    "TIMESTAMP": _or_number(lambda ms: _EPOCH + ms * _MS),
-    "TIME_US": _time_or_duration,
+    "DATE": with_infinite(TEXT_BY_DAYS, _or_number(to_date)),
+    "TIME": _or_number(lambda ms: to_datetime(ms * 1_000).time()),
+    "TIMESTAMP": _or_number(lambda ms: to_datetime(ms * 1_000)),
+    "TIME_US": to_time_or_duration,
     "TIMESTAMP_US": _or_number(as_datetime),
     "TIMESTAMP_TZ": _or_number(lambda micros: in_zone(micros, datetime.UTC)),
     "INTERVAL": lambda text: text if parts(text)[0] else datetime.timedelta(microseconds=span(text)),

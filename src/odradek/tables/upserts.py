@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import reduce
 from typing import Final, NamedTuple, final
 
 import pyarrow as pa
@@ -101,13 +102,9 @@ class Upserts:
                     donors.append(position)
             if donors:
                 stored.append(read_rows(table, FileScanTask(task.file), KEY_ID, "value").take(donors))
-            if replaced:
-                changes.removed += exclusive_deletes(task)
-                deleted = pa.concat_arrays([deleted, pa.array(replaced, pa.int64())])
-                if len(deleted) == task.file.record_count:
-                    changes.removed.append(task.file)
-                    continue
-                changes.added.append(write_deletes(table, task.file, deleted))
+            deleted = delete_rows(table, task, deleted, replaced, changes)
+            if replaced and len(deleted) == task.file.record_count:
+                continue
             live.append((task.file, deleted))
         return stored, live
 
@@ -149,6 +146,26 @@ class Upserts:
         return with_unavailable(result.set_column(result.schema.get_field_index("value"), "value", completed), unavailable)
 
 
+def live_matches(stored: pa.Table, keys: Mapping[str, pa.Array], deleted: pa.Array) -> pa.Array:
+    """The positions of a file's rows that are not `deleted`, and whose value in each of the `keys` columns is one of those given."""
+    matches = [pc.is_in(stored[name].cast(values.type), values) for name, values in keys.items()]
+    positions = pc.indices_nonzero(reduce(pc.and_, matches)).cast(pa.int64()) if matches else pa.arange(0, len(stored))
+    return positions.filter(pc.invert(pc.is_in(positions, deleted)))
+
+
+def delete_rows(table: Table, task: FileScanTask, deleted: pa.Array, positions: Sequence[int], changes: FileChanges) -> pa.Array:
+    """Delete more rows of a data file, and return all its deleted positions. A file that has no rows left is removed."""
+    if not positions:
+        return deleted
+    changes.removed += exclusive_deletes(task)
+    deleted = pa.concat_arrays([deleted, pa.array(positions, pa.int64())])
+    if len(deleted) == task.file.record_count:
+        changes.removed.append(task.file)
+    else:
+        changes.added.append(write_deletes(table, task.file, deleted))
+    return deleted
+
+
 def timestamps_ms(rows: pa.Table) -> list[int]:
     """The record timestamps, with -1 for none."""
     numbers: list[int] = rows["timestamp"].cast(pa.timestamp("ms", "UTC"), safe=False).cast(pa.int64()).fill_null(-1).to_pylist()
@@ -158,7 +175,6 @@ def timestamps_ms(rows: pa.Table) -> list[int]:
 def _live_rows(table: Table, task: FileScanTask, keys: pa.Array, deleted: pa.Array) -> Iterator[tuple[int, bytes, int, int]]:
     """The position, key, partition and timestamp of each row of a file that has one of `keys`."""
     rows = read_rows(table, FileScanTask(task.file), KEY_ID, "partition", "timestamp")
-    positions = pc.indices_nonzero(pc.is_in(rows[KEY_ID].cast(keys.type), keys)).cast(pa.int64())
-    positions = positions.filter(pc.invert(pc.is_in(positions, deleted)))
+    positions = live_matches(rows, {KEY_ID: keys}, deleted)
     found = rows.take(positions)
     return zip(positions.to_pylist(), found[KEY_ID].to_pylist(), found["partition"].to_pylist(), timestamps_ms(found), strict=True)

@@ -4,6 +4,7 @@ import random
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
+from urllib.parse import urlsplit
 
 import psycopg
 import pytest
@@ -357,3 +358,40 @@ def test_sink_names_its_obstacles_and_continues_after_them_and_after_a_kill(stac
         source.run("UPDATE items SET n = 4 WHERE id = 2")
         sink.await_equal(source, target, query)
         sink.await_status("streaming")
+
+
+def test_row_survives_an_update_of_its_key_to_an_equal_number_in_several_partitions(stack):
+    source, target = stack.database("postgresql"), stack.database("postgresql")
+    source.run("CREATE TABLE items (id numeric PRIMARY KEY, n int)", "INSERT INTO items SELECT n, 0 FROM generate_series(1, 40) n")
+    query = "SELECT id::text, n FROM items"
+    with stack.following(source, "WITH (PARTITIONS = 4)"):
+        sink = stack.sink(f"{source.name}.items", target)
+        sink.await_equal(source, target, query)
+        source.run("UPDATE items SET id = id * 1.0, n = 1", "UPDATE items SET id = id * 1.0, n = 2", "DELETE FROM items WHERE id > 30")
+        sink.await_equal(source, target, query)
+        stack.connect.post(f"{sink.path}/restart?includeTasks=true").raise_for_status()
+        source.run("UPDATE items SET id = trunc(id), n = 3 WHERE id > 10")
+        sink.await_equal(source, target, query)
+        assert sink.differences() == {}
+
+
+def test_loops_through_connectors_that_were_configured_by_hand_are_reported(stack):
+    source, target = stack.database("postgresql"), stack.database("postgresql")
+    source.run("CREATE TABLE items (id int PRIMARY KEY)", "INSERT INTO items VALUES (1)")
+    with stack.following(source):
+        sink = stack.sink(f"SOURCE {source.name}", target, "WITH (TABLE_PREFIX = 'copy_')")
+        config = stack.connect.get(f"{sink.path}/config").json()
+        capture = {
+            "connector.class": "io.debezium.connector.postgresql.PostgresConnector", "database.hostname": "localhost",
+            "database.port": str(urlsplit(target.url).port), "database.user": "tester", "database.dbname": target.name,
+            "topic.prefix": "hand",
+        }  # fmt: skip
+        stack.connect.post("/connectors", json={"name": "by-hand", "config": capture, "initial_state": "STOPPED"}).raise_for_status()
+        warnings = stack.connect.post("/connector-plugins/debezium-jdbc-sink/config/check", json=config).json()["warnings"]
+        stack.connect.delete("/connectors/by-hand").raise_for_status()
+        assert [warning["problem"].partition(",")[0] for warning in warnings] == ["the connector by-hand captures public.copy_items"]
+
+        own_url = config["connection.url"].replace(f"/{target.name}", f"/{source.name}")
+        stack.connect.patch(f"{sink.path}/config", json={"connection.url": own_url}).raise_for_status()
+        sink.await_status("blocked", "public.copy_items: the sink writes this table itself")
+        assert source.rows("SELECT tablename::text FROM pg_tables WHERE tablename LIKE 'copy%'") == [("copy_items",)]

@@ -12,10 +12,11 @@ from hypothesis import strategies as st
 from odradek.changes import row_text
 from odradek.changes.rows import Column, RowType, Table, TableName
 from odradek.changes.view_description import ViewColumn, ViewDescription
+from odradek.connect.connectors.batching import request_ranges
 from odradek.connect.copying.comparison import Comparison
 from odradek.connect.copying.decoding import Decoded, Failure
-from odradek.connect.copying.relations import ambiguous_key
 from odradek.connect.copying.shapes import Origin, Shape, holds_all, plan_migration
+from odradek.connect.copying.spellings import Spellings, has_padded_key
 from odradek.connect.copying.state import CopyState, parse_state
 from odradek.connect.copying.view_records import ViewDecoder, view_shape
 from odradek.connect.copying.withheld import WithheldKeys
@@ -173,8 +174,38 @@ def test_comparison_reports_and_fixes_only_the_keys_that_have_not_changed():
     comparison.close()
 
 
-def test_only_a_key_without_a_scale_in_several_partitions_is_ambiguous():
-    columns = (Column("amount", RowType("decimal")), Column("price", RowType("decimal", precision=5, scale=2)))
+@given(st.data())
+def test_row_survives_other_spellings_of_its_key_in_any_order_of_the_partitions(data):
+    spellings = data.draw(st.lists(st.sampled_from(["1", "1.0", "1.00", None]), min_size=1, max_size=6))
+    partitions, former = {}, None
+    for version, spelling in enumerate(spellings):
+        if former not in (None, spelling):
+            partitions.setdefault(former, []).append((former.encode(), (Decimal(former),), None))
+        if spelling is not None:
+            partitions.setdefault(spelling, []).append((spelling.encode(), (Decimal(spelling),), (spelling, version)))
+        former = spelling
+    stored, index = None, Spellings()
+    for spelling in data.draw(st.permutations([spelling for spelling, changes in partitions.items() for _ in changes])):
+        change = partitions[spelling].pop(0)
+        ((_, _, stored),) = index.resolve(Decoded([change], [], [change[0]])).changes
+    index.close()
+    assert stored == (former and (former, len(spellings) - 1))
 
-    assert "whose amount changes to an equal number" in ambiguous_key(Table(NAME, columns, ("price", "amount")), 2)
-    assert ambiguous_key(Table(NAME, columns, ("amount",)), 1) == ambiguous_key(Table(NAME, columns, ("price",)), 2) == ""
+
+def test_only_a_trailing_zero_or_a_negative_zero_shows_another_spelling():
+    def is_padded(value):
+        return has_padded_key(Decoded([(b"", ("a", value), None)], [], []))
+
+    assert not any(map(is_padded, [Decimal(100), Decimal("1.5"), Decimal(0), Decimal("NaN"), 0.0, -1.0, None]))
+    assert all(map(is_padded, [Decimal("1.0"), Decimal("0.0"), [Decimal("1.50")], -0.0]))
+
+
+@given(st.lists(st.binary(max_size=8)), st.integers(1, 4), st.integers(0, 12))
+def test_requests_have_all_parts_in_order_and_are_as_full_as_their_limits_allow(parts, count_max, size_max):
+    def fits(positions):
+        return len(positions) <= count_max and sum(len(parts[position]) for position in positions) <= size_max
+
+    requests = list(request_ranges(parts, count_max=count_max, size_max=size_max))
+    assert [position for request in requests for position in request] == list(range(len(parts)))
+    assert all(fits(request) or len(request) == 1 for request in requests)
+    assert not any(fits([*request, request.stop]) for request in requests[:-1])

@@ -264,6 +264,21 @@ def test_a_value_that_does_not_fit_rejects_only_its_row(kind, request):
     asyncio.run(play())
 
 
+def test_a_migration_follows_a_batch_whose_rows_were_all_rejected(iceberg_url):
+    first = table_of(("id",), id=INT, at=INSTANT)
+    extended = replace(first, columns=(*first.columns, Column("n", INT)))
+
+    async def play():
+        async with opened(iceberg_url) as target:
+            await target.create(first, "first")
+            assert await apply(target, first, [(1, math.inf)], state="first")
+            await migrate(target, first, extended, [], added=extended.columns[2:])
+            await apply(target, extended, [(1, 0, 2)])
+            await assert_has(target, extended, [(1, 0, 2)])
+
+    asyncio.run(play())
+
+
 ORDERS = {"region": TEXT, "id": INT, "total": MONEY, "paid": INSTANT, "tags": RowType("list", item=TEXT)}
 ROWS = [("eu", 1, Decimal("19.99"), MARCH_US, None), ("eu", 2, Decimal("5.00"), None, ["a"])]
 

@@ -6,12 +6,13 @@ readable as they are. The text is that of the row layer. It does no I/O.
 
 from __future__ import annotations
 
+import math
 from contextlib import suppress
 from dataclasses import dataclass
-from functools import partial
 from typing import Any, Final, final
 
 from odradek.changes.column_types import DEBEZIUM_TIMES, exact_decimal
+from odradek.changes.event_values import decode_bits, time_decoding
 from odradek.changes.placeholders import DEFAULT_PLACEHOLDER
 from odradek.changes.row_text import date_text, time_text, timestamp_text
 from odradek.connect.connectors import debezium_types as debezium
@@ -25,13 +26,11 @@ from odradek.connect.data.target_differences import Difference, report_differenc
 from odradek.connect.plugin.settings import setting
 from odradek.connect.transforms.part import BySchema, Part
 from odradek.values.conversion import Convert, nullable
-from odradek.values.model import PER_SECOND, Type
+from odradek.values.model import Type
 
 # A schema with this name is not decoded.
 KEPT_ENCODED: Final = "odradek.connect.Encoded"
 _TIME_TEXTS: Final[dict[str, Convert]] = {"date": date_text, "time": time_text, "timestamp": timestamp_text}
-# A smaller number stands for an infinity only in a date.
-_DAY_COUNT_MAX: Final = 1 << 31
 _JSON: Final = LenientValues()
 
 
@@ -61,7 +60,7 @@ def decoding(schema: Schema) -> Convert | None:
     if schema.name in DEBEZIUM_TIMES:
         return _time_decoding(DEBEZIUM_TIMES[schema.name])
     if schema.name == debezium.BITS.name:
-        return partial(int.from_bytes, byteorder="little")
+        return decode_bits
     if schema.name in (DATE_NAME, TIMESTAMP_NAME):
         return lambda value: debezium.INFINITIES.get(value, value) if type(value) is int else value
     if schema.type == "struct":
@@ -76,17 +75,14 @@ def decoding(schema: Schema) -> Convert | None:
 
 
 def _time_decoding(meaning: Type) -> Convert:
-    format_value = _TIME_TEXTS[meaning.kind]
-    if meaning.kind == "date":
-        return lambda days: debezium.INFINITIES.get(days) or format_value(days)
-    nanoseconds_per_unit = PER_SECOND["ns"] // PER_SECOND[meaning.unit]
+    decode, format_value = time_decoding(meaning), _TIME_TEXTS[meaning.kind]
+    has_nanoseconds = meaning.unit == "ns"
 
     def as_text(count: int) -> str:
-        if abs(count) > _DAY_COUNT_MAX and count in debezium.INFINITIES:
-            return debezium.INFINITIES[count]
-        microseconds, nanoseconds = divmod(count * nanoseconds_per_unit, 1_000)
-        text = format_value(microseconds)
-        return f"{text}{'' if '.' in text else '.000000'}{nanoseconds:03d}" if nanoseconds else text
+        text: str = format_value(decoded := decode(count))
+        if has_nanoseconds and count % 1_000 and math.isfinite(decoded):
+            return f"{text}{'' if '.' in text else '.000000'}{count % 1_000:03d}"
+        return text
 
     return as_text
 

@@ -11,18 +11,19 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Mapping, Sequence
+from contextlib import aclosing
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, ClassVar, Final, final
-from urllib.parse import urlencode
+from typing import TYPE_CHECKING, ClassVar, Final, final
 from uuid import uuid4
 
-from odradek.base.errors import OdradekError, SettingError
+from odradek.base.errors import SettingError
 from odradek.base.identifiers import TopicPartition
 from odradek.connect.connectors.clickhouse_state import Insert, InsertStates
 from odradek.connect.connectors.clickhouse_tables import TableDefinition, TableRows, definition_query
-from odradek.connect.connectors.http_server import BUSY, HttpServer, Patience, Response, ServerUnreachable, tls_of, tls_problems, tls_stores
+from odradek.connect.connectors.clickhouse_writer import SYNCHRONOUS, ClickHouseWriter, quoted
+from odradek.connect.connectors.clickhouse_writer import RefusedRows as RefusedRows
+from odradek.connect.connectors.http_server import tls_problems, tls_stores
 from odradek.connect.connectors.tls import TlsSettings
-from odradek.connect.converters.json_text import json_text, with_quoted_floats
 from odradek.connect.data.deletes import RecentDeletes, is_delete_event
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.record import ConnectRecord
@@ -36,9 +37,6 @@ if TYPE_CHECKING:
 
 # The first version with insert_deduplication_token.
 _TOKEN_VERSION: Final = (22, 2)
-# Errors in a row that ClickHouse can return with status 500: values that cannot be parsed or converted, and violated constraints.
-_ROW_ERROR: Final = re.compile(rb"Code: (?:25|69|70|130|131|349|407|467|469|675|676|691)\.")
-_IN_VIEW: Final = b"while pushing to view"
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -74,10 +72,6 @@ class ClickHouseSettings(TlsSettings):
     def url(self) -> str:
         """The URL of the server's HTTP interface."""
         return f"{'https' if self.ssl else 'http'}://{self.hostname}:{self.port}"
-
-
-class RefusedRows(OdradekError):
-    """The server rejected the rows."""
 
 
 @final
@@ -116,9 +110,9 @@ class ClickHouseSink(SinkConnector[ClickHouseSettings]):
         if (problems := tls_problems(settings, settings.stores, [settings.url])) or not settings.exactlyOnce:
             return problems
         try:
-            async with server_of(settings, retries=0) as server:
-                response = await server.ask("POST", f"/?{urlencode({'query': 'SELECT version()'})}", b"")
-        except (ServerUnreachable, SettingError):
+            async with aclosing(ClickHouseWriter(settings, retries=0)) as writer:
+                response = await writer.execute("SELECT version()", {}, b"")
+        except (RetriableError, SettingError):
             return {}  # the task reports it
         found = re.match(r"(\d+)\.(\d+)", response.shown)
         if response.status == 200 and (found is None or (int(found[1]), int(found[2])) < _TOKEN_VERSION):
@@ -136,7 +130,7 @@ class ClickHouseSink(SinkConnector[ClickHouseSettings]):
         """Prepare the requests."""
         settings = self.settings
         self._tables = _pairs(settings.topic2TableMap)
-        self._server = server_of(settings, retries=settings.retryCount)
+        self._writer = ClickHouseWriter(settings, retries=settings.retryCount)
         self._rows: dict[str, TableRows] = {}
         self._deletes = RecentDeletes()
         self._states: InsertStates | None = None
@@ -144,14 +138,14 @@ class ClickHouseSink(SinkConnector[ClickHouseSettings]):
         if settings.exactlyOnce and not self.context.is_dlq_retry:
             cluster = settings.keeperOnCluster and quoted(settings.keeperOnCluster)
             table = quoted(settings.database, settings.zkDatabase)
-            self._states = InsertStates(self._execute, table, f"{settings.zkPath}/{settings.database}", cluster)
+            self._states = InsertStates(self._writer.execute, table, f"{settings.zkPath}/{settings.database}", cluster)
         # The rows of unfinished inserts, by table and partition, and then by offset.
         self._held: dict[tuple[str, TopicPartition], dict[int, ConnectRecord]] = {}
 
     async def close(self) -> None:
         """Close the connections."""
-        if hasattr(self, "_server"):
-            await self._server.close()
+        if hasattr(self, "_writer"):
+            await self._writer.aclose()
 
     async def write(self, records: Sequence[ConnectRecord]) -> None:
         """Insert the rows of each partition together."""
@@ -179,7 +173,8 @@ class ClickHouseSink(SinkConnector[ClickHouseSettings]):
 
     async def _describe(self, table: str, records: Sequence[ConnectRecord]) -> None:
         """A table can be altered at any time, so this precedes each batch."""
-        definition = TableDefinition.parse(table, await self._select(definition_query(self.settings.database, table)))
+        columns = await self._writer.run(definition_query(self.settings.database, table), {}, b"", "the request for a table's columns")
+        definition = TableDefinition.parse(table, columns)
         if table not in self._rows or self._rows[table].table != definition:
             self._rows[table] = TableRows(definition)
         rows, version = self._rows[table], definition.version
@@ -188,14 +183,8 @@ class ClickHouseSink(SinkConnector[ClickHouseSettings]):
         if any(record.value is None or is_delete_event(record.value) for record in records):
             # No row has shown yet whether the records have versions, so the stored rows decide. A denied query assumes that they do not.
             query = f"SELECT 1 FROM {quoted(self.settings.database, table)} WHERE toUInt64({quoted(version.name)}) != 0 LIMIT 1"
-            response = await self._execute(query, {}, b"")
+            response = await self._writer.execute(query, {}, b"")
             rows.has_own_versions = response.status == 200 and bool(response.content.strip())
-
-    async def _select(self, query: str) -> bytes:
-        response = await self._execute(query, {}, b"")
-        if response.status >= 300:
-            raise ConnectError(f"ClickHouse rejected the request for a table's columns: HTTP status {response.status} {response.shown}")
-        return response.content
 
     def safe_offsets(self, offsets: Mapping[TopicPartition, int]) -> Mapping[TopicPartition, int]:
         """Limit each offset to the first row that is held back."""
@@ -243,15 +232,10 @@ class ClickHouseSink(SinkConnector[ClickHouseSettings]):
         if self.context.is_dlq_retry:
             # DLQ records without context headers have no offset.
             token += f"-{uuid4().hex}"
-        options = {
-            "date_time_input_format": "best_effort",
-            "insert_deduplication_token": token,
-            "async_insert": "0",
-            **_pairs(self.settings.clickhouseSettings),
-            # An asynchronous insert is not deduplicated, and may be acknowledged before it is written.
-            **({} if key is None else {"async_insert": "0", "insert_deduplicate": "1"}),
-        }
-        rejection = await self._send(table, rows, options)
+        options = {"insert_deduplication_token": token, **_pairs(self.settings.clickhouseSettings)}
+        if key is not None:
+            options |= {**SYNCHRONOUS, "insert_deduplicate": "1"}
+        rejection = await self._writer.insert_rows(table, [row.value for row in rows], options)
         if rejection is not None and len(rows) > 1:
             # Bisect to find the rows that the server rejects.
             half = len(rows) // 2
@@ -261,68 +245,6 @@ class ClickHouseSink(SinkConnector[ClickHouseSettings]):
             await self.context.report(rows[0], rejection)
         elif self._states is not None and key is not None:
             await self._states.store(key, Insert(first, last, True, newest_ms))
-
-    async def _send(self, table: str, rows: Sequence[ConnectRecord], options: Mapping[str, str]) -> OdradekError | None:
-        """Return the error if one of the rows is invalid, and raise it if any row would fail."""
-        try:
-            body = b"".join([_line(one.value) for one in rows])
-        except DataError as error:
-            return error
-        response = await self._execute(f"INSERT INTO {quoted(self.settings.database, table)} FORMAT JSONEachRow", options, body)
-        if response.status < 300:
-            return None
-        reason = f"HTTP status {response.status} {response.shown}"
-        if response.status < 400 or response.status in (401, 403, 404):
-            raise ConnectError(f"ClickHouse rejected the request: {reason}")
-        if _IN_VIEW in response.content:
-            # The halves of a split insert would have other tokens, and so duplicate these rows.
-            raise ConnectError(f"a materialized view of {table} failed, and the table may have the rows already: {reason}")
-        return RefusedRows(reason)
-
-    async def _execute(self, statement: str, options: Mapping[str, str], body: bytes) -> Response:
-        return await execute(self._server, statement, options, body)
-
-
-async def execute(server: HttpServer, statement: str, options: Mapping[str, str], body: bytes) -> Response:
-    """The body continues the statement. Raises RetriableError while the server is unreachable or busy."""
-    try:
-        return await server.ask("POST", f"/?{urlencode({'query': statement, **options})}", body)
-    except ServerUnreachable as error:
-        raise RetriableError(str(error)) from error
-
-
-def _line(row: Mapping[str, Any]) -> bytes:
-    """A row in the format JSONEachRow, whose strings can hold any bytes. Raises DataError."""
-    try:
-        return json_text(_with_raw_bytes(row)).encode(errors="surrogateescape") + b"\n"
-    except (UnicodeEncodeError, RecursionError) as error:
-        raise DataError(f"this row cannot be written as JSON: {error}") from error
-
-
-def _with_raw_bytes(value: Any) -> Any:
-    """A copy in which NaN and the infinities are strings, and so are bytes, with surrogate escapes for invalid UTF-8."""
-    if isinstance(value, dict):
-        return {_with_raw_bytes(name): one if type(one) in (str, int) else _with_raw_bytes(one) for name, one in value.items()}
-    if isinstance(value, list):
-        return [_with_raw_bytes(one) for one in value]
-    if isinstance(value, bytes):
-        return value.decode(errors="surrogateescape")
-    return with_quoted_floats(value) if isinstance(value, float) else value
-
-
-def server_of(settings: ClickHouseSettings, *, retries: int) -> HttpServer:
-    return HttpServer(
-        [settings.url],
-        patience=Patience(read_s=settings.timeoutSeconds, retries=retries),
-        headers={"X-ClickHouse-User": settings.username, "X-ClickHouse-Key": str.__str__(settings.password or "")},
-        tls=tls_of(settings, settings.stores, [settings.url]),
-        busy=BUSY | {408, 500},
-        is_final=lambda response: _ROW_ERROR.match(response.content) is not None,
-    )
-
-
-def quoted(*names: str) -> str:
-    return ".".join("`" + name.replace("\\", "\\\\").replace("`", "\\`") + "`" for name in names)
 
 
 def _pairs(texts: Sequence[str]) -> dict[str, str]:

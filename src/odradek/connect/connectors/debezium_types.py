@@ -8,6 +8,8 @@ from typing import Any, Final
 
 from odradek.changes import placeholders
 from odradek.changes.column_types import DEBEZIUM_TIMES
+from odradek.changes.event_values import time_decoding
+from odradek.changes.row_text import DAY_US
 from odradek.connect.data.logical_types import INFINITE_DATES, INFINITE_TIMESTAMPS, NEWER_INFINITE_DATES, unscaled_bytes
 from odradek.connect.data.schema import (
     BYTES,
@@ -23,7 +25,8 @@ from odradek.connect.data.schema import (
     replace_schema,
     struct_of,
 )
-from odradek.values.model import PER_SECOND
+from odradek.values.conversion import Convert
+from odradek.values.model import Type
 
 # The header of a change event that names the kind of its database.
 CONNECTOR_HEADER: Final = "__debezium.context.connectorName"
@@ -83,11 +86,11 @@ SPARSE_VECTOR: Final = replace_schema(
 )
 TSVECTOR: Final = _named(STRING, "data.Tsvector")
 
-# The unit of each integer type that counts time, in nanoseconds.
-_UNITS_NS: Final[Mapping[str | None, int]] = {
-    **{name: 86_400 * 10**9 if one.kind == "date" else 10**9 // PER_SECOND[one.unit] for name, one in DEBEZIUM_TIMES.items()},
-    "io.debezium.time.MicroDuration": 10**3,
-    "io.debezium.time.NanoDuration": 1,
+# For each integer type that counts time.
+_TIME_DECODINGS: Final[Mapping[str | None, Convert]] = {
+    **{name: time_decoding(meaning) for name, meaning in DEBEZIUM_TIMES.items()},
+    "io.debezium.time.MicroDuration": time_decoding(Type("time", unit="us")),
+    "io.debezium.time.NanoDuration": time_decoding(Type("time", unit="ns")),
 }
 
 
@@ -96,10 +99,12 @@ def unavailable_decimals(placeholder: str) -> list[dict[str, Any]]:
     return [variable_scale_struct(Decimal(byte)) for byte in placeholder.encode()]
 
 
-def microseconds_of(value: Any, schema: Schema | None) -> int | None:
-    """A date, time, timestamp or duration of Debezium in microseconds; None for any other value."""
-    unit_ns = None if schema is None else _UNITS_NS.get(schema.name)
-    return None if unit_ns is None or not isinstance(value, int) else value * unit_ns // 1_000
+def microseconds_of(value: Any, schema: Schema | None) -> Any:
+    """A date, time, timestamp or duration of Debezium in microseconds, or an infinity; None for any other value. Raises ValueError."""
+    if schema is None or schema.name not in _TIME_DECODINGS or not isinstance(value, int):
+        return None
+    decoded = _TIME_DECODINGS[schema.name](value)
+    return decoded * DAY_US if schema.name == DATE.name else decoded
 
 
 def variable_scale_struct(number: Decimal) -> dict[str, Any]:

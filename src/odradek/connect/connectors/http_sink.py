@@ -7,13 +7,16 @@ internal error.
 from __future__ import annotations
 
 import ssl
-from collections.abc import Iterator, Mapping, Sequence
+import sys
+from collections.abc import AsyncIterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, ClassVar, Final, final
+from http import HTTPStatus
+from typing import TYPE_CHECKING, ClassVar, Final, NamedTuple, final
 from urllib.parse import urlsplit
 
 from odradek.base.errors import OdradekError, SettingError
 from odradek.config.setting import Importance
+from odradek.connect.connectors.batching import request_ranges
 from odradek.connect.connectors.change_rows import ChangeRows, DecodingSettings, parsed_key
 from odradek.connect.connectors.http_login import ClientToken, TokenRequest
 from odradek.connect.connectors.http_server import BUSY, HttpServer, Patience, Response, shown_url, tls_of, tls_problems, tls_stores
@@ -122,7 +125,7 @@ class HttpSink(SinkConnector[HttpSinkSettings]):
         """Prepare the requests."""
         settings = self.settings
         # Parsed settings are trimmed, but a line break is a common separator.
-        self._prefix, self._separator, self._suffix = (
+        prefix, separator, suffix = (
             self.context.config.get(f"batch.{name}", parsed).encode()
             for name, parsed in (
                 ("prefix", settings.batch_prefix),
@@ -130,14 +133,15 @@ class HttpSink(SinkConnector[HttpSinkSettings]):
                 ("suffix", settings.batch_suffix),
             )
         )
+        framing = Framing(prefix, separator, suffix, settings.batch_max_size) if settings.batching_enabled else Framing()
         self._rows = ChangeRows(is_enabled=settings.decode_debezium_types)
         self._deletes = RecentDeletes()
-        self._endpoint = HttpEndpoint(settings)
+        self._writer = HttpWriter(settings, framing)
 
     async def close(self) -> None:
         """Close the connections."""
-        if hasattr(self, "_endpoint"):
-            await self._endpoint.close()
+        if hasattr(self, "_writer"):
+            await self._writer.close()
 
     async def write(self, records: Sequence[ConnectRecord]) -> None:
         """Post the records in order."""
@@ -150,15 +154,13 @@ class HttpSink(SinkConnector[HttpSinkSettings]):
                     present.append((record, body_of(value)))
             except DataError as error:
                 await self.context.report(record, error)
-        for batch in self._batches(present):
-            response = await self._endpoint.post(self._body([part for _, part in batch]))
-            if response.status >= 300:
-                url = shown_url(self.settings.http_url)
-                rejection = RefusedRequest(f"{url} rejected the request: HTTP status {response.status} {response.shown}")
-                if response.status in (401, 403, 404, 405):
-                    raise ConnectError(str(rejection))  # every record would fail in the same way
-                for record, _ in batch:
-                    await self.context.report(record, rejection)
+        async for positions, response in self._writer.write([body for _, body in present]):
+            url = shown_url(self.settings.http_url)
+            rejection = RefusedRequest(f"{url} rejected the request: HTTP status {response.status} {response.shown}")
+            if response.status in (401, 403, 404, 405):
+                raise ConnectError(str(rejection))  # every record would fail in the same way
+            for position in positions:
+                await self.context.report(present[position][0], rejection)
 
     def _for_tombstone(self, record: ConnectRecord, *, is_repeat: bool) -> dict[str, object] | None:
         behavior = self.settings.behavior_on_null_values.lower()
@@ -173,20 +175,23 @@ class HttpSink(SinkConnector[HttpSinkSettings]):
             return None
         return {"op": "d", "before": self._rows.decoded(*parsed_key(record)), "after": None}
 
-    def _batches(self, records: Sequence[tuple[ConnectRecord, bytes]]) -> Iterator[Sequence[tuple[ConnectRecord, bytes]]]:
-        size = self.settings.batch_max_size if self.settings.batching_enabled else 1
-        for begin in range(0, len(records), size):
-            yield records[begin : begin + size]
 
-    def _body(self, parts: Sequence[bytes]) -> bytes:
-        return self._prefix + self._separator.join(parts) + self._suffix if self.settings.batching_enabled else parts[0]
+class Framing(NamedTuple):
+    """How the parts of a request become its body, and how many parts and bytes it may have."""
+
+    prefix: bytes = b""
+    separator: bytes = b""
+    suffix: bytes = b""
+    count_max: int = 1
+    bytes_max: int = sys.maxsize
 
 
 @final
-class HttpEndpoint:
-    """The URL of the settings, with their authentication, headers and retries."""
+class HttpWriter:
+    """Posts to the URL of the settings, for `http-sink` and for the copies of `CREATE SINK`. Its methods raise ServerUnreachable."""
 
-    def __init__(self, settings: HttpSinkSettings) -> None:
+    def __init__(self, settings: HttpSinkSettings, framing: Framing) -> None:
+        self._framing = framing
         parts = urlsplit(settings.http_url)
         self._path = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
         tls = tls_of(settings, settings.stores, [settings.http_url])
@@ -209,8 +214,23 @@ class HttpEndpoint:
         if self._token is not None:
             await self._token.close()
 
-    async def post(self, body: bytes) -> Response:
-        """Raises ServerUnreachable."""
+    async def write(self, parts: Sequence[bytes]) -> AsyncIterator[tuple[range, Response]]:
+        """Post the parts in order, and yield the positions and the response of each rejected request. One that is too large is split."""
+        framing = self._framing
+        framing_bytes = len(framing.prefix + framing.suffix) + len(framing.separator) * framing.count_max
+        unsent = list(request_ranges(parts, count_max=framing.count_max, size_max=framing.bytes_max - framing_bytes))[::-1]
+        while unsent:
+            positions = unsent.pop()
+            response = await self.post(parts[positions.start : positions.stop])
+            if response.status == HTTPStatus.REQUEST_ENTITY_TOO_LARGE and len(positions) > 1:
+                half = len(positions) // 2
+                unsent += positions[half:], positions[:half]
+            elif response.status >= 300:
+                yield positions, response
+
+    async def post(self, parts: Sequence[bytes]) -> Response:
+        """Send one request."""
+        body = self._framing.prefix + self._framing.separator.join(parts) + self._framing.suffix
         if self._token is None:
             return await self._server.ask("POST", self._path, body)
         response = await self._server.ask("POST", self._path, body, headers={"Authorization": f"Bearer {await self._token.value()}"})

@@ -12,6 +12,7 @@ from typing import Final, NamedTuple, final
 from odradek.base.backoff import Backoff
 from odradek.base.errors import OdradekError
 from odradek.base.identifiers import TopicPartition
+from odradek.changes.database_identity import may_be_same_database
 from odradek.changes.rows import TableName
 from odradek.client.admin.admin_client import wall_clock_ms
 from odradek.client.history.core.divergence import LogDiverged
@@ -70,6 +71,7 @@ class Copies:
         self.by_relation: dict[str, TableCopy] = {}
         self._settings, self._target, self._topics, self._entries, self._memory = settings, target, topics, entries, memory
         self._inspections: deque[str] = deque()
+        self._target_identity: str | None = None
 
     @contextmanager
     def blaming(self, relation: str) -> Iterator[None]:
@@ -92,9 +94,9 @@ class Copies:
             elif copy.is_dirty:
                 raise NewSession
             else:
-                del self.by_relation[name]
+                self.by_relation.pop(name).close()
 
-    async def open_new(self, relations: Mapping[str, Relation], *, retries_blocked: bool) -> None:
+    async def open_new(self, relations: Mapping[str, Relation], source_identity: str, *, retries_blocked: bool) -> None:
         """It commits, so no copy may be within a source transaction."""
         now_ms = wall_clock_ms()
         for name, relation in relations.items():
@@ -107,8 +109,18 @@ class Copies:
                 continue
             await self.commit()
             with self.blaming(name):
+                await self._reject_loop(name, relations, source_identity)
                 self.by_relation[name] = await self._open(relation, relations)
                 await self.commit()
+
+    async def _reject_loop(self, name: str, relations: Mapping[str, Relation], source_identity: str) -> None:
+        """CREATE SINK rejects such a sink, but a user can also configure or change its connector by hand."""
+        if self._target_identity is None:
+            self._target_identity = await self._target.identity()
+        if not may_be_same_database(self._target_identity, source_identity):
+            return
+        if any(self._target.location(other.shape.table.name) == name for other in relations.values() if other.shape is not None):
+            raise _Conflict("the sink writes this table itself, so copying it would be a loop. Write to a schema that the source omits")
 
     async def _inspect(self, name: TableName) -> StoredCopy | None:
         if self._target.is_readable:
@@ -211,7 +223,9 @@ class Copies:
         is_altered = change.old != change.new or bool(change.renamed or change.added)
         if migration.has_new_keys:
             state.needs_repair = True
-        if migration.has_new_keys or migration.needs_replay or (change.defaults and not self._target.fills_added_columns):
+        # The index of spellings lasts for one session and one shape.
+        needs_replay = migration.has_new_keys or migration.needs_replay or state.has_key_spellings
+        if needs_replay or (change.defaults and not self._target.fills_added_columns):
             copy.replay()
         if (state.shape, state.relation) != (migration.shape, relation.name):
             state.shape, state.relation, copy.is_dirty = migration.shape, relation.name, True

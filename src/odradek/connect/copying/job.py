@@ -8,18 +8,20 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncGenerator, Callable, Sequence
-from contextlib import ExitStack, aclosing
+from contextlib import aclosing
 from typing import Final, final
 
 from msgspec.structs import replace
 
 from odradek.base.identifiers import TopicPartition
 from odradek.changes.copy_status import JobKind, JobState, JobStatus, TableComparison
+from odradek.client.consumer.core.fetched_part import ConsumerRecord
 from odradek.client.history.source_topics import SourceTopics, has_gaps, next_offset_of, record_lists
 from odradek.connect.copying.comparison import Comparison
 from odradek.connect.copying.copies import Copies, SinkMemory
 from odradek.connect.copying.reading import BATCH_RECORDS
 from odradek.connect.copying.relations import Readiness, Relations
+from odradek.connect.copying.spellings import Spellings
 from odradek.connect.copying.table_copy import TableCopy
 from odradek.connect.copying.target import RowTarget
 from odradek.connect.copying.withheld import WithheldKeys
@@ -44,10 +46,13 @@ class _TableJob:
         self._topics, self._generation = topics, copy.generation
         self._starts = {partition: copy.offset(partition) for partition in topics.partitions(copy.relation.topic)}
         self._offsets: dict[TopicPartition, int] = {}
+        self._spellings = Spellings() if copy.state.has_key_spellings else None
 
     def close(self) -> None:
         self.comparison.close()
         self.failures.clear()
+        if self._spellings is not None:
+            self._spellings.close()
 
     def check(self) -> None:
         if self.copy.generation != self._generation or self.copy.relation.readiness is not Readiness.READY:
@@ -65,18 +70,19 @@ class _TableJob:
                 start = self._starts.get(partition, 0)
                 while (offset := self._offsets.get(partition, 0)) < end:
                     (read,) = await self._topics.fetch({partition: range(offset, min(start, end) if offset < start else end)})
-                    count = 0
-                    for records in record_lists(read, BATCH_RECORDS):
-                        decoded = self.copy.decoder.decode(records)
-                        self.failures.update(decoded.record_keys, [(failure.record_key, failure.problem) for failure in decoded.failures])
-                        if offset < start:
-                            self.comparison.add_expected(decoded)
-                        else:
-                            self.comparison.add_changed(decoded)
-                        count += len(records)
+                    count = sum(self._add(records, is_changed=offset >= start) for records in record_lists(read, BATCH_RECORDS))
                     self._offsets[partition] = next_offset_of(read)
                     is_compacted |= has_gaps(read)
                     yield count
+
+    def _add(self, records: Sequence[ConsumerRecord], *, is_changed: bool) -> int:
+        decoded = self.copy.decoder.decode(records)
+        self.failures.update(decoded.record_keys, [(failure.record_key, failure.problem) for failure in decoded.failures])
+        if is_changed:
+            self.comparison.add_changed(decoded)
+        else:
+            self.comparison.add_expected(decoded if self._spellings is None else self._spellings.resolve(decoded))
+        return len(records)
 
     async def catch_up(self) -> None:
         """Afterwards, the comparison knows every key that the sink has written."""
@@ -160,39 +166,52 @@ class Job:
 
     async def _run_tables(self, names: Sequence[str]) -> AsyncGenerator[bool]:
         """The tables with foreign keys are repaired last, in one transaction."""
-        with ExitStack() as linked_files:
-            linked = []
+        linked: list[_TableJob] = []
+        try:
             for name in names:
-                while (problem := await self._obstacle(name)) is None:
-                    self._report(f"waiting for {name} to be copied")
-                    yield False
-                if problem:
-                    relation = self._relations.by_name.get(name)
-                    self._results[name] = TableComparison(name, relation.topic if relation else "", problem=problem)
-                    continue
+                async with aclosing(self._run_table(name, linked)) as steps:
+                    async for is_busy in steps:
+                        yield is_busy
+            await self._repair_together(linked)
+        finally:
+            for table in linked:
+                table.close()
+
+    async def _run_table(self, name: str, linked: list[_TableJob]) -> AsyncGenerator[bool]:
+        """A table whose repair has to wait for others is added to `linked`, and stays open."""
+        while (problem := await self._obstacle(name)) is None:
+            self._report(f"waiting for {name} to be copied")
+            yield False
+        if problem:
+            relation = self._relations.by_name.get(name)
+            self._results[name] = TableComparison(name, relation.topic if relation else "", problem=problem)
+            return
+        await self._copies.commit()
+        table, is_repair = _TableJob(self._copies.by_relation[name], self._target, self._topics), self.status.kind == JobKind.REPAIR
+        try:
+            async with aclosing(self._compare(table)) as steps:
+                async for _ in steps:
+                    yield True
+                    self._check(table)
+            if is_repair and table.copy.is_linked:
+                linked.append(table)
+                return
+            while is_repair and await self._fix_some(table):
                 await self._copies.commit()
-                table = _TableJob(self._copies.by_relation[name], self._target, self._topics)
-                with ExitStack() as files:
-                    files.callback(table.close)
-                    async with aclosing(self._compare(table)) as steps:
-                        async for _ in steps:
-                            yield True
-                            self._check(table)
-                    if self.status.kind == JobKind.REPAIR and table.copy.is_linked:
-                        linked.append(table)
-                        linked_files.push(files.pop_all())
-                        continue
-                    while self.status.kind == JobKind.REPAIR and await self._fix_some(table):
-                        await self._copies.commit()
-                        yield True
-                        self._check(table)
-                    await self._finish([table])
-            for table in linked:
+                yield True
                 self._check(table)
-            for table in linked:
-                while await self._fix_some(table):
-                    self._check_cancelled()
-            await self._finish(linked)
+            await self._finish([table])
+        finally:
+            if table not in linked:
+                table.close()
+
+    async def _repair_together(self, tables: Sequence[_TableJob]) -> None:
+        for table in tables:
+            self._check(table)
+        for table in tables:
+            while await self._fix_some(table):
+                self._check_cancelled()
+        await self._finish(tables)
 
     def _check(self, table: _TableJob) -> None:
         if self._copies.by_relation.get(table.result.relation) is not table.copy:

@@ -16,7 +16,7 @@ import msgspec
 from odradek.base.identifiers import TopicPartition
 from odradek.changes.catalog import Catalog, CatalogTable, TableStatus, catalog_topic
 from odradek.changes.readability import Reader, TableReport, decide, source_report
-from odradek.changes.rows import Table, TableName
+from odradek.changes.rows import TableName
 from odradek.changes.view_description import ViewDescription
 from odradek.changes.view_status import ViewCondition, view_warning
 from odradek.client.admin.admin_client import wall_clock_ms
@@ -75,8 +75,8 @@ class Relations(ABC):
     complete_ms: int | None = None
     # Why the relations are unknown or stale.
     problem = ""
-    # Only a source has one.
-    transaction_topic = ""
+    # Only a source has these. See `odradek.changes.database_identity`.
+    transaction_topic = identity = ""
     # It changes with a view's columns. The end offsets that were listed before that may lack the rows with the new ones.
     version = 0
 
@@ -118,7 +118,7 @@ class SourceRelations(Relations):
             self.by_name, self.complete_ms = {}, None
             self.problem = f"No source has listed its tables in the topic {self._partition.topic}. Run SHOW SOURCES."
             return
-        self.transaction_topic = source.transaction_topic
+        self.transaction_topic, self.identity = source.transaction_topic, source.identity
         # The clock of the source's worker may be ahead.
         self.complete_ms = None if report is None or report.complete_ms is None else min(report.complete_ms, now_ms)
         self.by_name = {table.collection: self._relation(table, source.kind) for table in self._chosen(owned)}
@@ -171,7 +171,6 @@ class SourceRelations(Relations):
         except (ValueError, SerdeError) as error:
             return relation._replace(readiness=Readiness.BLOCKED, problem=f"{error}. List the column in the source's TEXT COLUMNS")
         problem = problem or _omissions(table, has_children=bool(self._settings.table))
-        problem = problem or ambiguous_key(shape.table, len(table.ready_offsets))
         return relation._replace(shape=shape, problem=problem, decoder_for=partial(self._decoder, table.topic))
 
     def _decoder(self, topic: str, shape: Shape) -> Decoder:
@@ -194,17 +193,6 @@ def _readiness(table: CatalogTable, topic_id: str) -> tuple[Readiness, str]:
     if not topic_id or table.topic_id not in ("", topic_id):
         return Readiness.SETTLING, f"the source has yet to write its topic {table.topic}"
     return Readiness.READY, table.problem
-
-
-def ambiguous_key(table: Table, partition_count: int) -> str:
-    """Two record keys that mean one key of the target can be in different partitions, which have no order."""
-    for column in table.key_columns if partition_count > 1 else ():
-        if column.type.kind == "decimal" and column.type.scale is None:
-            return (
-                f"the copy can lose a row whose {column.name} changes to an equal number, such as from 1.0 to 1.00, "
-                "because its topic has several partitions. Give the column a scale, or create the source with one partition"
-            )
-    return ""
 
 
 def _omissions(table: CatalogTable, *, has_children: bool) -> str:

@@ -89,6 +89,8 @@ class Session:
         self._job: Job | None = None
 
     async def close(self) -> None:
+        for copy in self.copies.by_relation.values():
+            copy.close()
         if self._job is not None:
             await self._job.close()
 
@@ -103,7 +105,7 @@ class Session:
         self.copies.update(self.relations.by_name)
         if self._unfinished is None:
             # Another failure would end the session, and with it the job.
-            await self.copies.open_new(self.relations.by_name, retries_blocked=self._job is None)
+            await self.copies.open_new(self.relations.by_name, self.relations.identity, retries_blocked=self._job is None)
             await self._inspect()
         self.is_started = True
         members, loaded = self._divide()
@@ -265,8 +267,9 @@ class Session:
                 if has_gaps(fetched.read):
                     is_compacted = True
                     await self._check_tombstones(copy)
+                is_partitioned = len(self._topics.partitions(copy.relation.topic)) > 1
                 with self.copies.blaming(copy.relation.name):
-                    self._task.on_records(await copy.apply(fetched))
+                    self._task.on_records(await copy.apply(fetched, is_partitioned=is_partitioned))
         return is_compacted
 
     async def _check_tombstones(self, copy: TableCopy) -> None:

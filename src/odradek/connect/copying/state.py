@@ -35,6 +35,8 @@ class CopyState(msgspec.Struct, omit_defaults=True):
     has_rows: bool = False
     # Whether records were deleted from the topic before the sink had read them.
     has_lost_records: bool = False
+    # Whether two record keys in different partitions may be one key of the target. See `spellings`.
+    has_key_spellings: bool = False
 
     @property
     def text(self) -> str:

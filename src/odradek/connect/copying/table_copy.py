@@ -15,6 +15,7 @@ from odradek.connect.copying.decoding import Change, Decoder, batch_of, hashable
 from odradek.connect.copying.reading import BATCH_RECORDS, Fetched
 from odradek.connect.copying.relations import Readiness, Relation
 from odradek.connect.copying.shapes import Shape
+from odradek.connect.copying.spellings import Spellings, can_have_spellings, has_padded_key
 from odradek.connect.copying.state import CopyState
 from odradek.connect.copying.target import RowTarget
 from odradek.connect.copying.withheld import WithheldKeys
@@ -46,6 +47,7 @@ class TableCopy:
         self._goal: tuple[Offsets, Mark] | None = None
         self._decoder: Decoder | None = None
         self._decoder_for: tuple[object, int] | None = None
+        self._spellings: Spellings | None = None
 
     @property
     def table(self) -> Table:
@@ -86,14 +88,29 @@ class TableCopy:
         self.positions, self._goal, self._reached_ms = {}, None, None
         self.state.topic, self.state.is_complete, self.state.has_lost_records = self.relation.topic, False, False
         self.withheld.clear()
+        self.close()
+        self._spellings = Spellings() if self.state.has_key_spellings else None
         self.generation += 1
         self.is_dirty = True
 
-    async def apply(self, fetched: Fetched) -> int:
-        """Return the number of records."""
+    def close(self) -> None:
+        if self._spellings is not None:
+            self._spellings.close()
+
+    async def apply(self, fetched: Fetched, *, is_partitioned: bool) -> int:
+        """Return the number of records. It can start a replay, and then ignores the fetches from before that."""
+        if fetched.read.wanted.first != self.offset(fetched.read.partition):
+            return 0
         count = 0
+        watches_keys = is_partitioned and not self.state.has_key_spellings and can_have_spellings(self.table)
         for records in record_lists(fetched.read, BATCH_RECORDS):
             decoded = self.decoder.decode(records)
+            if watches_keys and has_padded_key(decoded):
+                self.state.has_key_spellings = True
+                self.replay()
+                return count
+            if self._spellings is not None:
+                decoded = self._spellings.resolve(decoded)
             failed = [(failure.record_key, failure.problem) for failure in decoded.failures]
             self.withheld.update(decoded.record_keys, failed + await self.write(decoded.changes))
             count += len(records)

@@ -5,25 +5,30 @@ A conversion takes a non-null value. It raises one of `UNFIT` if the value has a
 
 from __future__ import annotations
 
-import math
 import re
-from base64 import b64decode
 from decimal import Decimal
 from functools import partial
-from typing import Any, Final
+from typing import Any, Final, Literal
 
-from odradek.base.java.numbers import shortest_float32
-from odradek.changes.column_types import connect_name, exact_decimal, logical_type
-from odradek.changes.row_text import DAY_US, encode_json, json_conversion, parse_date, parse_interval, parse_time, parse_timestamp
+from odradek.changes.column_types import connect_name, logical_type
+from odradek.changes.event_values import BITS_NAME, column_decoding, decode_bits, decode_float32, time_decoding
+from odradek.changes.row_text import (
+    DAY_US,
+    encode_json,
+    json_conversion,
+    parse_bytes,
+    parse_date,
+    parse_interval,
+    parse_time,
+    parse_timestamp,
+)
 from odradek.changes.rows import Kind, RowType
-from odradek.connect.data.logical_types import INFINITE_DATES, INFINITE_TIMESTAMPS, NEWER_INFINITE_DATES
 from odradek.values.conversion import Convert, chained, nullable
-from odradek.values.model import ANY, PER_SECOND, Type
+from odradek.values.model import ANY, Type, Unit
 from odradek.values.scalars import unscaled
 
 UNFIT: Final = (ValueError, TypeError, KeyError, AttributeError, ArithmeticError)
 
-_BITS: Final = "io.debezium.data.Bits"
 _BIT_LENGTH: Final = re.compile(r"\bbit\((\d{1,8})\)")
 _DIGITS: Final = re.compile(r"(?:numeric|decimal)\((\d{1,4}),(-?\d{1,4})\)")
 _KINDS_BY_NAME: Final[dict[str, Kind]] = {
@@ -35,11 +40,6 @@ _KINDS_BY_NAME: Final[dict[str, Kind]] = {
 _PLAIN_KINDS: Final[dict[str, Kind]] = {
     "boolean": "boolean", "string": "string", "bytes": "bytes", "date": "date", "time": "time", "timestamp": "timestamp",
 }  # fmt: skip
-_INFINITE_DAYS: Final = {days: float(text) for table in (INFINITE_DATES, NEWER_INFINITE_DATES) for text, days in table.items()}
-# Every number that stands for an infinite timestamp, in any unit, is at least this large.
-_INFINITE_COUNT_MIN: Final = INFINITE_TIMESTAMPS["infinity"]
-# No database has a finite date beyond this.
-_DAYS_MAX: Final = 2_145_042_905
 _UNSIGNED_DIGITS: Final = 20
 _CLASSES: Final[dict[str, type]] = {"boolean": bool, "string": str, "uuid": str}
 
@@ -49,9 +49,9 @@ def event_type(written: Type, declaration: str, dialect: str) -> RowType:
     meaning, name = logical_type(written), connect_name(written)
     if written.kind == "list":
         return RowType("list", item=event_type(written.item, declaration, dialect))
-    if name == _BITS and dialect == "mysql":
+    if name == BITS_NAME and dialect == "mysql":
         return RowType("int") if _bit_count(declaration) < 64 else RowType("decimal", precision=_UNSIGNED_DIGITS, scale=0)
-    if name == _BITS:
+    if name == BITS_NAME:
         return RowType("string")
     if name in _KINDS_BY_NAME:
         return RowType(_KINDS_BY_NAME[name])
@@ -104,47 +104,20 @@ def _unfit(_: Any) -> Any:
 
 
 def _decoding(written: Type, own: RowType, declaration: str) -> Convert | None:
-    if connect_name(written) == _BITS:
-        number_of = partial(int.from_bytes, byteorder="little")
-        if own.kind == "string":
-            pattern = f"0{_bit_count(declaration)}b"
-            return lambda data: format(number_of(data), pattern)
-        return number_of if own.kind == "int" else lambda data: Decimal(number_of(data))
-    match own.kind:
-        case "decimal" if written.kind == "struct":
-            return exact_decimal
-        case "float" if own.bits == 32:
-            return _float32
-        case "date":
-            return _days
-        case "time" | "timestamp":
-            return _microseconds(logical_type(written).unit)
-        case "timestamptz":
-            return parse_timestamp
-        case "interval":
-            return parse_interval
-    return None
+    if own.kind == "timestamptz":
+        return parse_timestamp
+    if own.kind == "interval":
+        return parse_interval
+    if own.kind == "time" or own.kind == "timestamp":
+        return _exact_time(own.kind, logical_type(written).unit)
+    if connect_name(written) != BITS_NAME or own.kind == "int":
+        return column_decoding(written)
+    return chained(decode_bits, Decimal if own.kind == "decimal" else f"{{:0{_bit_count(declaration)}b}}".format)
 
 
-def _float32(number: float) -> float:
-    return shortest_float32(number) if math.isfinite(number) else number
-
-
-def _days(days: int) -> float:
-    if -_DAYS_MAX <= days <= _DAYS_MAX:
-        return days
-    return _INFINITE_DAYS[days]
-
-
-def _microseconds(unit: str) -> Convert:
-    factor = PER_SECOND["us"] // PER_SECOND[unit]
-    if not factor:
-        return _unfit
-
-    def convert(count: int) -> float:
-        return count * factor if -_INFINITE_COUNT_MIN < count < _INFINITE_COUNT_MIN else math.copysign(math.inf, count)
-
-    return convert
+def _exact_time(kind: Literal["time", "timestamp"], unit: Unit) -> Convert:
+    """A row has no nanoseconds."""
+    return _unfit if unit == "ns" else time_decoding(Type(kind, unit=unit))
 
 
 def _migration(old: RowType, new: RowType) -> Convert | None:
@@ -200,17 +173,17 @@ def _view_part(declared: RowType, written: Type, embeds_json: bool) -> Convert:
         case "int":
             return partial(_integer, declared.bits)
         case "float":
-            return float if declared.bits == 64 else lambda number: _float32(float(number))
+            return float if declared.bits == 64 else lambda number: decode_float32(float(number))
         case "decimal":
             return partial(_decimal, declared)
         case "bytes":
-            return lambda data: data if type(data) is bytes else b64decode(data, validate=True)
+            return lambda data: data if type(data) is bytes else parse_bytes(data)
         case "date":
-            return _text_or_count(parse_date, _days)
+            return _text_or_count(parse_date, time_decoding(Type("date")))
         case "time":
-            return _text_or_count(parse_time, _microseconds(written.unit))
+            return _text_or_count(parse_time, _exact_time("time", written.unit))
         case "timestamp" | "timestamptz":
-            return _text_or_count(parse_timestamp, _microseconds(written.unit))
+            return _text_or_count(parse_timestamp, _exact_time("timestamp", written.unit))
         case "interval":
             return parse_interval
         case "json" if embeds_json:

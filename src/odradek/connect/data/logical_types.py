@@ -12,6 +12,9 @@ from decimal import Decimal
 from functools import cache
 from typing import Any, Final
 
+from odradek.changes.event_values import INFINITE_DATES as INFINITE_DATES
+from odradek.changes.event_values import INFINITE_TIMESTAMPS as INFINITE_TIMESTAMPS
+from odradek.changes.event_values import NEWER_INFINITE_DATES as NEWER_INFINITE_DATES
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.schema import Schema
 from odradek.values.scalars import decimal_from_bytes, decimal_to_bytes
@@ -25,12 +28,9 @@ LOGICAL_NAMES: Final = frozenset({DECIMAL_NAME, DATE_NAME, TIME_NAME, TIMESTAMP_
 SCALE: Final = "scale"
 PRECISION: Final = "connect.decimal.precision"
 
-# PostgreSQL's `infinity` and `-infinity`, as Debezium writes them. Python has no such date or datetime, so they stay integers.
-INFINITE_DATES: Final = {"infinity": -2_147_472_692, "-infinity": -2_147_472_691}
-NEWER_INFINITE_DATES: Final = INFINITE_DATES | {"infinity": 2_146_033_979}
+# PostgreSQL's `infinity` and `-infinity` as the default of a column. `event_values` has their other numbers.
 INFINITE_DEFAULT_DATES: Final = {"infinity": 169_560_311, "-infinity": -170_999_002}
 INFINITE_DAY_COUNTS: Final = frozenset({*INFINITE_DEFAULT_DATES.values(), *INFINITE_DATES.values(), *NEWER_INFINITE_DATES.values()})
-INFINITE_TIMESTAMPS: Final = {"infinity": 9_223_372_036_825_200_000, "-infinity": -9_223_372_036_832_400_000}
 
 DATE: Final = Schema(type="int32", name=DATE_NAME, version=1)
 TIME: Final = Schema(type="int32", name=TIME_NAME, version=1)

@@ -5,6 +5,7 @@ The task can run on any worker, so requests and results pass through the offset 
 
 from __future__ import annotations
 
+from contextlib import suppress
 from functools import partial
 from typing import Any, Final, final
 from uuid import uuid4
@@ -21,9 +22,11 @@ from odradek.client.admin.admin_client import wall_clock_ms
 from odradek.connect.access.rights import READ, Use, enforce, first_denial
 from odradek.connect.connectors.cdc.prerequisites import Obstacle
 from odradek.connect.copying.check import CopyCheck, check_copy
+from odradek.connect.copying.loops import capture_warnings
 from odradek.connect.copying.stored_entries import CANCEL, REQUEST, StoredEntries
 from odradek.connect.core.configs import Config, TargetState
 from odradek.connect.core.statuses import State
+from odradek.connect.plugin.settings import settings_from
 from odradek.connect.repair.state import TableRequest, requests_of
 from odradek.connect.routes.route import Endpoint
 from odradek.connect.routes.tables import requested_tables
@@ -65,6 +68,21 @@ async def checked_copy(connectors: Connectors, connector: Any, config: Config) -
     except OdradekError as error:
         problem = Obstacle("the Connect worker cannot check the sink", str(error))
     return CopyCheck([problem], [], [], [])
+
+
+def loop_warnings(connectors: Connectors, caller: Caller, config: Config, check: CopyCheck) -> list[Obstacle]:
+    """For the CDC sources that the caller may see. A SQL server rejects a loop through a source that it has created."""
+    if not check.identity:
+        return []
+    sources = {}
+    for name in connectors.names(caller):
+        other = connectors.config(name)
+        # The class may be missing, and a setting may refer to a secret.
+        with suppress(OdradekError):
+            connector: Any = connectors.catalog.of(other)
+            if getattr(connector, "captures_tables", False) and other.get("table.catalog", "").strip().lower() != "true":
+                sources[name] = settings_from(connector.settings_class, other)
+    return list(capture_warnings(connectors.providers.resolved(config)["connection.url"], check.tables, sources))
 
 
 @final

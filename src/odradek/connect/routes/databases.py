@@ -17,7 +17,7 @@ from odradek.connect.error_redaction import error_redactor
 from odradek.connect.plugin.catalog import UnknownConnector, canonical_name
 from odradek.connect.plugin.connector import SinkConnector
 from odradek.connect.plugin.settings import settings_from
-from odradek.connect.routes.copies import checked_copy, keeps_copy
+from odradek.connect.routes.copies import checked_copy, keeps_copy, loop_warnings
 from odradek.connect.routes.route import Endpoint, body_of, texts_in
 from odradek.connect.worker.connectors import Connectors
 from odradek.connect.worker.isolated import isolated
@@ -69,6 +69,7 @@ class DatabaseRoutes:
             raise invalid(found.problems)
         elif is_copy:
             result = await checked_copy(connectors, connector, config)
+            result.warnings.extend(loop_warnings(connectors, caller, config, result))
         else:
             result = await self._prerequisites(connector, config)
         redacted = error_redactor(connector, config, connectors.providers)

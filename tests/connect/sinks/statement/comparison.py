@@ -50,7 +50,7 @@ def main():
     parser.add_argument("--first", type=int, default=random.randrange(1 << 24), help="the first seed; default: a fresh one")
     parser.add_argument("--count", type=int, default=100)
     parser.add_argument("--round", type=int, default=ROUND_HISTORIES, help="the histories that share a database and its sinks")
-    parser.add_argument("--incidents", nargs="+", choices=INCIDENTS, help="default: three for each round, in turn")
+    parser.add_argument("--incidents", nargs="+", choices=INCIDENTS, help="default: four for each round")
     parser.add_argument("--targets", nargs="+", choices=DESTINATIONS, default=list(DESTINATIONS))
     parser.add_argument("--log", help="append the servers' output to this file")
     parser.add_argument("--minutes", type=float, default="inf", help="start no round after this time")

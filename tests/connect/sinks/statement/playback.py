@@ -5,6 +5,7 @@ A sink that claims to have the last commit must be equal. While tables have valu
 say why it is not. A sink that stops for any other reason is a finding.
 """
 
+import asyncio
 import random
 import time
 from collections import Counter
@@ -15,16 +16,19 @@ from typing import NamedTuple
 import httpx
 import psycopg
 
-from odradek.client import blocking
+from odradek.client import Admin, blocking
+from odradek.client.history.source_topics import SourceTopics, has_gaps
 from tests.connect.catalog.every_type import POSTGRES_SETUP
 from tests.connect.copies.statement.oracle import OWN_WRITES, Session
+from tests.connect.differential.servers import wait
 from tests.connect.sinks.statement.generator import Generator
 from tests.connect.sinks.statement.oracle import Expected
 from tests.support.polling import Deadline
 
-INCIDENTS = ("outage", "kill", "compaction", "drop_copies", "recreate_source", "restart_tasks", "repair")
-# Each step has a migration of every table, and an incident.
-STEPS = 3
+# Each incident follows a migration of every table. A round has both of the first two, and two of the others.
+EVERY_ROUND = ("compaction", "recreate_source")
+IN_TURN = ("outage", "kill", "drop_copies", "restart_tasks", "repair")
+INCIDENTS = (*EVERY_ROUND, *IN_TURN)
 SETTLE_S = 420
 COMPACT_NOW = {"max.compaction.lag.ms": "1", "min.compaction.lag.ms": "0", "min.cleanable.dirty.ratio": "0", "delete.retention.ms": "0"}
 EQUAL, REPORTED, STOPPED, SILENT = "equal", "reported", "STOPPED", "SILENT"
@@ -54,8 +58,8 @@ class Round:
         self._rng = random.Random(seeds[0])
         self.histories = [Generator(seed) for seed in seeds]
         # Consecutive rounds have all incidents.
-        first = seeds[0] // len(seeds) * STEPS
-        self._incidents = incidents or [INCIDENTS[(first + step) % len(INCIDENTS)] for step in range(STEPS)]
+        first = seeds[0] // len(seeds) * 2
+        self._incidents = incidents or self._rng.sample([*EVERY_ROUND, *(IN_TURN[(first + step) % len(IN_TURN)] for step in range(2))], 4)
         self._sinks = [Sink(f"{self._name}_{kind}", kind, "source", None) for kind in destinations]
         for history, kind in zip(self.histories, self._rng.sample(list(destinations), len(destinations)), strict=False):
             self._sinks.append(Sink(f"{self._name}_of{history.seed}", kind, "view" if history.seed % 3 else "table", history))
@@ -190,12 +194,25 @@ class Round:
         self._commit(Generator.writes)
         with blocking.Admin(self._services.bootstrap) as admin:
             admin.alter_topic_settings(list(topics), COMPACT_NOW)
+            # A write rolls the segment. The first cleaning marks the tombstones, and the second removes them.
             for _ in range(3):
-                time.sleep(4)
+                time.sleep(2)
                 self._commit(Generator.writes)
+            wait(lambda: 2 * self._compacted_count(topics) > len(topics), "the cleaner")
+            self._note(f"{self._compacted_count(topics)} of {len(topics)} topics are compacted")
             # A sink judges from this setting whether it may have missed a tombstone, so it stays.
             admin.alter_topic_settings(list(topics), dict.fromkeys(COMPACT_NOW.keys() - {"delete.retention.ms"}))
         self._control("PUT", "resume")
+
+    def _compacted_count(self, topics):
+        async def count():
+            async with Admin(self._services.bootstrap) as admin:
+                reader = SourceTopics(admin)
+                await reader.describe(topics)
+                ranges = {partition: range(end) for partition, end in (await reader.ends(topics)).items() if end}
+                return sum(map(has_gaps, await reader.fetch(ranges)))
+
+        return asyncio.run(count())
 
     def _copies(self):
         copies = []

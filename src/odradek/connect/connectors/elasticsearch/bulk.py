@@ -1,8 +1,7 @@
-"""Sends bulk requests (`POST /_bulk`) and handles the result of each document.
+"""Writes documents with bulk requests (`POST /_bulk`), for `elasticsearch-sink` and for the copies of `CREATE SINK`.
 
-The HTTP status does not reflect the individual documents. A document is retried if the cluster was overloaded. A version conflict means
-that the record is a duplicate. A failure of the index or the cluster fails the task, because it would reject every record. Other
-failures are reported with the cluster's reason.
+The HTTP status does not reflect the individual documents. A document is retried if the cluster was overloaded. A failure of the index or
+the cluster is an error, because it would reject every document. The caller gets the other failures, including version conflicts.
 """
 
 from __future__ import annotations
@@ -12,17 +11,16 @@ import gzip
 import json
 import logging
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any, Final, NamedTuple, final
 
-from odradek.connect.connectors.elasticsearch.documents import Action
+from odradek.connect.connectors.batching import request_ranges
+from odradek.connect.connectors.elasticsearch.settings import ElasticsearchSettings
 from odradek.connect.connectors.http_server import BUSY, HttpServer
-from odradek.connect.data.losses import Loss, count_loss
 from odradek.connect.plugin.errors import ConnectError
 
 log = logging.getLogger("odradek.connect.elasticsearch")
 
-CURRENT_VERSION: Final = re.compile(r"current version \[(\d+)\] is higher")
 PATH: Final = "/_bulk?timeout=1m"
 # Error types that indicate a malformed document rather than a cluster problem.
 MALFORMED: Final = frozenset(
@@ -30,16 +28,29 @@ MALFORMED: Final = frozenset(
     for kind in ("mapper_parsing", "document_parsing", "strict_dynamic_mapping", "illegal_argument", "action_request_validation")
 )
 TOO_LARGE: Final = "request_entity_too_large"
-_UNUSABLE_INDEX: Final = frozenset({"index_closed_exception", "index_not_found_exception", "cluster_block_exception"})
+MISSING_INDEX: Final = "index_not_found_exception"
+_UNUSABLE_INDEX: Final = frozenset({"index_closed_exception", MISSING_INDEX, "cluster_block_exception"})
+_CURRENT_VERSION: Final = re.compile(r"current version \[(\d+)\] is higher")
 _JSON_LINES: Final = {"Content-Type": "application/x-ndjson"}
 _INVALID_REQUEST: Final = b"action_request_validation_exception"
 _ALL_WELL: Final = b'"errors":false'
 
 
-class Rejected(NamedTuple):
-    """A document that the cluster rejected."""
+class ClusterBusy(ConnectError):
+    """The cluster was still overloaded after all retries."""
 
-    action: Action
+
+class UnusableIndex(ConnectError):
+    def __init__(self, index: str, kind: str, reason: str) -> None:
+        super().__init__(f"the search cluster cannot write to the index {index}: {kind}: {reason}")
+        self.kind = kind
+
+
+class Rejected(NamedTuple):
+    """An action that the cluster has not applied, by its position among those of the write."""
+
+    position: int
+    status: int
     kind: str
     reason: str
 
@@ -47,92 +58,105 @@ class Rejected(NamedTuple):
     def is_malformed(self) -> bool:
         return self.kind in MALFORMED
 
+    @property
+    def stored_version(self) -> int | None:
+        """For a version conflict, that of the document in the index."""
+        found = _CURRENT_VERSION.search(self.reason)
+        return None if found is None else int(found[1])
+
+    @property
+    def concerns_index(self) -> bool:
+        return not self.is_malformed and (self.status in (401, 403) or self.status >= 500 or self.kind in _UNUSABLE_INDEX)
+
+
+class BulkActions(NamedTuple):
+    """The lines of each action, and the name of its index for messages."""
+
+    lines: Sequence[bytes]
+    indexes: Sequence[str]
+    path: str = PATH
+
 
 @final
 class BulkRequests:
     """Retries documents until each has a final result."""
 
-    def __init__(self, server: HttpServer, *, retries: int, is_compressed: bool, is_ordered: bool) -> None:
-        """If `is_ordered`, a retry also repeats the later actions, so that an older update is never applied last."""
-        # The last offset of each topic and partition in the records that are being written.
-        self.last_offsets: Mapping[tuple[str, int | None], int] = {}
-        # The highest offset that the index had for a skipped document, by topic and partition.
-        self.conflicts: dict[tuple[str, int | None], int] = {}
-        self._is_ordered = is_ordered
-        self._server = server
-        self._retries = retries
-        self._is_compressed = is_compressed
+    def __init__(self, server: HttpServer, settings: ElasticsearchSettings, *, is_ordered: bool) -> None:
+        """If `is_ordered`, requests are sequential, and a retry repeats the later actions too. So no older update is applied last."""
+        self._server, self._settings, self._is_ordered = server, settings, is_ordered
 
-    def _report_conflicts(self, actions: Sequence[Action], outcomes: Sequence[Mapping[str, Any]]) -> None:
-        """Versions are offsets, so the new records of a restored topic look outdated. Overtaking by this task's own writes is harmless."""
-        skipped = []
-        for action, outcome in zip(actions, outcomes, strict=True):
-            if outcome.get("status") == 409 and action.is_versioned:
-                record, version = action.record, CURRENT_VERSION.search(str(outcome.get("error")))
-                partition = record.original_topic, record.original_partition
-                stored_offset = -1 if version is None else int(version[1]) - action.version_base
-                if not (record.offset or 0) < stored_offset <= self.last_offsets.get(partition, -1):
-                    skipped.append(record)
-                    self.conflicts[partition] = max(stored_offset, self.conflicts.get(partition, -1))
-        if skipped:
-            count_loss(Loss.CONFLICT, len(skipped))
-            fields = {"topic": skipped[0].original_topic, "offset": skipped[0].offset, "records": len(skipped)}
-            log.warning("documents were skipped because the index has their version or a later one", extra=fields)
-
-    async def send(self, actions: Sequence[Action]) -> list[Rejected]:
-        """Send the actions and return the rejected ones.
+    async def write(self, actions: BulkActions, on_rejected: Callable[[Sequence[Rejected]], Awaitable[None]]) -> None:
+        """Send the actions within `batch.size`, `bulk.size.bytes` and `max.in.flight.requests`, and wait for all responses.
 
         Raises:
             ServerUnreachable: the cluster did not respond.
-            ConnectError: the cluster rejected the request, or was still overloaded after all retries.
+            ConnectError: the cluster rejected a request, or is a ClusterBusy or an UnusableIndex.
         """
-        rejected: list[Rejected] = []
-        for attempt in range(self._retries + 1):
-            outcomes = await self.outcomes([action.lines for action in actions])
-            self._report_conflicts(actions, outcomes)
-            busy: list[Action] = []
-            for action, outcome in zip(actions, outcomes, strict=True):
-                status, error = outcome.get("status", 200), outcome.get("error")
-                if error is None or (status == 409 and action.is_versioned):
-                    if busy and self._is_ordered:
-                        busy.append(action)
-                elif status in BUSY:
-                    busy.append(action)
-                else:
-                    kind, reason = reason_of(error)
-                    if kind not in MALFORMED and (status in (401, 403) or status >= 500 or kind in _UNUSABLE_INDEX):
-                        raise ConnectError(f"the search cluster cannot write to the index {action.target}: {kind}: {reason}")
-                    rejected.append(Rejected(action, kind, reason))
+        settings = self._settings
+        in_flight_max = 1 if self._is_ordered else settings.max_in_flight_requests
+        unsent = list(request_ranges(actions.lines, count_max=settings.batch_size, size_max=settings.bulk_size_bytes))[::-1]
+        requests: set[asyncio.Task[list[Rejected]]] = set()
+        try:
+            while unsent or requests:
+                while unsent and len(requests) < in_flight_max:
+                    requests.add(asyncio.create_task(self._send(actions, unsent.pop())))
+                finished, _ = await asyncio.wait(requests, return_when=asyncio.FIRST_COMPLETED)
+                for request in finished:
+                    await on_rejected(request.result())
+                requests -= finished
+        finally:
+            for request in requests:
+                request.cancel()
+            await asyncio.gather(*requests, return_exceptions=True)
+
+    async def _send(self, actions: BulkActions, positions: Sequence[int]) -> list[Rejected]:
+        rejected = []
+        for attempt in range(self._settings.max_retries + 1):
+            failures = await self._request(actions, positions)
+            busy = [failure.position for failure in failures if failure.status in BUSY]
+            final_failures = [failure for failure in failures if failure.status not in BUSY]
+            for failure in final_failures:
+                if failure.concerns_index:
+                    raise UnusableIndex(actions.indexes[failure.position], failure.kind, failure.reason)
+            rejected += final_failures
             if not busy:
                 return rejected
-            actions = busy
+            if self._is_ordered:
+                ended = {failure.position for failure in final_failures}
+                busy = [position for position in positions if position >= busy[0] and position not in ended]
+            positions = busy
             log.debug("the cluster is busy", extra={"documents": len(busy), "attempt": attempt + 1})
             await asyncio.sleep(self._server.pause_s(attempt))
-        raise ConnectError(f"the search cluster was too busy for {len(actions)} documents, {self._retries + 1} times in a row")
+        raise ClusterBusy(
+            f"the search cluster was too busy for {len(positions)} documents, {self._settings.max_retries + 1} times in a row"
+        )
 
-    async def outcomes(self, actions: Sequence[bytes], path: str = PATH) -> Sequence[Mapping[str, Any]]:
-        """Send the lines of each action once, and return its outcome. Raises as `send`."""
-        body, headers = b"".join(actions), _JSON_LINES
-        if self._is_compressed:
+    async def _request(self, actions: BulkActions, positions: Sequence[int]) -> list[Rejected]:
+        """Send each action once, and return those that have failed."""
+        body, headers = b"".join(map(actions.lines.__getitem__, positions)), _JSON_LINES
+        if self._settings.connection_compression:
             body, headers = await asyncio.to_thread(gzip.compress, body, 1), {**_JSON_LINES, "Content-Encoding": "gzip"}
-        response = await self._server.ask("POST", path, body, headers=headers)
+        response = await self._server.ask("POST", actions.path, body, headers=headers)
         # A single document can fail the whole request, by its size or by an id of more than 512 bytes. Bisecting finds it.
         is_invalid = response.status == 400 and _INVALID_REQUEST in response.content
-        if (is_invalid or response.status == 413) and len(actions) == 1:
-            kind = _INVALID_REQUEST.decode() if is_invalid else TOO_LARGE
-            return [{"status": response.status, "error": {"type": kind, "reason": response.shown}}]
+        if (is_invalid or response.status == 413) and len(positions) == 1:
+            return [Rejected(positions[0], response.status, _INVALID_REQUEST.decode() if is_invalid else TOO_LARGE, response.shown)]
         if is_invalid or response.status == 413:
-            half = len(actions) // 2
-            return [*await self.outcomes(actions[:half], path), *await self.outcomes(actions[half:], path)]
+            half = len(positions) // 2
+            return [*await self._request(actions, positions[:half]), *await self._request(actions, positions[half:])]
         if response.status != 200:
             raise ConnectError(f"the search cluster rejected the documents: HTTP status {response.status} {response.shown}")
-        if _ALL_WELL in response.content[:100]:
-            return [{}] * len(actions)
-        answer = json.loads(response.content)
-        return [next(iter(item.values())) for item in answer["items"]] if answer["errors"] else [{}] * len(actions)
+        if _ALL_WELL in response.content[:100] or not (answer := json.loads(response.content))["errors"]:
+            return []
+        outcomes: list[Mapping[str, Any]] = [next(iter(item.values())) for item in answer["items"]]
+        return [
+            Rejected(position, outcome.get("status", 200), *_reason_of(outcome["error"]))
+            for position, outcome in zip(positions, outcomes, strict=True)
+            if outcome.get("error") is not None
+        ]
 
 
-def reason_of(error: Any) -> tuple[str, str]:
+def _reason_of(error: Any) -> tuple[str, str]:
     if not isinstance(error, dict):
         return "", str(error)
     cause = error.get("caused_by") or {}

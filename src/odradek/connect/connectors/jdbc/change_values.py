@@ -1,6 +1,7 @@
 """Restores the types that a change event loses in JSON without a schema, from the target's columns. It does no I/O.
 
 Such an event has binary values as base64, JSON documents as strings, and times as integers whose unit depends on the source column.
+This module only finds the schema. The value is then decoded like one that came with it.
 """
 
 from __future__ import annotations
@@ -39,6 +40,10 @@ def restored(value: Any, kind: ColumnType, connector: str, column: str) -> tuple
         case "array", list() if kind.element is not None:
             items = [restored(one, kind.element, connector, column) for one in value]
             schema = next((schema for _, schema in items if schema is not None), None)
+            if any(item_schema not in (None, schema) for _, item_schema in items):
+                # Each item has its own guess of the unit, but an array has one schema.
+                microseconds = [item * 1_000 if unit in (debezium.TIME, debezium.TIMESTAMP) else item for item, unit in items]
+                return microseconds, array_of(debezium.MICRO_TIME if kind.element.name == "time" else debezium.MICRO_TIMESTAMP)
             return [one for one, _ in items], schema and array_of(schema)
         case "json" | "jsonb", str():
             return value, debezium.JSON
@@ -51,9 +56,9 @@ def restored(value: Any, kind: ColumnType, connector: str, column: str) -> tuple
         case "interval", int():
             return value, debezium.MICRO_DURATION
         case "time", int():
-            return _time_us(value, kind, connector, column), debezium.MICRO_TIME
+            return value, _time_schema(value, kind, connector, column)
         case "timestamp" | "timestamptz", int():
-            return _timestamp_us(value, kind, column), debezium.MICRO_TIMESTAMP
+            return value, _timestamp_schema(value, kind, column)
     return value, None
 
 
@@ -76,22 +81,22 @@ def _decoded(text: str, column: str) -> bytes:
         raise DataError(f"the value of {column} is not valid base64") from None
 
 
-def _time_us(number: int, kind: ColumnType, connector: str, column: str) -> int:
+def _time_schema(number: int, kind: ColumnType, connector: str, column: str) -> Schema:
     if not 0 < number <= DAY_MS or connector in ("mysql", "mariadb"):
-        return number
+        return debezium.MICRO_TIME
     if connector == "postgresql" and kind.modifier in _MILLISECOND_PRECISIONS:
-        return number * 1_000
+        return debezium.TIME
     raise _ambiguous(number, column)
 
 
-def _timestamp_us(number: int, kind: ColumnType, column: str) -> int:
+def _timestamp_schema(number: int, kind: ColumnType, column: str) -> Schema:
     if number not in _POSSIBLE_MS:
-        return number
+        return debezium.MICRO_TIMESTAMP
     if number and kind.modifier not in _MILLISECOND_PRECISIONS:
         if number not in _LIKELY_MS:
             raise _ambiguous(number, column)
         _warn_once(column)
-    return number * 1_000
+    return debezium.TIMESTAMP
 
 
 def _ambiguous(number: int, column: str) -> DataError:

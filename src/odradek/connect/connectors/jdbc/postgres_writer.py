@@ -12,8 +12,16 @@ from decimal import Decimal
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, final
 
 from odradek.base.long_numbers import LongNumber
+from odradek.changes.event_values import decode_bits
 from odradek.connect.connectors import debezium_types as debezium
 from odradek.connect.connectors.jdbc.column_schemas import UNCONSTRAINED_SCALE
+from odradek.connect.connectors.jdbc.postgres_statements import (
+    NewRows,
+    delete_statement,
+    insert_statement,
+    update_statement,
+    upsert_statement,
+)
 from odradek.connect.connectors.jdbc.values import ColumnValues, as_json, is_day_count, schemaless_decimal, without_debezium_struct
 from odradek.connect.connectors.postgres import text_format
 from odradek.connect.connectors.postgres.column_types import ColumnType, TypeCatalog, table_columns
@@ -80,16 +88,15 @@ class PostgresWriter:
                 declaration = "text" if kind.element is None else "text[]"
             declarations.append(f"{quoted(column)} {declaration}")
         source = f"json_to_recordset(CAST({_ROWS} AS json)) AS new_rows ({', '.join(declarations)})"
-        where = " AND ".join(f"target.{quoted(key)} = {new[key]}" for key in keys)
+        new_rows = NewRows(source, new)
         if mode == "delete":
-            text = f"DELETE FROM {name} AS target USING {source} WHERE {where}"
+            text = delete_statement(name, new_rows, keys)
         elif mode == "update":
-            changes = ", ".join(f"{quoted(one)} = {new[one]}" for one in rest or keys)
-            text = f"UPDATE {name} AS target SET {changes} FROM {source} WHERE {where}"
+            text = update_statement(name, new_rows, keys, rest or keys)
+        elif mode == "upsert":
+            text = upsert_statement(name, new_rows, keys, rest)
         else:
-            text = f"INSERT INTO {name} ({', '.join(map(quoted, new))}) SELECT {', '.join(new.values())} FROM {source}"
-        if mode == "upsert":
-            text += conflict_clause(keys, rest)
+            text = insert_statement(name, new_rows)
         text = text_format.without_placeholders(text).replace(_ROWS, "%s")
         return connection.exec_driver_sql(text, (json_text(rows),)).rowcount
 
@@ -125,11 +132,11 @@ class PostgresWriter:
             case "bit" | "varbit", bool():
                 return str(int(value))
             case "bit", bytes():
-                return f"{int.from_bytes(value, 'little'):0{kind.modifier}b}"
+                return f"{decode_bits(value):0{kind.modifier}b}"
             case "bytea", str():
                 return f"\\x{value.encode().hex()}"
             case "varbit", bytes():
-                return f"{int.from_bytes(value, 'little'):b}"
+                return f"{decode_bits(value):b}"
             case "point" | "circle" | "line" | "lseg" | "path" | "box" | "polygon", dict():
                 return geometry_text(kind.name, value)
             case "vector" | "halfvec", list():
@@ -176,12 +183,6 @@ class PostgresWriter:
             return text_format.timestamp_text(microseconds)
         found: date = self._values.converted(value, date if type_name == "date" else datetime, schema, has_zone=type_name == "timestamptz")
         return found.isoformat()
-
-
-def conflict_clause(keys: Sequence[str], others: Sequence[str]) -> str:
-    """It makes an INSERT an upsert."""
-    changes = ", ".join(f"{quoted(column)} = EXCLUDED.{quoted(column)}" for column in others)
-    return f" ON CONFLICT ({', '.join(map(quoted, keys))}) DO {f'UPDATE SET {changes}' if others else 'NOTHING'}"
 
 
 def _duration(value: int, type_name: str, schema: Schema | None) -> str:

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, final
 from odradek.changes.column_types import DEBEZIUM_TIMES
 from odradek.connect.connectors.jdbc.change_values import postgres_equivalent, restored
 from odradek.connect.connectors.jdbc.library import mysql, sqlalchemy, sqlite
+from odradek.connect.connectors.jdbc.mysql_writer import NULL, MySqlWriter
 from odradek.connect.connectors.jdbc.postgres_writer import PostgresColumn, PostgresWriter
 from odradek.connect.connectors.jdbc.rows import NO_CHANGE, Row
 from odradek.connect.connectors.jdbc.values import ColumnValues
@@ -17,6 +18,7 @@ from odradek.connect.data.losses import Loss, count_loss
 from odradek.connect.data.schema import Schema
 from odradek.connect.data.target_differences import Difference, report_difference
 from odradek.connect.plugin.errors import ConnectError
+from odradek.values.conversion import nullable
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection, Dialect, Table
@@ -84,6 +86,9 @@ class Statements:
             content = [content[index] for index in sorted({key: index for index, key in enumerate(identities)}.values())]
         if self._postgres is not None:
             return self._postgres.execute(connection, table, mode, keys, rest, content)
+        if self._dialect.driver == "pymysql" and mode != "update":
+            _write_to_mysql(connection, table, mode, keys, rest, content)
+            return len(content)
         if mode in ("insert", "upsert"):
             return connection.execute(self._insert(table, keys, rest), content).rowcount
         where = [table.c[name] == sqlalchemy.bindparam(f"key {name}") for name in keys]
@@ -115,9 +120,35 @@ class Statements:
                 return statement.on_conflict_do_nothing(index_elements=keys)
             return statement.on_conflict_do_update(index_elements=keys, set_={name: statement.excluded[name] for name in rest})
         if self._dialect.name in ("mysql", "mariadb"):
+            # The URL names another driver than PyMySQL.
             of_mysql = mysql.insert(table)
             return of_mysql.on_duplicate_key_update({name: _inserted(of_mysql, name) for name in rest or keys})
         raise ConnectError(f"insert.mode=upsert is not supported for {self._dialect.name}; use insert or update")
+
+
+def _write_to_mysql(
+    connection: Connection, table: Table, mode: str, keys: Sequence[str], rest: Sequence[str], rows: Sequence[Mapping[str, Any]]
+) -> None:
+    """Raises DataError, and SQLAlchemy's errors."""
+
+    def execute(statement: str) -> None:
+        connection.exec_driver_sql(statement, execution_options={"no_parameters": True})
+
+    driver: Any = connection.connection.driver_connection
+    columns, literals = list(rows[0]), []
+    for name in columns:
+        # It serializes JSON, and checks the labels of an ENUM or a SET.
+        bind = table.c[name].type.dialect_impl(connection.dialect).bind_processor(connection.dialect) or nullable(None)
+        try:
+            literals.append([driver.escape(bind(row[name])) for row in rows])
+        except (ValueError, TypeError, LookupError, connection.dialect.loaded_dbapi.Error) as error:
+            raise DataError(f"the column {name} cannot hold its value: {error}") from error
+    writer = MySqlWriter(execute, *filter(None, (table.schema, table.name)))
+    by_row = list(zip(*literals, strict=True))
+    if mode == "delete":
+        writer.delete(columns, [key for key in by_row if NULL not in key])
+    else:
+        writer.insert(columns, by_row, updated=(rest or keys) if mode == "upsert" else ())
 
 
 def _report_encoded_times(columns: Mapping[str, PostgresColumn], table: Table, names: Mapping[str, str], row: Row) -> None:

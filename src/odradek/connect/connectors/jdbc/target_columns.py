@@ -11,7 +11,10 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from odradek.changes.column_types import keeps_values
 from odradek.changes.versions import SourceColumn, TableVersion, Versions
+from odradek.connect.connectors.cdc.selection import Table as ListedTable
 from odradek.connect.connectors.jdbc.database import Database
+from odradek.connect.connectors.jdbc.library import sqlalchemy
+from odradek.connect.connectors.mysql_changes.listings import rows_of_table
 from odradek.connect.connectors.postgres.column_types import table_columns
 from odradek.connect.connectors.postgres.text_format import quoted
 from odradek.connect.data.schema import Schema
@@ -27,8 +30,7 @@ _LABELS: Final = {
     "text": "string", "character": "string", "varchar": "string", "mediumtext": "string", "longtext": "string",
 }  # fmt: skip
 _MYSQL_COLUMNS: Final = (
-    "SELECT column_name, column_type, is_nullable = 'YES' FROM information_schema.columns "
-    "WHERE table_schema = COALESCE(%s, DATABASE()) AND table_name = %s"
+    "SELECT column_name, column_type, is_nullable = 'YES' FROM information_schema.columns WHERE table_schema = %s AND table_name = %s"
 )
 _DECLARATION: Final = re.compile(r"(\w*)(?:\((?:\d+,)?(\d+)\))?")
 
@@ -72,7 +74,12 @@ def follow_columns(
 def _pairs(database: Database, connection: Connection, table: Table, version: TableVersion) -> list[tuple[SourceColumn, _Column]]:
     found = []
     if database.is_mysql:
-        found = [_Column(*one) for one in connection.exec_driver_sql(_MYSQL_COLUMNS, (table.schema, table.name))]
+        listed = ListedTable(0, table.schema or connection.engine.url.database or "", table.name)
+        driver_error = connection.dialect.loaded_dbapi.Error
+        try:
+            found = [_Column(*row) for row in rows_of_table(connection.connection, _MYSQL_COLUMNS, listed)]
+        except driver_error as error:
+            raise sqlalchemy.exc.DBAPIError.instance(None, None, error, driver_error) from error
     elif database.kind == "postgresql":
         name = ".".join(quoted(part) for part in (table.schema, table.name) if part)
         found = [_Column(one.name, one.declaration, one.is_nullable) for one in table_columns(connection, name)]

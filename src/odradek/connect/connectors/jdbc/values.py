@@ -15,6 +15,9 @@ from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 from odradek.base.errors import SettingError
 from odradek.base.long_numbers import LongNumber
 from odradek.changes.column_types import exact_decimal
+from odradek.changes.event_values import decode_bits
+from odradek.changes.row_objects import to_date, to_datetime
+from odradek.changes.row_text import DAY_US
 from odradek.connect.connectors import debezium_types as debezium
 from odradek.connect.connectors.jdbc.connecting import JsonText
 from odradek.connect.connectors.jdbc.library import mysql, sqlalchemy
@@ -24,7 +27,6 @@ from odradek.connect.data.errors import DataError
 from odradek.connect.data.logical_types import INFINITE_DAY_COUNTS, timestamp_of
 from odradek.connect.data.schema import Schema
 
-_EPOCH: Final = datetime(1970, 1, 1)
 # The most fraction digits of a number in PostgreSQL.
 _SCALE_MAX: Final = 16_383
 # The years 1 to 9999 in days since 1970. As milliseconds, all of these numbers would be within an hour of 1970-01-01.
@@ -102,7 +104,7 @@ class ColumnValues:
             wanted = object
         try:
             if isinstance(column_type, mysql.BIT):
-                return int.from_bytes(value, "little") if isinstance(value, bytes) else int(value)
+                return decode_bits(value) if isinstance(value, bytes) else int(value)
             if (
                 isinstance(column_type, mysql.TINYINT | mysql.SMALLINT | mysql.MEDIUMINT | mysql.INTEGER | mysql.BIGINT)
                 and isinstance(value, float | Decimal)
@@ -116,8 +118,8 @@ class ColumnValues:
     def converted(self, value: Any, wanted: type, schema: Schema | None, *, has_zone: bool = False) -> Any:
         """The value as the Python type `wanted`, if the driver cannot convert it. Raises ValueError, TypeError or ArithmeticError."""
         if wanted in (datetime, date, time) and (microseconds := debezium.microseconds_of(value, schema)) is not None:
-            local = _EPOCH + timedelta(microseconds=microseconds)
-            if wanted is time and local.date() != _EPOCH.date():
+            local = to_datetime(microseconds)
+            if wanted is time and not 0 <= microseconds < DAY_US:
                 raise ValueError("it is not a time of day")
             return local.date() if wanted is date else local.time() if wanted is time else local.replace(tzinfo=UTC if has_zone else None)
         if wanted is datetime:
@@ -125,7 +127,7 @@ class ColumnValues:
             return moment if has_zone else moment.astimezone(self.zone).replace(tzinfo=None)
         if wanted is date:
             if is_day_count(value, schema):
-                return _EPOCH.date() + timedelta(days=value)
+                return to_date(value)
             return date.fromisoformat(value[:10]) if isinstance(value, str) else _timestamp(value, UTC).date()
         if wanted is time and not isinstance(value, time | datetime):
             return time.fromisoformat(value)

@@ -20,6 +20,7 @@ from odradek.connect.connectors.cdc.signals import Request
 from odradek.connect.connectors.mysql_changes.cascades import Cascade, Cascades
 from odradek.connect.connectors.mysql_changes.chunks import MySqlChunks
 from odradek.connect.connectors.mysql_changes.collations import examine_collations
+from odradek.connect.connectors.mysql_changes.error_codes import DENIED, UNKNOWN
 from odradek.connect.connectors.mysql_changes.migrations import Migrations
 from odradek.connect.connectors.mysql_changes.name_changes import name_changes
 from odradek.connect.connectors.mysql_changes.partition_bounds import PARTITIONS
@@ -32,9 +33,6 @@ from odradek.connect.connectors.mysql_changes.table_traits import TableTraits
 if TYPE_CHECKING:
     from odradek.connect.connectors.mysql_changes.binlog import Binlog
 
-# The errors for a denied database, table and column, and for a missing database and table.
-_DENIED: Final = frozenset({1044, 1142, 1143})
-_UNKNOWN: Final = frozenset({1049, 1146})
 _COMMITS_WAIT_S: Final = 0.1
 _UNREADABLE: Final = "the connector's user needs SELECT on the whole table, because the binlog has all of its columns"
 _INTEGER_TYPE: Final = re.compile(r"(?:small|medium|big)?int\b")
@@ -204,9 +202,9 @@ class MySqlCapture(Capture):
         try:
             self._server.query(sql, ())
         except pymysql.MySQLError as error:
-            if error.args[0] not in _DENIED | _UNKNOWN:
+            if error.args[0] not in DENIED | UNKNOWN:
                 raise
-            return error.args[0] in _DENIED
+            return error.args[0] in DENIED
         return False
 
     def _shape(self, table: Table, columns: Sequence[Sequence[Any]]) -> Shape:

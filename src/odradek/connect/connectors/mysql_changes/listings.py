@@ -6,38 +6,47 @@ seem to have no columns or keys. SHOW CREATE TABLE waits for those renames, but 
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+import time
+from collections.abc import Callable, Collection, Sequence
 from typing import Any, Final, final
 
 from odradek.connect.connectors.cdc.selection import Table
+from odradek.connect.connectors.mysql_changes.error_codes import DENIED, INVALID_VIEW, UNKNOWN
 
 # Each read can meet the renames of a further statement.
 READS_MAX: Final = 6
-# The errors for a missing database and table.
-_UNKNOWN: Final = frozenset({1049, 1146})
-# A denied database or table, and an invalid view.
-_UNDESCRIBED: Final = frozenset({1044, 1142, 1143, 1356})
+# The renames take a few milliseconds. Nothing shows them to a reader that does not know the table's name.
+FIRST_READS_APART_S: Final = 0.1
 
 
 @final
 class Listings:
     """It remembers the tables in each query's last result, and repeats the query while one of them exists but is omitted."""
 
-    def __init__(self) -> None:
+    def __init__(self, sleep: Callable[[float], object] = time.sleep) -> None:
+        self._sleep = sleep
         self._listed: dict[str, set[Table]] = {}
 
     def rows(self, connection: Any, sql: str, parameters: Sequence[Any] | None = None, expected: Collection[Table] = ()) -> list[Any]:
         """Each row must start with a schema and a table name. `expected` has further tables that should have rows."""
+        if sql not in self._listed and not expected:
+            # A first result has no earlier one that would reveal an omission, so it gets one.
+            self._listed[sql] = _tables_in(query_rows(connection, sql, parameters))
+            self._sleep(FIRST_READS_APART_S)
         awaited = {*self._listed.get(sql, ()), *expected}
         for _ in range(READS_MAX):
             rows = query_rows(connection, sql, parameters)
-            listed = {Table(0, row[0], row[1]) for row in rows}
+            listed = _tables_in(rows)
             existing = {table for table in awaited - listed if _may_exist(connection, table)}
             if not existing:
                 break
             awaited = existing | listed
         self._listed[sql] = listed
         return rows
+
+
+def _tables_in(rows: Sequence[Any]) -> set[Table]:
+    return {Table(0, row[0], row[1]) for row in rows}
 
 
 def rows_of_table(connection: Any, sql: str, table: Table) -> list[Any]:
@@ -58,9 +67,9 @@ def _may_exist(connection: Any, table: Table) -> bool:
     try:
         query_rows(connection, f"SHOW CREATE TABLE {quoted(table.schema)}.{quoted(table.name)}", ())
     except connection.DatabaseError as error:
-        if error.args[0] not in _UNKNOWN | _UNDESCRIBED:
+        if error.args[0] not in {*UNKNOWN, *DENIED, INVALID_VIEW}:
             raise
-        return error.args[0] not in _UNKNOWN
+        return error.args[0] not in UNKNOWN
     return True
 
 

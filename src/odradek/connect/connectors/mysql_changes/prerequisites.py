@@ -10,6 +10,7 @@ from odradek.changes.source_config import pattern_name
 from odradek.connect.connectors.cdc.column_rules import TableColumns, column_rule_problems, column_rule_warnings, generated_column_warnings
 from odradek.connect.connectors.cdc.prerequisites import CONNECTION_REMEDY, Obstacle, Prerequisites, grouped, missing_tables, unmatched
 from odradek.connect.connectors.cdc.selection import Selection, Table
+from odradek.connect.connectors.mysql_changes.error_codes import DENIED, UNKNOWN
 from odradek.connect.connectors.mysql_changes.server import Server, pymysql
 from odradek.connect.connectors.mysql_changes.server_checks import check_binlog, needed_settings, omits_replicated_changes
 from odradek.connect.connectors.mysql_changes.settings import MySqlSettings
@@ -17,8 +18,6 @@ from odradek.connect.connectors.mysql_changes.table_traits import TableTraits
 from odradek.connect.plugin.errors import ConnectError
 
 _ACCESS_DENIED: Final = 1227
-# The errors for a denied database or table, and for a missing table.
-_HIDDEN_TABLE: Final = frozenset({1044, 1142, 1146})
 _MISSING_COLUMN_REMEDY: Final = "Correct its name, or omit it. If the user may not select it, grant that user REFERENCES on its table"
 RETENTION_HOURS_MIN: Final = 24
 # The result also has the privileges of active roles. In MariaDB it has the password's hash, so it is never shown.
@@ -74,7 +73,7 @@ def _retention_warnings(server: Server, variables: Mapping[str, str]) -> Iterato
     try:
         rows = server.query("SELECT value FROM mysql.rds_configuration WHERE name = 'binlog retention hours'")
     except pymysql.MySQLError as error:
-        if error.args[0] not in _HIDDEN_TABLE:
+        if error.args[0] not in DENIED | UNKNOWN:
             raise
         rows = []
     if rows:

@@ -13,6 +13,7 @@ from odradek.connect.connectors.cdc.prerequisites import Obstacle
 from odradek.connect.connectors.cdc.selection import Selection, Table
 from odradek.connect.connectors.cdc.shown_columns import ShownColumns
 from odradek.connect.connectors.mysql_changes.cascades import ForeignKey, cascading_keys
+from odradek.connect.connectors.mysql_changes.error_codes import DENIED, UNKNOWN
 from odradek.connect.connectors.mysql_changes.listings import Listings
 from odradek.connect.connectors.mysql_changes.secret_moves import expression_names
 from odradek.connect.connectors.mysql_changes.server import Server, orders_rows, pymysql, quoted
@@ -29,8 +30,6 @@ _COLUMNS: Final = """
 _CHILDREN: Final = """
     SELECT DISTINCT TABLE_SCHEMA, TABLE_NAME FROM information_schema.KEY_COLUMN_USAGE
     WHERE TABLE_SCHEMA IN %s AND REFERENCED_TABLE_NAME IS NOT NULL"""
-# The errors for a denied or missing database or table.
-_UNAVAILABLE: Final = frozenset({1044, 1049, 1142, 1146})
 
 
 class _Column(NamedTuple):
@@ -78,7 +77,7 @@ class TableTraits:
             try:
                 cursor.execute(f"SHOW CREATE TABLE {quoted(child.schema)}.{quoted(child.name)}", ())
             except pymysql.MySQLError as error:
-                if error.args[0] not in _UNAVAILABLE:
+                if error.args[0] not in DENIED | UNKNOWN:
                     raise
                 self._unreadable.add(child)
             else:

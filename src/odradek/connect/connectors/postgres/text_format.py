@@ -11,8 +11,9 @@ from collections.abc import Iterable
 from datetime import datetime, timedelta
 from typing import Final
 
+from odradek.changes.row_objects import to_datetime
 from odradek.changes.row_text import DAY_US as DAY_US
-from odradek.changes.row_text import civil_date, interval_parts, parse_finite_timestamp
+from odradek.changes.row_text import civil_date, date_text, interval_parts, parse_finite_timestamp
 from odradek.changes.row_text import parse_time as parse_time
 from odradek.changes.row_text import time_text as time_text
 
@@ -78,8 +79,15 @@ def hstore_text(pairs: dict[str, str | None]) -> str:
     return ", ".join(f"{_escaped(key)}=>{'NULL' if value is None else _escaped(str(value))}" for key, value in pairs.items())
 
 
-def timestamp_text(microseconds: int) -> str:
-    """The input for a date or timestamp column, in UTC."""
+def timestamp_text(microseconds: float) -> str:
+    """The input for a date or timestamp column, in UTC. It can be infinite."""
+    try:
+        return f"{to_datetime(microseconds).isoformat()}+00"
+    except OverflowError:
+        return _distant_timestamp_text(microseconds) if isinstance(microseconds, int) else date_text(microseconds)
+
+
+def _distant_timestamp_text(microseconds: int) -> str:
     days, time_us = divmod(microseconds, DAY_US)
     year, month, day = civil_date(days)
     rest = f"{month:02}-{day:02}T{time_text(time_us)}"

@@ -82,8 +82,13 @@ def _of_own_key(record: ConnectRecord, layout: Layout, keyspace: bytes) -> list[
     given = [part for name, value in fields.items() if value is not None for part in (name.encode(layout.charset), _bytes(value, layout))]
     # Delete null fields, which an earlier record may have set.
     gone = [name.encode(layout.charset) for name, value in fields.items() if value is None]
-    commands: list[Command] = [("HSET", key, *given)] if given else []
-    return [*commands, *([("HDEL", key, *gone)] if gone else ()), *_expiry(key, layout)]
+    return [*hash_commands(key, given, gone), *_expiry(key, layout)]
+
+
+def hash_commands(key: bytes, fields: Sequence[bytes], removed: Sequence[bytes]) -> list[Command]:
+    """`fields` alternates names and values."""
+    commands: list[Command] = [("HSET", key, *fields)] if fields else []
+    return [*commands, ("HDEL", key, *removed)] if removed else commands
 
 
 def _of_member(record: ConnectRecord, layout: Layout, keyspace: bytes) -> list[Command]:

@@ -8,8 +8,9 @@ applied exactly once, even after a crash.
 from __future__ import annotations
 
 import logging
-from collections.abc import Awaitable, Collection, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import chain
 from typing import TYPE_CHECKING, Any, ClassVar, Final, final
 
 from odradek.connect.connectors.change_rows import ChangeRows, DecodingSettings
@@ -20,10 +21,10 @@ from odradek.connect.connectors.redis.server import (
     UNSUPPORTED,
     RedisServerSettings,
     failure_of,
-    redis_client,
     rejects_command,
     uses_cache_defaults,
 )
+from odradek.connect.connectors.redis.writer import Batch, RedisWriter
 from odradek.connect.data.deletes import RecentDeletes, report_skipped_delete
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.record import ConnectRecord
@@ -107,27 +108,22 @@ class RedisSink(SinkConnector[RedisSinkSettings]):
         self.keeps_rows = self._layout.command not in APPENDING
         self._rows = ChangeRows(is_enabled=self.settings.decode_debezium_types)
         self._deletes = RecentDeletes()
-        self._client = redis_client(self.settings, self.context.config)
-        await self._ask(("PING",))
+        self._writer = RedisWriter(self.settings, self.context.config)
+        await self._writer.call("PING")
 
     async def close(self) -> None:
         """Close the connection."""
-        if hasattr(self, "_client"):
-            await self._client.aclose()
+        if hasattr(self, "_writer"):
+            await self._writer.close()
 
     async def write(self, records: Sequence[ConnectRecord]) -> None:
         """Send the commands for all records in one pipeline."""
-        options = {} if self.settings.is_cluster else {"transaction": self.settings.redis_multiexec}
-        async with self._client.pipeline(**options) as pipeline:
+        async with self._writer.batch(is_atomic=self.settings.redis_multiexec) as batch:
             offsets: list[Command] = []
             if self._counts_once and records:
-                records, offsets = await self._unwritten(pipeline, records)
+                records, offsets = await self._unwritten(batch, records)
             writes = await self._writes(records)
-            if self._counts_once:
-                pipeline.multi()
-            for command in (*(command for _, command in writes), *offsets):
-                pipeline.execute_command(*command)
-            results = await answered(pipeline.execute(raise_on_error=False))
+            results = await batch.send([*(command for _, command in writes), *offsets])
         # Several commands of one record can fail.
         rejected = {id(record): (record, one) for (record, _), one in zip(writes, results, strict=False) if isinstance(one, Exception)}
         await self._report(list(rejected.values()), records)
@@ -136,7 +132,7 @@ class RedisSink(SinkConnector[RedisSinkSettings]):
         if self.settings.redis_wait_replicas and results:
             await self._wait()
 
-    async def _unwritten(self, pipeline: Any, records: Sequence[ConnectRecord]) -> tuple[list[ConnectRecord], list[Command]]:
+    async def _unwritten(self, batch: Batch, records: Sequence[ConnectRecord]) -> tuple[list[ConnectRecord], list[Command]]:
         """Return the records past the stored offsets, and the commands that store the new offsets.
 
         The offsets are watched, so the transaction fails if another task or a delayed earlier attempt writes first. They are also written
@@ -147,8 +143,8 @@ class RedisSink(SinkConnector[RedisSinkSettings]):
         for key, record in zip(keys, records, strict=True):
             partitions.setdefault(key, []).append(record)
         names = [key + suffix for key in partitions for suffix in ("", _NEWEST, _CHECKED)]
-        await answered(pipeline.watch(*partitions))
-        stored = {name: int(one) for name, one in zip(names, await answered(pipeline.mget(names)), strict=True) if one is not None}
+        values = await batch.read_watched(partitions, ("MGET", *names))
+        stored = {name: int(value) for name, value in zip(names, values, strict=True) if value is not None}
         commands: list[Command] = []
         for key, group in partitions.items():
             start, end, newest_ms = stored.get(key, 0), (group[-1].offset or 0) + 1, stored.get(key + _NEWEST)
@@ -201,11 +197,8 @@ class RedisSink(SinkConnector[RedisSinkSettings]):
         value = self._rows.value(record)
         return commands_of(record if value is record.value else record.with_value(value), self._layout)
 
-    async def _types(self, keys: Collection[object]) -> dict[object, bytes]:
-        async with self._client.pipeline(transaction=False) as pipeline:
-            for key in keys:
-                pipeline.type(key)
-            return dict(zip(keys, await answered(pipeline.execute()), strict=True))
+    async def _types(self, keys: Collection[Any]) -> dict[object, bytes]:
+        return dict(zip(keys, await self._writer.send(("TYPE", key) for key in keys), strict=True))
 
     async def _report(self, rejected: Sequence[tuple[ConnectRecord, Exception]], records: Sequence[ConnectRecord]) -> None:
         """Report the `records` that Redis rejected. Raises RetriableError or ConnectError if the server is at fault, not the record."""
@@ -218,35 +211,23 @@ class RedisSink(SinkConnector[RedisSinkSettings]):
                 if self._counts_once:
                     # The transaction has marked these records as written, so rewind each partition to the first of them.
                     firsts = {self._offset_key(one): one.offset or 0 for one, _ in reversed(rejected[index:])}
-                    await answered(self._client.mset(firsts))
+                    await self._writer.call("MSET", *chain.from_iterable(firsts.items()))
                     await self._mark_checked(records)
                 raise
 
     async def _mark_checked(self, records: Sequence[ConnectRecord]) -> None:
-        async with self._client.pipeline(transaction=False) as pipeline:
-            for key, end in {self._offset_key(one): (one.offset or 0) + 1 for one in records}.items():
-                pipeline.set(key + _CHECKED, end)
-            await answered(pipeline.execute())
+        ends = {self._offset_key(record): (record.offset or 0) + 1 for record in records}
+        await self._writer.send(("SET", key + _CHECKED, end) for key, end in ends.items())
 
     async def _wait(self) -> None:
         """Send WAIT on the connection that wrote the batch, because WAIT covers only the writes of its own connection."""
         wanted = self.settings.redis_wait_replicas
-        found = await self._ask(("WAIT", wanted, self.settings.redis_wait_timeout))
+        found = await self._writer.call("WAIT", wanted, self.settings.redis_wait_timeout)
         if found < wanted:
             raise RetriableError(f"only {found} of {wanted} Redis replicas acknowledged the records")
 
-    async def _ask(self, command: Command) -> Any:
-        return await answered(self._client.execute_command(*command))
-
     def _offset_key(self, record: ConnectRecord) -> str:
         return f"odradek:connect:{self.context.connector}:{record.original_topic}:{record.original_partition or 0}"
-
-
-async def answered(request: Awaitable[Any]) -> Any:
-    try:
-        return await request
-    except Exception as error:  # a redis library error
-        raise failure_of(error) from error
 
 
 def layout_of(settings: RedisSinkSettings, config: Mapping[str, str]) -> Layout:

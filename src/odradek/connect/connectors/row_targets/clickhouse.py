@@ -20,8 +20,9 @@ from odradek.base.errors import ProtocolViolation
 from odradek.changes.row_text import decode_json
 from odradek.changes.rows import Column, Key, Row, RowBatch, RowType, Table, TableChange, TableName
 from odradek.connect.connectors.cdc.prerequisites import Obstacle
-from odradek.connect.connectors.clickhouse import ClickHouseSettings, execute, quoted, server_of
+from odradek.connect.connectors.clickhouse import ClickHouseSettings
 from odradek.connect.connectors.clickhouse_state import literal
+from odradek.connect.connectors.clickhouse_writer import SYNCHRONOUS, ClickHouseWriter, quoted
 from odradek.connect.connectors.row_targets import clickhouse_layout as layouts
 from odradek.connect.connectors.row_targets.clickhouse_layout import DELETED, VERSION, Layout
 from odradek.connect.connectors.row_targets.fitting import encode_storable
@@ -36,7 +37,6 @@ BUFFER_BYTES_MAX: Final = 8 << 20
 PAGE_ROWS_MAX: Final = 20_000
 _FIRST_PAGE_ROWS: Final = 100
 _EPOCH_VERSIONS: Final = 1 << 32
-_SYNCHRONOUS: Final = {"async_insert": "0"}
 # A read must see the sink's own writes on any replica, and an error must not follow a part of the result.
 _CURRENT: Final = {"select_sequential_consistency": "1", "wait_end_of_query": "1"}
 _CONNECTION_REMEDY: Final = "Check the host, the HTTP port (8123, or 8443 with TLS), the user and the password"
@@ -62,11 +62,11 @@ class ClickHouseTarget(RowTarget):
         self._buffered_bytes = 0
 
     async def open(self) -> None:
-        self._server = server_of(self._settings, retries=1)
+        self._writer = ClickHouseWriter(self._settings, retries=1)
 
     async def close(self) -> None:
-        if hasattr(self, "_server"):
-            await self._server.close()
+        if hasattr(self, "_writer"):
+            await self._writer.aclose()
 
     def location(self, name: TableName) -> str:
         return f"{name.schema}_{name.name}" if name.schema else name.name
@@ -259,9 +259,7 @@ class ClickHouseTarget(RowTarget):
     async def _flush(self) -> None:
         for copy in self._copies.values():
             if copy.blocks:
-                fields = ", ".join(map(quoted, copy.layout.field_names))
-                statement = f"INSERT INTO {quoted(self._database, copy.layout.storage)} ({fields}) FORMAT Native"
-                await self._run(statement, _SYNCHRONOUS, b"".join(copy.blocks))
+                await self._writer.insert_blocks(copy.layout.storage, copy.layout.field_names, copy.blocks)
                 copy.blocks.clear()
         self._buffered_bytes = 0
 
@@ -290,7 +288,7 @@ class ClickHouseTarget(RowTarget):
 
     async def _store_state(self, token: str, state: str, version: int) -> None:
         values = ", ".join((layouts.text_literal(token), layouts.text_literal(state), str(version)))
-        await self._run(f"INSERT INTO {self._states} (token, state, version) VALUES ({values})", _SYNCHRONOUS)
+        await self._run(f"INSERT INTO {self._states} (token, state, version) VALUES ({values})", SYNCHRONOUS)
 
     async def _select(self, query: str) -> list[list[Any]]:
         content = await self._run(f"{query} FORMAT JSONCompactEachRow", _CURRENT)
@@ -299,14 +297,9 @@ class ClickHouseTarget(RowTarget):
         except ValueError:
             raise ConnectError(f"{self._settings.url} is not the HTTP interface of ClickHouse") from None
 
-    async def _run(self, statement: str, options: Mapping[str, str] | None = None, data: bytes | None = None) -> bytes:
-        if data is None:
-            response = await execute(self._server, "", options or {}, statement.encode())
-        else:
-            response = await execute(self._server, statement, options or {}, data)
-        if response.status >= 300:
-            raise ConnectError(f"ClickHouse rejected a request: HTTP status {response.status} {response.shown}")
-        return response.content
+    async def _run(self, statement: str, options: Mapping[str, str] | None = None) -> bytes:
+        """A statement with a state can be too long for a URL, so it is the body."""
+        return await self._writer.run("", options or {}, statement.encode())
 
 
 def _is_storable(layout: Layout, key: Key) -> bool:

@@ -14,7 +14,7 @@ import msgspec
 from msgspec.structs import replace
 
 from odradek.changes.rows import Column, Key, Row, RowType, Table, TableChange
-from odradek.connect.connectors.clickhouse import quoted
+from odradek.connect.connectors.clickhouse_writer import quoted
 from odradek.connect.connectors.row_targets import clickhouse_native as native
 from odradek.connect.connectors.row_targets.fitting import plain_name, unused_name, widens, with_fixed_decimals
 from odradek.connect.copying.target import CannotAlter

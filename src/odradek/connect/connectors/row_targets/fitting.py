@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 import re
-import struct
 from collections.abc import Callable, Collection, Sequence
 from decimal import Decimal
-from typing import Any, Final, TypeVar
+from typing import Any, TypeVar
 from zlib import crc32
 
 from msgspec.structs import replace
@@ -16,8 +15,6 @@ from odradek.connect.copying.target import Rejection
 from odradek.values.scalars import unscaled
 
 T = TypeVar("T")
-
-_FLOAT32: Final = struct.Struct("f")
 
 
 def with_fixed_decimals(row_type: RowType, digits_max: int, free_scale: int) -> RowType:
@@ -51,12 +48,6 @@ def unscaled_integers(values: Sequence[Decimal], row_type: RowType) -> list[int]
 def require_range(values: Sequence[float], limits: range, problem: str) -> None:
     if values and not (limits.start <= min(values) and max(values) < limits.stop):
         raise ValueError(problem)
-
-
-def as_float32(value: float) -> float:
-    """The double that a target returns for a float of 32 bits."""
-    number: float = _FLOAT32.unpack(_FLOAT32.pack(value))[0]
-    return number
 
 
 def widens(old: RowType, new: RowType) -> bool:

@@ -23,10 +23,11 @@ from odradek.connect.connectors.row_targets.fitting import encode_storable
 from odradek.connect.connectors.row_targets.iceberg_columns import ArrowRows, values_of
 from odradek.connect.copying.target import Rejection
 from odradek.connect.plugin.errors import ConnectError, RetriableError
-from odradek.tables.data_files import exclusive_deletes, read_deletes, read_rows, write_deletes, write_rows
+from odradek.tables.data_files import read_deletes, read_rows, write_rows
 from odradek.tables.iceberg_table import ATTEMPTS_MAX
 from odradek.tables.maintenance import Maintenance
 from odradek.tables.snapshots import FileChanges, commit_snapshot, commit_updates
+from odradek.tables.upserts import delete_rows, live_matches
 
 STATE_PROPERTY: Final = "odradek.sink.state"
 WRITER_PROPERTY: Final = "odradek.sink.writer"
@@ -61,13 +62,10 @@ class IcebergCopy:
 
     def commit(self, state: str | None = None) -> None:
         """Apply the buffered changes, and store any state."""
-        if state is None or state == self._expected[0]:
-            if not self._positions:
-                return
-            state = self._expected[0]
+        state = state or self._expected[0]
         if self._positions:
             self._commit_files(state, truncates=False)
-        else:
+        elif state != self._expected[0]:
             self.update(state)
         self._rows, self._positions, self.buffered_bytes = [], {}, 0
 
@@ -154,23 +152,11 @@ class IcebergCopy:
     def _delete_replaced(self, table: Table, task: FileScanTask, keys: Mapping[str, pa.Array], changes: FileChanges) -> None:
         """Arrow finds the rows that match in each of the `keys` columns, and only those are compared as whole keys."""
         stored = read_rows(self.table, FileScanTask(task.file), *table.key)
-        positions = pa.arange(0, len(stored))
-        for name, values in keys.items():
-            positions = positions.filter(pc.is_in(stored[name].take(positions).cast(values.type), values).combine_chunks())
-        if not len(positions):
-            return
         deleted = read_deletes(self.table, task)
-        positions = positions.filter(pc.invert(pc.is_in(positions, deleted)))
+        positions = live_matches(stored, keys, deleted)
         candidates = _keys([stored[name].take(positions) for name in table.key])
         replaced = [position for position, key in zip(positions.to_pylist(), candidates, strict=True) if key in self._positions]
-        if not replaced:
-            return
-        changes.removed += exclusive_deletes(task)
-        deleted = pa.concat_arrays([deleted, pa.array(replaced, pa.int64())])
-        if len(deleted) == task.file.record_count:
-            changes.removed.append(task.file)
-        else:
-            changes.added.append(write_deletes(self.table, task.file, deleted))
+        delete_rows(self.table, task, deleted, replaced, changes)
 
 
 def _keys(columns: Sequence[pa.Array | pa.ChunkedArray]) -> Iterator[Key]:

@@ -3,9 +3,6 @@
 A copy's state is in the hash `odradek:sink:PREFIX`, together with the last target that wrote the copy. Each batch is a transaction that
 watches this hash, so a replaced task writes nothing, and a flushed or rolled-back server is noticed. A cluster has no transactions over
 several keys: it is checked before each batch, and a script replaces each row.
-
-The client spends more on a command than on a row, so a single server gets the hashes of a batch as one JSON argument of a script. JSON has
-no bytes, and a user may lack EVAL. Then each hash is a command.
 """
 
 from __future__ import annotations
@@ -20,8 +17,8 @@ from odradek.changes.row_text import encode_json, json_conversion
 from odradek.changes.rows import Key, Row, RowBatch, RowType, Table, TableChange, TableName
 from odradek.connect.connectors.cdc.prerequisites import Obstacle
 from odradek.connect.connectors.redis.commands import Command
-from odradek.connect.connectors.redis.server import RedisServerSettings, failure_of, redis_client
-from odradek.connect.connectors.redis.sink import answered
+from odradek.connect.connectors.redis.server import RedisServerSettings, failure_of
+from odradek.connect.connectors.redis.writer import RedisWriter, answered, raw, without_errors
 from odradek.connect.connectors.row_targets.key_text import KeyText, StrayKey, has_same_keys
 from odradek.connect.copying.target import CannotAlter, Rejection, RowTarget, StoredCopy
 from odradek.connect.plugin.errors import ConnectError, RetriableError
@@ -32,8 +29,6 @@ STATE_PREFIX: Final = "odradek:sink:"
 TRANSACTION_ROWS_MAX: Final = 1_000
 _SCAN_COUNT: Final = 1_000
 _GLOB_CHARACTER: Final = re.compile(r"[\\*?\[\]]")
-_REPLACE_HASH: Final = "redis.call('UNLINK', KEYS[1]) return redis.call('HSET', KEYS[1], unpack(ARGV))"
-_FILL_HASHES: Final = "for i, fields in ipairs(cjson.decode(ARGV[1])) do redis.call('HSET', KEYS[i], unpack(fields)) end"
 # Redis has no empty hash, and no column has an empty name.
 _ALL_NULL: Final = ("", "")
 
@@ -53,16 +48,16 @@ class _Copy:
 class RedisTarget(RowTarget):
     def __init__(self, settings: RedisServerSettings) -> None:
         self._settings = settings
-        self._writer = uuid4().hex.encode()
+        self._id = uuid4().hex.encode()
         self._copies: dict[str, _Copy] = {}
-        self._has_scripts: bool | None = None
 
     async def open(self) -> None:
-        self._client = redis_client(self._settings, {})
+        self._writer = RedisWriter(self._settings, {})
+        self._client = self._writer.client
 
     async def close(self) -> None:
-        if hasattr(self, "_client"):
-            await self._client.aclose()
+        if hasattr(self, "_writer"):
+            await self._writer.close()
 
     def location(self, name: TableName) -> str:
         return str(name).removesuffix(":")
@@ -76,7 +71,7 @@ class RedisTarget(RowTarget):
         probes = [f"{prefix}:odradek-check-{uuid4().hex}" for prefix in (*prefixes, STATE_PREFIX[:-1])]
         try:
             # These commands need the same permissions as a write, and change nothing.
-            await self._pipeline([command for key in probes for command in (("UNLINK", key), ("HDEL", key, ""), ("HGETALL", key))])
+            await self._writer.send([command for key in probes for command in (("UNLINK", key), ("HDEL", key, ""), ("HGETALL", key))])
             taken = await self._prefixes()
         except (ConnectError, RetriableError) as error:
             remedy = f"Use the primary, with a user who may read and write the copies' keys and {STATE_PREFIX}*"
@@ -114,8 +109,8 @@ class RedisTarget(RowTarget):
         prefix = self.location(table.name)
         if obstacle := _overlap(prefix, await self._prefixes()):
             raise ConnectError(str(obstacle))
-        await answered(self._client.hset(STATE_PREFIX + prefix, mapping={"state": state, "writer": self._writer}))
-        self._copies[prefix] = _Copy(prefix, [state.encode(), self._writer])
+        await answered(self._client.hset(STATE_PREFIX + prefix, mapping={"state": state, "writer": self._id}))
+        self._copies[prefix] = _Copy(prefix, [state.encode(), self._id])
 
     async def alter(self, change: TableChange, state: str) -> None:
         """Only a change that leaves every hash as it is."""
@@ -131,7 +126,7 @@ class RedisTarget(RowTarget):
             raise ConnectError(f"the Redis keys {copy.prefix}:* cannot become {prefix}:*, which exist. Delete those, or use another name")
         if prefix != copy.prefix or not has_same_keys(change.old, change.new):
             async for names in self._key_pages(f"{copy.prefix}:"):
-                await self._apply(copy, names)
+                await self._apply(copy, self._writer.deletions(names))
         if prefix == copy.prefix:
             await self.commit({change.new.name: state})
         else:
@@ -142,33 +137,21 @@ class RedisTarget(RowTarget):
     async def write(self, batch: RowBatch) -> Sequence[Rejection]:
         copy = await self._copy(batch.table.name)
         keys, positions, fields_of = KeyText(batch.table), batch.table.key_positions, _field_builder(batch.table)
+        is_binary = any(column.type.kind == "bytes" for column in batch.table.columns)
 
         def name_of(key: Key) -> bytes:
-            return _raw(f"{copy.prefix}:{keys.text(key)}")
+            return raw(f"{copy.prefix}:{keys.text(key)}")
 
         for start in range(0, max(len(batch.upserts), len(batch.deletes)), TRANSACTION_ROWS_MAX):
             part = slice(start, start + TRANSACTION_ROWS_MAX)
             rows = batch.upserts[part]
             names = [name_of(tuple([row[position] for position in positions])) for row in rows]
-            commands = await self._hash_commands(batch.table, names, list(map(fields_of, rows)))
-            deleted = [name_of(key) for key in batch.deletes[part]]
-            await self._apply(copy, deleted if self._settings.is_cluster else deleted + names, commands)
+            commands = self._writer.deletions([name_of(key) for key in batch.deletes[part]])
+            commands += await self._writer.replacements(names, list(map(fields_of, rows)), is_binary=is_binary)
+            await self._apply(copy, commands)
             if names:
                 copy.witness = names[0]
         return ()
-
-    async def _hash_commands(self, table: Table, names: Sequence[bytes], hashes: Sequence[Sequence[str]]) -> list[Command]:
-        """On a single server, the keys must have been deleted."""
-        if self._settings.is_cluster:
-            return [("EVAL", _REPLACE_HASH, 1, name, *map(_raw, fields)) for name, fields in zip(names, hashes, strict=True)]
-        if self._has_scripts is None:
-            try:
-                self._has_scripts = await answered(self._client.eval("return #cjson.decode('[0]')", 0)) == 1
-            except ConnectError:
-                self._has_scripts = False
-        if self._has_scripts and not any(column.type.kind == "bytes" for column in table.columns):
-            return [("EVAL", _FILL_HASHES, len(names), *names, encode_json(hashes))]
-        return [("HSET", name, *map(_raw, fields)) for name, fields in zip(names, hashes, strict=True)]
 
     async def commit(self, states: Mapping[TableName, str]) -> None:
         for name, state in states.items():
@@ -179,10 +162,8 @@ class RedisTarget(RowTarget):
     async def scan(self, table: Table) -> AsyncGenerator[Sequence[tuple[Key, Any]]]:
         prefix, keys = f"{self.location(table.name)}:", KeyText(table)
         async for names in self._key_pages(prefix):
-            async with self._client.pipeline(transaction=False) as pipeline:
-                for name in names:
-                    pipeline.hgetall(name)
-                replies = await answered(pipeline.execute(raise_on_error=False))
+            async with self._writer.batch(is_atomic=False) as reads:
+                replies = await reads.send(("HGETALL", name) for name in names)
             found = []
             for name, reply in zip(names, replies, strict=True):
                 if isinstance(reply, Exception) and "WRONGTYPE" not in str(reply):
@@ -196,7 +177,7 @@ class RedisTarget(RowTarget):
         fields_of = _field_builder(table)
 
         def form(row: Row) -> dict[bytes, bytes]:
-            fields = list(map(_raw, fields_of(row)))
+            fields = list(map(raw, fields_of(row)))
             return dict(zip(fields[::2], fields[1::2], strict=True))
 
         return form
@@ -209,32 +190,13 @@ class RedisTarget(RowTarget):
             raise RetriableError(f"the Redis key {STATE_PREFIX}{prefix} was deleted")
         return self._copies[prefix]
 
-    async def _apply(
-        self, copy: _Copy, deleted: Sequence[bytes] = (), commands: Sequence[Command] = (), state: bytes | None = None
-    ) -> None:
-        state_key, stored = STATE_PREFIX + copy.prefix, [state or copy.stored[0], self._writer]
-        claim: Command = ("HSET", state_key, "state", stored[0] or b"", "writer", self._writer)
-        if self._settings.is_cluster:
-            _require_unchanged(copy, await answered(self._client.hmget(state_key, "state", "writer")))
-            await self._pipeline([claim, *(("UNLINK", name) for name in deleted), *commands])
-        else:
-            async with self._client.pipeline(transaction=True) as pipeline:
-                await answered(pipeline.watch(state_key))
-                _require_unchanged(copy, await answered(pipeline.hmget(state_key, "state", "writer")))
-                pipeline.multi()
-                pipeline.execute_command(*claim)
-                if deleted:
-                    pipeline.execute_command("UNLINK", *deleted)
-                for command in commands:
-                    pipeline.execute_command(*command)
-                _raise_first_error(await answered(pipeline.execute(raise_on_error=False)))
+    async def _apply(self, copy: _Copy, commands: Sequence[Command] = (), state: bytes | None = None) -> None:
+        state_key, stored = STATE_PREFIX + copy.prefix, [state or copy.stored[0], self._id]
+        async with self._writer.batch(is_atomic=True) as batch:
+            if await batch.read_watched([state_key], ("HMGET", state_key, "state", "writer")) != copy.stored:
+                raise RetriableError(f"another task has written the Redis keys {copy.prefix}:*, or the server has lost its latest writes")
+            without_errors(await batch.send([("HSET", state_key, "state", stored[0] or b"", "writer", self._id), *commands]))
         copy.stored = stored
-
-    async def _pipeline(self, commands: Sequence[Command]) -> None:
-        async with self._client.pipeline(transaction=False) as pipeline:
-            for command in commands:
-                pipeline.execute_command(*command)
-            _raise_first_error(await answered(pipeline.execute(raise_on_error=False)))
 
     async def _key_pages(self, prefix: str) -> AsyncGenerator[list[bytes]]:
         """A key can occur twice."""
@@ -258,18 +220,6 @@ class RedisTarget(RowTarget):
         return [name.decode(errors="replace").removeprefix(STATE_PREFIX) async for names in self._key_pages(STATE_PREFIX) for name in names]
 
 
-def _require_unchanged(copy: _Copy, stored: list[bytes | None]) -> None:
-    if stored != copy.stored:
-        raise RetriableError(f"another task has written the Redis keys {copy.prefix}:*, or the server has lost its latest writes")
-
-
-def _raise_first_error(replies: Sequence[object]) -> None:
-    """The client's own error would quote the command with its values."""
-    for reply in replies:
-        if isinstance(reply, Exception):
-            raise failure_of(reply)
-
-
 def _overlap(prefix: str, others: Sequence[str]) -> Obstacle | None:
     """A repair deletes every unknown key with the copy's prefix."""
     for other in (*others, STATE_PREFIX + "PREFIX"):
@@ -279,7 +229,7 @@ def _overlap(prefix: str, others: Sequence[str]) -> Obstacle | None:
 
 
 def _field_builder(table: Table) -> Callable[[Row], Sequence[str]]:
-    """From a row to the arguments of HSET, before `_raw`."""
+    """From a row to the arguments of HSET, before `raw`."""
     columns = [(column.name, _value_text(column.type)) for column in table.columns]
 
     def fields_of(row: Row) -> Sequence[str]:
@@ -305,7 +255,3 @@ def _value_text(row_type: RowType) -> Callable[[Any], str]:
         case "date" | "time" | "timestamp" | "timestamptz":
             return convert
     return lambda value: encode_json(convert(value)).decode().strip('"')
-
-
-def _raw(text: str) -> bytes:
-    return text.encode(errors="surrogateescape")

@@ -20,11 +20,20 @@ from uuid import uuid4
 from odradek.changes.row_text import decode_json, encode_json
 from odradek.changes.rows import Key, Row, RowBatch, Table, TableChange, TableName
 from odradek.connect.connectors.cdc.prerequisites import Obstacle
-from odradek.connect.connectors.elasticsearch.bulk import CURRENT_VERSION, MALFORMED, PATH, TOO_LARGE, BulkRequests, reason_of
+from odradek.connect.connectors.elasticsearch.bulk import (
+    MISSING_INDEX,
+    PATH,
+    TOO_LARGE,
+    BulkActions,
+    BulkRequests,
+    ClusterBusy,
+    Rejected,
+    UnusableIndex,
+)
 from odradek.connect.connectors.elasticsearch.documents import INDEX_NAME_MAX
 from odradek.connect.connectors.elasticsearch.settings import ElasticsearchSettings
 from odradek.connect.connectors.elasticsearch.sink import check_version, server_of
-from odradek.connect.connectors.http_server import BUSY, ServerUnreachable
+from odradek.connect.connectors.http_server import ServerUnreachable
 from odradek.connect.connectors.row_targets.key_text import has_same_keys
 from odradek.connect.connectors.row_targets.search_index import IndexDocuments, field_mapping, field_names, index_name, properties
 from odradek.connect.copying.target import CannotAlter, Rejection, RowTarget, StoredCopy
@@ -69,7 +78,7 @@ class SearchTarget(RowTarget):
 
     async def open(self) -> None:
         self._server = server_of(self._settings, retries=1)
-        self._bulk = BulkRequests(self._server, retries=0, is_compressed=self._settings.connection_compression, is_ordered=False)
+        self._bulk = BulkRequests(self._server, self._settings, is_ordered=False)
 
     async def close(self) -> None:
         if hasattr(self, "_server"):
@@ -171,37 +180,33 @@ class SearchTarget(RowTarget):
         copy.version += 1
         keys, lines = copy.documents.actions(batch, copy.version)
         rejections, newest = [], 0
-        for key, outcome in zip(keys, await self._send(copy, lines), strict=True):
-            if (error := outcome.get("error")) is None:
-                continue
-            kind, reason = reason_of(error)
-            if stored := CURRENT_VERSION.search(reason):
-                newest = max(newest, int(stored[1]))
-            elif kind in MALFORMED or kind == TOO_LARGE:
-                rejections.append(Rejection(key, _problem(kind, reason)))
-            elif outcome["status"] in BUSY or kind == "index_not_found_exception":
-                raise RetriableError(f"the index {copy.index} cannot be written now: {kind}: {reason}")
+        for rejected in await self._send(copy, lines):
+            if rejected.stored_version is not None:
+                newest = max(newest, rejected.stored_version)
+            elif rejected.is_malformed or rejected.kind == TOO_LARGE:
+                rejections.append(Rejection(keys[rejected.position], _problem(rejected.kind, rejected.reason)))
             else:
-                raise ConnectError(f"the search cluster cannot write to the index {copy.index}: {kind}: {reason}")
+                raise UnusableIndex(copy.index, rejected.kind, rejected.reason)
         if newest:
             # The index has versions from before the takeover. If they are those of a later task, the state has changed, and this raises.
             await self._start_epoch(copy, newest // _EPOCH_VERSIONS + 1)
             return await self.write(batch)
         return rejections
 
-    async def _send(self, copy: _Copy, lines: Sequence[bytes]) -> list[Mapping[str, Any]]:
+    async def _send(self, copy: _Copy, lines: Sequence[bytes]) -> list[Rejected]:
         path = f"{_path(copy.alias)}{PATH}&require_alias=true&filter_path=errors,items.*.status,items.*.error"
-        outcomes: list[Mapping[str, Any]] = []
-        size = 0
+        rejections: list[Rejected] = []
+
+        async def collect(rejected: Sequence[Rejected]) -> None:
+            rejections.extend(rejected)
+
         try:
-            for end, line in enumerate(lines, 1):
-                size += len(line)
-                if size >= self._settings.bulk_size_bytes or end == len(lines):
-                    outcomes += await self._bulk.outcomes(lines[len(outcomes) : end], path)
-                    size = 0
-        except ServerUnreachable as error:
-            raise RetriableError(f"the search cluster cannot be used now: {error}") from error
-        return outcomes
+            await self._bulk.write(BulkActions(lines, [copy.index] * len(lines), path), collect)
+        except (ServerUnreachable, ClusterBusy, UnusableIndex) as error:
+            if isinstance(error, UnusableIndex) and error.kind != MISSING_INDEX:
+                raise
+            raise RetriableError(f"the index {copy.index} cannot be written now: {error}") from error
+        return rejections
 
     async def commit(self, states: Mapping[TableName, str]) -> None:
         for name, state in states.items():

@@ -9,17 +9,18 @@ Nothing can be read back. Whenever the server may have rows that the sink does n
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from typing import Any, Final, final
 
 import msgspec
 from msgspec.structs import replace
 
 from odradek.changes.row_text import encode_json
-from odradek.changes.rows import Key, RowBatch, Table, TableChange, TableName
+from odradek.changes.rows import RowBatch, Table, TableChange, TableName
 from odradek.connect.connectors.cdc.prerequisites import Obstacle
 from odradek.connect.connectors.http_server import Response, ServerUnreachable
-from odradek.connect.connectors.http_sink import HttpEndpoint, HttpSinkSettings
+from odradek.connect.connectors.http_sink import Framing, HttpSinkSettings, HttpWriter
 from odradek.connect.connectors.row_targets.documents import document_builder
 from odradek.connect.copying.target import CannotAlter, Rejection, RowTarget, StoredCopy
 from odradek.connect.plugin.errors import ConnectError, RetriableError
@@ -46,11 +47,11 @@ class WebhookTarget(RowTarget):
         self._settings = settings
 
     async def open(self) -> None:
-        self._endpoint = HttpEndpoint(self._settings)
+        self._writer = HttpWriter(self._settings, Framing(b"[", b",", b"]", self._settings.batch_max_size, REQUEST_BYTES_MAX))
 
     async def close(self) -> None:
-        if hasattr(self, "_endpoint"):
-            await self._endpoint.close()
+        if hasattr(self, "_writer"):
+            await self._writer.close()
 
     def location(self, name: TableName) -> str:
         return str(name)
@@ -58,7 +59,7 @@ class WebhookTarget(RowTarget):
     async def check(self, tables: Sequence[Table]) -> list[Obstacle]:
         """Posts an array without events."""
         try:
-            response = await self._post(b"[]")
+            response = await self._post([])
             if response.status not in _INVALID_CONTENT:
                 self._require_success(response)
         except (ConnectError, RetriableError) as error:
@@ -69,7 +70,7 @@ class WebhookTarget(RowTarget):
         return None
 
     async def create(self, table: Table, state: str) -> None:
-        self._require_success(await self._post(encode_json([_Event("truncate", self.location(table.name))])))
+        self._require_success(await self._post([encode_json(_Event("truncate", self.location(table.name)))]))
 
     async def take_over(self, table: Table, state: str) -> None:
         await self.create(table, state)
@@ -96,35 +97,32 @@ class WebhookTarget(RowTarget):
         events = [_Event("upsert", name, key_of(key), row_of(row)) for key, row in zip(keys, batch.upserts, strict=True)]
         events += [_Event("delete", name, key_of(key)) for key in batch.deletes]
         keys += batch.deletes
-        rejections = []
-        for start in range(0, len(events), self._settings.batch_max_size):
-            part = slice(start, start + self._settings.batch_max_size)
-            rejections += await self._send(keys[part], events[part])
+        parts, rejections = list(map(encode_json, events)), []
+        with _retried():
+            async for (position, *_), response in self._writer.write(parts):
+                if response.status != _TOO_LARGE:
+                    self._require_success(response)
+                size = len(parts[position])
+                problem = f"The webhook rejected a row of {size:,} bytes. Raise its limit, or copy a view without the large columns"
+                rejections.append(Rejection(keys[position], problem))
         return rejections
 
     async def commit(self, states: Mapping[TableName, str]) -> None:
         """`write` has waited for each response."""
 
-    async def _send(self, keys: Sequence[Key], events: Sequence[_Event]) -> list[Rejection]:
-        body = encode_json(events)
-        if len(body) <= REQUEST_BYTES_MAX or len(events) == 1:
-            response = await self._post(body)
-            if response.status != _TOO_LARGE:
-                self._require_success(response)
-                return []
-        if len(events) == 1:
-            problem = f"The webhook rejected a row of {len(body):,} bytes. Raise its limit, or copy a view without the large columns"
-            return [Rejection(keys[0], problem)]
-        half = len(events) // 2
-        return [*await self._send(keys[:half], events[:half]), *await self._send(keys[half:], events[half:])]
-
-    async def _post(self, body: bytes) -> Response:
-        try:
-            return await self._endpoint.post(body)
-        except ServerUnreachable as error:
-            raise RetriableError(f"the webhook cannot be used now: {error}") from error
+    async def _post(self, events: Sequence[bytes]) -> Response:
+        with _retried():
+            return await self._writer.post(events)
 
     def _require_success(self, response: Response) -> None:
         if response.status >= 300:
             # The URL's path can be a secret.
             raise ConnectError(f"the webhook must answer with a status from 200 to 299, but sent {response.status} {response.shown}")
+
+
+@contextmanager
+def _retried() -> Iterator[None]:
+    try:
+        yield
+    except ServerUnreachable as error:
+        raise RetriableError(f"the webhook cannot be used now: {error}") from error

@@ -10,15 +10,17 @@ from __future__ import annotations
 
 import re
 import secrets
-from collections.abc import Generator, Hashable, Iterator, Mapping, Sequence
+from collections.abc import Generator, Hashable, Mapping, Sequence
 from contextlib import suppress
-from functools import partial
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, final
 
-from odradek.changes.rows import Column, Key, Row, RowBatch, RowType, Table, TableChange, TableName
+from odradek.changes.rows import Column, Row, RowBatch, RowType, Table, TableChange, TableName
+from odradek.connect.connectors.cdc.selection import Table as ListedTable
+from odradek.connect.connectors.jdbc.mysql_writer import NULL, MySqlWriter, quoted
 from odradek.connect.connectors.jdbc.settings import JdbcSinkSettings
-from odradek.connect.connectors.jdbc.targets.mysql_types import column_type, literal_format, output_parser, quoted, selected, stores_exactly
-from odradek.connect.connectors.jdbc.targets.sql_target import LOCK_TIMEOUT_S, SqlTarget, rejected_items
+from odradek.connect.connectors.jdbc.targets.mysql_types import column_type, literal_format, output_parser, selected, stores_exactly
+from odradek.connect.connectors.jdbc.targets.sql_target import LOCK_TIMEOUT_S, SqlTarget, has_nullable_key, kept_columns, plan_rebuild
+from odradek.connect.connectors.mysql_changes.listings import rows_of_table
 from odradek.connect.copying.decoding import hashable_key, tuple_getter
 from odradek.connect.copying.settings import STATE_TABLE
 from odradek.connect.copying.target import CannotAlter, StoredCopy
@@ -28,9 +30,7 @@ from odradek.values.conversion import Convert
 if TYPE_CHECKING:
     from sqlalchemy import Connection
 
-STATEMENT_CHARACTERS: Final = 1 << 20
 POSTPONED_ROWS_MAX: Final = 100_000
-_DELETED_KEYS_MAX: Final = 1_000
 _TOKEN: Final = re.compile(r" ?odradek-sink:([0-9a-f]{32})")
 _KEY_INDEX: Final = "odradek_key"
 _STATEMENT_RESERVE_BYTES: Final = 256 << 10
@@ -45,7 +45,7 @@ _SESSION: Final = (
     "SET SESSION sql_mode = 'STRICT_ALL_TABLES,NO_AUTO_VALUE_ON_ZERO,NO_ENGINE_SUBSTITUTION', time_zone = '+00:00', "
     f"foreign_key_checks = 0, lock_wait_timeout = {LOCK_TIMEOUT_S}, innodb_lock_wait_timeout = {LOCK_TIMEOUT_S}, net_write_timeout = 3600"
 )
-_OF_TABLE: Final = "WHERE table_schema = DATABASE() AND table_name = %s"
+_OF_TABLE: Final = "WHERE table_schema = %s AND table_name = %s"
 _FIND: Final = f"SELECT engine, table_comment FROM information_schema.tables {_OF_TABLE}"
 _COLUMNS: Final = f"SELECT column_name, column_type, collation_name, extra FROM information_schema.columns {_OF_TABLE}"
 _UNIQUE_KEYS: Final = f"SELECT index_name, column_name, sub_part FROM information_schema.statistics {_OF_TABLE} AND non_unique = 0"
@@ -105,8 +105,12 @@ class MySqlTarget(SqlTarget):
 
     # States
 
+    def _describe(self, query: str, table_name: str) -> list[Any]:
+        """For a query of information_schema, which can omit a table while another session alters it."""
+        return rows_of_table(self._driver_connection(), query, ListedTable(0, self._database_name, table_name))
+
     def _comment(self, name: TableName) -> str | None:
-        found = self._run(_FIND, (_table_name(name),))
+        found = self._describe(_FIND, _table_name(name))
         if found and (found[0][0] != "InnoDB" or _table_name(name) == STATE_TABLE):
             raise ConnectError(f"{self.location(name)} exists, and is not an InnoDB table that a sink can write. Choose another name")
         return str(found[0][1]) if found else None
@@ -117,7 +121,7 @@ class MySqlTarget(SqlTarget):
         if comment is None:
             return None
         token, states = _TOKEN.search(comment), []
-        if token and self._run(_FIND, (STATE_TABLE,)):
+        if token and self._describe(_FIND, STATE_TABLE):
             # CREATE TABLE LIKE copies the comment.
             states = self._run(f"SELECT state FROM {STATE_TABLE} WHERE token = %s AND name = %s", (token[1], _table_name(name)))
         if token and states:
@@ -195,12 +199,12 @@ class MySqlTarget(SqlTarget):
     def _unique_keys(self, name: TableName) -> dict[str, set[str]]:
         """An index on a part of a column does not count as one on the column."""
         keys: dict[str, set[str]] = {}
-        for index, column, part in self._run(_UNIQUE_KEYS, (_table_name(name),)):
+        for index, column, part in self._describe(_UNIQUE_KEYS, _table_name(name)):
             keys.setdefault(index, set()).add("" if part else str(column).lower())
         return keys
 
     def _existing_columns(self, name: TableName) -> dict[str, list[Any]]:
-        return {column.lower(): rest for column, *rest in self._run(_COLUMNS, (_table_name(name),))}
+        return {column.lower(): rest for column, *rest in self._describe(_COLUMNS, _table_name(name))}
 
     def _missing_parts(self, table: Table) -> list[str]:
         """What ALTER TABLE has to add to an existing table. Raises ConnectError if one of its columns would change values."""
@@ -247,8 +251,7 @@ class MySqlTarget(SqlTarget):
 
     def _changed(self, change: TableChange) -> list[tuple[Column, Column]]:
         """The kept columns whose definition changes."""
-        new_columns = {column.name: column for column in change.new.columns}
-        pairs = [(old, new_columns[change.renamed.get(old.name, old.name)]) for old in change.old.columns if old not in change.dropped]
+        pairs = kept_columns(change)
         relaxed = [after for before, after in change.retyped if after.is_nullable and not before.is_nullable]
         return [
             (old, new) for old, new in pairs if self._definition(old, change.old) != self._definition(new, change.new) or new in relaxed
@@ -258,10 +261,7 @@ class MySqlTarget(SqlTarget):
         """It keeps the table's privileges, and accepts a change that the user has already made."""
         old, new = change.old, change.new
         existing, changed = set(self._existing_columns(old.name)), self._changed(change)
-        retyped = [(before, after) for before, after in changed if column_type(before, old) != column_type(after, new)]
-        replaced = {after.name for _, after in retyped} | {column.name for column in change.added}
-        kept_key = tuple(change.renamed.get(column, column) for column in old.key)
-        has_new_key = kept_key != new.key or not replaced.isdisjoint(new.key)
+        retyped, has_new_key = plan_rebuild(change, column_type)
         parts = []
         if has_new_key:
             self._run(f"DELETE FROM {quoted(_table_name(old.name))}")
@@ -303,26 +303,25 @@ class MySqlTarget(SqlTarget):
 
     def _write_now(self, batch: RowBatch) -> list[tuple[Row, str]]:
         table, layout = batch.table, self._layout(batch.table)
-        columns = [table.columns[position] for position in layout.written]
-        rows, rejected = _with_literals(table.columns, layout.written, batch.upserts)
+        writer = MySqlWriter(self._attempt, _table_name(table.name))
+        rows, literals, rejected = _with_literals(table.columns, layout.written, batch.upserts)
         key_of, deleted = tuple_getter(table.key_positions), list(batch.deletes)
         # No unique index finds a key with a NULL, and another index could find the wrong row.
         if layout.has_other_unique_key:
-            deleted += [key_of(row) for row, _ in rows]
-        elif any(column.is_nullable for column in table.key_columns):
-            deleted += [key for row, _ in rows if None in (key := key_of(row))]
-        self._delete(table, deleted)
-        names = [quoted(column.name) for column in columns]
-        start = f"INSERT INTO {quoted(_table_name(table.name))} ({', '.join(names)}) VALUES "
-        end = "" if layout.has_other_unique_key else f" ON DUPLICATE KEY UPDATE {', '.join(f'{name} = VALUES({name})' for name in names)}"
-        for some in _statements(rows):
-            rejected += [(row, problem) for (row, _), problem in rejected_items(some, partial(self._insert, start, end))]
-        return rejected
+            deleted += map(key_of, rows)
+        elif has_nullable_key(table):
+            deleted += [key for key in map(key_of, rows) if None in key]
+        # The table cannot have a row whose key has no literal.
+        _, key_literals, _ = _with_literals(table.key_columns, range(len(table.key)), deleted)
+        writer.delete(table.key, key_literals)
+        names = [table.columns[position].name for position in layout.written]
+        failures = writer.insert(names, literals, updated=() if layout.has_other_unique_key else names)
+        return rejected + [(rows[position], problem) for position, problem in failures]
 
-    def _insert(self, start: str, end: str, rows: Sequence[tuple[Row, str]]) -> str | None:
-        """A statement that fails changes nothing."""
+    def _attempt(self, text: str) -> str | None:
+        """Return the problem if the statement fails because of a value."""
         try:
-            statement = (start + ",".join([literals for _, literals in rows]) + end).encode()
+            statement = text.encode()
             if len(statement) > self._row_bytes_max:
                 return "the row is larger than the target's max_allowed_packet"
             with self._cursor() as cursor:
@@ -337,37 +336,6 @@ class MySqlTarget(SqlTarget):
             found = _NAMED_COLUMN.search(str(error.args[1]))
             return f"MySQL cannot store {f'its value of {found[1]}' if found else 'one of its values'} (error {_code_of(error)})"
         return None
-
-    def _delete(self, table: Table, keys: Sequence[Key]) -> None:
-        """The table cannot have a row whose key has no literal."""
-        names, formats = list(map(quoted, table.key)), [literal_format(column.type) for column in table.key_columns]
-        is_list = len(names) == 1
-        values, conditions = [], []
-        for key in keys:
-            with suppress(ValueError):
-                literals = ["NULL" if value is None else format_value(value) for format_value, value in zip(formats, key, strict=True)]
-                "".join(literals).encode()
-                if is_list and key[0] is not None:
-                    values.append(literals[0])
-                else:
-                    conditions.append(" AND ".join(map("{} <=> {}".format, names, literals)))
-        start = f"DELETE FROM {quoted(_table_name(table.name))} WHERE "
-        for first in range(0, len(values), _DELETED_KEYS_MAX):
-            self._delete_where(f"{start}{names[0]} IN (", ",", values[first : first + _DELETED_KEYS_MAX], ")")
-        for first in range(0, len(conditions), _DELETED_KEYS_MAX):
-            self._delete_where(start, " OR ", conditions[first : first + _DELETED_KEYS_MAX], "")
-
-    def _delete_where(self, start: str, separator: str, parts: Sequence[str], end: str) -> None:
-        def attempt(some: Sequence[str]) -> str | None:
-            try:
-                self._run(start + separator.join(some) + end)
-            except self.driver_error as error:
-                if _code_of(error) not in _VALUE_CODES:
-                    raise
-                return "the key does not fit its columns"
-            return None
-
-        rejected_items(parts, attempt)
 
     def _finish(self, states: Mapping[TableName, str]) -> None:
         postponed, self._postponed = self._postponed, {}
@@ -393,41 +361,32 @@ def _lower(names: Sequence[str]) -> set[str]:
 
 
 def _key_definition(table: Table) -> str:
-    kind = f"UNIQUE KEY {_KEY_INDEX}" if any(column.is_nullable for column in table.key_columns) else "PRIMARY KEY"
+    kind = f"UNIQUE KEY {_KEY_INDEX}" if has_nullable_key(table) else "PRIMARY KEY"
     return f"{kind} ({', '.join(map(quoted, table.key))})"
 
 
 def _with_literals(
     columns: Sequence[Column], positions: Sequence[int], rows: Sequence[Row]
-) -> tuple[list[tuple[Row, str]], list[tuple[Row, str]]]:
-    """Return the rows that can be written with their literals, and the others with their problems."""
+) -> tuple[Sequence[Row], list[tuple[str, ...]], list[tuple[Row, str]]]:
+    """Return the rows that can be written, their literals, and the other rows with their problems."""
     if not rows:
-        return [], []
+        return [], [], []
     by_column = list(zip(*rows, strict=True))
     texts, problems = [], {}
     for position in positions:
         format_value, literals = literal_format(columns[position].type), []
         try:
-            literals = ["NULL" if value is None else format_value(value) for value in by_column[position]]
+            literals = [NULL if value is None else format_value(value) for value in by_column[position]]
         except ValueError:
             for index, value in enumerate(by_column[position]):
                 try:
-                    literals.append("NULL" if value is None else format_value(value))
+                    literals.append(NULL if value is None else format_value(value))
                 except ValueError as error:
                     literals.append("")
                     problems[index] = f"MySQL cannot store its value of {columns[position].name}: {error}"
         texts.append(literals)
-    written = list(zip(rows, map("({})".format, map(",".join, zip(*texts, strict=True))), strict=True))
-    if problems:
-        written = [entry for index, entry in enumerate(written) if index not in problems]
-    return written, [(rows[index], problem) for index, problem in problems.items()]
-
-
-def _statements(rows: Sequence[tuple[Row, str]]) -> Iterator[Sequence[tuple[Row, str]]]:
-    first = size = 0
-    for index, (_, literals) in enumerate(rows):
-        if size and size + len(literals) > STATEMENT_CHARACTERS:
-            yield rows[first:index]
-            first, size = index, 0
-        size += len(literals)
-    yield rows[first:]
+    by_row = list(zip(*texts, strict=True))
+    if not problems:
+        return rows, by_row, []
+    kept = [index for index in range(len(rows)) if index not in problems]
+    return [rows[index] for index in kept], [by_row[index] for index in kept], [(rows[index], problems[index]) for index in problems]

@@ -5,15 +5,16 @@ from __future__ import annotations
 import math
 import re
 from collections.abc import Mapping
-from datetime import date, datetime, timedelta
 from decimal import Decimal
 from functools import partial
-from typing import Any, Final
+from typing import Final
 
 from odradek.base.java.numbers import to_float32
+from odradek.changes.row_objects import to_date, to_datetime
 from odradek.changes.row_text import decode_json, encode_json, json_conversion, time_text
 from odradek.changes.rows import Column, RowType, Table
 from odradek.connect.connectors.jdbc.database import DECIMAL_DIGITS, DECIMAL_SCALE_MAX
+from odradek.connect.connectors.jdbc.mysql_writer import quoted
 from odradek.connect.connectors.jdbc.targets.sql_target import text_parser
 from odradek.connect.copying.shapes import holds_all
 from odradek.connect.copying.values import view_conversion
@@ -21,8 +22,6 @@ from odradek.values.conversion import Convert, nullable
 from odradek.values.model import ANY
 from odradek.values.scalars import unscaled
 
-_EPOCH: Final = datetime(1970, 1, 1)
-_EPOCH_ORDINAL: Final = _EPOCH.toordinal()
 # InnoDB's limit, and what a column without a length takes of it at most.
 _KEY_BYTES_MAX: Final = 3_072
 _FIXED_KEY_BYTES: Final = 32
@@ -47,10 +46,6 @@ _KEPT: Final = {
 _LENGTH: Final = re.compile(r"(?:(?:var)?(?:char|binary)|character(?: varying)?)\(([1-9]\d{0,7})\)")
 _DECIMAL: Final = re.compile(r"decimal\((\d+),(\d+)\)( unsigned)?")
 _VARIABLE_KINDS: Final = ("string", "bytes", "json", "list")
-
-
-def quoted(name: str) -> str:
-    return "`" + name.replace("`", "``") + "`"
 
 
 def column_type(column: Column, table: Table) -> str:
@@ -131,16 +126,9 @@ def _decimal(scale: int, number: Decimal) -> str:
     return f"{number:f}"
 
 
-def _date(days: Any) -> str:
+def _calendar_literal(to_object: Convert, count: float) -> str:
     try:
-        return f"'{date.fromordinal(_EPOCH_ORDINAL + days)}'"
-    except (ValueError, OverflowError, TypeError):
-        raise ValueError("its years are 1 to 9999") from None
-
-
-def _timestamp(microseconds: Any) -> str:
-    try:
-        return f"'{_EPOCH + timedelta(0, 0, microseconds)}'"
+        return f"'{to_object(count)}'"
     except OverflowError:
         raise ValueError("its years are 1 to 9999") from None
 
@@ -149,10 +137,10 @@ _LITERALS: Final[Mapping[str, Convert]] = {
     "boolean": ("0", "1").__getitem__,
     "int": str,
     "bytes": lambda data: f"X'{data.hex()}'",
-    "date": _date,
+    "date": partial(_calendar_literal, to_date),
     "time": lambda microseconds: f"'{time_text(microseconds)}'",
-    "timestamp": _timestamp,
-    "timestamptz": _timestamp,
+    "timestamp": partial(_calendar_literal, to_datetime),
+    "timestamptz": partial(_calendar_literal, to_datetime),
 }
 
 

@@ -15,10 +15,11 @@ from itertools import islice
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, final
 
 from odradek.changes.rows import Column, Row, RowBatch, RowType, Table, TableChange, TableName
+from odradek.connect.connectors.batching import rejected_items
 from odradek.connect.connectors.jdbc.settings import JdbcSinkSettings
 from odradek.connect.connectors.jdbc.targets.postgres_merge import Stage, merge_statement
 from odradek.connect.connectors.jdbc.targets.postgres_types import column_type, copy_lines, input_format, output_parser, stores_exactly
-from odradek.connect.connectors.jdbc.targets.sql_target import LOCK_TIMEOUT_S, SqlTarget, rejected_items
+from odradek.connect.connectors.jdbc.targets.sql_target import LOCK_TIMEOUT_S, SqlTarget, has_nullable_key, plan_rebuild
 from odradek.connect.connectors.postgres.text_format import identifier, quoted
 from odradek.connect.copying.decoding import tuple_getter
 from odradek.connect.copying.settings import STATE_TABLE
@@ -264,10 +265,9 @@ class PostgresTarget(SqlTarget):
         """It keeps the table's privileges and indexes, and accepts a change that the user has already made."""
         old, new, name = change.old, change.new, change.new.name
         self._rename_table(change, state)
-        retyped = {after.name for before, after in change.retyped if column_type(before, old) != column_type(after, new)}
-        kept_key = tuple(change.renamed.get(column, column) for column in old.key)
-        replaced = retyped | {column.name for column in change.added}
-        if kept_key != new.key or not replaced.isdisjoint(new.key) or _key_definition(old).split()[0] != _key_definition(new).split()[0]:
+        rebuild = plan_rebuild(change, column_type)
+        retyped = {after.name for _, after in rebuild.retyped}
+        if rebuild.has_new_key:
             self._run(f"TRUNCATE {self._quoted(name)}")
             keys = self._run(_UNIQUE_KEYS, (self._quoted(name),))
             self._alter_table(name, [f"DROP CONSTRAINT {quoted(key)}" for columns, key in keys if key and set(columns) == set(old.key)])
@@ -303,7 +303,7 @@ class PostgresTarget(SqlTarget):
         stage.batch_count += 1
         stage.row_count += len(batch.upserts) + len(batch.deletes)
         stage.has_deletes |= bool(batch.deletes)
-        if any(column.is_nullable for column in table.key_columns):
+        if has_nullable_key(table):
             keys = [*map(tuple_getter(table.key_positions), batch.upserts), *batch.deletes]
             stage.null_patterns.update(tuple(value is None for value in key) for key in keys if None in key)
         # The table cannot have a row whose key does not fit its type.
@@ -376,7 +376,7 @@ def _check_names(names: Iterable[str]) -> None:
 
 
 def _key_definition(table: Table) -> str:
-    kind = "UNIQUE" if any(column.is_nullable for column in table.key_columns) else "PRIMARY KEY"
+    kind = "UNIQUE" if has_nullable_key(table) else "PRIMARY KEY"
     return f"{kind} ({', '.join(map(quoted, table.key))})"
 
 

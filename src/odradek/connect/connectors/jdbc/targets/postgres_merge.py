@@ -10,11 +10,11 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
+from itertools import compress
 from typing import Final
 
 from odradek.changes.rows import Table
-from odradek.connect.connectors.jdbc.postgres_writer import conflict_clause
-from odradek.connect.connectors.postgres.text_format import quoted
+from odradek.connect.connectors.jdbc.postgres_statements import NewRows, delete_statement, upsert_statement
 
 # Two equal keys of these kinds can differ, as 1.0 and 1.00 do.
 _KINDS_WITH_SPELLINGS: Final = ("decimal", "float", "interval", "json", "list")
@@ -51,26 +51,20 @@ def _steps(prefix: str, stage: Stage, replaces_rows: bool) -> list[str]:
         query = f"SELECT DISTINCT ON ({staged_key}) * FROM {stage.name} ORDER BY {staged_key}, batch DESC"
     # A temporary table has no statistics, so only the limit shows the planner how few rows there are.
     steps = [f"{latest} AS ({query} LIMIT {stage.row_count})"]
-    conditions = [_matches(table, pattern) for pattern in sorted(stage.null_patterns)]
-    if stage.has_deletes or replaces_rows:
-        conditions.append(_matches(table, (False,) * len(table.key)) + ("" if replaces_rows else " AND staged.is_delete"))
-    after_deletes = ""
-    for number, condition in enumerate(conditions):
-        steps.append(f"{prefix}_{number} AS (DELETE FROM {stage.target} AS copy USING {latest} AS staged WHERE {condition} RETURNING 1)")
-        after_deletes += f" AND (SELECT count(*) FROM {prefix}_{number}) >= 0"
-    written = {column.name: f"c{position}" for position, column in enumerate(table.columns) if column.name not in stage.generated}
-    insert = (
-        f"INSERT INTO {stage.target} ({', '.join(map(quoted, written))}) OVERRIDING SYSTEM VALUE "
-        f"SELECT {', '.join(written.values())} FROM {latest} WHERE NOT is_delete{after_deletes}"
-    )
+    values = {column.name: f"{latest}.c{position}" for position, column in enumerate(table.columns)}
+    staged = NewRows(latest, values)
+    deletes = [delete_statement(stage.target, staged, table.key, set(compress(table.key, nulls))) for nulls in sorted(stage.null_patterns)]
+    if replaces_rows:
+        deletes.append(delete_statement(stage.target, staged, table.key))
+    elif stage.has_deletes:
+        deletes.append(delete_statement(stage.target, staged._replace(condition=f"{latest}.is_delete"), table.key))
+    condition = "NOT is_delete"
+    for number, statement in enumerate(deletes):
+        steps.append(f"{prefix}_{number} AS ({statement} RETURNING 1)")
+        # Only reading its result orders a step before another one.
+        condition += f" AND (SELECT count(*) FROM {prefix}_{number}) >= 0"
+    written = {name: value for name, value in values.items() if name not in stage.generated}
     fixed = {column.name for column in table.key_columns if column.type.kind not in _KINDS_WITH_SPELLINGS}
-    others = [name for name in written if name not in fixed]
-    return [*steps, f"{prefix}_upserts AS ({insert}{conflict_clause(table.key, others)})"]
-
-
-def _matches(table: Table, null_pattern: tuple[bool, ...]) -> str:
-    tests = []
-    for name, position, is_null in zip(table.key, table.key_positions, null_pattern, strict=True):
-        stored, staged = f"copy.{quoted(name)}", f"staged.c{position}"
-        tests.append(f"{stored} IS NULL AND {staged} IS NULL" if is_null else f"{stored} = {staged}")
-    return " AND ".join(tests)
+    updated = [name for name in written if name not in fixed]
+    upserts = upsert_statement(stage.target, NewRows(latest, written, condition), table.key, updated, overrides_identity=True)
+    return [*steps, f"{prefix}_upserts AS ({upserts})"]

@@ -4,12 +4,10 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping, Sequence
-from datetime import date, datetime, timedelta
-from functools import partial
 from itertools import repeat
 from typing import Any, Final
 
-from odradek.changes.row_text import DAY_US, date_text, time_text
+from odradek.changes.row_text import DAY_US, time_text
 from odradek.changes.rows import Column, RowType, Table
 from odradek.connect.connectors.jdbc.targets.sql_target import text_parser
 from odradek.connect.connectors.postgres import text_format
@@ -17,8 +15,6 @@ from odradek.connect.copying.shapes import holds_all
 from odradek.values.conversion import Convert, nullable
 
 _NULL: Final = "\\N"
-_EPOCH: Final = datetime(1970, 1, 1)
-_EPOCH_ORDINAL: Final = _EPOCH.toordinal()
 _SPECIAL: Final = re.compile(r"[\\\t\n\r]")
 _DIGITS_MAX: Final = 1_000
 _TYPES: Final = {
@@ -87,34 +83,16 @@ def stores_exactly(existing: str, column: Column, table: Table) -> bool:
     return row_type.kind == "string" or is_plain or existing in others.get(row_type.kind, ())
 
 
-def _date(days: Any) -> str:
-    try:
-        return date.fromordinal(_EPOCH_ORDINAL + days).isoformat()
-    except (ValueError, OverflowError, TypeError):
-        return _distant(days * DAY_US)
-
-
-def _timestamp(suffix: str, microseconds: Any) -> str:
-    try:
-        return (_EPOCH + timedelta(0, 0, microseconds)).isoformat() + suffix
-    except OverflowError:
-        return _distant(microseconds)
-
-
-def _distant(microseconds: float) -> str:
-    return text_format.timestamp_text(microseconds) if isinstance(microseconds, int) else date_text(microseconds)
-
-
 _FORMATS: Final[Mapping[str, Convert]] = {
     "boolean": ("0", "1").__getitem__,
     "int": str,
     "float": repr,
     "decimal": str,
     "bytes": lambda data: "\\x" + data.hex(),
-    "date": _date,
+    "date": lambda days: text_format.timestamp_text(days * DAY_US),
     "time": time_text,
-    "timestamp": partial(_timestamp, ""),
-    "timestamptz": partial(_timestamp, "+00"),
+    "timestamp": text_format.timestamp_text,
+    "timestamptz": text_format.timestamp_text,
 }
 
 

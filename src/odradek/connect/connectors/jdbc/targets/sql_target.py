@@ -12,11 +12,11 @@ from collections.abc import AsyncGenerator, Callable, Generator, Mapping, Sequen
 from contextlib import suppress
 from decimal import Decimal
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar
 
-from odradek.base.java.numbers import shortest_float32
+from odradek.changes.event_values import decode_float32
 from odradek.changes.row_text import parse_date, parse_interval, parse_time, parse_timestamp
-from odradek.changes.rows import Key, Row, RowBatch, RowType, Table, TableChange, TableName
+from odradek.changes.rows import Column, Key, Row, RowBatch, RowType, Table, TableChange, TableName
 from odradek.connect.connectors.cdc.prerequisites import Obstacle
 from odradek.connect.connectors.jdbc.database import Database, is_passing, reason_of
 from odradek.connect.connectors.jdbc.identity import database_identity
@@ -32,7 +32,6 @@ if TYPE_CHECKING:
     from sqlalchemy import Connection
 
 Result = TypeVar("Result")
-Item = TypeVar("Item")
 
 # A statement that waits for a lock makes the table's readers wait too, so it fails soon and is retried.
 LOCK_TIMEOUT_S: Final = 10
@@ -52,19 +51,35 @@ _PARSERS: Final[Mapping[str, Convert]] = {
 def text_parser(row_type: RowType) -> Convert | None:
     """From the text that a database prints to a value that is neither bytes nor a list."""
     if row_type.kind == "float" and row_type.bits == 32:
-        return lambda text: shortest_float32(number) if (number := float(text)) - number == 0 else number
+        return lambda text: decode_float32(float(text))
     return _PARSERS.get(row_type.kind)
 
 
-def rejected_items(items: Sequence[Item], attempt: Callable[[Sequence[Item]], str | None]) -> list[tuple[Item, str]]:
-    """Bisect to find the items that cannot be written. `attempt` writes all of them, or none and returns the problem."""
-    problem = attempt(items) if items else None
-    if problem is None:
-        return []
-    if len(items) == 1:
-        return [(items[0], problem)]
-    half = len(items) // 2
-    return rejected_items(items[:half], attempt) + rejected_items(items[half:], attempt)
+def kept_columns(change: TableChange) -> list[tuple[Column, Column]]:
+    """The former and the new definition of each column that is not dropped."""
+    new_columns = {column.name: column for column in change.new.columns}
+    return [(old, new_columns[change.renamed.get(old.name, old.name)]) for old in change.old.columns if old not in change.dropped]
+
+
+def has_nullable_key(table: Table) -> bool:
+    """Such a table gets a unique index in place of a primary key."""
+    return any(column.is_nullable for column in table.key_columns)
+
+
+class Rebuild(NamedTuple):
+    """The columns that lose their values to another SQL type, and whether the table loses its rows to another key."""
+
+    retyped: list[tuple[Column, Column]]
+    has_new_key: bool
+
+
+def plan_rebuild(change: TableChange, column_type: Callable[[Column, Table], str]) -> Rebuild:
+    old, new = change.old, change.new
+    retyped = [(before, after) for before, after in kept_columns(change) if column_type(before, old) != column_type(after, new)]
+    replaced = {after.name for _, after in retyped} | {column.name for column in change.added}
+    kept_key = tuple(change.renamed.get(column, column) for column in old.key)
+    has_same_key = kept_key == new.key and replaced.isdisjoint(new.key) and has_nullable_key(old) == has_nullable_key(new)
+    return Rebuild(retyped, has_new_key=not has_same_key)
 
 
 class SqlTarget(RowTarget):
@@ -130,11 +145,15 @@ class SqlTarget(RowTarget):
         error_class: type[Exception] = self.connection.dialect.loaded_dbapi.Error
         return error_class
 
-    def _cursor(self) -> Any:
+    def _driver_connection(self) -> Any:
+        """It is in a transaction."""
         if not self.connection.in_transaction():
             self.connection.begin()
             self._start_transaction()
-        return self.connection.connection.cursor()
+        return self.connection.connection
+
+    def _cursor(self) -> Any:
+        return self._driver_connection().cursor()
 
     def _run(self, statement: str, parameters: Sequence[Any] | None = None) -> list[Any]:
         """Without parameters, a percent sign is not a placeholder."""

@@ -1,0 +1,111 @@
+"""Writes to ClickHouse over HTTP, for `clickhouse-sink` and for the copies of `CREATE SINK`.
+
+Rows for a user's table are JSON, because the server can parse that into any column type. A copy's own table gets Native blocks, which
+have the exact bits. The methods raise RetriableError while the server is unreachable or busy, and ConnectError if it rejects a request.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+from typing import TYPE_CHECKING, Any, Final, final
+from urllib.parse import urlencode
+
+from odradek.base.errors import OdradekError
+from odradek.connect.connectors.http_server import BUSY, HttpServer, Patience, Response, ServerUnreachable, tls_of
+from odradek.connect.converters.json_text import json_text, with_quoted_floats
+from odradek.connect.data.errors import DataError
+from odradek.connect.plugin.errors import ConnectError, RetriableError
+
+if TYPE_CHECKING:
+    from odradek.connect.connectors.clickhouse import ClickHouseSettings
+
+# An asynchronous insert is not deduplicated, and may be acknowledged before it is written.
+SYNCHRONOUS: Final = {"async_insert": "0"}
+# Errors in a row that ClickHouse can return with status 500: values that cannot be parsed or converted, and violated constraints.
+_ROW_ERROR: Final = re.compile(rb"Code: (?:25|69|70|130|131|349|407|467|469|675|676|691)\.")
+_IN_VIEW: Final = b"while pushing to view"
+
+
+class RefusedRows(OdradekError):
+    """The server rejected the rows."""
+
+
+@final
+class ClickHouseWriter:
+    def __init__(self, settings: ClickHouseSettings, *, retries: int) -> None:
+        """Raises SettingError."""
+        self._database = settings.database
+        self._server = HttpServer(
+            [settings.url],
+            patience=Patience(read_s=settings.timeoutSeconds, retries=retries),
+            headers={"X-ClickHouse-User": settings.username, "X-ClickHouse-Key": str.__str__(settings.password or "")},
+            tls=tls_of(settings, settings.stores, [settings.url]),
+            busy=BUSY | {408, 500},
+            is_final=lambda response: _ROW_ERROR.match(response.content) is not None,
+        )
+
+    async def aclose(self) -> None:
+        await self._server.close()
+
+    async def execute(self, statement: str, options: Mapping[str, str], body: bytes) -> Response:
+        """The body continues the statement. The caller checks the status."""
+        try:
+            return await self._server.ask("POST", f"/?{urlencode({'query': statement, **options})}", body)
+        except ServerUnreachable as error:
+            raise RetriableError(str(error)) from error
+
+    async def run(self, statement: str, options: Mapping[str, str], body: bytes, subject: str = "a request") -> bytes:
+        response = await self.execute(statement, options, body)
+        if response.status >= 300:
+            raise ConnectError(f"ClickHouse rejected {subject}: HTTP status {response.status} {response.shown}")
+        return response.content
+
+    async def insert_rows(self, table: str, rows: Sequence[Mapping[str, Any]], options: Mapping[str, str]) -> OdradekError | None:
+        """Return the error if one of the rows is invalid."""
+        try:
+            lines = b"".join(map(_line, rows))
+        except DataError as error:
+            return error
+        return await self._insert(table, "FORMAT JSONEachRow", {"date_time_input_format": "best_effort", **options}, lines)
+
+    async def insert_blocks(self, table: str, columns: Sequence[str], blocks: Sequence[bytes]) -> None:
+        """The values in the blocks must have been checked, so a rejection is the table's fault."""
+        rejection = await self._insert(table, f"({', '.join(map(quoted, columns))}) FORMAT Native", {}, b"".join(blocks))
+        if rejection is not None:
+            raise ConnectError(f"ClickHouse rejected the rows: {rejection}")
+
+    async def _insert(self, table: str, data_format: str, options: Mapping[str, str], data: bytes) -> RefusedRows | None:
+        response = await self.execute(f"INSERT INTO {quoted(self._database, table)} {data_format}", {**SYNCHRONOUS, **options}, data)
+        if response.status < 300:
+            return None
+        reason = f"HTTP status {response.status} {response.shown}"
+        if response.status < 400 or response.status in (401, 403, 404):
+            raise ConnectError(f"ClickHouse rejected the request: {reason}")
+        if _IN_VIEW in response.content:
+            # The halves of a split insert would have other tokens, and so duplicate these rows.
+            raise ConnectError(f"a materialized view of {table} failed, and the table may have the rows already: {reason}")
+        return RefusedRows(reason)
+
+
+def _line(row: Mapping[str, Any]) -> bytes:
+    """A row in the format JSONEachRow, whose strings can hold any bytes. Raises DataError."""
+    try:
+        return json_text(_with_raw_bytes(row)).encode(errors="surrogateescape") + b"\n"
+    except (UnicodeEncodeError, RecursionError) as error:
+        raise DataError(f"this row cannot be written as JSON: {error}") from error
+
+
+def _with_raw_bytes(value: Any) -> Any:
+    """A copy in which NaN and the infinities are strings, and so are bytes, with surrogate escapes for invalid UTF-8."""
+    if isinstance(value, dict):
+        return {_with_raw_bytes(name): one if type(one) in (str, int) else _with_raw_bytes(one) for name, one in value.items()}
+    if isinstance(value, list):
+        return [_with_raw_bytes(one) for one in value]
+    if isinstance(value, bytes):
+        return value.decode(errors="surrogateescape")
+    return with_quoted_floats(value) if isinstance(value, float) else value
+
+
+def quoted(*names: str) -> str:
+    return ".".join("`" + name.replace("\\", "\\\\").replace("`", "\\`") + "`" for name in names)
