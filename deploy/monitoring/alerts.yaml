@@ -210,6 +210,13 @@ groups:
         annotations:
           summary: "The sink {{ $labels.connector }} cannot keep its target equal."
           description: SHOW SINKS has the cause and the remedy.
+      - alert: OdradekSinkDiffers
+        expr: odradek_connect_sink_differing_tables > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The target of the sink {{ $labels.connector }} lacks rows, or has outdated ones."
+          description: SHOW SINKS has the causes, and `odradek sink compare` lists the keys.
       - alert: OdradekSinkStale
         expr: odradek_connect_sink_staleness_seconds > 300 unless odradek_connect_sink_blocked > 0
         for: 1m

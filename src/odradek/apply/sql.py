@@ -25,7 +25,7 @@ from odradek.sql.syntax.formatting import string_literal
 _PROGRESS_S: Final = 2.0
 # An update of these can be a DROP and a CREATE.
 _RECREATED_KINDS: Final = ("stream", "table", "view", "index", "type")
-_WORKING_STATES: Final = ("RUNNING", "SNAPSHOTTING", "COPYING", "REPAIRING", "WAITING")
+_WORKING_STATES: Final = ("RUNNING", "SNAPSHOTTING", "COPYING", "REPAIRING", "WAITING", "DIFFERS")
 
 
 def plan_sql(

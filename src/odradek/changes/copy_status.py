@@ -16,6 +16,8 @@ class CopyPhase(StrEnum):
     # The source no longer has the table. The target keeps its rows.
     DROPPED = "dropped"
     STREAMING = "streaming"
+    # It follows its relation, but lacks some rows or has outdated ones. The `problem` has the causes.
+    DIFFERS = "differs"
     # The rest is not current. This one waits for a snapshot or a repair of the source.
     WAITING = "waiting"
     # It is compared with its relation after a takeover, a migration or a loss of records.
@@ -85,7 +87,7 @@ class CopyStatus(msgspec.Struct, frozen=True):
     phase: str
     # Why the copy is not current or not equal, with the remedy. It includes the problems of the first tables.
     problem: str = ""
-    # The target has every commit up to this time. None until the first copy is complete.
+    # The target has every commit up to this time, apart from the rows that make it differ. None until the first copy is complete.
     complete_ms: int | None = None
     staleness_seconds: float | None = None
     tables: tuple[TableCopyStatus, ...] = ()

@@ -123,7 +123,7 @@ def test_mariadb_source_reaches_both_databases(stack):
         sink.await_equal(source, same, "SELECT * FROM kinds", f"{types} AND column_name NOT IN ('c6', 'c13', 'c14')")
         assert sink.differences() == {}
         # PostgreSQL has no NUL in text, and no negative time.
-        other_sink.await_status("streaming", "4 rows are missing or outdated in the target, because PostgreSQL cannot store its value of c")
+        other_sink.await_status("differs", "PostgreSQL cannot store its value of c")
         source.run("UPDATE kinds SET c5 = 'x' WHERE c5 IS NOT NULL", "DELETE FROM kinds WHERE c10 < 0")
         other_sink.await_status("streaming")
         other_sink.await_equal(source, other, "SELECT id, c0, c2, c4, c5, c6, c9, c11, c13, c14 FROM kinds")
@@ -135,7 +135,10 @@ def test_mariadb_copy_reports_the_values_that_it_cannot_store(stack):
     create_with_values(source, POSTGRES_VALUES)
     with stack.following(source):
         sink = stack.sink(f"{source.name}.kinds", target)
-        sink.await_status("streaming", "14 rows are missing or outdated")
+        sink.await_status("differs", "14 rows are missing or outdated in the target. For ")
+        wait_until(lambda: sink.status()["complete_ms"], "the freshness of the other rows", timeout_s=WAIT_S)
+        assert f'sink_differing_tables{{connector="{sink.path.rpartition("/")[2]}"}} 1' in stack.connect.get("/metrics").text
+        assert [table["relation"] for table in sink.job("verify", ["kinds"])["tables"]] == ["public.kinds"]
         stored = [row_id for (row_id,) in target.run("SELECT id FROM kinds")]
         source.run(f"DELETE FROM kinds WHERE id <> ALL (ARRAY{stored})")
         sink.await_status("streaming")
@@ -349,7 +352,7 @@ def test_sink_names_its_obstacles_and_continues_after_them_and_after_a_kill(stac
         wait_until(lambda: (sink.status()["complete_ms"] or 0) > (stuck_ms or 0), timeout_s=WAIT_S)
 
         source.run("UPDATE items SET n = 'NaN' WHERE id = 2")
-        sink.await_status("streaming", "1 row is missing or outdated in the target, because the topic lacks a value of n")
+        sink.await_status("differs", "1 row is missing or outdated in the target, because the topic lacks a value of n")
         stack.node.kill()
         source.run("UPDATE items SET n = 3 WHERE id > 2")
         stack.start()
@@ -395,3 +398,13 @@ def test_loops_through_connectors_that_were_configured_by_hand_are_reported(stac
         stack.connect.patch(f"{sink.path}/config", json={"connection.url": own_url}).raise_for_status()
         sink.await_status("blocked", "public.copy_items: the sink writes this table itself")
         assert source.rows("SELECT tablename::text FROM pg_tables WHERE tablename LIKE 'copy%'") == [("copy_items",)]
+
+
+def test_mariadb_copy_can_have_more_text_columns_than_fit_a_row_as_varchars(stack):
+    source, target = stack.database("postgresql"), stack.database("mariadb")
+    for name, length in (("long_texts", 255), ("short_texts", 60)):
+        columns = ", ".join(f"c{number} varchar({length}) DEFAULT repeat('🦆', {length})" for number in range(100))
+        source.run(f"CREATE TABLE {name} (id int PRIMARY KEY, {columns})", f"INSERT INTO {name} (id) VALUES (1)")
+    with stack.following(source):
+        sink = stack.sink(f"SOURCE {source.name}", target)
+        sink.await_equal(source, target, "SELECT * FROM long_texts", "SELECT * FROM short_texts")

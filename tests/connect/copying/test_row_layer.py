@@ -15,6 +15,7 @@ from odradek.changes.view_description import ViewColumn, ViewDescription
 from odradek.connect.connectors.batching import request_ranges
 from odradek.connect.copying.comparison import Comparison
 from odradek.connect.copying.decoding import Decoded, Failure
+from odradek.connect.copying.job import relation_named
 from odradek.connect.copying.shapes import Origin, Shape, holds_all, plan_migration
 from odradek.connect.copying.spellings import Spellings, has_padded_key
 from odradek.connect.copying.state import CopyState, parse_state
@@ -209,3 +210,22 @@ def test_requests_have_all_parts_in_order_and_are_as_full_as_their_limits_allow(
     assert [position for request in requests for position in request] == list(range(len(parts)))
     assert all(fits(request) or len(request) == 1 for request in requests)
     assert not any(fits([*request, request.stop]) for request in requests[:-1])
+
+
+def test_status_counts_the_withheld_rows_of_each_cause():
+    withheld = WithheldKeys()
+    withheld.update((), [(b"%d" % number, f"the cause is {cause}") for number, cause in enumerate("abbbccde")])
+    withheld.update([b"1", b"7"], [(b"1", "the cause is c")])
+    assert withheld.problem.startswith(
+        "7 rows are missing or outdated in the target. For 3, the cause is c. For 2, the cause is b. For 1, the cause is a. "
+        "Other causes affect 1. `odradek sink compare` lists"
+    )
+    withheld.clear()
+
+
+@pytest.mark.parametrize(
+    ("name", "expected"),
+    [("Orders", "public.orders"), ("shop.orders", "public.orders"), ("shop.sales.items", "sales.items"), ("items", ""), ("x.orders", "")],
+)
+def test_table_of_a_job_can_have_any_name_that_fits_only_one(name, expected):
+    assert relation_named(name, ["public.orders", "public.items", "sales.items"], "shop") == (expected or name)

@@ -338,6 +338,18 @@ def test_searches_find_dates_decimals_and_composite_keys_and_a_write_does_not_re
     asyncio.run(write_after_deletion())
 
 
+def test_an_index_gets_the_field_limit_that_its_columns_need(search_url):
+    wide = table_of(("id",), id=INT, **{f"c{number}": TEXT for number in range(600)})
+    added = tuple(Column(f"d{number}", TEXT) for number in range(50))
+
+    async def play():
+        async with opened(search_url) as target:
+            await target.create(wide, "first")
+            assert await migrate(target, wide, replace(wide, columns=wide.columns + added), [], added=added)
+
+    asyncio.run(play())
+
+
 def test_redis_has_readable_hashes_and_keeps_other_sinks_out_of_their_prefix(redis_url):
     table = table_of(("region", "id"), **ORDERS)
     with Redis.from_url(redis_url, decode_responses=True) as client:

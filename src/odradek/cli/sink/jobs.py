@@ -28,7 +28,7 @@ _APPEARANCE_S_MAX: Final = 30.0
 
 def add_sink_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("sink", metavar="SINK", help="its name in SQL, or that of its connector")
-    parser.add_argument("tables", nargs="*", metavar="TABLE", help="for a sink of a whole source, as SCHEMA.TABLE; default: all")
+    parser.add_argument("tables", nargs="*", metavar="TABLE", help="for a sink of a whole source, as [SCHEMA.]TABLE; default: all")
     add_worker_arguments(parser)
     add_output_argument(parser)
 
@@ -110,7 +110,8 @@ def _run(client: ConnectClient, connector: str, kind: JobKind, tables: Sequence[
                 print("note: the job was cancelled, and the sink continues", file=sys.stderr)
         raise
     if job.state != JobState.DONE:
-        raise CommandFailed(f"the job of {connector} has ended in the state {job.state}", why=job.problem or None)
+        noun = "comparison" if kind is JobKind.VERIFY else "repair"
+        raise CommandFailed(f"the {noun} has ended in the state {job.state}", why=job.problem or None)
     if not job.tables:
         raise CommandFailed(f"{connector} copies no table whose topic you may see", help_line="odradek sql -e 'SHOW SINKS EXTENDED'")
     return job.tables

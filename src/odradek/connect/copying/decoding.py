@@ -7,9 +7,11 @@ migration. The methods block on the registry for each new schema, and raise its 
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Hashable, Iterable, Sequence
+from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
+from functools import partial
+from itertools import groupby
 from operator import attrgetter, itemgetter
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple, TypeAlias, TypeVar
 
 from odradek.base.errors import OdradekError
 from odradek.changes.rows import Key, Row, RowBatch, Table
@@ -20,8 +22,12 @@ from odradek.values.conversion import Convert
 
 # The record's key, the row's key, and the row, which is None for a delete.
 Change: TypeAlias = tuple[bytes, Key, Row | None]
+# From the fields of records to their rows.
+RowsReader: TypeAlias = Callable[[Sequence[Mapping[str, Any]]], list[Row]]
+T = TypeVar("T")
 
 _OFFSET: Final = attrgetter("offset")
+_KEY: Final[Callable[[ConsumerRecord], bytes]] = attrgetter("key")
 
 
 class UnfitRecord(OdradekError):
@@ -49,48 +55,79 @@ class Decoder(ABC):
 
     def __init__(self, table: Table) -> None:
         self.table = table
-        self._key_of = tuple_getter(table.key_positions)
+        self._key_getters = list(map(itemgetter, table.key_positions))
         self._has_list_key = any(column.type.kind == "list" for column in table.key_columns)
 
     @abstractmethod
-    def _row(self, record: ConsumerRecord) -> Row | None:
-        """None for a delete. Raises UnfitRecord and SerdeError."""
+    def _rows(self, records: Sequence[ConsumerRecord]) -> Sequence[Row | None]:
+        """For records that have a value. A delete gives None. Raises UnfitRecord and SerdeError."""
 
     @abstractmethod
-    def _key(self, record: ConsumerRecord) -> Key:
+    def _keys(self, records: Sequence[ConsumerRecord]) -> Sequence[Key]:
         """Raises UnfitRecord and SerdeError."""
 
     def decode(self, records: Sequence[ConsumerRecord]) -> Decoded:
         # A record without a key is no row. A source deletes each key after a TRUNCATE.
-        latest = {record.key: record for record in records if record.key is not None}
+        latest: dict[Any, ConsumerRecord] = {record.key: record for record in records if record.key is not None}
         if len(latest) < len(records):
             records = sorted(latest.values(), key=_OFFSET)
+        rows = with_gaps(partial(_each_or_error, self._rows), [None if record.value is None else record for record in records])
+        upserted = [row for row in rows if type(row) is tuple]
+        row_keys = zip(*(map(getter, upserted) for getter in self._key_getters), strict=True)
+        failures: list[Failure] = []
+        changes: list[Change]
+        if len(upserted) == len(rows):
+            changes = list(zip(map(_KEY, records), row_keys, upserted, strict=True))
+        else:
+            changes = self._with_other_changes(records, rows, row_keys, failures)
         # Two record keys can be one key, as the numbers 1.0 and 1.00 are.
-        changes: dict[Hashable, Change] = {}
-        failures = []
-        read_row, key_of, has_list_key = self._row, self._key_of, self._has_list_key
-        for record in records:
-            record_key: Any = record.key
-            try:
-                row = None if record.value is None else read_row(record)
-            except RegistryError:
-                raise
-            except (UnfitRecord, SerdeError) as error:
-                failures.append(Failure(record_key, self._key_if_valid(record), _problem(error, record)))
-                continue
-            key = self._key_if_valid(record) if row is None else key_of(row)
-            if key is not None:
-                changes[hashable_key(key) if has_list_key else key] = record_key, key, row
-        return Decoded(list(changes.values()), failures, latest)
+        keys = map(itemgetter(1), changes)
+        by_key = dict(zip(map(hashable_key, keys) if self._has_list_key else keys, changes, strict=True))
+        return Decoded(list(by_key.values()), failures, latest)
 
-    def _key_if_valid(self, record: ConsumerRecord) -> Key | None:
-        """The copy cannot have a row with any other key."""
-        try:
-            return self._key(record)
-        except RegistryError:
-            raise
-        except (UnfitRecord, SerdeError):
-            return None
+    def _with_other_changes(
+        self, records: Sequence[ConsumerRecord], rows: Sequence[Any], row_keys: Iterator[Key], failures: list[Failure]
+    ) -> list[Change]:
+        """A delete or a failure takes its key from the record's. The copy cannot have a row with a key that cannot be decoded."""
+        without_rows = [record for record, row in zip(records, rows, strict=True) if type(row) is not tuple]
+        other_keys = iter(_each_or_error(self._keys, without_rows))
+        changes: list[Change] = []
+        for record, row in zip(records, rows, strict=True):
+            key = next(row_keys if type(row) is tuple else other_keys)
+            if isinstance(row, Exception):
+                failures.append(Failure(_KEY(record), None if isinstance(key, Exception) else key, _problem(row, record)))
+            elif not isinstance(key, Exception):
+                changes.append((_KEY(record), key, row))
+        return changes
+
+
+def _each_or_error(read: Callable[[Sequence[ConsumerRecord]], Sequence[T]], records: Sequence[ConsumerRecord]) -> Sequence[T | Exception]:
+    """Read all records together, or else each alone."""
+    try:
+        return read(records)
+    except RegistryError:
+        raise
+    except (UnfitRecord, SerdeError) as error:
+        if len(records) == 1:
+            return [error.with_traceback(None)]
+    return [_each_or_error(read, [record])[0] for record in records]
+
+
+def with_gaps(convert_all: Callable[[Sequence[Any]], Sequence[T]], items: Sequence[Any]) -> Sequence[T | None]:
+    """Convert the items that are not None, and keep the others in their places."""
+    present = [item for item in items if item is not None]
+    if len(present) == len(items):
+        return convert_all(items)
+    converted = iter(convert_all(present))
+    return [None if item is None else next(converted) for item in items]
+
+
+def read_by_schema(parts: Iterable[tuple[Callable[[Sequence[Any]], Sequence[T]], Any]]) -> list[T]:
+    """Each part has the reader for its record's schema, and the record's fields. Consecutive records of one schema are read together."""
+    results: list[T] = []
+    for read, group in groupby(parts, itemgetter(0)):
+        results += read(list(map(itemgetter(1), group)))
+    return results
 
 
 def _problem(error: Exception, record: ConsumerRecord) -> str:
@@ -126,29 +163,24 @@ class FieldReader(NamedTuple):
     rejects_null: bool = False
 
 
-def row_reader(readers: Sequence[FieldReader]) -> Callable[[dict[str, Any]], Row]:
-    """The function raises UnfitRecord."""
-    fields = [reader.field for reader in readers]
-    get_values = tuple_getter(fields)
-    conversions = [(position, reader.convert) for position, reader in enumerate(readers) if reader.convert is not None]
-    missing = [(position, reader.missing) for position, reader in enumerate(readers) if reader.field is None]
-    required = [position for position, reader in enumerate(readers) if reader.rejects_null]
-    if not (conversions or missing or required):
-        return get_values
+def rows_reader(readers: Sequence[FieldReader]) -> RowsReader:
+    """The function converts column by column, which takes fewer steps. It raises UnfitRecord."""
 
-    def read(values_by_field: dict[str, Any]) -> Row:
-        values = list(map(values_by_field.get, fields))  # type: ignore[arg-type]  # no record has the field None
-        for position, value in missing:
-            values[position] = value
-        for position in required:
-            if values[position] is None:
-                raise UnfitRecord(f"the column {readers[position].name} is NULL in the topic, but not in the table")
-        try:
-            for position, convert in conversions:
-                if (value := values[position]) is not None:
-                    values[position] = convert(value)
-        except UNFIT:
-            raise UnfitRecord(f"a value in the topic does not have the type of the column {readers[position].name}") from None
-        return tuple(values)
+    def read(records: Sequence[Mapping[str, Any]]) -> list[Row]:
+        columns = [_column(reader, records) for reader in readers]
+        return list(zip(*columns, strict=True)) if columns else [()] * len(records)
 
     return read
+
+
+def _column(reader: FieldReader, records: Sequence[Mapping[str, Any]]) -> list[Any]:
+    name, field, convert, missing, rejects_null = reader
+    values = [missing] * len(records) if field is None else [fields.get(field) for fields in records]
+    if rejects_null and any(value is None for value in values):
+        raise UnfitRecord(f"the column {name} is NULL in the topic, but not in the table")
+    if convert is None:
+        return values
+    try:
+        return [None if value is None else convert(value) for value in values]
+    except UNFIT:
+        raise UnfitRecord(f"a value in the topic does not have the type of the column {name}") from None

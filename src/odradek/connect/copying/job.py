@@ -7,7 +7,7 @@ key without a record after those offsets must have been the same in both.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, Callable, Sequence
+from collections.abc import AsyncGenerator, Callable, Collection, Sequence
 from contextlib import aclosing
 from typing import Final, final
 
@@ -30,6 +30,15 @@ from odradek.connect.copying.withheld import WithheldKeys
 _TABLES_WITH_KEYS_MAX: Final = 20
 _PROBLEM_CHARACTERS_MAX: Final = 500
 _DELETED_START: Final = "the first records of its topic were deleted, so the topic no longer shows which rows the copy should have"
+
+
+def relation_named(name: str, relations: Collection[str], source: str) -> str:
+    """A user can omit a table's schema, or write its source as in SQL, if only one table fits. Any other name stays as it is."""
+    if name in relations:
+        return name
+    spellings = {name.lower(), name.lower().removeprefix(f"{source.lower()}.")}
+    found = [relation for relation in relations if spellings & {relation.lower(), relation.lower().partition(".")[2]}]
+    return found[0] if len(found) == 1 else name
 
 
 class _Outdated(Exception):
@@ -127,10 +136,13 @@ class Job:
             self._report("waiting for the list of tables")
             yield False
         present = [name for name, relation in self._relations.by_name.items() if relation.readiness is not Readiness.DROPPED]
-        names = list(self._names or present)
+        wanted = (relation_named(name, self._relations.by_name, self._relations.source) for name in self._names)
+        names = list(dict.fromkeys(wanted)) or present
         unknown = [name for name in names if name not in self._relations.by_name]
         if unknown or (self.status.kind == JobKind.VERIFY and not self._target.is_readable):
-            problem = f"the sink does not copy {unknown[0]:.200}" if unknown else "the target cannot be read, so it cannot be compared"
+            problem = "the target cannot be read, so it cannot be compared"
+            if unknown:
+                problem = f"the sink does not copy {unknown[0]:.200}, or has several such tables. DESCRIBE SINK lists them as SCHEMA.TABLE"
             self.status = replace(self.status, state=JobState.FAILED, activity="", problem=problem)
             return
         if not self._target.is_readable:

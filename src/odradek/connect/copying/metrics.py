@@ -17,17 +17,23 @@ STALENESS: Final = Metric(
     "odradek_connect_sink_staleness_seconds", ("connector",), "The age of the oldest commit that the target of a sink may lack."
 )
 BLOCKED: Final = Metric("odradek_connect_sink_blocked", ("connector",), "1 if a sink has failed or cannot copy a table, otherwise 0.")
+DIFFERING: Final = Metric(
+    "odradek_connect_sink_differing_tables", ("connector",), "The number of a sink's tables that lack rows or have outdated ones."
+)
 
 
 def copy_families(worker: str, state: State, now_ms: int) -> Iterator[Family]:
     """`worker` is this worker's ID in the statuses. A sink has no staleness until its first copy is complete."""
     staleness: list[Value] = []
     blocked: list[Value] = []
+    differing: list[Value] = []
     for name, config in state.configs.connectors.items():
         status = state.statuses.by_task.get(TaskId(name, CONNECTOR))
         if COPY_ID not in config or status is None or status.worker != worker:
             continue
-        summary = StoredEntries(config[COPY_ID].strip(), state.offsets.of(name)).summary
+        entries = StoredEntries(config[COPY_ID].strip(), state.offsets.of(name))
+        summary = entries.summary
+        differing.append(([escaped(name)], sum(table.phase == CopyPhase.DIFFERS for table in entries.tables.values())))
         has_failed = any(part.state is RunState.FAILED for part in (status, *state.statuses.tasks_of(name).values()))
         is_blocked = summary is not None and summary.phase == CopyPhase.BLOCKED
         blocked.append(([escaped(name)], int(has_failed or is_blocked)))
@@ -35,3 +41,4 @@ def copy_families(worker: str, state: State, now_ms: int) -> Iterator[Family]:
             staleness.append(([escaped(name)], max(now_ms - summary.complete_ms, 0) / 1_000))
     yield STALENESS, staleness
     yield BLOCKED, blocked
+    yield DIFFERING, differing

@@ -75,8 +75,8 @@ class Relations(ABC):
     complete_ms: int | None = None
     # Why the relations are unknown or stale.
     problem = ""
-    # Only a source has these. See `odradek.changes.database_identity`.
-    transaction_topic = identity = ""
+    # Only a source has these: its topic prefix, its transaction topic, and the identity of its database.
+    source = transaction_topic = identity = ""
     # It changes with a view's columns. The end offsets that were listed before that may lack the rows with the new ones.
     version = 0
 
@@ -102,6 +102,7 @@ class SourceRelations(Relations):
     def __init__(self, settings: CopySettings, topics: SourceTopics, registry: Callable[[], RegistryClient]) -> None:
         super().__init__()
         self._settings, self._topics, self._registry = settings, topics, registry
+        self.source = settings.source
         self._partition = TopicPartition(catalog_topic(settings.source), 0)
         self._catalog, self._catalog_id, self._offset = Catalog(), "", 0
         # By table, the record and the id of the topic from which its relation was derived.

@@ -67,7 +67,13 @@ class TableCopy:
             return CopyPhase.COPYING
         if self.relation.readiness is Readiness.SETTLING:
             return CopyPhase.WAITING
-        return CopyPhase.REPAIRING if self.state.needs_repair else CopyPhase.STREAMING
+        if self.state.needs_repair and not self.state.has_lost_records:
+            return CopyPhase.REPAIRING
+        return CopyPhase.DIFFERS if self.differs else CopyPhase.STREAMING
+
+    @property
+    def differs(self) -> bool:
+        return self.state.has_lost_records or bool(self.withheld.count)
 
     @property
     def problem(self) -> str:
@@ -151,7 +157,7 @@ class TableCopy:
             return
         if not state.is_complete:
             state.is_complete = state.is_live = self.is_dirty = True
-        if not (state.needs_repair or state.has_lost_records or self.withheld.count):
+        if not (state.needs_repair or state.has_lost_records):
             self._reached_ms = mark.complete_ms or self._reached_ms
         if not self.is_dirty:
             self.complete_ms = self._reached_ms or self.complete_ms

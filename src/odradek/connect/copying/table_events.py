@@ -5,16 +5,20 @@ A source with a catalog completes the unchanged TOAST values of an update itself
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import json
+from collections.abc import Callable, Sequence
+from functools import partial
 from hashlib import blake2b
-from typing import Any, Final, final
+from itertools import compress
+from operator import attrgetter
+from typing import Any, Final, NoReturn, final
 
 from odradek.changes.catalog import ROW_KEY, CatalogTable
 from odradek.changes.envelopes import row_type
 from odradek.changes.missing_values import MissingValue
 from odradek.changes.rows import Column, Key, Row, RowType, Table, TableName
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
-from odradek.connect.copying.decoding import Decoder, FieldReader, UnfitRecord, row_reader
+from odradek.connect.copying.decoding import Decoder, FieldReader, RowsReader, UnfitRecord, read_by_schema, rows_reader, with_gaps
 from odradek.connect.copying.shapes import Origin, Shape
 from odradek.connect.copying.values import UNFIT, event_conversion, event_type
 from odradek.schema.parsed_schema import SchemaType
@@ -99,46 +103,39 @@ class EventDecoder(Decoder):
         super().__init__(shape.table)
         self._topic, self._shape = topic, shape
         self._missing_values = missing_values(shape)
-        self._keys = RecordReader(registry, self._key_decoder, is_key=True, only=SchemaType.AVRO)
+        self._record_keys = RecordReader(registry, self._key_decoder, is_key=True, only=SchemaType.AVRO)
         self._events = RecordReader(registry, self._event_decoder, is_key=False, only=SchemaType.AVRO)
-        # The start of the last record key that had the present schema.
-        self._key_prefix: bytes | None = None
 
-    def _key(self, record: ConsumerRecord) -> Key:
-        return self._keys.read(self._topic, record.key or b"", ())
+    def _keys(self, records: Sequence[ConsumerRecord]) -> Sequence[Key]:
+        read, topic = self._record_keys.read, self._topic
+        return read_by_schema([read(topic, record.key or b"", ()) for record in records])
 
-    def _row(self, record: ConsumerRecord) -> Row | None:
-        if record.headers and (substitutes := substituted_columns(record.headers)):
-            raise UnfitRecord(f"the topic lacks a value of {substitutes} that does not fit its type; list it in the source's TEXT COLUMNS")
-        row = self._events.read(self._topic, record.value or b"", ())
-        if row is None:
-            return None
+    def _rows(self, records: Sequence[ConsumerRecord]) -> Sequence[Row | None]:
+        for headers in filter(None, map(attrgetter("headers"), records)):
+            if substitutes := substituted_columns(headers):
+                problem = f"the topic lacks a value of {substitutes} that does not fit its type"
+                raise UnfitRecord(f"{problem}; list it in the source's TEXT COLUMNS")
+        read, topic = self._events.read, self._topic
+        rows = read_by_schema([read(topic, record.value or b"", ()) for record in records])
         if self.table.has_hidden_key:
-            return (*row, *self._key(record))
-        if (prefix := (record.key or b"")[:_PREFIX_BYTES]) != self._key_prefix:
-            self._key(record)
-            self._key_prefix = prefix
-        return row
+            return [None if row is None else row + key for row, key in zip(rows, self._keys(records), strict=True)]
+        # A row has its own key, but that counts only if the record's key has the present schema.
+        self._keys(list({(record.key or b"")[:_PREFIX_BYTES]: record for record in compress(records, rows)}.values()))
+        return rows
 
-    def _key_decoder(self, codec: Decoding) -> Callable[[bytes], Key]:
+    def _key_decoder(self, codec: Decoding) -> Callable[[bytes], tuple[RowsReader, Any]]:
         if _signature(codec.type) != self._shape.key_signature:
             return _reject_key
-        read, decode = row_reader(self._readers(codec.type, self.table.key_positions)), codec.decoder()
-        return lambda payload: read(decode(payload))
+        read, decode = rows_reader(self._readers(codec.type, self.table.key_positions)), codec.decoder()
+        return lambda payload: (read, decode(payload))
 
-    def _event_decoder(self, codec: Decoding) -> Callable[[bytes], Row | None]:
+    def _event_decoder(self, codec: Decoding) -> Callable[[bytes], tuple[Callable[[Sequence[Any]], Sequence[Row | None]], Any]]:
         written = row_type(codec.type)
         if written is None:
             raise ValueError("the record is not a change event")
         positions = range(len(self.table.columns) - self.table.has_hidden_key)
-        read = row_reader(self._readers(written, positions)) if positions else lambda _: ()
-        decode = codec.decoder()
-
-        def decode_row(payload: bytes) -> Row | None:
-            after = decode(payload)["after"]
-            return None if after is None else read(after)
-
-        return decode_row
+        read, decode = partial(with_gaps, rows_reader(self._readers(written, positions))), _up_to_row(codec).decoder()
+        return lambda payload: (read, decode(payload)["after"])
 
     def _readers(self, written: Type, positions: range | tuple[int, ...]) -> list[FieldReader]:
         types = {field.name: field.type for field in written.fields}
@@ -154,5 +151,14 @@ class EventDecoder(Decoder):
         return readers
 
 
-def _reject_key(_: bytes) -> Key:
+def _up_to_row(codec: Decoding) -> Decoding:
+    """Avro's fields follow each other, so a schema without the later ones reads the same payloads. Those are most of a small event."""
+    schema = json.loads(codec.schema.text)
+    if codec.schema.references or not isinstance(schema, dict) or "fields" not in schema:
+        return codec
+    names = [field["name"] for field in schema["fields"]]
+    return _codec(json.dumps(schema | {"fields": schema["fields"][: names.index("after") + 1]}))
+
+
+def _reject_key(_: bytes) -> NoReturn:
     raise UnfitRecord(_OTHER_KEY)

@@ -14,7 +14,7 @@ from odradek.changes.rows import Column, Key, Row, RowType, StructField, Table, 
 from odradek.changes.source_types import parse_source_type, split_database_collation
 from odradek.changes.view_description import ViewColumn, ViewDescription
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
-from odradek.connect.copying.decoding import Decoder, FieldReader, UnfitRecord, row_reader
+from odradek.connect.copying.decoding import Decoder, FieldReader, RowsReader, UnfitRecord, read_by_schema, rows_reader
 from odradek.connect.copying.shapes import Origin, Shape
 from odradek.connect.copying.values import stored_type, view_conversion, written_field
 from odradek.schema.parsed_schema import SchemaType
@@ -95,43 +95,43 @@ class ViewDecoder(Decoder):
         super().__init__(shape.table)
         self._registry, self._description = registry, description
         columns = description.columns
-        self._read_key = self._reader(description.key_format, [column for column in columns if column.is_key], is_key=True)
-        self._read_value = self._reader(description.value_format, [column for column in columns if not column.is_hidden], is_key=False)
+        self._read_keys = self._reader(description.key_format, [column for column in columns if column.is_key], is_key=True)
+        self._read_values = self._reader(description.value_format, [column for column in columns if not column.is_hidden], is_key=False)
 
-    def _key(self, record: ConsumerRecord) -> Key:
-        return self._read_key(record.key or b"")
+    def _keys(self, records: Sequence[ConsumerRecord]) -> Sequence[Key]:
+        return self._read_keys([record.key or b"" for record in records])
 
-    def _row(self, record: ConsumerRecord) -> Row | None:
-        row = self._read_value(record.value or b"")
-        return row + self._key(record) if self.table.has_hidden_key else row
+    def _rows(self, records: Sequence[ConsumerRecord]) -> Sequence[Row | None]:
+        rows = self._read_values([record.value or b"" for record in records])
+        return [row + key for row, key in zip(rows, self._keys(records), strict=True)] if self.table.has_hidden_key else rows
 
-    def _reader(self, format_name: str, columns: Sequence[ViewColumn], *, is_key: bool) -> Callable[[bytes], Row]:
+    def _reader(self, format_name: str, columns: Sequence[ViewColumn], *, is_key: bool) -> Callable[[Sequence[bytes]], list[Row]]:
         if format_name == "AVRO":
             reader = RecordReader(self._registry(), partial(self._avro_decoder, columns), is_key=is_key, only=SchemaType.AVRO)
-            return lambda data: reader.read(self._description.topic, data, ())
+            return lambda parts: read_by_schema([reader.read(self._description.topic, data, ()) for data in parts])
         is_plain = format_name == "JSON"
         read = self._row_reader(columns, ANY, embeds_json=is_plain and not self._description.quotes_documents)
         fields = {column.field for column in columns}
 
-        def read_json(data: bytes) -> Row:
+        def parse(data: bytes) -> dict[str, Any]:
             try:
                 document = decode_json(data if is_plain else payload_of(data, (), is_key))
             except (ValueError, ArithmeticError, RecursionError):
                 document = None
             if type(document) is not dict or (is_plain and not document.keys() >= fields):
                 raise UnfitRecord("the topic has a row without the view's present columns")
-            return read(document)
+            return document
 
-        return read_json
+        return lambda parts: read(list(map(parse, parts)))
 
-    def _avro_decoder(self, columns: Sequence[ViewColumn], codec: Decoding) -> Callable[[bytes], Row]:
+    def _avro_decoder(self, columns: Sequence[ViewColumn], codec: Decoding) -> Callable[[bytes], tuple[RowsReader, Any]]:
         read, decode = self._row_reader(columns, codec.type, embeds_json=False), codec.decoder()
-        return lambda payload: read(decode(payload))
+        return lambda payload: (read, decode(payload))
 
-    def _row_reader(self, columns: Sequence[ViewColumn], written: Type, *, embeds_json: bool) -> Callable[[dict[str, Any]], Row]:
+    def _row_reader(self, columns: Sequence[ViewColumn], written: Type, *, embeds_json: bool) -> RowsReader:
         readers = []
         for column in columns:
             field, field_type = written_field(written, column.field)
             convert = view_conversion(_declared_type(column), field_type, embeds_json=embeds_json)
             readers.append(FieldReader(column.name, field, convert, rejects_null=column.is_hidden))
-        return row_reader(readers)
+        return rows_reader(readers)

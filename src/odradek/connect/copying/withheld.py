@@ -4,7 +4,20 @@ from __future__ import annotations
 
 import sqlite3
 from collections.abc import Iterable, Iterator
-from typing import final
+from typing import Final, final
+
+_CAUSES_SHOWN: Final = 3
+_TABLES: Final = """
+    PRAGMA journal_mode = OFF;
+    CREATE TABLE withheld (key BLOB PRIMARY KEY, problem TEXT);
+    CREATE TABLE causes (problem TEXT PRIMARY KEY, count INTEGER);
+    CREATE TRIGGER added AFTER INSERT ON withheld BEGIN
+        INSERT INTO causes VALUES (new.problem, 1) ON CONFLICT (problem) DO UPDATE SET count = count + 1;
+    END;
+    CREATE TRIGGER removed AFTER DELETE ON withheld BEGIN
+        UPDATE causes SET count = count - 1 WHERE problem = old.problem;
+        DELETE FROM causes WHERE problem = old.problem AND count = 0;
+    END"""
 
 
 @final
@@ -22,7 +35,7 @@ class WithheldKeys:
         if added := list(withheld):
             if self._database is None:
                 self._database = sqlite3.connect("")
-                self._database.executescript("PRAGMA journal_mode = OFF; CREATE TABLE withheld (key BLOB PRIMARY KEY, problem TEXT)")
+                self._database.executescript(_TABLES)
             self.count += self._database.executemany("INSERT OR IGNORE INTO withheld VALUES (?, ?)", added).rowcount
         if not self.count:
             self.clear()
@@ -35,11 +48,18 @@ class WithheldKeys:
 
     @property
     def problem(self) -> str:
-        if not self.count:
+        if self._database is None:
             return ""
-        ((_, first),) = next(self.pages(1))
-        rows = "1 row is" if self.count == 1 else f"{self.count:,} rows are"
-        return f"{rows} missing or outdated in the target, because {first.rstrip('.')}. The sink writes such a row when it changes"
+        query = "SELECT problem, count FROM causes ORDER BY count DESC, problem LIMIT ?"
+        causes = self._database.execute(query, (_CAUSES_SHOWN,)).fetchall()
+        summary = f"{'1 row is' if self.count == 1 else f'{self.count:,} rows are'} missing or outdated in the target"
+        if len(causes) == 1:
+            sentences = [f"{summary}, because {causes[0][0].rstrip('.')}"]
+        else:
+            sentences = [summary, *(f"For {count:,}, {cause.rstrip('.')}" for cause, count in causes)]
+        if other_count := self.count - sum(count for _, count in causes):
+            sentences.append(f"Other causes affect {other_count:,}")
+        return ". ".join([*sentences, "`odradek sink compare` lists the keys. The sink writes such a row when it changes"])
 
     def clear(self) -> None:
         if self._database is not None:

@@ -61,8 +61,9 @@ def retyping_notices(replacement: ViewQueryPlan, catalog: Catalog) -> Iterator[s
     new, old_topic = replacement.sink, catalog.source(replacement.sink.name).topic
     if new.topic != old_topic:
         yield (
-            f"At the switch, the view moves from the topic {old_topic} to {new.topic}. Queries and other views follow it, but consumers "
-            f"and sinks have to be moved. {old_topic} keeps its last rows until you delete it or drop the view."
+            f"At the switch, the view moves from the topic {old_topic} to {new.topic}. Queries, other views and the sinks of "
+            f"CREATE SINK follow it, but consumers and other connectors have to be moved. {old_topic} keeps its last rows until you "
+            "delete it or drop the view."
         )
         if catalog.readers(new.name):
             yield "A view that takes its key from it may move too. If that has a KAFKA_TOPIC, replace it after the switch."

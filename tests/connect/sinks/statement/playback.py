@@ -270,6 +270,6 @@ def _problem_of(copy, status):
     """A lasting problem of the copy's table, or of one that it waits for. A migration's problems pass, so they do not count."""
     tables = status.get("tables", ())
     for table in tables:
-        if table["target"].rpartition(".")[2] == copy.name and table["phase"] in ("streaming", "blocked"):
+        if table["target"].rpartition(".")[2] == copy.name and table["phase"] in ("streaming", "differs", "blocked"):
             return table["problem"]
     return next((table["problem"] for table in tables if table["phase"] == "blocked"), "")

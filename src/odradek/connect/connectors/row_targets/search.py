@@ -35,7 +35,14 @@ from odradek.connect.connectors.elasticsearch.settings import ElasticsearchSetti
 from odradek.connect.connectors.elasticsearch.sink import check_version, server_of
 from odradek.connect.connectors.http_server import ServerUnreachable
 from odradek.connect.connectors.row_targets.key_text import has_same_keys
-from odradek.connect.connectors.row_targets.search_index import IndexDocuments, field_mapping, field_names, index_name, properties
+from odradek.connect.connectors.row_targets.search_index import (
+    IndexDocuments,
+    field_mapping,
+    field_names,
+    fields_limit,
+    index_name,
+    properties,
+)
 from odradek.connect.copying.target import CannotAlter, Rejection, RowTarget, StoredCopy
 from odradek.connect.plugin.errors import ConnectError, RetriableError
 
@@ -244,8 +251,11 @@ class SearchTarget(RowTarget):
         fields = {name: wanted if name in retyped else mapped.get(name, wanted) for name, wanted in properties(table).items()}
         settings = former.get("settings", {}).get("index", {})
         aliases = {name: alias for name, alias in former.get("aliases", {}).items() if _ALIAS_SUFFIX not in name}
+        kept_settings = {name: settings[name] for name in _KEPT_SETTINGS if name in settings}
+        if (limit := fields_limit(fields, settings)) is not None:
+            kept_settings["mapping"] = kept_settings.get("mapping", {}) | {"total_fields": {"limit": limit}}
         body = {
-            "settings": {name: settings[name] for name in _KEPT_SETTINGS if name in settings},
+            "settings": kept_settings,
             "aliases": aliases | {copy.alias: {}},
             "mappings": {"dynamic": False, "_meta": {_META: {"token": copy.token, "types": _types(table)}}, "properties": fields},
         }
@@ -258,6 +268,8 @@ class SearchTarget(RowTarget):
         mappings = definition.get("mappings", {})
         added = {name: wanted for name, wanted in properties(table).items() if name not in mappings.get("properties", {})}
         marks = {"token": copy.token, "types": _marks(definition).get("types", {}) | _types(table)}
+        if (limit := fields_limit(mappings.get("properties", {}) | added, definition.get("settings", {}).get("index", {}))) is not None:
+            await self._request("PUT", f"{_path(copy.index)}/_settings", {"index.mapping.total_fields.limit": limit})
         await self._request("PUT", f"{_path(copy.index)}/_alias{_path(copy.alias)}")
         await self._request(
             "PUT", f"{_path(copy.index)}/_mapping", {"_meta": mappings.get("_meta", {}) | {_META: marks}, "properties": added}

@@ -24,6 +24,9 @@ ID_BYTES_MAX: Final = 512
 # A longer key has its hash as the ID, and its text in this field.
 LONG_KEY_FIELD: Final = "_odradek_key"
 _NOT_IN_INDEX_NAMES: Final = re.compile(r"[\\/*?\"<>|\s,#:%\x00-\x1f]")
+_DEFAULT_FIELDS_LIMIT: Final = 1_000
+# Some versions count fields such as `_id` too.
+_METADATA_FIELDS_MAX: Final = 20
 _NUMBER: Final = {"type": "double", "ignore_malformed": True}
 _KEYWORD: Final = {"type": "keyword"}
 _MAPPINGS: Final[Mapping[str, Mapping[str, Any]]] = {
@@ -58,6 +61,17 @@ def field_names(table: Table) -> dict[str, str]:
 def properties(table: Table) -> dict[str, Mapping[str, Any]]:
     fields = field_names(table)
     return {fields[column.name]: field_mapping(column.type) for column in table.columns}
+
+
+def fields_limit(mapped: Mapping[str, Any], settings: Mapping[str, Any]) -> int | None:
+    """The `index.mapping.total_fields.limit` that these properties need; None if that of the index's settings suffices."""
+    limit = int(settings.get("mapping", {}).get("total_fields", {}).get("limit", _DEFAULT_FIELDS_LIMIT))
+    needed = _field_count(mapped) + _METADATA_FIELDS_MAX
+    return needed if needed > limit else None
+
+
+def _field_count(mapped: Mapping[str, Any]) -> int:
+    return sum(1 + _field_count(field.get("fields", {})) + _field_count(field.get("properties", {})) for field in mapped.values())
 
 
 def field_mapping(row_type: RowType) -> Mapping[str, Any]:

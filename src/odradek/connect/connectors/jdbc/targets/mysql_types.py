@@ -6,7 +6,7 @@ import math
 import re
 from collections.abc import Mapping
 from decimal import Decimal
-from functools import partial
+from functools import lru_cache, partial
 from typing import Final
 
 from odradek.base.java.numbers import to_float32
@@ -28,6 +28,11 @@ _FIXED_KEY_BYTES: Final = 32
 _CHARACTER_BYTES: Final = 4
 # Longer text columns would soon exceed the limit of a row.
 _VARCHAR_MAX: Final = 255
+# A row has 65,535 bytes for its varchars. InnoDB keeps those of up to 255 bytes in the row's page, where about 8,000 bytes are available.
+_ROW_VARCHAR_BYTES_MAX: Final = 48_000
+_PAGE_VARCHAR_BYTES_MAX: Final = 4_000
+_IN_PAGE_BYTES_MAX: Final = 255
+_TABLES_CACHED: Final = 64
 _TYPES: Final = {
     "boolean": "tinyint(1)", "string": "longtext", "bytes": "longblob", "uuid": "char(36)", "json": "json", "list": "json", "date": "date",
     "time": "time(6)", "timestamp": "datetime(6)", "timestamptz": "datetime(6)", "interval": "varchar(80)",
@@ -61,9 +66,17 @@ def column_type(column: Column, table: Table) -> str:
             return "float" if row_type.bits == 32 else "double"
         case "decimal":
             return "decimal({},{})".format(*_digits(row_type))
-        case "string" if length is not None and length <= _VARCHAR_MAX:
+        case "string" if length is not None and length <= _VARCHAR_MAX and _fits_varchars(table):
             return f"varchar({length})"
     return _TYPES[row_type.kind]
+
+
+@lru_cache(_TABLES_CACHED)
+def _fits_varchars(table: Table) -> bool:
+    """Otherwise all text columns outside the key become `longtext`, which is stored apart from its row."""
+    lengths = [_length(column) or 0 for column in table.columns if column.type.kind == "string" and column.name not in table.key]
+    sizes = [length * _CHARACTER_BYTES for length in lengths if length <= _VARCHAR_MAX]
+    return sum(sizes) <= _ROW_VARCHAR_BYTES_MAX and sum(size for size in sizes if size <= _IN_PAGE_BYTES_MAX) <= _PAGE_VARCHAR_BYTES_MAX
 
 
 def _length(column: Column) -> int | None:

@@ -41,6 +41,8 @@ RECREATE_REMEDY: Final = "Correct that in the target, or drop the table there, a
 # A commit may take this much longer than database.timeout.ms for each of its rows.
 _COMMIT_MS_PER_ROW: Final = 1
 _CLOSE_WAIT_S: Final = 2.0
+# PostgreSQL's insufficient privilege, and MySQL's denied database, table, column and operation.
+_DENIALS: Final = ("[42501]", "[1044]", "[1142]", "[1143]", "[1227]")
 _PARSERS: Final[Mapping[str, Convert]] = {
     "boolean": lambda text: {"t": True, "1": True, "f": False, "0": False}[text],
     "int": int, "float": float, "decimal": Decimal, "date": parse_date, "time": parse_time, "timestamp": parse_timestamp,
@@ -236,9 +238,10 @@ class SqlTarget(RowTarget):
                 await self.call(partial(self._check_and_roll_back, table))
             except ConnectError as error:
                 by_problem.setdefault(str(error), []).append(self.location(table.name))
-        remedy = "Correct that in the target. Its user needs to create, alter, read and write the sink's tables"
         return [
-            Obstacle(f"{names[0]}{f' and {len(names) - 1} more tables' if names[1:] else ''} cannot be written: {problem}", remedy)
+            Obstacle(
+                f"{names[0]}{f' and {len(names) - 1} more tables' if names[1:] else ''} cannot be written: {problem}", _remedy_for(problem)
+            )
             for problem, names in by_problem.items()
         ]
 
@@ -320,6 +323,13 @@ class SqlTarget(RowTarget):
             closing = threading.Thread(target=disconnect, name="closing a sink's scan", daemon=True)
             closing.start()
             await asyncio.to_thread(closing.join, _CLOSE_WAIT_S)
+
+
+def _remedy_for(problem: str) -> str:
+    """For a check. A problem that the database has reported ends with its error code."""
+    if problem.endswith(_DENIALS):
+        return "Let the target's user create, alter, read and write the sink's tables"
+    return "Correct that in the target, or omit the table and copy a view that renames, casts or omits its columns"
 
 
 def _parsed(texts: Sequence[Any], parsers: Sequence[tuple[int, Convert]]) -> Row:
