@@ -36,8 +36,11 @@ class Restarts:
         elif self._stall is None or self._stall.waiting_since != waiting_since:
             self._stall = _Stall(waiting_since, now_ms, order.newest_ms)
 
-    def is_stalled(self, now_ms: int, wait_ms: int = STALL_MS) -> bool:
+    def has_waited(self, now_ms: int, wait_ms: int) -> bool:
         return self._stall is not None and now_ms - self._stall.noticed_ms >= wait_ms
+
+    def is_stalled(self, now_ms: int) -> bool:
+        return self.has_waited(now_ms, STALL_MS)
 
     def is_due(self, order: CommitOrder, ends: Offsets, horizon_ms: int, now_ms: int, *, has_more: bool) -> bool:
         """`has_more` is whether the reader can make progress without a new record."""

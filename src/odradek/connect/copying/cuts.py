@@ -40,7 +40,7 @@ class Cuts:
 
     def obstacle(self, now_ms: int, wait_ms: int) -> str:
         """What the order has been waiting for, if for that long."""
-        if self._reader is None or not self._restarts.is_stalled(now_ms, wait_ms):
+        if self._reader is None or not self._restarts.has_waited(now_ms, wait_ms):
             return ""
         return self._reader.order.obstacle()
 

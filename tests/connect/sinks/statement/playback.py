@@ -64,7 +64,7 @@ class Round:
         for history, kind in zip(self.histories, self._rng.sample(list(destinations), len(destinations)), strict=False):
             self._sinks.append(Sink(f"{self._name}_of{history.seed}", kind, "view" if history.seed % 3 else "table", history))
         self.verdicts, self.faults = Counter(), {}
-        self._copy_names = set()
+        self._copy_names, self._has_dropped_copies = set(), False
 
     def run(self):
         self._url = self._services.create_database("postgres", self._name)
@@ -173,6 +173,7 @@ class Round:
         self._control("POST", "copy/repair", {"tables": []})
 
     def _drop_copies(self):
+        self._has_dropped_copies = True
         for copy in self._copies():
             if self._rng.random() < 0.3:
                 self._destinations[copy.sink.kind].drop(copy.name)
@@ -250,7 +251,7 @@ class Round:
                     destination = self._destinations[copy.sink.kind]
                     difference = expected[copy.query].difference(destination.rows(copy.name), destination)
                     # No status knows of a dropped copy before the sink's next inspection of it.
-                    is_certain = claims and "drop_copies" not in self._incidents
+                    is_certain = claims and not self._has_dropped_copies
                     if difference and not (is_certain or is_last):
                         continue
                     verdict = (SILENT if difference else EQUAL) if claims else EQUAL if has_limits and not difference else STOPPED
@@ -263,6 +264,7 @@ class Round:
                     fault = f"{verdict} {copy.sink.kind} {copy.name} at {occasion}: {difference or 'equal'}. {shown}"
                     self.faults.setdefault(copy.history.seed, []).append(fault)
                     self._note(fault)
+        self._has_dropped_copies = False
         self._note(f"checked {occasion}")
 
 

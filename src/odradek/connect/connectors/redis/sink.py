@@ -10,7 +10,6 @@ from __future__ import annotations
 import logging
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
-from itertools import chain
 from typing import TYPE_CHECKING, Any, ClassVar, Final, final
 
 from odradek.connect.connectors.change_rows import ChangeRows, DecodingSettings
@@ -211,7 +210,7 @@ class RedisSink(SinkConnector[RedisSinkSettings]):
                 if self._counts_once:
                     # The transaction has marked these records as written, so rewind each partition to the first of them.
                     firsts = {self._offset_key(one): one.offset or 0 for one, _ in reversed(rejected[index:])}
-                    await self._writer.call("MSET", *chain.from_iterable(firsts.items()))
+                    await self._writer.call("MSET", *(part for key, offset in firsts.items() for part in (key, str(offset))))
                     await self._mark_checked(records)
                 raise
 
