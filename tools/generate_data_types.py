@@ -49,6 +49,7 @@ The `sint`, `fixed` and `sfixed` types map like the integers with the same range
 {json}
 
 The `connect.type` and `title` keywords that Connect and ksqlDB write select their narrower and logical types.
+`JsonSchemaSerde` marks [the decimals and times of a class](reference/serializers.md#decimals-and-times-in-json) in a similar way.
 
 ## Schema evolution
 

@@ -146,12 +146,13 @@ def test_schema_of_a_class_is_as_one_would_write_it(registry: ScriptedRegistry) 
             {"name": "parts", "type": {"type": "array", "items": "Line"}, "default": []},
         ],
     }
+    marks = {"odradek.type": "decimal", "odradek.precision": 9, "odradek.scale": 2}
     line = {
         "title": "Line",
         "type": "object",
         "properties": {
             "sku": {"type": "string"},
-            "price": {"type": "string", "pattern": r"^-?\d+(\.\d+)?$", "default": "1.50"},
+            "price": {"type": "string", "pattern": r"^-?\d+(\.\d+)?$", "default": "1.50", **marks},
             "parts": {"type": "array", "items": {"$ref": "#/definitions/Line"}, "default": []},
         },
         "additionalProperties": False,

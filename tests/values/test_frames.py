@@ -76,8 +76,8 @@ def test_types_and_nulls_survive_the_round_trip_with_a_schema(send, address, sou
 
 def test_json_keeps_every_digit(send):
     send("plain", TABLE)
-    texts = {"at": "2026-03-29T01:30:00.123456Z", "local": "2026-03-29T01:30:00.123456", "day": "1969-12-31", "opens": "08:30:00.000001"}
-    others = {"price": 19.9, "wide": str(ROW["wide"]), "ratio": "Infinity", "data": "AP8=", "lines": [{"sku": "a", "net": 0.1}]}
+    texts = {"opens": "08:30:00.000001"}
+    others = {"price": 19.9, "ratio": "Infinity", "data": "AP8=", "lines": [{"sku": "a", "net": 0.1}]}
     assert exported("plain")["value"].to_pylist() == [ROW | texts | others, dict.fromkeys(ROW) | {"id": 8}]
 
 

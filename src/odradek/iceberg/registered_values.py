@@ -38,6 +38,7 @@ from odradek.tables.typed_columns import column_type, fitter, merged, outline_of
 from odradek.values.conversion import Convert, conversion
 from odradek.values.model import ANY, CONNECT_NAMES, Type, TypeTooLarge
 from odradek.values.text import COLUMNS, renderer
+from odradek.values.typed_text import marked_type
 
 log = logging.getLogger("odradek.tables.keeping")
 
@@ -104,11 +105,13 @@ class RegisteredValues:
             reader = self._new_reader(topic, part, pa.null(), True, False)
             types = [one[0] for raw in sample for one in _decoded(reader, topic, raw, part) if one]
             if types and 2 * len(types) >= sum(len(raw) - raw.column(part).null_count for raw in sample):
-                columns = (column_type(one, has_nanos=not is_iceberg) for one in dict.fromkeys(types))
+                columns = (column_type(one, has_nanos=not is_iceberg) for one in _marked_first(types))
                 typed[part] = without_clashes(reduce(partial(merged, may_widen=True), columns), ignores_case=is_iceberg)
         plain = sample if VALUE in typed or not sample else [self.as_json(topic, pa.concat_tables(sample))]
         keys, values = (Form.AUTO if form is Form.SCHEMA else form for form in (keys, values))
         layout = Layout.chosen(keys=keys, values=values, sample=plain, may_grow=is_iceberg)
+        if not is_iceberg and VALUE not in typed and sample and plain[0].column(VALUE).equals(pa.concat_tables(sample).column(VALUE)):
+            layout = layout.with_text_types(sample)
         return replace(layout.without_case_clashes(plain) if is_iceberg else layout, typed=frozenset(typed), **typed)
 
     def arranged(
@@ -154,7 +157,7 @@ class RegisteredValues:
 
     def _json_decoder(self, codec: Decoding) -> Callable[[bytes], bytes]:
         with suppress(TypeTooLarge):
-            if conversion(codec.type, lambda one: str if one.kind in ("bytes", "uuid", *CONNECT_NAMES) else None):
+            if conversion(codec.type, lambda one: str if one.kind in ("bytes", "uuid", *CONNECT_NAMES) or marked_type(one) else None):
                 self.has_rendered_types = True
         render, encode = codec.renderer(COLUMNS), json.JSONEncoder(default=str).encode
         return lambda payload: encode(render(payload)).encode()
@@ -204,6 +207,15 @@ def _new_defaults(codec: Decoding, row: Type | None, outline: Type, part: str) -
 
     with suppress(TypeTooLarge):
         yield from below(row or codec.type, outline, part)
+
+
+def _marked_first(types: Sequence[Type]) -> list[Type]:
+    """The first type decides a column's kind. A JSON Schema that marks its decimals and times also reads the versions that do not."""
+    return sorted(dict.fromkeys(types), key=lambda type_: not _has_marks(type_))
+
+
+def _has_marks(type_: Type) -> bool:
+    return conversion(type_, lambda part: str if marked_type(part) else None) is not None
 
 
 def _typed_decoder(codec: Decoding) -> Callable[[bytes], Typed]:

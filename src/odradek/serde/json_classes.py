@@ -18,6 +18,7 @@ from uuid import UUID
 
 from odradek.serde.class_types import (
     NULL,
+    Digits,
     EnumOf,
     Kind,
     ListOf,
@@ -34,7 +35,9 @@ from odradek.serde.class_types import (
     report_subclass,
 )
 from odradek.serde.errors import UnfitValue
+from odradek.serde.json_marks import decimal_marks, marking_generator
 from odradek.serde.losses import report_loss
+from odradek.values.typed_text import TYPE_KEYWORD
 
 DRAFT_7: Final = "http://json-schema.org/draft-07/schema#"
 DRAFT_2020: Final = "https://json-schema.org/draft/2020-12/schema"
@@ -96,19 +99,22 @@ _SCALARS: Final[Mapping[type, _Form]] = {
     Decimal: _Form({"type": "string", "pattern": r"^-?\d+(\.\d+)?$"}, _decimal_text, Decimal),
     UUID: _Form({"type": "string", "format": "uuid"}, _uuid_text, UUID),
 }
+_MARKED_TIMES: Final[Mapping[type, str]] = {datetime.datetime: "timestamp", datetime.date: "date", datetime.time: "time"}
 
 
 @final
 class JsonClass:
     """A class with its schema."""
 
-    def __init__(self, record: type) -> None:
-        """Raises Misuse when a field has a type that JSON does not have."""
+    def __init__(self, record: type, *, is_marked: bool = False) -> None:
+        """With `is_marked`, the schema marks its decimals and times. Raises Misuse when a field has a type that JSON does not have."""
         self.type = record
+        self._is_marked = is_marked
         self._definitions: dict[str, dict[str, Any]] = {}
         self._forms: dict[type, _Form] = {}
         if is_model(record):
-            self.schema = _closed({"$schema": DRAFT_2020, **record.model_json_schema()})  # type: ignore[attr-defined]
+            options = {"schema_generator": marking_generator()} if is_marked else {}
+            self.schema = _closed({"$schema": DRAFT_2020, **record.model_json_schema(**options)})  # type: ignore[attr-defined]
             self.from_plain: Callable[[Any], Any] = record.model_validate  # type: ignore[attr-defined]
             self._to_plain: Callable[[Any], Any] = lambda instance: instance.model_dump(mode="json", by_alias=True)
             if "'format': 'password'" in repr(self.schema):
@@ -131,7 +137,8 @@ class JsonClass:
     def _form(self, kind: Kind) -> _Form:
         match kind:
             case Scalar(type=type_):
-                return _SCALARS[type_]
+                form = _SCALARS[type_]
+                return form._replace(schema=form.schema | _marks(kind)) if self._is_marked else form
             case EnumOf(type=type_):
                 return _enum(type_)
             case ListOf(item=item, make=make):
@@ -196,6 +203,14 @@ class JsonClass:
 
         is_nullable = len(others) == 1 and len(forms) == 2
         return _Form({"oneOf" if is_nullable else "anyOf": [form.schema for _, form in forms]}, to_plain, from_plain)
+
+
+def _marks(scalar: Scalar) -> dict[str, Any]:
+    if scalar.type is Decimal:
+        is_declared = scalar.digits != Digits()
+        return decimal_marks(scalar.digits.precision, scalar.digits.scale) if is_declared else decimal_marks(None, None)
+    name = _MARKED_TIMES.get(scalar.type)
+    return {} if name is None else {TYPE_KEYWORD: name}
 
 
 def _default(form: _Form, value: Any) -> Any:

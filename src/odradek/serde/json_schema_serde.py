@@ -25,12 +25,14 @@ from odradek.schema.parsed_schema import SchemaType
 from odradek.serde.class_types import instance_of
 from odradek.serde.errors import SerdeError, UnfitValue
 from odradek.serde.json_classes import JsonClass
+from odradek.serde.json_marks import marked_values
 from odradek.serde.parsed_schemas import ParsedSchemas
 from odradek.serde.registered_schema import Schema
 from odradek.serde.registry_client import RegistryClient
 from odradek.serde.rules import Phase, RuleExecutor
 from odradek.serde.schema_choice import SchemaChoice
 from odradek.serde.subject_names import SubjectNames
+from odradek.values.conversion import Convert
 
 try:
     from jsonschema.exceptions import best_match
@@ -84,6 +86,19 @@ class JsonSchemaSerde(Generic[Value]):
         self._model = schema if isinstance(schema, type) else None
         self._class = JsonClass(schema) if isinstance(schema, type) else None
         self._schemas.own = None if schema is None else self._own(self._class.schema if self._class is not None else schema)
+        self._convert_marked: Convert | None = None
+        if self._class is not None:
+            self._mark_types(self._class)
+
+    def _mark_types(self, unmarked: JsonClass) -> None:
+        """A model that defines its own `model_json_schema` may not accept a generator, and keeps its schema."""
+        try:
+            marked = JsonClass(unmarked.type, is_marked=True).schema
+        except TypeError:
+            return
+        if marked != unmarked.schema:
+            self._schemas.preferred = self._own(marked)
+            self._convert_marked = marked_values(marked, unmarked.type.__name__)
 
     def prepare(self, topic: str, *, is_key: bool = False) -> None:
         """Fetches everything needed to write to `topic`, so that `serialize` does not block on the registry.
@@ -103,7 +118,10 @@ class JsonSchemaSerde(Generic[Value]):
         if data is None:
             return None
         if self._class is not None:
+            is_instance = isinstance(data, self._class.type)
             data = self._class.to_plain(data)
+            if self._convert_marked is not None and is_instance and not is_key:
+                data = self._convert_marked(data)
         registered, parsed = self._schemas.for_writing(topic, is_key=is_key)
         data = self._choice.rules.applied(registered, data, Phase.VALUE, is_writing=True)
         if self._is_checking:

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Final, Generic, Protocol, TypeVar, final
 
 from odradek.serde.bounded_cache import BoundedCache
+from odradek.serde.errors import RegistryRefused
 from odradek.serde.registered_schema import RegisteredSchema, Schema
 from odradek.serde.schema_choice import SchemaChoice
 from odradek.serde.subject_names import TOPICS_MAX
@@ -26,11 +28,15 @@ Parsed = TypeVar("Parsed", bound=Named)
 
 @final
 class ParsedSchemas(Generic[Parsed]):
-    """`own` is the serde's schema, if it has one."""
+    """`own` is the serde's schema, if it has one. `preferred` is the same schema with more annotations.
+
+    Keys are always written with `own`, because another schema id would change their bytes, and so their partitions.
+    """
 
     def __init__(self, choice: SchemaChoice, parse: Callable[[Schema], Parsed]) -> None:
         """`parse` raises SerdeError for an invalid schema."""
         self.own: Schema | None = None
+        self.preferred: Schema | None = None
         self._choice = choice
         self._parse = parse
         self._parsed: BoundedCache[Schema, Parsed] = BoundedCache(PARSED_MAX)
@@ -54,5 +60,9 @@ class ParsedSchemas(Generic[Parsed]):
     def _chosen(self, topic: str, *, is_key: bool) -> tuple[RegisteredSchema, Parsed]:
         own = None if self.own is None else self.parsed(self.own)
         subject = self._choice.subject(topic, is_key, None if own is None else own.name)
+        if own is not None and self.preferred is not None and not is_key and not self._choice.is_given_by_registry:
+            # The subject may have only `own`, and the program may not be allowed to add a version.
+            with suppress(RegistryRefused):
+                return self._choice.for_writing(subject, self.preferred), own
         registered = self._choice.for_writing(subject, self.own)
         return registered, self.parsed(registered.schema) if self._choice.is_given_by_registry or own is None else own

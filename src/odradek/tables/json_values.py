@@ -13,7 +13,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from decimal import Decimal
-from functools import reduce
+from functools import partial, reduce
 from typing import Any, Final, NoReturn
 
 import pyarrow as pa
@@ -22,6 +22,7 @@ from pyarrow import json as arrow_json
 
 from odradek.tables.column_names import without_clashes
 from odradek.tables.json_limits import BIG_DIGITS, BIG_LIMIT, DEPTH_MAX, FIELDS_MAX, INT64_MAX, INT64_MIN, type_of_objects
+from odradek.tables.text_columns import text_reader
 from odradek.values.model import NULL, Field, Type
 
 Converter = Callable[[object], object]
@@ -182,7 +183,10 @@ def _parsed_together(values: pa.Array, parsed_type: pa.DataType, column_type: pa
                 explicit_schema=pa.schema([pa.field(_WRAPPED_FIELD, _parsed_as(parsed_type))]), unexpected_field_behavior="error"
             ),
         )
-        column = table.column(0).combine_chunks().cast(column_type)
+        column = table.column(0).combine_chunks()
+        if not _has_usual_times(column, column_type):
+            return None
+        column = column.cast(column_type)
         # Arrow turns an escaped unpaired surrogate into invalid UTF-8.
         column.validate(full=True)
     except pa.ArrowException:
@@ -191,12 +195,29 @@ def _parsed_together(values: pa.Array, parsed_type: pa.DataType, column_type: pa
 
 
 def _parsed_as(column_type: pa.DataType) -> pa.DataType:
-    """The type with uint64 in place of decimals, for which Arrow's parser would also accept strings and fractions."""
+    """The type with uint64 in place of decimals, for which Arrow's parser would also accept strings and fractions.
+
+    Times and other decimals are parsed as strings, and the cast then rejects what it cannot convert exactly.
+    """
     if pa.types.is_struct(column_type):
         return pa.struct([field.with_type(_parsed_as(field.type)) for field in column_type])
     if pa.types.is_list(column_type):
         return pa.list_(_parsed_as(column_type.value_type))
+    if text_reader(column_type) is not None:
+        return pa.string()
     return pa.uint64() if pa.types.is_decimal(column_type) else column_type
+
+
+def _has_usual_times(parsed: pa.Array, column_type: pa.DataType) -> bool:
+    """Arrow's cast accepts more forms than `text_reader`, such as a date for a timestamp."""
+    if pa.types.is_struct(column_type):
+        return all(_has_usual_times(parsed.field(field.name), field.type) for field in column_type)
+    if pa.types.is_list(column_type):
+        return _has_usual_times(parsed.flatten(), column_type.value_type)
+    if not pa.types.is_temporal(column_type):
+        return True
+    pattern = r"^[1-9]\d{3}-\d\d-\d\d" + ("$" if pa.types.is_date(column_type) else r"[T ]\d\d:\d\d:")
+    return bool(pc.all(pc.match_substring_regex(parsed, pattern), min_count=0).as_py())
 
 
 def _is_exact(column: pa.Array) -> bool:
@@ -253,6 +274,8 @@ def _converter(column_type: pa.DataType, on_misfit: OnMisfit | None, path: str) 
         return _boolean
     if pa.types.is_integer(column_type):
         return _whole
+    if (read_text := text_reader(column_type)) is not None:
+        return partial(_typed_text, read_text)
     if pa.types.is_decimal(column_type):
         return _big
     return _number if pa.types.is_floating(column_type) else _text
@@ -312,6 +335,15 @@ def _big(value: object) -> object:
     if isinstance(value, int) and not isinstance(value, bool) and abs(value) < BIG_LIMIT:
         return Decimal(value)
     raise Misfit(f"it is not an integer of at most {BIG_DIGITS} digits")
+
+
+def _typed_text(read: Callable[[str], object], value: object) -> object:
+    if value is None:
+        return None
+    with suppress(ValueError, ArithmeticError):
+        if isinstance(value, str):
+            return read(value)
+    raise Misfit("its column expects the text of a date, a timestamp or a decimal")
 
 
 def _number(value: object) -> object:

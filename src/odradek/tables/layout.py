@@ -19,6 +19,8 @@ import pyarrow.compute as pc
 from odradek.tables.column_names import without_clashes
 from odradek.tables.json_values import grown_type, json_objects, struct_column, struct_type
 from odradek.tables.record_columns import RAW_SCHEMA
+from odradek.tables.text_columns import with_text_types
+from odradek.values.decimal_header import DECIMALS_HEADER, parse_headers
 from odradek.values.inference import integer_format
 
 # A sample still counts as JSON or text with up to this share of other values.
@@ -119,6 +121,14 @@ class Layout:
         if misfits is not None:
             misfits += found
         return rows
+
+    def with_text_types(self, sample: Sequence[pa.Table]) -> Self:
+        """This layout for an export of plain JSON, whose strings may be dates, timestamps and decimals."""
+        if not pa.types.is_struct(self.value):
+            return self
+        headers = (header for table in sample for pairs in table.column("headers").to_pylist() for header in pairs or ())
+        decimal_headers = parse_headers(header["value"] for header in headers if header["key"] == DECIMALS_HEADER)
+        return replace(self, value=with_text_types(self.value, list(json_objects(_present(sample, "value"))), decimal_headers))
 
     def without_case_clashes(self, sample: Sequence[pa.Table]) -> Self:
         """This layout for engines that ignore case. Values become text if too many in `sample` have a field that loses its column."""

@@ -17,10 +17,13 @@ from uuid import UUID
 import pyarrow as pa
 
 from odradek.tables.json_limits import BIG_DIGITS, DEPTH_MAX
-from odradek.values.conversion import Convert, chained, nullable
+from odradek.tables.text_columns import TIME_COLUMNS
+from odradek.values import typed_text
+from odradek.values.conversion import Convert, branch_value, chained, nullable
 from odradek.values.model import ANY, INT64, PER_SECOND, Expansion, Field, Kind, Type, TypeTooLarge
 from odradek.values.scalars import unscaled
 from odradek.values.text import COLUMNS, renderer
+from odradek.values.typed_text import is_number_or_text, marked_type
 
 # The limit of Iceberg and of most engines. Connect declares 64 digits for any decimal, so a larger precision rarely means larger values.
 PRECISION_MAX: Final = 38
@@ -41,11 +44,13 @@ _DAYS: Final = range(-719_162, 2_932_897)
 
 
 def column_type(root: Type, *, has_nanos: bool) -> pa.DataType:
-    """Iceberg's format version 2 has no nanoseconds. A recursive part, and a schema that exceeds the limits, become text."""
+    """Iceberg's format version 2 has no nanoseconds or durations. A recursive part, and a schema that exceeds the limits, become text."""
     expansion = Expansion()
 
     def of(type_: Type, enclosing: tuple[int, ...]) -> pa.DataType:
         expansion.count(0)
+        if (marked := marked_type(type_)) is not None:
+            return marked_column(marked) or pa.string()
         inside, unit = (*enclosing, id(type_.fields)), "ns" if has_nanos and type_.unit == "ns" else "us"
         match type_.kind if len(enclosing) < DEPTH_MAX else "any":
             case "struct" | "union" if type_.fields and id(type_.fields) not in enclosing:
@@ -67,6 +72,13 @@ def column_type(root: Type, *, has_nanos: bool) -> pa.DataType:
             case "timestamp":
                 return pa.timestamp(unit, None if type_.is_local else "UTC")
         return _SCALARS.get(type_.kind, pa.string())
+
+    def marked_column(marked: Type) -> pa.DataType | None:
+        if marked is typed_text.DURATION:
+            return pa.duration("us") if has_nanos else None
+        if marked.kind == "decimal" and marked.scale is None:
+            return pa.decimal128(typed_text.DEFAULT_PRECISION, typed_text.DEFAULT_SCALE)
+        return of(marked, ())
 
     try:
         return of(root, ())
@@ -137,6 +149,12 @@ def fitter(type_: Type, column: pa.DataType, on_misfit: Callable[[str | None], N
 
 def _fitter(type_: Type, column: pa.DataType, on_misfit: Callable[[str | None], Any], path: str) -> Convert | None:
     kind, types = type_.kind, pa.types
+    if is_number_or_text(type_) and (types.is_decimal(column) or (types.is_string(column) and marked_type(type_))):
+        as_column = str if types.is_string(column) else _text_fitter(column, on_misfit, path)
+        return chained(branch_value, as_column)
+    # A version of a JSON Schema without the marks fills the same columns.
+    if kind == "string" and type_.properties.get("type") == "string" and type_.encoding is None and _text_type(column) is not None:
+        return _text_fitter(column, on_misfit, path)
     if types.is_string(column):
         # Bytes meet a text column if the field was a string in an earlier schema.
         return bytes.decode if kind == "bytes" else _text(type_)
@@ -159,6 +177,21 @@ def _fitter(type_: Type, column: pa.DataType, on_misfit: Callable[[str | None], 
     ):
         return _time(type_, PER_SECOND[column.unit], lambda: on_misfit(None))
     return _scalar(type_, column)
+
+
+def _text_type(column: pa.DataType) -> Type | None:
+    """Return the type that JSON text must have for a column of decimals, times or durations."""
+    if pa.types.is_decimal(column):
+        return Type("decimal")
+    others = {pa.time64("us"): typed_text.LOCAL_TIME, pa.duration("us"): typed_text.DURATION}
+    return ({arrow: type_ for type_, arrow in TIME_COLUMNS.items()} | others).get(column)
+
+
+def _text_fitter(column: pa.DataType, on_misfit: Callable[[str | None], Any], path: str) -> Convert | None:
+    type_ = _text_type(column)
+    assert type_ is not None
+    fit = _within(-(2**63), 2**63) if type_ is typed_text.DURATION else _fitter(type_, column, on_misfit, path)
+    return chained(typed_text.parser_of(type_), fit)
 
 
 def _misfit(value: Any) -> NoReturn:

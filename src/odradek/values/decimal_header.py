@@ -40,5 +40,12 @@ def with_decimals(inferred: Type, headers: Sequence[Any]) -> Type:
     if inferred.kind == "struct":
         fields = [Field(one.name, with_decimals(one.type, of_field(headers, one.name))) for one in inferred.fields]
         return Type("struct", fields=fields, properties=inferred.properties)
+    return declared_decimal(headers) or inferred
+
+
+def declared_decimal(headers: Sequence[Any]) -> Type | None:
+    """Return the decimal type of one field, if its parts of the headers name one."""
+    if any(one is ANY_SCALE for one in headers):
+        return Type("decimal", properties={DECIMALS_HEADER: True})
     scales = [one for one in headers if type(one) is int and 0 <= one <= PRECISION]
-    return Type("decimal", precision=PRECISION, scale=max(scales), properties={DECIMALS_HEADER: True}) if scales else inferred
+    return Type("decimal", precision=PRECISION, scale=max(scales), properties={DECIMALS_HEADER: True}) if scales else None

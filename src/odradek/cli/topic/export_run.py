@@ -237,7 +237,7 @@ async def _layout(options: argparse.Namespace, reader: PartitionReader, ranges: 
         if values is not None:
             keys = Form.SCHEMA if (options.keys, options.values) == (Form.AUTO, Form.SCHEMA) else Form(options.keys)
             return values.layout(options.topic, sample, keys=keys, values=Form(options.values))
-        return Layout.chosen(keys=Form(options.keys), values=Form(options.values), sample=sample)
+        return Layout.chosen(keys=Form(options.keys), values=Form(options.values), sample=sample).with_text_types(sample)
     except NoObjects:
         raise CommandFailed(
             f"no value in a sample of {sum(map(len, sample)):,} records is a JSON object with fields",

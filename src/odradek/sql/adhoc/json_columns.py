@@ -24,6 +24,7 @@ from odradek.sql.types.sql_types import (
     BOOLEAN,
     DOUBLE,
     INTERVAL,
+    NUMERIC,
     STRING,
     ArrayType,
     DecimalType,
@@ -128,6 +129,8 @@ def _shape(type_: Type, on_nested: OnUnknown) -> Shape:
             return Shape(BIGINT, _bigint, is_plain=True)
         case "float":
             return Shape(DOUBLE, _double, is_plain=True)
+        case "decimal" if DECIMALS_HEADER in type_.properties and type_.scale is None:
+            return Shape(NUMERIC, partial(_numeric, from_text(NUMERIC)))
         case "decimal" if DECIMALS_HEADER in type_.properties:
             scale = type_.scale or 0
             return Shape(DecimalType(PRECISION, scale), partial(_decimal, Decimal(1).scaleb(-scale)))
@@ -168,6 +171,13 @@ def _decimal(unit: Decimal, value: Any) -> Any:
     with suppress(DecimalException):
         if type(value) in (str, int, float) and (number := Decimal(str(value))).is_finite():
             return _EXACT.quantize(number, unit)
+    raise Misfit
+
+
+def _numeric(parse: Callable[[str], Any], value: Any) -> Any:
+    with suppress(ValueError):
+        if type(value) in (str, int, float):
+            return parse(str(value))
     raise Misfit
 
 

@@ -8,6 +8,7 @@ from typing import Any, Final
 import msgspec
 
 from odradek.serde.resolution import time_conversion
+from odradek.sql.formats.marked_text import MarkedText, text_writer
 from odradek.sql.formats.scalars import INTEGER_RANGES, fit_decimal, in_range, scalar_text
 from odradek.sql.formats.standard_values import from_number, from_text, to_text
 from odradek.sql.functions.iso_time import parse_timestamp
@@ -85,6 +86,8 @@ def adapter(source: SqlType, target: SqlType, *, is_writing: bool = False, path:
     """
     if source == target:
         return None
+    if isinstance(target, MarkedText):
+        return text_writer(source, target) or adapter(source, target.plain, is_writing=is_writing, path=path)
     if isinstance(source, StructType) and isinstance(target, StructType):
         return _struct_adapter(source, target, is_writing, path)
     if isinstance(source, ArrayType) and isinstance(target, ArrayType):

@@ -22,7 +22,7 @@ from odradek.sql.errors import SqlError
 from odradek.sql.formats.adaptation import TimeCount, declarable
 from odradek.sql.formats.generated_schemas import generated_schema
 from odradek.sql.formats.registry import SchemaRegistry
-from odradek.sql.formats.schema_types import decoder_of, encoder_of, outline_of, sql_type_of, standard_type_of
+from odradek.sql.formats.schema_types import decoder_of, encoder_of, ksql_type_of, outline_of, sql_type_of, standard_type_of
 from odradek.sql.formats.spec import AS_WRITTEN, FormatSpec
 from odradek.sql.formats.time_counts import time_counts, with_parts
 from odradek.sql.types.schema import Column
@@ -102,6 +102,8 @@ class RegisteredFormat:
         folds_names = schema is None and self._spec.schema_id is None
         if is_standard:
             schema_type = standard_type_of(codec, is_debezium=self._spec.is_debezium)
+        elif codec.schema.schema_type is SchemaType.JSON:
+            schema_type = ksql_type_of(codec)
         sql_type = declarable(schema_type, fold_names=folds_names and not is_standard)
         if sql_type and self._spec.is_debezium and not is_standard:
             # Finer times stay numbers, because SQL's times have milliseconds.

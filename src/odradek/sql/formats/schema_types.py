@@ -16,10 +16,12 @@ from odradek.serde.formats.json_schema import JsonSchemaCodec
 from odradek.sql.errors import LimitExceeded
 from odradek.sql.formats.adaptation import MICROSECOND_TIMES, UNSUPPORTED, OpenDecimalType, TimeCount, UnsignedType, adapter
 from odradek.sql.formats.json_format import encode_json, with_java_doubles
+from odradek.sql.formats.marked_text import MarkedText, marked_sql_type
 from odradek.sql.formats.scalars import fit_decimal, in_range
 from odradek.sql.types import sql_types as t
 from odradek.values.conversion import Convert, chained, conversion, entries_to_map, map_to_entries
 from odradek.values.model import DEFAULT_PRECISION, PER_SECOND, TIME_KINDS, Expansion, Field, Kind, Type, TypeTooLarge
+from odradek.values.typed_text import marked_type
 
 log = logging.getLogger("odradek.sql")
 
@@ -51,10 +53,17 @@ def sql_type_of(codec: Decoding) -> t.SqlType:
     return _sql_type(codec.type)
 
 
+def ksql_type_of(codec: Decoding) -> t.SqlType:
+    """Like `sql_type_of`, with the decimals that the JSON Schema of a class marks."""
+    return _sql_type(codec.type, partial(marked_sql_type, is_standard=False))
+
+
 def standard_type_of(codec: Decoding, *, is_debezium: bool) -> t.SqlType:
     """Like `sql_type_of`, with the types that the standard dialect infers."""
 
     def special(type_: Type) -> t.SqlType | None:
+        if (marked := marked_sql_type(type_, is_standard=True)) is not None:
+            return marked
         name = str(type_.properties.get("connect.name") or type_.properties.get("title"))
         time = DEBEZIUM_TIMES.get(name, type_)
         if time.kind in TIME_KINDS:
@@ -168,10 +177,14 @@ def value_reader(written: Type, declared: t.SqlType, schema_name: str | None = N
 
 def encoder_of(codec: Codec, declared: t.SqlType) -> Convert:
     """Return the function from a non-null value of the declared type to a payload."""
-    adapt = adapter(declared, sql_type_of(codec), is_writing=True)
+    adapt = adapter(declared, _sql_type(codec.type, _marked_text), is_writing=True)
     write = chained(adapt, conversion(codec.type, _write_rule, is_writing=True))
     encode = codec.encoder(lambda data: encode_json(with_java_doubles(data))) if isinstance(codec, JsonSchemaCodec) else codec.encoder()
     return encode if write is None else lambda value: encode(write(value))
+
+
+def _marked_text(type_: Type) -> t.SqlType | None:
+    return None if marked_type(type_) is None else MarkedText("STRING", _sql_type(type_))
 
 
 def _read_rule(schema_name: str | None, type_: Type) -> Convert | None:

@@ -25,7 +25,16 @@ def from_text(sql_type: SqlType) -> Callable[[str], Any]:
     """A record means the same in every session, so a time without an offset is in UTC. The function raises ValueError."""
     if sql_type == t.TIME_US:
         return timestamps.parse_time
+    if sql_type == t.INTERVAL:
+        return _raising_value_error(partial(_signed_interval, text_forms.parser(sql_type, UTC, FIRST_REVISION)))
     return _raising_value_error(text_forms.parser(t.TIMESTAMP_TZ if sql_type == t.TIMESTAMP_US else sql_type, UTC, FIRST_REVISION))
+
+
+def _signed_interval(parse: Callable[[str], str], text: str) -> str:
+    """pydantic and msgspec put the sign before a whole duration, which PostgreSQL does not accept."""
+    if not text.startswith("-P"):
+        return parse(text)
+    return intervals.interval(*(-part for part in intervals.parts(parse(text[1:]))))
 
 
 def from_number(sql_type: SqlType) -> Callable[[int | Decimal], Any]:
