@@ -26,7 +26,7 @@ from odradek.client.formats.decimal_fields import decimals_header
 from odradek.serde import AvroSerde, ChangeSerde, Digits, JsonSchemaSerde
 from odradek.serde.row_models import row_builder
 from odradek.sql import subscribe
-from odradek.streams import Streams, TopologyError, serdes
+from odradek.streams import SerializationError, Streams, TopologyError, serdes
 from odradek.testing import Kafka
 from odradek.worker import Worker, send
 from odradek.worker.options import WorkerOptions
@@ -256,6 +256,14 @@ def test_serde_that_only_reads_cannot_write(cases):
     app.stream("changes", value=changes).to("copies")
     with pytest.raises(TopologyError, match="ChangeSerde only reads"), app.test():
         pass
+
+
+def test_join_on_an_integer_names_the_missing_argument():
+    app = Streams("joiner")
+    orders = app.stream("orders", value=Order).select_key(lambda order: order.id)
+    orders.join(app.table("shipments", value=dict), lambda order, shipment: shipment).to("shipped")
+    with app.test() as driver, pytest.raises(SerializationError, match="expected str, not int; declare the type with key=int"):
+        driver.send("orders", ORDER)
 
 
 def test_subscription_takes_the_class_of_its_rows_as_value():

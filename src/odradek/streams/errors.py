@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 from typing import Literal, TypeAlias
 
@@ -51,8 +52,17 @@ class RecordError(StreamsError):
         self.operator, self.location, self.task_id, self.record = operator, location, task_id, record
         subject = "a punctuation" if record is None else f"the record at offset {record.offset} of {record.topic}-{record.partition}"
         where = f" ({location})" if location else ""
-        super().__init__(f"operator {operator}{where} in task {task_id} failed to {self.action} {subject}: {type(cause).__name__}: {cause}")
+        super().__init__(f"operator {operator}{where} in task {task_id} failed to {self.action} {subject}: {_explained(cause)}")
         self.__cause__ = cause
+
+
+def _explained(cause: BaseException) -> str:
+    """The serde of strings is `str.encode` itself, for speed, so its error needs a translation."""
+    found = re.match(r"descriptor 'encode' for 'str' objects doesn't apply to a '([\w.]+)' object", str(cause))
+    if found is None:
+        return f"{type(cause).__name__}: {cause}"
+    remedy = f"declare the type with key={found[1]} or value={found[1]}, on both sides of a join, or convert it with str()"
+    return f"TypeError: expected str, not {found[1]}; {remedy}"
 
 
 class DeserializationError(RecordError):
