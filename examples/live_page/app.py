@@ -50,7 +50,7 @@ async def vote(request: Request, idea: Annotated[str, Body(embed=True, min_lengt
 @app.get("/ideas", response_class=EventSourceResponse)
 async def ideas(last_event_id: Annotated[str | None, Header()] = None) -> AsyncIterator[ServerSentEvent]:
     """FastAPI cancels this when the visitor leaves, which closes the subscription. A browser that reconnects sends its last position."""
-    async with subscribe(SQL_URL, "top_ideas", Idea, after=last_event_id) as batches:
+    async with subscribe(SQL_URL, "top_ideas", value=Idea, after=last_event_id) as batches:
         async for batch in batches:
             changed = [*batch.inserted, *(update.new for update in batch.updated)]
             yield ServerSentEvent(data={"reset": batch.is_snapshot, "removed": batch.deleted, "changed": changed}, id=batch.position)

@@ -27,7 +27,7 @@ def test_examples_of_the_page_on_the_client_run() -> None:
     assert printed[2].endswith("b'{\"order\": 2}'\n")
     assert printed[3].startswith("6\ncopy ")
     assert printed[4] == "2 records delivered, 0 failed, 0 bytes buffered\nb'tea' then {TopicPartition(topic='drinks', partition=0): 1}\n"
-    assert copied[0].value == b'{"ORDER": 1}'
+    assert copied[0].value == b'{"NUMBER":1}'
 
 
 def test_abort_branch_of_the_page_on_transactions_reads_the_record_again() -> None:

@@ -9,9 +9,9 @@ def test_examples_of_the_consumer_page_run():
 
     with Kafka() as kafka:
         topic = kafka.create_topic("orders")
-        for value in ("tea", "coffee", "milk"):
-            topic.send(value)
+        for number in range(1, 4):
+            topic.send({"number": number}, key="anna")
         printed = [run(example.replace("127.0.0.1:9092", kafka.bootstrap)) for example in examples]
 
-        assert printed == ["0 b'tea'\n1 b'coffee'\n", "Tea\n", "0\n"]
+        assert printed == ["""0 b'{"number":1}'\n1 b'{"number":2}'\n""", "anna 1\n", "0\n"]
         assert (kafka.group("billing").lag(), kafka.group("reports").lag()) == (1, 2)

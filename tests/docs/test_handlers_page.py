@@ -1,6 +1,5 @@
 """The examples of docs/handlers.md run as they are."""
 
-import json
 import shlex
 import signal
 import sqlite3
@@ -11,7 +10,7 @@ import pytest
 
 from odradek.cli.worker import COMMAND
 from odradek.testing import Kafka
-from odradek.worker import Retry, RetryAfter, Worker
+from odradek.worker import RetryAfter
 from tests.docs.guide_text import fenced_blocks, guide
 from tests.support.odradek_node import free_port
 from tests.support.shell_line import run_line
@@ -38,7 +37,8 @@ def output_of(line, kafka):
 def worker_of_section(heading, **names):
     """Run the indented example of a section."""
     section = PAGE.partition(f"\n## {heading}\n")[2].partition("\n## ")[0]
-    names |= {"json": json, "Retry": Retry, "RetryAfter": RetryAfter, "Worker": Worker}
+    names |= {"__name__": __name__, "RetryAfter": RetryAfter}
+    exec(BILLING, names)
     exec(textwrap.dedent("\n".join(line for line in section.splitlines() if line.startswith("    "))), names)
     return names["worker"]
 
@@ -60,7 +60,7 @@ def test_first_worker_runs_and_its_dead_letter_is_retried(cluster, tmp_path):
         assert worker.exit_code() == 0
 
     errors, shown, retried = (output_of(line, cluster) for line in review)
-    assert ("KeyError: 'amount'" in errors, "orders-0@1" in shown, retried) == (True, True, "1 record retried\n")
+    assert ("missing required field `amount`" in errors, "orders-0@1" in shown, retried) == (True, True, "1 record retried\n")
     with started(tmp_path, ["-m", *catching_up.split(), "-b", cluster.bootstrap]) as worker:
         assert worker.exit_code() == 0
     assert "orders-0@2" in output_of(review[1], cluster)
@@ -73,19 +73,21 @@ def test_test_of_the_worker_passes(cluster):
     names["test_order_without_an_amount_is_set_aside"](cluster)
 
 
-def test_examples_of_rate_limits_and_batches_run(cluster):
+def test_examples_of_results_rate_limits_and_batches_run(cluster):
     for value in ('{"amount": 3}', "{}", '{"amount": 5}'):
         cluster.topic("orders").send(value, key="anna")
-    statuses = [429] * 6 + [200] * 3
+    statuses = [429] * 6 + [200] * 2
     transport = httpx.MockTransport(lambda _: httpx.Response(statuses.pop(0), headers={"Retry-After": "0"}))
     client = httpx.AsyncClient(transport=transport, base_url="http://payments.invalid")
     database = sqlite3.connect(":memory:", check_same_thread=False)
     database.execute("CREATE TABLE amounts (amount)")
 
+    worker_of_section("Send results").run_until_caught_up(cluster.bootstrap)
     worker_of_section("Rate limits", client=client).run_until_caught_up(cluster.bootstrap)
     worker_of_section("Batches", database=database).run_until_caught_up(cluster.bootstrap)
 
-    assert (statuses, cluster.topic("billing.dlq").records()) == ([], [])
+    assert (statuses, len(cluster.topic("billing.dlq").records())) == ([], 1)
+    assert [record.json() for record in cluster.topic("invoices").records()] == [{"due": 3}, {"due": 5}]
     assert database.execute("SELECT * FROM amounts").fetchall() == [(3,), (5,)]
     assert [record.value for record in cluster.topic("archive.dlq").records()] == [b"{}"]
     database.close()

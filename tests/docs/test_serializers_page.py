@@ -18,7 +18,7 @@ def test_examples_of_the_page_on_serializers_print_what_it_says() -> None:
     text = guide_and_reference("serializers.md")
     # tests/serde/test_change_serde.py runs the example that needs a database.
     examples = [example for example in EXAMPLE.findall(text) if "ChangeSerde" not in example]
-    assert len(examples) == 4
+    assert len(examples) == 5
 
     with Kafka() as kafka, ScriptedRegistry() as registry:
         printed = [run(one.replace("127.0.0.1:9092", kafka.bootstrap).replace("http://127.0.0.1:8081", registry.url)) for one in examples]
