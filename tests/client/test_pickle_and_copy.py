@@ -31,7 +31,7 @@ RECORD = ConsumerRecord("orders", 1, 7, 1_000, b"anna", {"cups": 2}, (Header("tr
 COMPILED = {ConsumerRecord: RECORD, RecordMetadata: RecordMetadata("orders", 1, 7, 1_000)}
 # Arguments by annotation. One that names another class is built from that class's constructor.
 ARGUMENTS = {
-    r"str|Key|Value|[KVT]|RowT|Any|object|TypeName": "string",
+    r"str|(Key|Value)(OrBytes)?|[KVT]|RowT|Any|object|TypeName": "string",
     r"int|float|float \| str": 3,
     r"Operation": "insert",
     r"list\[(str|RowT)\]": ["string"],
