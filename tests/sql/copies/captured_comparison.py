@@ -80,8 +80,8 @@ class History:
         self.copies = SingleTable(self.kafka.bootstrap, self.folder / "state", lambda: self.source, self.cluster.formats, MAPPED_BYTES)
 
     def scan_table(self, name, bounds):
-        index = choose_index({"key": key_layout(self.source)}, bounds.conditions, bounds.alias, self.cluster.functions)
-        return StateScan() if index is None else StateScan(index_label=index.label, index_ranges=index.ranges)
+        layouts = {"key": key_layout(self.source)}
+        return StateScan(index_read=choose_index(layouts, bounds.conditions, bounds.alias, self.cluster.functions, is_key_only=True))
 
     def outcome(self, text, *, is_kept=True, rejects_faults=False):
         """A table without a database source reads its whole topic for each query."""

@@ -5,10 +5,9 @@ A follower's versions only advance, so a session needs a check only for a `ReadP
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Mapping
 from typing import final
 
-from odradek.sql.catalog.model import Source
 from odradek.sql.followed.read_positions import SOURCES_MAX, START, ReadPosition, read_positions_text
 from odradek.sql.followed.source_follower import SourceFollower
 from odradek.sql.followed.versions import Pin, Version
@@ -51,18 +50,15 @@ class SessionVersions:
         """What the next version has to include, unless it has everything that the topics have."""
         return self._read[follower.id] if follower.id in self._unchecked else START
 
-    def at_hand(self, follower: SourceFollower, tables: Collection[Source]) -> Version | None:
-        """The version that the session may read without waiting, if any. It may lack these tables."""
-        pin = self.pins.get(follower.id)
-        if pin is not None:
-            return pin.version
-        version = follower.recent(tables)
-        return version if follower.read_position.includes(self.required(follower)) else None
+    def accepts(self, follower: SourceFollower, version: Version) -> bool:
+        """Whether neither this session nor another one of this server goes back in time with a version that is not the latest one."""
+        return follower.id not in self._unchecked and version.number >= follower.pins.read_number
 
     def keep(self, follower: SourceFollower, version: Version) -> None:
         """Call this with the version that a statement reads. The first one of a repeatable transaction stays until `release`."""
         if follower.id in self.pins:
             return
+        follower.pins.read_number = max(follower.pins.read_number, version.number)
         if follower.id in self._unchecked:
             self._unchecked.remove(follower.id)
             # After a restore of Kafka, the topics may never reach the given position.

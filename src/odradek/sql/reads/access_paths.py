@@ -19,11 +19,12 @@ from odradek.sql.views.indexes import IndexLayout
 
 
 class StoredTable(NamedTuple):
-    """A table that has state stores, or a database source's table, which has a copy."""
+    """A table that has state stores, or a copy: a database source's table, or a view in its circuit."""
 
     source: Source
     layouts: dict[str, IndexLayout]
     may_read_whole: bool = False
+    has_copy: bool = False
 
 
 class KeyRead(NamedTuple):
@@ -46,6 +47,7 @@ class Access:
     latest: Known | None = None
     # The indexes to try, starting with `path`. It is empty for whole keys.
     index_paths: Sequence[IndexPath] = ()
+    has_copy: bool = False
 
     @property
     def label(self) -> str:
@@ -92,13 +94,13 @@ def choose_access(
     if keys is not None and source.window is not None:
         return Access(source, names, keys, _window_start(conditions, ">"), _window_start(conditions, "<"))
     if keys is not None:
-        return Access(source, names, keys)
+        return Access(source, names, keys, has_copy=table.has_copy)
     # A view's column scan already stops at a LIMIT without an order.
     is_served = wanted is not None and (wanted.keys or source.upstream is not None)
     paths = choose_paths(table.layouts, conditions, wanted if is_served else None)
     if not paths and table.may_read_whole:
         paths = [whole_table_path(table.layouts)]
-    return Access(source, names, paths[0], index_paths=paths) if paths else None
+    return Access(source, names, paths[0], index_paths=paths, has_copy=table.has_copy) if paths else None
 
 
 def _window_start(conditions: Sequence[Condition], side: str) -> Known | None:

@@ -10,6 +10,7 @@ from collections import defaultdict
 from collections.abc import Hashable, Sequence
 from typing import Final, NamedTuple, final
 
+from odradek.client.admin.admin_client import wall_clock_ms
 from odradek.sql.catalog.databases import DatabaseSource
 from odradek.sql.catalog.model import Source
 from odradek.sql.copies.table_snapshot import TableSnapshot
@@ -20,7 +21,9 @@ from odradek.sql.reads.plans import ReadPlan
 from odradek.sql.reads.query_warnings import QueryWarnings
 from odradek.sql.reads.read_check import ReadCheck
 from odradek.sql.reads.tables import Tables
+from odradek.sql.reads.versions_at_hand import VersionsAtHand
 from odradek.sql.results import Rows
+from odradek.sql.running.persistent import PersistentQueries
 from odradek.sql.server.permissions import Permissions
 from odradek.sql.server.services import Services
 from odradek.sql.server.settings import CATCH_UP_MS, SqlSettings
@@ -33,7 +36,7 @@ class Clearance(NamedTuple):
     evidence: object
     warnings: Sequence[str]
     stores: dict[str, LocalTable]
-    # The followed tables of each source.
+    # The followed tables and the circuit views of each source.
     followed: Sequence[tuple[DatabaseSource, Sequence[Source]]]
 
 
@@ -42,8 +45,12 @@ _WITHOUT_SOURCES: Final = Clearance((), (), {}, ())
 
 @final
 class Clearances:
-    def __init__(self, services: Services, tables: Tables, warnings: QueryWarnings, databases: DatabaseReads) -> None:
+    def __init__(
+        self, services: Services, queries: PersistentQueries, tables: Tables, warnings: QueryWarnings, databases: DatabaseReads
+    ) -> None:
         self._services = services
+        self._queries = queries
+        self._versions = VersionsAtHand(queries, wall_clock_ms)
         self._tables = tables
         self._warnings = warnings
         self._databases = databases
@@ -64,16 +71,18 @@ class Clearances:
         evidence = self._evidence(names, permissions.caller if clearance.warnings else None)
         return clearance if evidence == clearance.evidence else None
 
-    def tables_of(self, clearance: Clearance, session: SessionVersions) -> dict[str, LocalTable | TableSnapshot] | None:
+    def tables_of(
+        self, clearance: Clearance, session: SessionVersions, *, needs_latest: bool
+    ) -> dict[str, LocalTable | TableSnapshot] | None:
         """Return None unless each source has a version for the session in which its tables have no fault. Raises SqlError."""
         tables: dict[str, LocalTable | TableSnapshot] = {**clearance.stores}
         for database, sources in clearance.followed:
             follower = self._services.followers.of(database)
-            version = session.at_hand(follower, sources)
+            version = self._versions.find(database, follower, sources, session, needs_latest=needs_latest)
             if version is None:
                 return None
             for source in sources:
-                state = version.tables.get(source.name)
+                state = None if source.name in version.detached else version.tables.get(source.name)
                 if state is None or state.snapshot.source is not source or not (version.has(source.name, None) and state.is_faultless):
                     return None
                 tables[source.name] = state.snapshot
@@ -108,7 +117,10 @@ class Clearances:
         followed: defaultdict[str, list[Source]] = defaultdict(list)
         databases = self._services.state.catalog.databases
         for source in plan.sources:
-            if source.upstream is None:
+            database = None if source.view is None else self._queries.circuits.serving(source.name)
+            if database is not None:
+                followed[database.name].append(source)
+            elif source.upstream is None:
                 table = await self._tables.local(source)
                 if table is None:
                     return None

@@ -21,6 +21,7 @@ from odradek.sql.ddl.view_commands import suggesting_view
 from odradek.sql.dialect import Dialect
 from odradek.sql.errors import SqlError
 from odradek.sql.faults import Finding
+from odradek.sql.followed.versions import TableState
 from odradek.sql.functions.registry import Functions
 from odradek.sql.planner.environment import Facts
 from odradek.sql.planner.preloading import awaited_tables
@@ -116,7 +117,7 @@ class ClientQueries:
         self.warnings = QueryWarnings(services, queries)
         self.databases = DatabaseReads(services, queries, catalogs)
         self.fresh = FreshReads(services, queries, catalogs, self.databases)
-        self.clearances = Clearances(services, tables, self.warnings, self.databases)
+        self.clearances = Clearances(services, queries, tables, self.warnings, self.databases)
         self._small_reads = SmallReads(tables)
         self._cached_functions = lru_cache(_DIALECTS_CACHED)(self._new_functions)
         self.open = OpenQueries(services.settings, services.activity.metrics)
@@ -153,6 +154,7 @@ class ClientQueries:
             whole_catalog=self.state.catalog if draft is None else draft.state.catalog,
             functions=self.functions(settings),
             is_stored=partial(self._is_stored, self.state.catalog),
+            is_versioned=self._is_versioned,
             row_count=self._services.followers.row_count if settings[SMALL_TABLE_READS] else lambda _: None,
             plans=self.plans,
             owner=(permissions.caller.principal, self.plans.generation) if draft is None else None,
@@ -162,7 +164,14 @@ class ClientQueries:
         """A table that only a transaction's draft has is read from its topic."""
         if catalog.sources.get(source.name) is not source or source.kind != "TABLE":
             return False
-        return source.upstream is not None or self._tables.is_readable(source.name)
+        return self._is_versioned(source) or self._tables.is_readable(source.name)
+
+    def _is_versioned(self, source: Source) -> bool:
+        if source.view is None:
+            return source.upstream is not None
+        # In a transaction's draft, the name can be that of another view.
+        current = self.state.catalog.sources.get(source.name)
+        return current is not None and current.topic == source.topic and self._tables.is_in_circuit(source.name)
 
     def _statement(self, query: Query, settings: SqlSettings, reads: Reads, now_us: int | None) -> _Statement:
         is_light = self._planner(settings, reads.permissions).is_light(query)
@@ -180,7 +189,7 @@ class ClientQueries:
         plan = statement.planned.plan
         if plan.is_pull and statement.query.limit is not None and not statement.settings[PULL_LIMITS]:
             raise _limit_disabled()
-        statement.reads.versioned.update(source.topic for source in plan.sources if source.upstream is not None)
+        statement.reads.versioned.update(source.topic for source in plan.sources if source.name in plan.versioned)
         for source in plan.sources:
             await statement.reads.read(source.topic)
         return statement.planned
@@ -217,7 +226,7 @@ class ClientQueries:
             if not allows(caller, AclOperation.READ, source.topic):
                 return None
         # A transaction checks its other reads for changes.
-        if permissions.versions.pins and any(source.upstream is None for source in plan.sources):
+        if permissions.versions.pins and len(plan.versioned) < len(plan.sources):
             return None
         try:
             check_login(caller)
@@ -237,7 +246,7 @@ class ClientQueries:
         if clearance is None or time.time() >= plan.expires_s:
             return None
         try:
-            tables = self.clearances.tables_of(clearance, permissions.versions)
+            tables = self.clearances.tables_of(clearance, permissions.versions, needs_latest=settings[OWN_WRITES])
             if tables is None:
                 return None
             result = run_at_hand(plan.rows, literals, arguments, tables)
@@ -338,7 +347,7 @@ class ClientQueries:
         check = ReadCheck(self.warnings, self.databases, names, statement.settings, statement.reads, statement.query)
         check.add(await self._tables.prepare(names, statement.settings))
         await check.before_read()
-        followed = self._new_followed(statement, check.watch, check.add)
+        followed = self._new_followed(statement, names, check.watch, check.add)
         # Waiting for a table, or failing to, would reveal its state.
         for topic in followed.topics:
             await statement.reads.read(topic)
@@ -351,8 +360,15 @@ class ClientQueries:
         find = partial(_source_names, statement.query, permissions.visible().catalog)
         return await permissions.thread.run_if(not statement.is_light, find)
 
-    def _new_followed(self, statement: _Statement, watch: TableWatch | None, warn: Callable[[Sequence[Finding]], None]) -> StatementTables:
-        statement.followed = StatementTables(self._services, watch, statement.settings, statement.reads.permissions, warn)
+    def _new_followed(
+        self, statement: _Statement, names: Sequence[str], watch: TableWatch | None, warn: Callable[[Sequence[Finding]], None]
+    ) -> StatementTables:
+        permissions = statement.reads.permissions
+        sources = permissions.visible().catalog.sources
+        views = [sources[name] for name in names if name in sources and sources[name].view is not None]
+        statement.followed = StatementTables(
+            self._services, self._queries, self.warnings, views, watch, statement.settings, permissions, warn
+        )
         statement.reads.versioned.update(statement.followed.topics)
         return statement.followed
 
@@ -362,7 +378,7 @@ class ClientQueries:
             return statement.followed
         names = await self._names(statement) if self.state.catalog.databases else []
         watch = self.databases.watch(names, statement.reads.permissions.caller, statement.query)
-        return self._new_followed(statement, watch, lambda _: None)
+        return self._new_followed(statement, names, watch, lambda _: None)
 
     async def _without_duckdb(self, statement: _Statement, planned: Planned, *, rejects_faults: bool) -> tuple[Route, Rows | None]:
         """Return the route that answers this run, and its rows unless that is DuckDB."""
@@ -377,7 +393,13 @@ class ClientQueries:
         if plan.scan is None:
             return Route.DUCKDB, None
         is_costly = not plan.is_light or plan.scan.computes_values
-        rows = await plan.scan.run(self._tables, planned.literals, planned.arguments, settings, thread if is_costly else None)
+        reader: Tables | TableState | None = self._tables
+        if plan.versioned:
+            followed = await self._followed(statement)
+            await followed.verify()
+            reader = await followed.state_of(plan.sources[0])
+        assert reader is not None, "only a table is read from its topic instead"
+        rows = await plan.scan.run(reader, planned.literals, planned.arguments, settings, thread if is_costly else None)
         rows.warnings += plan.warnings
         return plan.route, rows
 
@@ -401,7 +423,7 @@ class ClientQueries:
             self._queries.demand(push.plan.sources)
             awaited = push.plan.sources if isinstance(push, Follower) else awaited_tables(push.plan)
             check = ReadCheck(self.warnings, self.databases, push.plan.sources, settings, reads)
-            check.add(await self._tables.prepare(awaited, settings))
+            check.add(await self._tables.prepare(awaited, settings, reads_topics=True))
             await check.before_read()
             push.rows.rejects_faults = check.rejects_faults
             rows = await check.attach(keep(await push.start()))
@@ -504,13 +526,16 @@ class ClientQueries:
 
         def scan_table(name: str, bounds: Bounds) -> StateScan:
             source = catalog.sources[name]
-            layouts = index_layouts(source, catalog)
-            index = choose_index(layouts, bounds.conditions, bounds.alias, functions, has_text_times=bounds.has_text_times)
-            return StateScan(
-                lambda: tables.batches(source, settings, index) if tables.is_readable(name) else None,
-                index and index.label,
-                None if index is None else index.ranges,
+            is_versioned = self._is_versioned(source)
+            index = choose_index(
+                index_layouts(source, catalog, has_copy=is_versioned),
+                bounds.conditions,
+                bounds.alias,
+                functions,
+                has_text_times=bounds.has_text_times,
+                is_key_only=source.upstream is not None,
             )
+            return StateScan(lambda: tables.batches(source, settings, index) if tables.is_readable(name) else None, index, is_versioned)
 
         return QueryContext(
             catalog=catalog,

@@ -43,6 +43,7 @@ class ColumnScan:
         self._mask = None if where is None else _mask_of(where, projection)
         self._filter_inputs = projection.used_names([] if where is None else [where])
         self._projection_inputs = projection.used_names(projection.outputs)
+        self.used_names = self._filter_inputs | self._projection_inputs
         selected = [position for position in projection.selected_positions if position is not None]
         self._selected = selected if len(selected) == len(projection.outputs) else None
 

@@ -1,7 +1,8 @@
-"""Fetches the rows of one read from a snapshot of a followed table."""
+"""Fetches the rows of one read from a snapshot of a followed table, or of a view that runs in a circuit."""
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from functools import partial
 
 from odradek.sql.copies.block_files import DamagedCopy
@@ -19,6 +20,11 @@ from odradek.sql.types.sql_types import Row
 
 def read_copy(snapshot: TableSnapshot, access: Access, read: KeyRead | IndexRead, rows_max: int, *, may_verify: bool) -> list[Row]:
     """Raises DamagedCopy and NotSmall. Without `may_verify`, it raises TooSlow for a file whose checksum has yet to be verified."""
+    return read_columns(snapshot, access.names, read, rows_max, may_verify=may_verify)
+
+
+def read_columns(snapshot: TableSnapshot, names: Sequence[str], read: KeyRead | IndexRead, rows_max: int, *, may_verify: bool) -> list[Row]:
+    """Like `read_copy`."""
     opened = OpenBlocks(may_verify)
     try:
         if isinstance(read, KeyRead):
@@ -33,14 +39,17 @@ def read_copy(snapshot: TableSnapshot, access: Access, read: KeyRead | IndexRead
         raise TooSlow from None
     if entries is None:
         raise NotSmall
-    return snapshot.rows_at(entries, access.names)
+    return snapshot.rows_at(entries, names)
 
 
 def _by_keys(snapshot: TableSnapshot, read: KeyRead, rows_max: int, opened: OpenBlocks) -> list[Entry] | None:
     if len(read.keys) > rows_max:
         return None
-    find = snapshot.search.find
-    return [entry for key in sorted(map(snapshot.layout.stored_key, read.keys)) if (entry := find(key, opened)) is not None]
+    find, keys = snapshot.search.find, list(map(snapshot.layout.stored_key, read.keys))
+    # A view's rows are in the order of the query's keys, as those of a state store are.
+    if snapshot.source.view is None:
+        keys.sort()
+    return [entry for key in keys if (entry := find(key, opened)) is not None]
 
 
 def _by_index(snapshot: TableSnapshot, read: IndexRead, rows_max: int, opened: OpenBlocks) -> list[Entry] | None:

@@ -1,15 +1,15 @@
 """Lets a query read the tables of a database source only while they equal the database's, directly or through views.
 
 The connector announces a snapshot or a repair in its catalog before it writes the first such event. A query waits for their end.
-One that reads a view fails if another has started by the time it has read its rows, or if a column that it may use has changed meanwhile.
-One that reads only tables has a version of them, which no later change affects.
+One that reads only tables and the views of a circuit has a version of them, which no later change affects. One that reads any other view
+fails if another repair has started by the time it has read its rows, or if a column that it may use has changed meanwhile.
 A fill, which follows an added, dropped or renamed column, concerns only the reads that may use that column.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
 from itertools import zip_longest
 from typing import Final, NamedTuple, TypeAlias, final
@@ -27,6 +27,7 @@ from odradek.sql.ddl.view_migrations import outdated_columns
 from odradek.sql.ddl.view_query import view_plan_of
 from odradek.sql.errors import SqlError
 from odradek.sql.faults import INCOMPLETE, Finding
+from odradek.sql.followed.versions import Version
 from odradek.sql.reads.used_columns import combined, used_columns
 from odradek.sql.running.persistent import PersistentQueries
 from odradek.sql.server.permissions import Permissions
@@ -339,11 +340,16 @@ class TableWatch:
         tables = (table for table in self._inputs if table.table.name in self._names)
         return [TableRead(table.table, table.database, table.used, self._at_start[table.table.name] is not None) for table in tables]
 
-    def note_version(self, name: str, described: CatalogTable | None) -> None:
-        """A table that also feeds a view of this read still has to stay ready."""
-        feeds_view = any(table.table.name == name != read for read in self._names for table in self._reads.lineage(read).inputs)
-        if described is not None and not feeds_view:
-            self._in_version[name] = described
+    def note_version(self, version: Version, names: Collection[str]) -> None:
+        """These tables and views are read at the version's commit. A table that also feeds another view still has to stay ready."""
+        self._behind = [name for name in self._behind if name not in names]
+        inputs = {name: {table.table.name for table in self._reads.lineage(name).inputs} for name in self._names}
+        covered = {table for name in names for table in inputs.get(name, ())}
+        covered -= {table for name in self._names if name not in names for table in inputs[name]}
+        for name in covered:
+            described = version.described(name)
+            if described is not None:
+                self._in_version[name] = described
 
     async def findings(self, *, is_push: bool) -> list[Finding]:
         """A push query continues through a repair, whose changes it receives. Raises ClientError."""
@@ -381,7 +387,7 @@ class TableWatch:
             elif problem := self._reads.catalog_of(table).problem:
                 yield topics, f"The state of {name} is unknown: {problem}.", False
             elif name in self._in_version:
-                if _uses_any(table, _changed_columns(table, self._in_version[name])):
+                if name in self._names and _uses_any(table, _changed_columns(table, self._in_version[name])):
                     yield topics, f"The columns of {name} have changed during this query. Run the query again.", True
             elif verdicts or described is None:
                 yield from ((topics, verdict.text, verdict.action is Action.WAIT) for verdict in verdicts)

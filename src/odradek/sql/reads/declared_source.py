@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Sequence
+from functools import partial
 from itertools import islice
 from typing import Any, Final, NamedTuple, TypeAlias, final
 
@@ -27,6 +28,8 @@ from odradek.sql.errors import FormatError
 from odradek.sql.followed.versions import TableState
 from odradek.sql.formats.codecs import Formats
 from odradek.sql.functions.values import hashable
+from odradek.sql.reads.index_reads import IndexRead
+from odradek.sql.reads.view_rows import indexed_rows, scanned_ranges
 from odradek.sql.rows.source_rows import key_reader, query_columns, record_reader, source_columns
 from odradek.sql.types.sql_types import Row
 
@@ -38,7 +41,7 @@ _TABLE_HINT: Final = "A materialized view, or a table that CREATE TABLE AS or CR
 
 # The timestamp of a record, and its row or None for a tombstone.
 _Version: TypeAlias = tuple[int, Row | None]
-# Returns the rows of a database source's table in the statement's version, or None if they have to be read from its topic.
+# Returns the rows of a database source's table or view in the statement's version, or None if they have to be read from its topic.
 FollowedTable: TypeAlias = Callable[[model.Source], Coroutine[Any, Any, TableState | None]]
 
 
@@ -46,8 +49,9 @@ class StateScan(NamedTuple):
     """`open` runs on the event loop. It returns rows of keys, window bounds, values and ROWTIME, or None if no store has the table."""
 
     open: Callable[[], AsyncIterator[Batch | pa.RecordBatch] | None] = lambda: None
-    index_label: str | None = None
-    index_ranges: Sequence[tuple[bytes, bytes]] | None = None
+    index_read: IndexRead | None = None
+    # Whether the statement's version has the rows instead.
+    is_versioned: bool = False
 
 
 @final
@@ -82,7 +86,7 @@ class DeclaredSource:
         if source.kind == "TABLE":
             if (scan := self._from_state(used, bounds)) is not None:
                 return scan
-            if self._followed is not None:
+            if self._followed is not None and source.upstream is not None:
                 return self._from_copy(used, bounds, self._followed)
             # A later record may replace one that lies within the bounds, even from another partition, so a table cannot skip any.
             bounds = Bounds()
@@ -104,7 +108,10 @@ class DeclaredSource:
         stored = [*schema.keys, *bounds, *(column for column in schema.columns if column.part != "key"), model.ROWTIME]
         if any(self.columns[index] not in stored for index in used):
             return None
-        scan = self._scan_state(wanted)
+        scan, name = self._scan_state(wanted), self._source.name
+        label = f"read the view {name} by {scan.index_read.label}" if scan.index_read else f"scan the state of table {name}"
+        if scan.is_versioned and self._source.view is not None and self._followed is not None:
+            return Scan(label, partial(self._from_circuit, used, scan.index_read, self._followed))
 
         async def opened() -> AsyncIterator[Batch | pa.RecordBatch] | None:
             return scan.open()
@@ -123,13 +130,20 @@ class DeclaredSource:
                 else:
                     yield ColumnBatch(len(batch), [batch.column(position) for position in positions])
 
-        name = self._source.name
-        return Scan(f"read the view {name} by {scan.index_label}" if scan.index_label else f"scan the state of table {name}", produce)
+        return Scan(label, produce)
+
+    def _from_circuit(self, used: Sequence[int], index: IndexRead | None, followed: FollowedTable) -> Iterator[Batch | ColumnBatch]:
+        names = [self.columns[position].name for position in used]
+        state = self._bridge.call(followed(self._source))
+        assert state is not None, "only a table is read from its topic instead"
+        state.check_columns(self._source, names)
+        found = indexed_rows(state.snapshot, names, index)
+        return state.snapshot.select(names, scanned_ranges(index)) if found is None else in_batches(found)
 
     def _from_copy(self, used: Sequence[int], bounds: Bounds, followed: FollowedTable) -> Scan:
-        source, by_key = self._source, self._scan_state(bounds)
+        source, by_key = self._source, self._scan_state(bounds).index_read
         names = [self.columns[index].name for index in used]
-        key_ranges = ALL_KEYS if by_key.index_ranges is None else by_key.index_ranges
+        key_ranges = scanned_ranges(by_key)
 
         def produce() -> Iterator[ColumnBatch]:
             state = self._bridge.call(followed(source))
@@ -139,8 +153,8 @@ class DeclaredSource:
             state.report(names, self._run)
             return state.snapshot.select(names, key_ranges)
 
-        if by_key.index_label:
-            return Scan(f"read the table {source.name} by {by_key.index_label}", produce)
+        if by_key is not None:
+            return Scan(f"read the table {source.name} by {by_key.label}", produce)
         return Scan(f"scan the copy of table {source.name}", produce)
 
     def _reader(self, used: Sequence[int]) -> Callable[[ConsumerRecord], Row | None]:

@@ -33,6 +33,7 @@ from odradek.sql.server.permissions import Permissions
 from odradek.sql.server.services import Services
 from odradek.sql.server.settings import DENIED_OVERRIDES, OWN_WRITES, OWN_WRITES_POSITION, OWN_WRITES_TIMEOUT_MS, SqlSettings
 from odradek.sql.sources.source_catalogs import SourceCatalog, SourceCatalogs
+from odradek.sql.syntax.expressions import ColumnRef
 from odradek.sql.syntax.parameters import nodes_of
 from odradek.sql.syntax.queries import CommonTable, Query, SourceRef
 
@@ -139,10 +140,16 @@ class FreshReads:
         """Whether a read of these sources need not wait, because they have reached the session's position. Raises SqlError."""
         if not sources:
             return True
-        names = {None if source.upstream is None else source.upstream.database for source in sources}
-        if len(names) > 1 or None in names:
-            return False
-        return _has_position(self._services.followers.of_table(sources[0], self._services.state.catalog), permissions.versions)
+        names = set(map(self._versioning_source, sources))
+        database = self._services.state.catalog.databases.get(names.pop() or "")
+        return not names and database is not None and _has_position(self._services.followers.of(database), permissions.versions)
+
+    def _versioning_source(self, source: Source) -> str | None:
+        """The name of the database source whose versions have a table or a view. A read waits for a view's pending replacement."""
+        if source.view is None:
+            return source.database
+        database = None if self._services.state.replacements else self._queries.circuits.serving(source.name)
+        return None if database is None else database.name
 
     async def await_sources(
         self, query: Query, permissions: Permissions, settings: SqlSettings, searched: Sequence[DatabaseSource] = ()
@@ -157,9 +164,9 @@ class FreshReads:
             await self._authorize(names, permissions)
         databases = list({database.name: database for database in (*databases, *searched) if not database.is_dropping}.values())
         sources = self._services.state.catalog.sources
-        upstreams = [sources[name].upstream for name in names if name in sources]
-        # A position belongs to one source, and shows neither that the source has noticed a new table nor that a view's topics have it.
-        uses_position = bool(permissions.versions.position()) and len(databases) == 1 and None not in upstreams
+        versioning = [self._versioning_source(sources[name]) for name in names if name in sources]
+        # A position belongs to one source, and shows neither that the source has noticed a new table nor that a Streams view has it.
+        uses_position = bool(permissions.versions.position()) and len(databases) == 1 and None not in versioning
         # An unknown name can mean any table of a searched source, through a view of its database.
         has_unknown_name = _has_unknown_name(query, permissions)
         uses_position = uses_position and not has_unknown_name
@@ -172,7 +179,7 @@ class FreshReads:
                 if uses_position and await _reaches_position(follower, permissions.versions):
                     continue
                 output = await self._pass_barrier(database)
-            if has_unknown_name or any(upstream is not None and upstream.database == database.name for upstream in upstreams):
+            if has_unknown_name or database.name in versioning:
                 async with _limited(deadline_s, settings, "its tables have not reached the source's last commit", "Run the query again."):
                     await follower.await_topics(output)
                 permissions.versions.confirmed[follower.id] = permissions.versions.position()
@@ -199,7 +206,7 @@ class FreshReads:
         ):
             await self._databases.prepare(query, permissions, settings)
         async with _limited(deadline_s, settings, "a view has not processed the changes yet", "SHOW VIEWS has its progress."):
-            await self._catch_up(self._databases.inputs(query, permissions)[0])
+            await self._catch_up(self._databases.inputs(query, permissions)[0], reads_topics=_reads_topics(query))
 
     def _barrier(self, database: DatabaseSource) -> _Barrier:
         prefix, catalog = database.topic_prefix, self._catalogs.of(database)
@@ -214,11 +221,16 @@ class FreshReads:
         for topic in [sources[name].topic for name in names]:
             await permissions.read(topic)
 
-    async def _catch_up(self, names: Sequence[str]) -> None:
+    def _views_among(self, names: Sequence[str]) -> list[str]:
+        sources = self._services.state.catalog.sources
+        return [name for name in names if name in sources and sources[name].view is not None]
+
+    async def _catch_up(self, names: Sequence[str], *, reads_topics: bool) -> None:
         self._queries.demand(names)
+        awaits_topics = reads_topics or any(self._queries.circuits.serving(name) is None for name in self._views_among(names))
         while True:
             feeding = self._queries.upstream(names)
-            await self._queries.catch_up(names, is_urgent=True)
+            await self._queries.catch_up(names, is_urgent=True, awaits_topics=awaits_topics)
             # Otherwise a view has switched to its replacement meanwhile.
             if [deployment.query.id for deployment in self._queries.upstream(names)] == [deployment.query.id for deployment in feeding]:
                 break
@@ -255,6 +267,12 @@ async def _reaches_position(follower: SourceFollower, session: SessionVersions) 
             async with asyncio.timeout(POSITION_WAIT_S):
                 await follower.await_position(position)
     return _has_position(follower, session)
+
+
+def _reads_topics(query: Query) -> bool:
+    """Whether a query may read a view from its topic."""
+    names = (node.name for node in nodes_of(query) if isinstance(node, ColumnRef))
+    return query.emit is not None or any(name.upper() in ("ROWPARTITION", "ROWOFFSET") for name in names)
 
 
 def _has_unknown_name(query: Query, permissions: Permissions) -> bool:

@@ -47,7 +47,7 @@ class IndexRead(NamedTuple):
     label: str
     layout: IndexLayout
     ranges: list[Range]
-    # A secondary index of a followed table. It is empty for the table's key, and for a view.
+    # A secondary index of a copy. It is empty for the key, and for state stores.
     index_columns: IndexColumns = ()
     first: FirstRows | None = None
 
@@ -110,10 +110,10 @@ class IndexPath:
         return IndexRead(self.label, self._layout, ranges, self._index_columns, first)
 
 
-def index_layouts(source: Source, catalog: Catalog) -> dict[str, IndexLayout]:
+def index_layouts(source: Source, catalog: Catalog, *, has_copy: bool) -> dict[str, IndexLayout]:
     """The indexes of a view or of a database source's table, by their names in EXPLAIN. Of equally good ones, the first is used."""
     schema, key = source.schema, key_index_columns(source.schema)
-    if source.upstream is not None:
+    if has_copy:
         layouts = {_KEY: IndexLayout(schema, key, len(key))}
         for names, name in sorted(index_definitions(source, catalog).items(), key=lambda definition: len(definition[0])):
             layouts[f"index {name}"] = IndexLayout(schema, (*names, *key), len(names))
@@ -222,15 +222,21 @@ def _is_approximate(column: SortedColumn) -> bool:
 
 
 def choose_index(
-    layouts: Mapping[str, IndexLayout], conditions: Sequence[Expression], alias: str, functions: Functions, *, has_text_times: bool = False
+    layouts: Mapping[str, IndexLayout],
+    conditions: Sequence[Expression],
+    alias: str,
+    functions: Functions,
+    *,
+    has_text_times: bool = False,
+    is_key_only: bool = False,
 ) -> IndexRead | None:
-    """For a scan of DuckDB, whose `conditions` compare the columns of `alias` with constants. It uses only the key of a followed table."""
+    """For a scan of DuckDB, whose `conditions` compare the columns of `alias` with constants."""
 
     def column_of(expression: Expression) -> str | None:
         return expression.name if type(expression) is ColumnRef and expression.source in (None, alias) else None
 
     scope = Scope(lambda _: None, functions, standard=True)
-    usable = {name: layout for name, layout in layouts.items() if name == _KEY or not layout.own_count}
+    usable = {name: layout for name, layout in layouts.items() if name == _KEY or not is_key_only}
     paths = choose_paths(usable, [Condition(condition, column_of, scope) for condition in conditions], has_text_times=has_text_times)
     read = paths[0].read(()) if paths else None
-    return None if read is None or read.index_columns else read
+    return None if read is None or (is_key_only and read.index_columns) else read

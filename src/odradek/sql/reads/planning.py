@@ -2,7 +2,7 @@
 
 1. A row plan, if there is no table, or if a key or an index narrows each one (constant, lookup, index).
    Failing that, a row plan that also reads whole followed tables, if those are small now (small table).
-2. A column scan, if the query filters and projects one table that has state stores.
+2. A column scan, if the query filters and projects one view, or one table that has state stores.
 3. DuckDB. A query that may name a topic is bound on this route, because its columns come from the topic's records.
 """
 
@@ -66,6 +66,8 @@ class Planner:
     functions: Functions
     # Whether the state stores or the copy of a source can be read.
     is_stored: Callable[[Source], bool]
+    # Whether a statement reads a source from a version: a followed table, or a view that runs in a circuit.
+    is_versioned: Callable[[Source], bool] = lambda source: source.upstream is not None
     # The rows of a followed table. None for any other source, and for a table that has not been loaded.
     row_count: Callable[[Source], int | None] = lambda _: None
     plans: PlanCache
@@ -163,9 +165,7 @@ class Planner:
     def _new_plan(self, written: Query, query: Query, bound: BoundQuery, shape: Shape, pulled: Source | None) -> ReadPlan:
         names = tuple(sorted({table_of(scan).reference.full_name for scan in bound.scans}))
         sources = [self.whole_catalog.sources[name] for name in names]
-        stored = {
-            source.name: StoredTable(source, index_layouts(source, self.whole_catalog)) for source in sources if self.is_stored(source)
-        }
+        stored = {source.name: self._stored_table(source) for source in sources if self.is_stored(source)}
         columns = bound.query.columns
         if pulled is not None:
             assert isinstance(query, Select)
@@ -191,6 +191,7 @@ class Planner:
             sources=sources,
             names=names,
             stored=frozenset(stored),
+            versioned=frozenset(source.name for source in sources if self.is_versioned(source)),
             small=small,
             literals=shape.literals,
             variables=frozenset() if executor is None or keeps_literals else executor.arguments.variables(),
@@ -200,6 +201,10 @@ class Planner:
             rows=rows,
             scan=scan,
         )
+
+    def _stored_table(self, source: Source) -> StoredTable:
+        has_copy = self.is_versioned(source)
+        return StoredTable(source, index_layouts(source, self.whole_catalog, has_copy=has_copy), has_copy=has_copy)
 
     def _row_plan(self, bound: BoundQuery, shape: Shape, tables: dict[str, StoredTable], *, is_pull: bool) -> RowPlan | None:
         try:

@@ -66,6 +66,8 @@ class ReadPlan:
     sources: Sequence[Source] = ()
     names: tuple[str, ...] = ()
     stored: frozenset[str] = frozenset()
+    # Those that it reads from the statement's versions.
+    versioned: frozenset[str] = frozenset()
     # The names of the small tables among them. None if the plan does not depend on that.
     small: frozenset[str] | None = None
     # Those of the query that was bound. Another query may have other values at the indexes in `variables`.

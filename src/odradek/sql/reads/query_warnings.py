@@ -110,11 +110,17 @@ class QueryWarnings:
         found += self._view_verdicts((source,))
         for query_id in self._feeding((source,)):
             runner, due_s = self._queries.runners.get(query_id), self._due_s.get(query_id, 0)
-            if runner is None or runner.running is None or runner.has_failed or runner.denial or self._now_s() >= due_s:
+            if runner is None or runner.has_failed or runner.denial or self._now_s() >= due_s:
                 return None
             if self._now_s() >= due_s - _EARLY_REFRESH_S:
                 self._refresh_early(query_id)
-            found += (due_s, runner.running.instance, tuple(runner.warnings), self._services.processing_log.examples(query_id))
+            found += (due_s, tuple(runner.warnings), self._services.processing_log.examples(query_id))
+            if runner.is_in_circuit and (of_circuit := runner.evidence()) is not None:
+                found.append(of_circuit)
+                continue
+            if runner.running is None:
+                return None
+            found.append(runner.running.instance)
             if runner.view is not None:
                 counts: _TaskCounts = {}
                 for worker in runner.running.instance.loop_workers():
@@ -194,6 +200,20 @@ class QueryWarnings:
             else:
                 found += [fault._replace(text=f"{query_id}: {fault.text}") for fault in faults]
         return found
+
+    def shown_faults(self, view: str, faults: Sequence[Finding], caller: Caller) -> list[Finding]:
+        """Hide the faults of a view's version as `faults` does. Each starts with the id of a query that feeds the view."""
+        if not faults or not caller.has_acls:
+            return list(faults)
+        feeding = self._feeding((view,))
+        prefixes = tuple(f"{query_id}: " for query_id in feeding if _sees_details(caller, self._state.deployments[query_id]))
+        hidden = Finding(_HIDDEN.format("has errors"), INCOMPLETE)
+        return [fault if fault.text.startswith(prefixes) else hidden for fault in faults]
+
+    def is_stopped(self, view: str) -> bool:
+        """Whether the readers of a view get a warning that it, or a query that feeds it, does not run."""
+        runners = map(self._queries.runners.get, self._feeding((view,)))
+        return any(runner is not None and (runner.has_failed or runner.denial or runner.status == "PAUSED") for runner in runners)
 
     async def of_query(self, query_id: str) -> list[str]:
         await self._services.processing_log.read_recent()

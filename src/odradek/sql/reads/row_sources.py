@@ -94,9 +94,11 @@ def plan_scan(
         raise NeedsDuckDb
     names = {field: column.name for field, column in zip(item.fields, scan.table.columns, strict=True)}
     used = {scan.table.columns[index].name: item.fields[index] for index in sorted(scan.used)}
-    stored = list(used) if table.source.upstream else [column.name for column in stored_columns(table.source)]
-    if not used.keys() <= set(stored):
+    stored = [column.name for column in stored_columns(table.source)]
+    if table.source.upstream is None and not used.keys() <= set(stored):
         raise NeedsDuckDb
+    if table.has_copy:
+        stored = list(used)
 
     def condition_of(scalar: tree.Scalar) -> Condition:
         def column_of(expression: Expression) -> str | None:

@@ -300,6 +300,5 @@ class _RunningQuery:
             name = similar[0]
         self._bridge.call(context.guard.read(declared[name].topic))
         source = declared[name]
-        followed = None if source.upstream is None else context.followed_table
-        scan_state = partial(context.scan_table, name)
+        scan_state, followed = partial(context.scan_table, name), context.followed_table
         return DeclaredSource(source, scan_state, self._topics, context.formats, self._bridge, self._run, context.copies, followed)

@@ -1,6 +1,6 @@
 """Runs a row plan, and fetches its rows.
 
-Rows are *at hand* if this event loop can read them without waiting. Those of a followed table are in the statement's version.
+Rows are *at hand* if this event loop can read them without waiting. Those of a copy are in the statement's version.
 For any other table, the plan runs without them and notes its reads, and then runs again with their rows. A join takes one such round for
 each table.
 """
@@ -74,7 +74,7 @@ class SmallReads:
     async def run(
         self, planned: Planned, followed: Mapping[str, TableState], settings: SqlSettings, thread: UserThread, *, rejects_faults: bool
     ) -> Result:
-        """`followed` has the followed tables by name. Raises SqlError, ClientError and NotSmall."""
+        """`followed` has the copies by name. Raises SqlError, ClientError and NotSmall."""
         plan = planned.plan.rows
         assert plan is not None
         of_copies = Run(settings[ADHOC_BYTES], is_strict=settings[ADHOC_STRICT], rejects_faults=rejects_faults)
@@ -120,13 +120,15 @@ class SmallReads:
 async def _checked_copies(plan: RowPlan, followed: Mapping[str, TableState], run: Run, thread: UserThread) -> dict[str, TableSnapshot]:
     """Report the faults of the followed tables that a plan reads, and return their rows by name."""
     copies = {}
-    for source in {access.source.name: access.source for access in plan.accesses if access.source.upstream is not None}.values():
+    for source in {access.source.name: access.source for access in plan.accesses if access.has_copy}.values():
         state = followed.get(source.name)
         if state is None:
             raise NotSmall
         names = sorted({name for access in plan.accesses if access.source is source for name in access.names})
         state.check_columns(source, names)
-        await thread.run(state.report, names, run)
+        # `StatementTables` has reported the faults of a view.
+        if source.view is None:
+            await thread.run(state.report, names, run)
         copies[source.name] = state.snapshot
     return copies
 
@@ -161,7 +163,7 @@ class _Rounds:
         return None if self.missing else result
 
     def _fetch(self, access: Access, read: _Read, rows_max: int, *, may_verify: bool) -> list[Row]:
-        if access.source.upstream is not None:
+        if access.has_copy:
             return read_copy(self._copies[access.source.name], access, read, rows_max, may_verify=may_verify)
         key = access, repr(read) if isinstance(read, KeyRead) else read.identity
         if key not in self.fetched:

@@ -1,4 +1,4 @@
-"""Filters and projects one table that has state stores, however many rows that takes. It reads a view's copy if it can, and else pages."""
+"""Filters and projects one view or one table with state stores, however many rows that takes. It reads columns if it can, else pages."""
 
 from __future__ import annotations
 
@@ -17,12 +17,16 @@ from odradek.sql.binder.semantics import semantics_of
 from odradek.sql.catalog.model import Source
 from odradek.sql.codegen.compiler import text_samples
 from odradek.sql.codegen.writer import failing
+from odradek.sql.copies.table_snapshot import TableSnapshot
 from odradek.sql.errors import SqlError
+from odradek.sql.followed.versions import TableState
 from odradek.sql.functions.registry import Functions
 from odradek.sql.reads import row_runs
 from odradek.sql.reads.access_paths import KeyRead
 from odradek.sql.reads.arguments import Arguments
+from odradek.sql.reads.bound_queries import stored_columns
 from odradek.sql.reads.column_scans import ColumnScan, RowFunction
+from odradek.sql.reads.copy_reads import read_columns
 from odradek.sql.reads.index_ranges import MIRRORED
 from odradek.sql.reads.index_reads import IndexRead
 from odradek.sql.reads.key_ranges import key_range
@@ -31,6 +35,7 @@ from odradek.sql.reads.query_shapes import Shape
 from odradek.sql.reads.row_plans import RowPlan
 from odradek.sql.reads.row_runs import RowRun, report_to_current_run
 from odradek.sql.reads.tables import Tables
+from odradek.sql.reads.view_rows import indexed_rows, scanned_ranges, stored_batches
 from odradek.sql.reads.view_snapshots import ViewSnapshots
 from odradek.sql.results import Rows
 from odradek.sql.server.settings import RANGE_SCANS, TABLE_SCANS, SqlSettings
@@ -41,6 +46,7 @@ from odradek.sql.user_threads import UserThread
 
 # A query that reaches its LIMIT within this many rows of a view does not justify a copy of all of them.
 _PREVIEW_ROWS_MAX: Final = 10_000
+_PAGE_ROWS: Final = 1_000
 
 
 class _Compiled(NamedTuple):
@@ -72,6 +78,7 @@ class TableScan:
         self._select = select
         self._columns = columns
         self._source = source
+        self._stored_names = [column.name for column in stored_columns(source)]
         self._functions = functions
         self._is_pull = is_pull
         self._access = None if narrowed is None else narrowed.accesses[0]
@@ -101,8 +108,12 @@ class TableScan:
         where = replace(where, expression=expression, written=written)
         return _Compiled(projection, where, projection.compile_filter(where))
 
-    async def run(self, tables: Tables, literals: Row, arguments: Row, settings: SqlSettings, thread: UserThread | None) -> Rows:
-        """Without `thread`, the query must be light. Raises SqlError."""
+    async def run(
+        self, tables: Tables | TableState, literals: Row, arguments: Row, settings: SqlSettings, thread: UserThread | None
+    ) -> Rows:
+        """A view that runs in a circuit is read from its state. Without `thread`, the query must be light. Raises SqlError."""
+        if isinstance(tables, TableState):
+            tables.check_columns(self._source, self._stored_names)
         read = None if self._access is None else self._access.read(arguments)
         is_exact = read is not None and self._access is not None and self._access.is_exact
         compile_functions = partial(self._compile, literals, needs_filter=not is_exact)
@@ -110,13 +121,18 @@ class TableScan:
         evaluation = _Evaluation(thread, is_pull=self._is_pull)
         if not isinstance(read, KeyRead):
             return self._scan(tables, compiled, evaluation, read, settings)
-        with closing(ViewSnapshots()) as snapshots:
-            stored = await tables.within(snapshots).lookup(self._source, read.keys, settings, read.times)
+        if isinstance(tables, TableState):
+            stored = await asyncio.to_thread(read_columns, tables.snapshot, self._stored_names, read, len(read.keys), may_verify=True)
+        else:
+            with closing(ViewSnapshots()) as snapshots:
+                stored = await tables.within(snapshots).lookup(self._source, read.keys, settings, read.times)
         rows = Rows.of(self._columns, (await evaluation.results(stored, compiled.filter_and_project))[: self._select.limit])
         rows.warnings = evaluation.finish()
         return rows
 
-    def _scan(self, reader: Tables, compiled: _Compiled, evaluation: _Evaluation, index: IndexRead | None, settings: SqlSettings) -> Rows:
+    def _scan(
+        self, reader: Tables | TableState, compiled: _Compiled, evaluation: _Evaluation, index: IndexRead | None, settings: SqlSettings
+    ) -> Rows:
         source, limit = self._source, self._select.limit
         where = None if compiled.where is None else compiled.where.written
         is_restricted = self._is_pull or semantics_of(self._functions).restricts_table_scans
@@ -125,6 +141,8 @@ class TableScan:
                 "WHERE clause missing key column for disjunct." if where else "Missing WHERE clause.",
                 hint=f"Pull queries require a WHERE clause that includes a key equality expression, unless {TABLE_SCANS.name}=true.",
             )
+        if isinstance(reader, TableState):
+            return self._scan_snapshot(reader.snapshot, compiled, evaluation, index)
         snapshots = ViewSnapshots()
         # The stored keys of a view are not in the order of their values.
         keys = key_range(where, source.schema.keys[0]) if len(source.schema.keys) == 1 and not source.view else None
@@ -149,6 +167,29 @@ class TableScan:
 
         rows = Rows(self._columns, _limited(results(), limit, evaluation), warnings=evaluation.warnings)
         rows.on_close.append(snapshots.close)
+        return rows
+
+    def _scan_snapshot(self, snapshot: TableSnapshot, compiled: _Compiled, evaluation: _Evaluation, index: IndexRead | None) -> Rows:
+        thread = evaluation.thread
+
+        async def results() -> AsyncIterator[list[Row] | pa.Table]:
+            evaluate = partial(evaluation.results, check=rows.check_running)
+            if index is not None and index.index_columns:
+                found = await asyncio.to_thread(indexed_rows, snapshot, self._stored_names, index)
+                if found is not None:
+                    for start in range(0, len(found), _PAGE_ROWS):
+                        yield await evaluate(found[start : start + _PAGE_ROWS], compiled.filter_and_project)
+                    return
+            plan = partial(ColumnScan, *compiled, thread)
+            scan = await thread.run(plan) if thread else plan()
+            for batch in stored_batches(snapshot, self._stored_names, scan.used_names, scanned_ranges(index)):
+                if isinstance(batch, list):
+                    yield await evaluate(batch, compiled.filter_and_project)
+                else:
+                    async for result in scan.results([batch], evaluate, lambda: rows.accepts_tables):
+                        yield result
+
+        rows = Rows(self._columns, _limited(results(), self._select.limit, evaluation), warnings=evaluation.warnings)
         return rows
 
 

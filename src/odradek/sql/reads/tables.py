@@ -69,21 +69,26 @@ class Tables:
         """Return a reader for one statement. Otherwise each page or key of a view with whole transactions can be of another commit."""
         return Tables(self._services, self._queries, self._peers, snapshots)
 
-    async def prepare(self, sources: Collection[str], settings: SqlSettings) -> list[Finding]:
-        """Start the queries that feed these sources if necessary, and let them catch up."""
+    async def prepare(self, sources: Collection[str], settings: SqlSettings, *, reads_topics: bool = False) -> list[Finding]:
+        """Start the queries that feed these sources if necessary, and let them catch up.
+
+        With `reads_topics`, also let a circuit publish what a SELECT can already see.
+        """
         self._queries.demand(sources)
         if self._services.state.replacements:
             with suppress(TimeoutError):
                 async with asyncio.timeout(_SWITCH_WAIT_S):
                     while any(self._services.state.phase_of(name) == "SWITCHING" for name in sources):
                         await asyncio.sleep(_RETRIES_S.after(0))
-        cold = [runner for name in sources if (runner := self._runner(name)) is not None and not runner.is_warm]
-        if not (wait_ms := settings[CATCH_UP_MS] or (_FIRST_CATCH_UP_MS if cold else 0)):
+        runners = {name: runner for name in sources if (runner := self._runner(name)) is not None}
+        cold = [runner for runner in runners.values() if not runner.is_warm]
+        awaits_topics = any(runner.is_in_circuit and (reads_topics or not self.is_in_circuit(name)) for name, runner in runners.items())
+        if not (wait_ms := settings[CATCH_UP_MS] or (_FIRST_CATCH_UP_MS if cold or (awaits_topics and reads_topics) else 0)):
             return []
         found = []
         try:
             async with asyncio.timeout(wait_ms / 1_000):
-                await self._queries.catch_up(sources)
+                await self._queries.catch_up(sources, awaits_topics=awaits_topics)
         except TimeoutError:
             text = f"The result may be incomplete: the queries that feed it did not catch up within {wait_ms / 1_000:g} s."
             # A view that has finished its backfill is merely behind, unless the reader has asked for the latest records.
@@ -97,10 +102,14 @@ class Tables:
         query = self._services.state.catalog.materializing(table)
         return None if query is None else self._queries.runners.get(query.id)
 
+    def is_in_circuit(self, view: str) -> bool:
+        """Whether a statement reads a view from the version of its circuit. Any thread may call this."""
+        return self._queries.circuits.serving(view) is not None
+
     def is_readable(self, table: str) -> bool:
         """Whether stores have the table. An embedded engine cannot reach other instances, and then reads the table's topic instead."""
         runner = self._runner(table)
-        if runner is None or (runner.running is not None and runner.running.codec is None):
+        if runner is None or runner.is_in_circuit or (runner.running is not None and runner.running.codec is None):
             return False
         if runner.view is not None and runner.has_failed:
             # Its topic has the rows of its last commit.

@@ -30,6 +30,8 @@ from odradek.sql.syntax.statements import QueryStatement
 _NAME_LENGTH_MAX: Final = 1_000
 # A reader that keeps ending must not be restarted in a tight loop.
 _NEW_READER_DELAY_S: Final = 0.05
+# How long a batch waits until this server knows the faults of its commit.
+_CIRCUIT_WAIT_S: Final = 1.0
 
 
 def parse_subscription(session: EngineSession, name: str, *, allow_incomplete: bool) -> QueryStatement:
@@ -124,7 +126,7 @@ class Subscriber:
         if await self._await_backfill():
             await session.reads.databases.prepare(self._query, session.permissions, self._settings)
         check = self._new_check()
-        check.add(await self._engine.tables.prepare([self._name], self._settings))
+        check.add(await self._engine.tables.prepare([self._name], self._settings, reads_topics=True))
         await check.before_read()
         if (source := session.catalog.sources.get(self._name)) is not None:
             await confirmed_generation(self._engine, source)
@@ -149,6 +151,11 @@ class Subscriber:
         if query is not None and (runner := self._engine.queries.runners.get(query.id)) is not None:
             # The reader can see a commit before the view's task does, which then reports the faults of the previous one.
             await await_local_commits(runner)
+            if runner.is_in_circuit:
+                # Another server's circuit may have published the commit.
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(_CIRCUIT_WAIT_S):
+                        await self._engine.queries.catch_up([self._name])
         rows = Rows.of((), [])
         rows.is_push = True
         check = self._new_check()
