@@ -28,7 +28,8 @@ def small_blocks(monkeypatch):
 
 def orders(path, count=0, partition_count=1):
     table = IndexedTable(path, COLUMNS, [], key=("shop", "id"), partition_count=partition_count)
-    table.write([(event((1, number, number % 10, "a")), "c") for number in range(count)])
+    if count:
+        table.write([(event((1, number, number % 10, "a")), "c") for number in range(count)])
     table.writer.commit()
     return table
 
