@@ -16,6 +16,7 @@ from odradek.sql.ddl.view_query import view_plan_of
 from odradek.sql.errors import SqlError
 from odradek.sql.faults import INCOMPLETE, Finding
 from odradek.sql.running.persistent import PersistentQueries
+from odradek.sql.running.runner import QueryRunner
 from odradek.sql.server.processing_log import is_failed_expression, is_failure
 from odradek.sql.server.services import Services
 from odradek.sql.server.state import Deployment
@@ -118,7 +119,7 @@ class QueryWarnings:
             if runner.is_in_circuit and (of_circuit := runner.evidence()) is not None:
                 found.append(of_circuit)
                 continue
-            if runner.running is None:
+            if runner.running is None or not isinstance(runner, QueryRunner):
                 return None
             found.append(runner.running.instance)
             if runner.view is not None:

@@ -140,6 +140,7 @@ class StatementTables:
         """The watch reports a table that is not ready, which only a statement that accepts an incomplete result gets to read."""
         wanted = {read.table.name: read.used for read in reads if read.is_ready}
         views = [read.table for read in reads if read.table.view is not None]
+        self._queries.demand([view.name for view in views])
         circuit = self._queries.circuits.of(database) if views else None
         # A repeatable transaction can name a view later.
         if circuit is None and self._session.is_repeatable:

@@ -26,7 +26,8 @@ from odradek.sql.reads.local_table import LocalTable
 from odradek.sql.reads.view_snapshots import ViewSnapshots
 from odradek.sql.running.peers import Peers, TableRead
 from odradek.sql.running.persistent import PersistentQueries
-from odradek.sql.running.runner import QueryRunner, Running
+from odradek.sql.running.runner import Running
+from odradek.sql.running.runner_base import Runner
 from odradek.sql.server.errors import Unavailable
 from odradek.sql.server.services import Services
 from odradek.sql.server.settings import CATCH_UP_MS, PULL_TIMEOUT_MS, STANDBY_READS, SqlSettings
@@ -98,7 +99,7 @@ class Tables:
             runner.is_warm = True
         return found
 
-    def _runner(self, table: str) -> QueryRunner | None:
+    def _runner(self, table: str) -> Runner | None:
         query = self._services.state.catalog.materializing(table)
         return None if query is None else self._queries.runners.get(query.id)
 
@@ -250,7 +251,7 @@ class Tables:
         """Yield at least the rows with these keys. The pages are read at different times, except `within` snapshots."""
         table = source.name
         # The runner that has returned the earlier pages.
-        runner: QueryRunner | None = None
+        runner: Runner | None = None
         row_count = 0
 
         async def byte_ranges(running: Running) -> list[ByteRange]:
