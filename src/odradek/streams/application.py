@@ -69,7 +69,7 @@ class Streams(StreamsBuilder):
 
         settings = StreamsSettings(self.application_id, self.settings)
         raise_descriptor_limit()
-        instance = Instance(self.topology(), settings, Environment(connector=connector, token=token))
+        instance = Instance(self.topology(), settings, Environment(connector=connector, token=token, compares_program=True))
         if settings.query_listener is not None:
             from odradek.streams.query.server import serving_queries
 

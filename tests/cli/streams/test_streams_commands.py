@@ -77,9 +77,13 @@ def test_the_help_examples_run_query_and_reset_an_application_with_worker_proces
             assert "has no entry" in run_line("odradek streams query word-counts max").err
             assert "increase --limit" in run_line("odradek streams query word-counts -n 1").err
             assert "it is still running" in run_line(examples["reset"][1]).err
+            assert "it is still running" in run_line(examples["rebuild"][1]).err
 
         count_words(while_running)
         topics = succeeds("odradek topic list")
+        assert succeeds(examples["check"][0]).count("kept") == 2
+        assert [json.loads(line)["status"] for line in succeeds(examples["check"][1]).splitlines()] == ["kept", "kept"]
+        assert succeeds(examples["rebuild"][0]).count("delete topic") == 2
         assert "cannot tell whether" in run_line("odradek streams reset word-count --yes").err
         assert succeeds(examples["reset"][0]).count("delete topic") == 2
         assert succeeds("odradek topic list") == topics

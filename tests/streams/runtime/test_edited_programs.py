@@ -12,6 +12,7 @@ import pytest
 from odradek.streams import Materialized, Streams, aggregations, hopping, hours, minutes, session, tumbling
 from odradek.streams.assignment.topology_change import IncompatibleTopology
 from odradek.streams.runtime import task_set
+from odradek.streams.runtime.store_manifests import Findings
 from odradek.streams.serdes.json_serde import JsonSerde
 from odradek.streams.serdes.model_fields import field_paths
 from tests.streams.runtime.harness import in_loop, warnings
@@ -123,7 +124,7 @@ async def deploy_as_released(kafka, build, monkeypatch):
     await create_with_customer(kafka)
     with monkeypatch.context() as patch:
         patch.setattr(JsonSerde, "reads_input_from_store", lambda serde: False)
-        patch.setattr(task_set, "update_manifests", lambda *arguments: ([], []))
+        patch.setattr(task_set, "update_manifests", lambda *arguments: Findings())
         await deploy(kafka, build, Customer)
     forget_layouts(kafka)
 

@@ -254,10 +254,11 @@ async def test_an_inserted_operator_is_detected_before_state_is_lost(kafka):
 
     def changed(settings):
         app = kafka.app(settings)
-        app.stream(kafka.source, value=str).filter(bool).flat_map_values(str.split).group_by(lambda word: word, key=str, value=str).count()
+        words = app.stream(kafka.source, value=str).filter(bool).flat_map_values(str.split)
+        words.group_by(lambda word: word, key=str, value=str).aggregate(int, lambda word, letters: letters + len(word))
         return app
 
-    with pytest.raises(IncompatibleTopology, match=r"no longer uses .*0000000003-changelog"):
+    with pytest.raises(IncompatibleTopology, match=r"may continue .*0000000003, but more than its position has changed"):
         async with changed({}).start() as instance:
             await instance.wait_until_running()
     async with changed({"topology.change.check": "warn"}).start() as instance:

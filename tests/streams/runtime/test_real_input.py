@@ -109,7 +109,7 @@ async def test_the_idle_timeout_closes_the_last_window_and_a_new_window_size_is_
 async def test_a_new_session_gap_is_reported(kafka):
     await kafka.create()
     for count, (gap_ms, warns) in enumerate([(1_000, False), (2_000, True)], 1):
-        app = kafka.app()
+        app = kafka.app({"topology.change.check": "warn"})
         visits = app.stream(kafka.source, value=str).group_by_key().windowed_by(session(gap_ms, grace=0))
         visits.count("visits").to_stream().map_values(str).to(kafka.sink)
         await kafka.write(["a"], keys=[f"k{count}"])

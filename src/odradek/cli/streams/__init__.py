@@ -22,6 +22,16 @@ COMMAND: Final = Entry(
             "odradek.cli.streams.query",
             examples=("odradek streams query word-counts kafka", "odradek streams query word-counts --prefix ka -o json"),
         ),
+        "check": Entry(
+            "compare a program with its deployed state",
+            "odradek.cli.streams.check",
+            examples=("odradek streams check word_count.py", "odradek streams check word_count.py --strict -o json"),
+        ),
+        "rebuild": Entry(
+            "compute an application's state again from its input",
+            "odradek.cli.streams.rebuild",
+            examples=("odradek streams rebuild word_count.py --dry-run", "odradek streams rebuild word_count.py --yes"),
+        ),
         "reset": Entry(
             "delete an application's state and rewind its input",
             "odradek.cli.streams.reset",

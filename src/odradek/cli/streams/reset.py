@@ -9,7 +9,7 @@ from __future__ import annotations
 import argparse
 import re
 import sys
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
@@ -17,14 +17,13 @@ from typing import TYPE_CHECKING, Final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import TopicPartition
-from odradek.cli.common.chosen_cluster import BOOTSTRAP_SERVERS
 from odradek.cli.common.cluster_command import Report, add_change_arguments, add_cluster_arguments, change, failed, is_wanted, not_wanted
 from odradek.cli.common.offset_argument import offset_argument, print_zone_notes
 from odradek.cli.common.program import add_program_arguments, is_program
 from odradek.cli.group.arguments import refused_for_members
-from odradek.cli.output.table import TABLE, lines_of
+from odradek.cli.output.table import TABLE, Row, lines_of
 from odradek.cli.problems import CommandFailed, ExitCode
-from odradek.cli.streams.program import load_application
+from odradek.cli.streams.program import application_clients, load_application
 from odradek.cli.streams.reset_plan import Evidence, looks_internal, plan_topics
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.any_type import describe_groups
@@ -35,9 +34,11 @@ from odradek.client.selection.offset_finder import OffsetFinder
 from odradek.client.selection.position import BEGINNING, Position
 
 if TYPE_CHECKING:
+    from odradek.streams.runtime.clients import Clients
     from odradek.streams.runtime.state_directory import LockedDirectory
+    from odradek.streams.topology.topology import Topology
 
-_COLUMNS: Final = ("action", "name", "partition", "offset")
+PLAN_COLUMNS: Final = ("action", "name", "partition", "offset")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -50,6 +51,7 @@ class _Application:
     patterns: tuple[re.Pattern[str], ...] = ()
     other_topics: frozenset[str] = frozenset()
     directory: Path | None = None
+    program: tuple[Topology, Clients] | None = None
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -72,9 +74,9 @@ def run(options: argparse.Namespace) -> int:
     app = _from_program(options) if is_program(options.application) else _Application(id=options.application)
 
     async def effect(admin: AdminClient) -> Report:
-        await _check_inactive(admin, app.id)
+        await check_inactive(admin, app.id)
         with ExitStack() as locks:
-            return await _reset(admin, options, app, _locked_state(app.directory, locks))
+            return await _reset(admin, options, app, locked_state(app.directory, locks))
 
     return change(options, effect)
 
@@ -82,14 +84,12 @@ def run(options: argparse.Namespace) -> int:
 def _from_program(options: argparse.Namespace) -> _Application:
     """This also points `options` at the program's cluster."""
     app = load_application(options)
-    from odradek.config.value_text import given_text
     from odradek.streams.runtime.state_directory import application_directory
     from odradek.streams.runtime.topology_topics import subtopology_topics
-    from odradek.streams.settings import DEAD_LETTER_TOPIC, StreamsSettings
+    from odradek.streams.settings import DEAD_LETTER_TOPIC
 
-    settings, topology = StreamsSettings(app.application_id, app.settings), app.topology()
-    options.client_settings = {name: given_text(name, value) for name, value in settings.admin("").items()}
-    options.bootstrap = options.client_settings.pop(BOOTSTRAP_SERVERS)
+    clients, topology = application_clients(app, options), app.topology()
+    settings = clients.settings
     parts = subtopology_topics(topology, settings)
     internal = frozenset(name for part in parts for name in (*part.changelogs, *part.repartition_sources))
     named = frozenset(name for part in topology.sub_topologies() for name in (*part.source_topics, *part.sink_topics))
@@ -100,10 +100,11 @@ def _from_program(options: argparse.Namespace) -> _Application:
         patterns=tuple(pattern for part in parts for pattern in part.source_patterns),
         other_topics=(named - internal) | {settings[DEAD_LETTER_TOPIC] or ""},
         directory=application_directory(settings),
+        program=(topology, clients),
     )
 
 
-async def _check_inactive(admin: AdminClient, group_id: str) -> str | None:
+async def check_inactive(admin: AdminClient, group_id: str, action: str = "reset") -> str | None:
     """Return the type of the group, if it exists."""
     described = await describe_groups(admin, [group_id])
     error = described.refused.get(group_id)
@@ -111,11 +112,11 @@ async def _check_inactive(admin: AdminClient, group_id: str) -> str | None:
         raise failed(f"cannot check whether {group_id} is running", error)
     if error is None and described.done[group_id].has_members:
         active = BrokerError(ErrorCode.NON_EMPTY_GROUP, "it is still running")
-        raise await refused_for_members(admin, f"cannot reset {group_id}", active, described.done[group_id])
+        raise await refused_for_members(admin, f"cannot {action} {group_id}", active, described.done[group_id])
     return None if error is not None else described.done[group_id].type
 
 
-def _locked_state(directory: Path | None, locks: ExitStack) -> list[LockedDirectory]:
+def locked_state(directory: Path | None, locks: ExitStack, action: str = "reset") -> list[LockedDirectory]:
     if directory is None:
         return []
     from odradek.streams.runtime.state_directory import try_lock
@@ -125,7 +126,7 @@ def _locked_state(directory: Path | None, locks: ExitStack) -> list[LockedDirect
         if not re.fullmatch(r"instance-[0-9]+", path.name) or path.is_symlink() or not path.is_dir():
             continue
         if (locked := try_lock(path)) is None:
-            raise CommandFailed(f"cannot reset {directory.name}: a running instance uses {path}", help_line="stop it first")
+            raise CommandFailed(f"cannot {action} {directory.name}: a running instance uses {path}", help_line="stop it first")
         locks.callback(locked.release)
         found.append(locked)
     return found
@@ -140,7 +141,7 @@ async def _reset(admin: AdminClient, options: argparse.Namespace, app: _Applicat
             application_id=app.id,
             topics=counts,
             group_ids=[group.group_id for group in await admin.list_groups()],
-            used=app.internal_topics,
+            used=await _used_topics(admin, app),
             confirmed=options.internal_topic,
             kept={*options.keep_topic, *options.input_topic, *sources, *app.other_topics},
         )
@@ -151,21 +152,19 @@ async def _reset(admin: AdminClient, options: argparse.Namespace, app: _Applicat
     offsets = await _offsets(
         admin, options.to, [TopicPartition(name, index) for name in sorted(inputs) for index in range(counts[name])], options.timeout
     )
-    rows = [{"action": "rewind", "name": one.topic, "partition": one.partition, "offset": offset} for one, offset in offsets.items()]
-    rows += [{"action": "delete topic", "name": name, "partition": None, "offset": None} for name in topics.deleted]
-    rows += [{"action": "delete local state", "name": str(one.path), "partition": None, "offset": None} for one in state]
+    rows = plan_rows(offsets, topics.deleted, state)
     if not rows:
         raise CommandFailed(f"the application {app.id} has no offsets, internal topics or local state")
-    report = Report(lines_of(options.output, _COLUMNS, rows), notes=[f"kept {name}: {why}" for name, why in topics.kept.items()])
+    report = Report(lines_of(options.output, PLAN_COLUMNS, rows), notes=[f"kept {name}: {why}" for name, why in topics.kept.items()])
     if options.dry_run:
         report.notes.append("dry run: nothing was changed")
         return report
     if not options.yes:
-        print("\n".join([*lines_of(TABLE, _COLUMNS, rows), *report.notes]), file=sys.stderr)
+        print("\n".join([*lines_of(TABLE, PLAN_COLUMNS, rows), *report.notes]), file=sys.stderr)
     if not is_wanted(options, f"Reset {app.id} on {options.bootstrap}? Its state cannot be recovered."):
         return not_wanted()
     # The prompt may have waited for a long time.
-    if await _check_inactive(admin, app.id) == STREAMS:
+    if await check_inactive(admin, app.id) == STREAMS:
         report.notes.append(f"a streams group keeps its topology; if that has changed, also run `odradek group delete {app.id}`")
     if topics.deleted and not options.keep_topic and (others := sources.difference(inputs)):
         # The other inputs keep their offsets but not their metadata, whose stream times would make the rewound records late.
@@ -182,6 +181,26 @@ async def _reset(admin: AdminClient, options: argparse.Namespace, app: _Applicat
         directory.clear()
     report.notes.append(f"also delete the application's directory in state.dir on every {'other ' if app.directory else ''}machine")
     return report
+
+
+async def _used_topics(admin: AdminClient, app: _Application) -> frozenset[str] | None:
+    """An unnamed store can be deployed under another name than the program generates."""
+    if app.program is None or app.internal_topics is None:
+        return None
+    from odradek.streams.runtime.deployment_check import DeploymentCheck
+    from odradek.streams.runtime.topology_topics import subtopology_topics
+
+    topology, clients = app.program
+    parts = subtopology_topics((await DeploymentCheck(topology, clients, admin).compare_stores()).topology, clients.settings)
+    return app.internal_topics.union(*([*part.changelogs, *part.repartition_sources] for part in parts))
+
+
+def plan_rows(offsets: Mapping[TopicPartition, int], deleted: Collection[str], state: list[LockedDirectory]) -> list[Row]:
+    rows: list[Row] = []
+    rows += [{"action": "rewind", "name": one.topic, "partition": one.partition, "offset": offset} for one, offset in offsets.items()]
+    rows += [{"action": "delete topic", "name": name, "partition": None, "offset": None} for name in deleted]
+    rows += [{"action": "delete local state", "name": str(one.path), "partition": None, "offset": None} for one in state]
+    return rows
 
 
 def _inputs(app: _Application, existing: Collection[str], committed: Collection[str]) -> set[str]:

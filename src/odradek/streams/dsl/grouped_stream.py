@@ -290,6 +290,8 @@ class GroupedStream(AggregatableStream[K, V, K]):
         serde: Serde[Any] = Serde.of(msgspec.msgpack.encode, msgspec.msgpack.decode)
         spec = table_store(graph, _without_value_type(store), "KSTREAM-COUNT-WINDOW-", stream.key_serde, serde)
         spec.is_queryable = False
+        spec.parameters = (f"count_windows({size}, advance={advance})",)
+        spec.item_serde = stream.value_serde or graph.default_value_serde
         operator = partial(sequences.count_windows, spec.name, stream.value_serde or graph.default_value_serde, size, advance)
         step = ProcessorStep(graph.names.node("KSTREAM-COUNT-WINDOW-"), operator, [spec], changes_value=True)
         windows: Stream[K, list[V]] = self._grouping.partitioned_by_key(spec.name)._then(step, value_serde=None)

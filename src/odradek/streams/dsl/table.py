@@ -134,6 +134,7 @@ class Table(TableJoins[K, V]):
         )
         arguments = spec_arguments(graph, options, "KTABLE-SUPPRESS-", self.key_serde, self.value_serde)
         arguments["is_queryable"] = False
+        arguments["parameters"] = ("until_window_closes" if rule.wait_ms is None else "until_time_limit",)
         operator = Suppress(self.operator, SuppressionSpec(**arguments), rule, wait_ms, rule.wait_ms is None and _includes_end(self.step))
         step = graph.add(self.step, ProcessorStep(step_name, operator, is_versioned=False))
         return Table(graph, step, self.key_serde, self.value_serde, self.sources, operator=operator)

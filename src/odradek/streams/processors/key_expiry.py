@@ -67,7 +67,8 @@ class KeyExpiry:
     def _table(self, store: ExpiringStore[Any, Any]) -> ExpiringTable:
         part = self._task.sub_topology
         users = [node.name for node in part.nodes if isinstance(node, ProcessorNode) and store.name in node.stores]
-        stored = {node.name: name for node in part.nodes if (name := _own_store(node)) is not None}
+        deployed_names = self._task.topology.deployed_names
+        stored = {node.name: deployed_names.get(name, name) for node in part.nodes if (name := _own_store(node)) is not None}
         # The aggregators of a cogroup share a store, and each can forward its changes.
         owner = next(self._task.nodes[name] for name in stored if stored[name] == store.name)
         assert owner.delete_key is not None, "only operators that can delete keys accept a TTL"

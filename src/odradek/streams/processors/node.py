@@ -102,6 +102,8 @@ class NodeContext:
     sets_timestamps: bool = False
     # The stores of the table in which a stream-table join looks its records up.
     joined_stores: tuple[str, ...] = ()
+    # See `Topology.deployed_names`.
+    deployed_names: Mapping[str, str] = field(default_factory=dict)
     _warned: set[str] = field(default_factory=set)
     _last_late: RawRecord | None = None
 
@@ -112,7 +114,7 @@ class NodeContext:
 
     def store(self, name: str) -> Any:
         """Return a store that is connected to this operator, or a global store."""
-        store = self.stores.get(name, self.environment.global_stores.get(name))
+        store = self.stores.get(self.deployed_names.get(name, name), self.environment.global_stores.get(name))
         if store is None:
             raise TopologyError(f"operator {self.name} ({self.location}) has no access to store {name!r}; list the store in stores=")
         return store

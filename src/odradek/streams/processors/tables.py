@@ -86,7 +86,8 @@ class TableOperator(ABC):
         """Return a function that updates the store and forwards the change, either immediately or when the cache flushes."""
         store: TableStore = self.open_store(node)
         context, forward, write, sends_old = node.context, node.forward, self._store_writer(node), self.sends_old
-        misses = node.join_misses[self.open_store(node).name]
+        assert self.store is not None
+        misses = node.join_misses[self.store.name]
 
         # Java's aggregations report the initial aggregate as the old value of a new row, which a regrouping would then subtract.
         reads_old = sends_old and not node.environment.follows_java

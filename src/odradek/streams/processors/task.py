@@ -129,6 +129,7 @@ class Task:
                 times[spec.name],
                 join_misses,
                 pending_changes,
+                deployed_names=self.topology.deployed_names,
             )
             nodes.append(node)
             if isinstance(spec, SinkNode):
@@ -142,7 +143,8 @@ class Task:
     def _stores_upstream(self, join: PendingChanges) -> list[StateStore]:
         upstream = upstream_nodes(self.sub_topology, (name for name, _ in join.sides.values()))
         operators = (node.operator for node in upstream if isinstance(node, ProcessorNode))
-        return [self.stores[one.store.name] for one in operators if isinstance(one, TableOperator) and one.store is not None]
+        names = [one.store.name for one in operators if isinstance(one, TableOperator) and one.store is not None]
+        return [self.stores[self.topology.deployed_names.get(name, name)] for name in names]
 
     def _operator_time(self, spec: Node) -> OperatorTime:
         time = OperatorTime(spec.name, self.context)

@@ -47,6 +47,8 @@ class Environment:
     offset_values: dict[str, int] = field(default_factory=dict, compare=False)
     # Where to start in partitions without a committed offset. The application accounts for the earlier records.
     start_offsets: Mapping[TopicPartition, int] = field(default_factory=dict, compare=False)
+    # Whether the program is compared with its deployed state, and takes over its generated names. SQL checks its own plans instead.
+    compares_program: bool = False
 
     def now_ms(self) -> int:
         """The wall-clock time."""
@@ -77,6 +79,16 @@ class Clients:
     def changelog_consumer(self, role: str) -> Consumer:
         """The `restore` or the `global` consumer."""
         return self._consumer(self.settings.changelog_consumer(role, f"{self.name}-{role}-consumer"), None)
+
+    def sampling_consumer(self) -> Consumer:
+        """Reads a few input records, without waiting for open transactions."""
+        settings = self.settings.changelog_consumer("restore", f"{self.name}-sampling-consumer")
+        return self._consumer(settings | {"isolation.level": "read_uncommitted", "auto.offset.reset": "earliest"}, None)
+
+    def offset_writer(self) -> Consumer:
+        """Commits offsets for the application's group without joining it."""
+        settings = self.settings.changelog_consumer("restore", f"{self.name}-offset-consumer")
+        return self._consumer(settings | {"group.id": self.settings.application_id, "auto.offset.reset": "earliest"}, None)
 
     def _consumer(self, settings: dict[str, object], assignors: Sequence[PartitionAssignor] | None) -> Consumer:
         given = self.environment

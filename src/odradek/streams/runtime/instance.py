@@ -251,10 +251,20 @@ class Instance:
     async def partition_count(self, store: str) -> int:
         """The number of partitions of a store, whichever instances have them. This queries the cluster, and raises ClientError."""
         self._task()
-        part = self._part_with(store)
+        part, program_topics = self._part_with(store), await self._program_topics()
+        deployed_topics = {name: deployed for deployed, name in program_topics.items()}
         async with self.admin() as admin:
-            topics = (await admin.describe_topics(None if part.source_patterns else part.source_topics)).topics
-        return max((len(topic.partitions) for name, topic in topics.items() if part.source_for(name, self.topology)), default=0)
+            names = [deployed_topics.get(name, name) for name in part.source_topics]
+            topics = (await admin.describe_topics(None if part.source_patterns else names)).topics
+        inputs = [topic for name, topic in topics.items() if part.source_for(program_topics.get(name, name), self.topology)]
+        return max((len(topic.partitions) for topic in inputs), default=0)
+
+    async def _program_topics(self) -> dict[str, str]:
+        """The names that `topology` has for the repartition topics that are deployed under other names."""
+        if not self.topology.internal_topics:
+            return {}
+        names: dict[str, str] = await self._workers[0].call(attrgetter("topology.deployed_names"))
+        return {f"{self.topology.application_id}-{deployed}": self.topology.topic_name(name) for name, deployed in names.items()}
 
     def _part_with(self, store: str) -> SubTopology:
         if (part := self._parts_by_store.get(store)) is None:
@@ -266,10 +276,11 @@ class Instance:
         self._task()
         part = self._part_with(store)
         assignment: TaskAssignment = await self._workers[0].call(attrgetter("assignment"))
+        program_topics = await self._program_topics()
 
         def of_store(by_host: PartitionsByHost) -> Mapping[HostInfo, set[int]]:
             def is_input(partition: TopicPartition) -> bool:
-                return part.source_for(partition.topic, self.topology) is not None
+                return part.source_for(program_topics.get(partition.topic, partition.topic), self.topology) is not None
 
             return {host: {one.partition for one in partitions if is_input(one)} for host, partitions in sorted(by_host.items())}
 

@@ -57,15 +57,20 @@ class InternalTopics:
 
     async def check_topology(self) -> TaskLayout | None:
         """Raise IncompatibleTopology if starting would lose state or records. Return None if a pattern matches no topic yet."""
+        layout, reasons = await self.find_problems()
+        for reason in reasons:
+            report_incompatibility(reason, self._settings)
+        return layout
+
+    async def find_problems(self) -> tuple[TaskLayout | None, list[str]]:
+        """The layout, and the reasons for which `check_topology` raises."""
         counts = await self._counts(None)
         counts |= await self._wait_for_sources(counts)
         if any(one.source_patterns and not _matches(one, counts) for one in self.subtopologies):
-            return None
+            return None, []
         layout = lay_out_tasks(self.subtopologies, counts)
         existing = await self._existing(counts, layout)
-        for reason in find_incompatibilities(self._settings.application_id, layout.internal_topics, existing):
-            report_incompatibility(reason, self._settings)
-        return layout
+        return layout, list(find_incompatibilities(self._settings.application_id, layout.internal_topics, existing))
 
     async def layout(self) -> TaskLayout:
         """The tasks that follow from the current source topics."""

@@ -38,7 +38,7 @@ class JoinOrderCheck:
         self._joins = [
             _Join(node, stream, table)
             for node in task.nodes.values()
-            for store in node.joined_stores
+            for store in (task.topology.deployed_names.get(name, name) for name in node.joined_stores)
             if not isinstance(part.stores[store], VersionedSpec)
             for table in inputs(next(name for name, writer in task.nodes.items() if store in writer.stores))
             for stream in inputs(node.name)

@@ -23,7 +23,10 @@ from odradek.client.history.table_watch import TableWatch
 from odradek.config.group.offset_reset import duration_ms
 from odradek.streams.assignment.partitions import AssignmentError
 from odradek.streams.assignment.task_id import TaskId
+from odradek.streams.assignment.topology_change import IncompatibleTopology
 from odradek.streams.assignment.user_data import RUNNING
+from odradek.streams.edits.deployed import REBUILDING
+from odradek.streams.edits.holders import list_holders
 from odradek.streams.runtime.changelog_reader import ChangelogReader, Replica
 from odradek.streams.runtime.clients import Clients
 from odradek.streams.runtime.growth_guard import GrowthGuard
@@ -88,6 +91,7 @@ class TaskSet:
         # The partition counts at the application's first start, of the topics that it does not read from the beginning.
         self._first_counts: dict[str, int] = {}
         self._is_changed = False
+        self._holders = list_holders(factory.topology, clients.settings, is_detailed=clients.environment.compares_program)
         self._partitioner_check = PartitionerCheck(factory.topology, self._consumer)
         self.growth_guard = GrowthGuard(factory.topology, self.running, self._partitioner_check.sample)
         if not clients.waits_for_replicas:
@@ -280,12 +284,15 @@ class TaskSet:
     def _check_edits(self, task: RunningTask) -> None:
         """Raises IncompatibleTopology if the program no longer fits the task's state."""
         settings = self._clients.settings
-        incompatibilities, warnings = update_manifests(task.core, settings[ADDITIONAL_RETENTION_MS])
-        for change in update_signatures(task.core.sub_topology.stores.values(), task.core.context.offset_metadata):
-            report_incompatibility(f"{change}; undo that, or reset the application", settings)
-        for reason in incompatibilities:
-            report_incompatibility(reason, settings)
-        for difference in warnings:
+        if REBUILDING in task.core.context.offset_metadata:
+            raise IncompatibleTopology("`odradek streams rebuild` is deleting the state; repeat it after all instances have stopped")
+        findings = update_manifests(task.core, self._holders, settings[ADDITIONAL_RETENTION_MS])
+        changes = update_signatures(task.core.sub_topology.stores.values(), task.core.context.offset_metadata)
+        for reason in (*changes, *findings.incompatibilities):
+            report_incompatibility(f"{reason}; undo that, or reset the application", settings)
+        for edit in findings.function_edits:
+            log.warning("an edit applies only to new records: %s", edit, extra={"task": str(task.id)})
+        for difference in findings.differing_rows:
             self._warnings.add(f"stored rows have other fields than their class: {difference}. To recompute them, reset the application")
             log.warning("stored rows have other fields than their class: %s", difference, extra={"task": str(task.id)})
 

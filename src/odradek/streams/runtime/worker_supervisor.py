@@ -11,6 +11,7 @@ from odradek.base.errors import Misuse
 from odradek.client import ClientError
 from odradek.streams.assignment.partitions import AssignmentError
 from odradek.streams.runtime.clients import Clients
+from odradek.streams.runtime.deployment_check import DeploymentCheck
 from odradek.streams.runtime.membership import ShutdownRequested
 from odradek.streams.runtime.state_directory import StateDirectory
 from odradek.streams.runtime.status import State, WorkerCounters
@@ -61,10 +62,16 @@ class WorkerSupervisor:
         clock, settings = asyncio.get_running_loop().time, self._clients.settings
         deadline_s, has_warned = clock() + settings[TASK_TIMEOUT_MS] / 1_000, False
         while True:
-            self._worker = Worker(self._topology, self._clients, self._directory, self._counters, self._on_worker_state)
+            self._worker = self._new_worker(self._topology)
             if self._is_stopping:
                 return None
             try:
+                if self._clients.environment.compares_program:
+                    self._set_state(State.REBALANCING)
+                    async with self._clients.admin() as admin:
+                        topology = await DeploymentCheck(self._topology, self._clients, admin).prepare_start()
+                    if topology is not self._topology:
+                        self._worker = self._new_worker(topology)
                 return await self._worker.run()
             except Exception as error:
                 if self._worker.has_started:
@@ -78,6 +85,9 @@ class WorkerSupervisor:
                     has_warned = True
                     log.warning("the cluster is not available; the application keeps trying to start", extra={"reason": str(error)})
             await asyncio.sleep(_RESTART_S)
+
+    def _new_worker(self, topology: Topology) -> Worker:
+        return Worker(topology, self._clients, self._directory, self._counters, self._on_worker_state)
 
     @property
     def _is_replaceable(self) -> bool:

@@ -15,10 +15,10 @@ class ChangeSerde(Serde[Change]):
     """The last byte tells which values precede it. With both, the new value's length comes first, as a zigzag varint."""
 
     def __init__(self, inner: Serde[Any]) -> None:
-        self._inner = inner
+        self.inner = inner
 
     def encoder(self, use: SerdeUse) -> Callable[[Change], bytes]:
-        encode_value = self._inner.encoder(use)
+        encode_value = self.inner.encoder(use)
 
         def encode(change: Change) -> bytes:
             new, old, _ = change
@@ -36,7 +36,7 @@ class ChangeSerde(Serde[Change]):
         return encode
 
     def decoder(self, use: SerdeUse) -> Callable[[bytes], Change]:
-        decode_value = self._inner.decoder(use)
+        decode_value = self.inner.decoder(use)
 
         def decode(data: bytes) -> Change:
             # Flags 3 to 5 mean the same as 0 to 2, with an additional byte for "is latest".

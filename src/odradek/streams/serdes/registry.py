@@ -17,6 +17,8 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
+_FORMAT_NAMES = {"AvroSerde": "Avro", "JsonSchemaSerde": "JSON Schema", "ProtobufSerde": "Protobuf"}
+
 
 def avro(kind: type[T], registry: RegistryClient | str, settings: Mapping[str, Any] | None = None) -> Serde[T]:
     """Avro with the schema of a class. `registry` is a URL or a client; `settings` are those of `AvroSerde`."""
@@ -39,7 +41,9 @@ class RegistrySerde(Serde[T]):
 
     def __init__(self, serde: Any) -> None:
         self._serde = serde
-        self.declared_type = getattr(serde, "_model", None)
+        message_classes = list(getattr(serde, "_classes", {}).values())
+        self.declared_type = message_classes[0] if len(message_classes) == 1 else getattr(serde, "_model", None)
+        self.format_name = _FORMAT_NAMES.get(type(serde).__name__, "custom")
 
     def for_clients(self, *, is_key: bool) -> tuple[Any, Any]:
         return self._serde, self._serde

@@ -18,7 +18,7 @@ from odradek.streams.stores.window import WindowSpec
 SIGNATURE_PREFIX: Final = "type:"
 # A session gap is not part of the signature, because an earlier release would take it for a changed window size.
 GAP_PREFIX: Final = "gap:"
-# The values of `runtime/store_manifests.py`.
+# The values of `edits/manifest.py`.
 MANIFEST_PREFIX: Final = "m:"
 # The positions are stored, so new formats go at the end. The first stands for bytes and custom serdes, which cannot be compared.
 _FORMATS: Final = ("", "str", "int", "float", "bool", "INTEGER", "SHORT", "FLOAT", "JSON", "a registry format")
@@ -41,6 +41,11 @@ _SIZE_MS_MAX: Final = (1 << 47) - 1
 def _format(serde: Serde[Any], if_unknown: str) -> int:
     by_class = "JSON" if isinstance(serde, JsonSerde) else _FORMATS[-1] if isinstance(serde, RegistrySerde) else ""
     return _FORMATS.index(if_unknown if serde is UNKNOWN else _NAMES.get(id(serde), by_class))
+
+
+def format_name(serde: Serde[Any]) -> str:
+    """Empty for a serde whose format is unknown."""
+    return _FORMATS[_format(serde, "")]
 
 
 def signature_name(store: str) -> str:

@@ -125,6 +125,10 @@ class StoreSpec(ABC):
     topic_settings: Mapping[str, str] = field(default_factory=dict)
     # The parameters that the stored values were computed with, such as a window's advance. Another definition needs a reset.
     definition: tuple[str, ...] = ()
+    # Like `definition`, for what SQL does not compare.
+    parameters: tuple[str, ...] = ()
+    # The serde of the items, if the values are lists of serialized items.
+    item_serde: Serde[Any] | None = None
     # Whether a source table stores its topic's values unchanged, including the fields that its class lacks.
     keeps_source_bytes: bool = False
 

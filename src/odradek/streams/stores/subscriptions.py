@@ -63,10 +63,10 @@ class ResponseSerde(Serde[Response]):
     """Version and hash flag, hash, right value. A header, which Java ignores, distinguishes a value of zero bytes from null."""
 
     def __init__(self, value_serde: Serde[Any]) -> None:
-        self._value_serde = value_serde
+        self.inner = value_serde
 
     def encoder(self, use: SerdeUse) -> Callable[[Response], bytes]:
-        encode_value = self._value_serde.encoder(use)
+        encode_value = self.inner.encoder(use)
 
         def encode(response: Response) -> bytes:
             digest, value, _ = response
@@ -79,7 +79,7 @@ class ResponseSerde(Serde[Response]):
         return encode
 
     def decoder(self, use: SerdeUse) -> Callable[[bytes], Response]:
-        decode_value = self._value_serde.decoder(use)
+        decode_value = self.inner.decoder(use)
 
         def decode(data: bytes) -> Response:
             start = 1 if data[0] & _NO_HASH else 1 + _HASH_BYTES

@@ -11,6 +11,7 @@ from types import FrameType
 from odradek.streams.errors import TopologyError
 
 _VALID_NAME = re.compile(r"[a-zA-Z0-9._-]{1,249}")
+_COUNTER = re.compile(r"(?P<prefix>(?:K(?:STREAM|TABLE)-[A-Z-]+|STATE-STORE)-)(?P<number>[0-9]{10})")
 _PACKAGE = str(Path(__file__).parent.parent) + os.sep
 
 
@@ -28,6 +29,17 @@ class NameCounter:
     def store(self, prefix: str, given: str | None = None) -> str:
         """Return `given`, which uses up no number, or else a generated store name."""
         return self.node(prefix + "STATE-STORE-") if given is None else checked_name(given)
+
+
+def generated_number(name: str) -> int:
+    """The counter in a generated name, or -1 for a name that the application has chosen."""
+    found = _COUNTER.search(name)
+    return -1 if found is None else int(found["number"])
+
+
+def with_number(name: str, number: int) -> str:
+    """A generated name with another counter. Any other name is returned unchanged."""
+    return _COUNTER.sub(lambda found: f"{found['prefix']}{number:010d}", name, count=1)
 
 
 def checked_name(name: str) -> str:

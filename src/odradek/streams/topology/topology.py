@@ -57,6 +57,8 @@ class Topology:
         self.source_changelogs: dict[str, str] = {}
         # Sets of source node names whose topics need the same partition count.
         self.copartitioned_sources: list[frozenset[str]] = []
+        # The stores and repartition topics that `edits.renaming` has renamed, by the generated names that the operators still use.
+        self.deployed_names: dict[str, str] = {}
 
     def add(self, node: Node) -> None:
         if node.name in self.nodes:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final, NamedTuple, final
 
 from odradek.base.error_codes import ErrorCode
@@ -86,6 +86,8 @@ class Subtopology:
     source_topics: tuple[str, ...]
     repartition_topics: tuple[str, ...]
     changelog_topics: tuple[str, ...]
+    # The configs with which the members declare each changelog topic.
+    changelog_settings: dict[str, dict[str, str]] = field(default_factory=dict, compare=False)
 
 
 @final
@@ -140,6 +142,9 @@ def _group(node_id: int, group: described.DescribedGroup) -> StreamsGroupDescrip
             source_topics=tuple(one.source_topics),
             repartition_topics=tuple(topic.name for topic in one.repartition_source_topics),
             changelog_topics=tuple(topic.name for topic in one.state_changelog_topics),
+            changelog_settings={
+                topic.name: {config.key: config.value for config in topic.topic_configs} for topic in one.state_changelog_topics
+            },
         )
         for one in (topology.subtopologies or () if topology is not None else ())
     )

@@ -1,0 +1,177 @@
+"""`odradek streams check` and `rebuild`, with the program of docs/streams-changes.md."""
+
+import asyncio
+import itertools
+import json
+import runpy
+import sys
+from pathlib import Path
+
+import pytest
+
+from odradek.cli.streams.rebuild_steps import Rebuild
+from odradek.client import TopicPartition
+from odradek.streams.assignment.topology_change import IncompatibleTopology
+from odradek.streams.query import LocalStore
+from odradek.testing import Kafka
+from tests.docs.guide_text import fenced_blocks, fragment_with, guide
+from tests.streams.runtime.harness import Harness
+from tests.support.polling import until
+from tests.support.shell_line import run_line
+
+PAGE = guide("streams-changes.md")
+PROGRAM, COMPATIBLE_EDIT, INCOMPATIBLE_EDIT = fenced_blocks(PAGE, "python")
+REBUILD = "odradek streams rebuild revenue.py --yes"
+_NUMBERS = itertools.count()
+
+
+@pytest.fixture(scope="module")
+def cluster():
+    with Kafka() as kafka:
+        yield kafka
+
+
+class Revenue(Harness):
+    def __init__(self, bootstrap, directory):
+        super().__init__(bootstrap, f"revenue{next(_NUMBERS)}", directory)
+        self.text, self.protocol, self.time_ms = PROGRAM, "classic", 1_000
+
+    def edit(self, lines=""):
+        """Replace the lines that assign the same names, and save the program."""
+        replacements = {line.split()[0]: line for line in lines.splitlines()}
+        self.text = "\n".join(replacements.get(line.partition(" ")[0], line) for line in self.text.splitlines())
+        text = self.text.replace('{"bootstrap.servers": "127.0.0.1:9092"}', repr(self.settings({"group.protocol": self.protocol})))
+        text = (
+            text.replace('("revenue", ', f'("{self.name}", ').replace('"orders"', repr(self.source)).replace('"revenue"', repr(self.sink))
+        )
+        Path("revenue.py").write_text(text)
+
+    def order(self, *cents, **columns):
+        values = [json.dumps({"cents": amount}) for amount in cents]
+        asyncio.run(self.write(values, **{"keys": ["anna"] * len(cents), "timestamps_ms": [self.time_ms] * len(cents)} | columns))
+
+    def total(self, *cents, then=None):
+        """Run the program until it has processed these orders, and return its last result."""
+        count = len(asyncio.run(self.read(0)))
+        self.order(*cents)
+
+        async def run():
+            async with runpy.run_path("revenue.py")["app"].start() as instance:
+                await instance.wait_until_running()
+                records = await self.read(count + 1)
+                if then is not None:
+                    await then(instance)
+                return int.from_bytes(records[-1].value)
+
+        return asyncio.run(run())
+
+    def call(self, method, argument):
+        async def run():
+            async with self.admin() as admin:
+                (await getattr(admin, method)(argument)).all()
+
+        asyncio.run(run())
+
+
+@pytest.fixture
+def revenue(cluster, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
+    monkeypatch.setattr(sys, "path", list(sys.path))
+    monkeypatch.setattr(sys, "dont_write_bytecode", True)
+    deployment = Revenue(cluster.bootstrap, tmp_path / "state")
+    asyncio.run(deployment.create(2, **{"retention.ms": "-1"}))
+    deployment.edit()
+    return deployment
+
+
+def test_the_guide_checks_an_edit_and_rebuilds_the_state(revenue):
+    assert revenue.total(100) == 100
+    revenue.edit(COMPATIBLE_EDIT)
+    command, *shown = fragment_with(PAGE, "streams check").splitlines()
+    before = asyncio.run(revenue.committed())
+    checked = run_line(command.removeprefix("$ "))
+    assert (checked.code, checked.out.splitlines()[:2], checked.out.splitlines()[-1] in PAGE) == (0, shown, True)
+    assert asyncio.run(revenue.committed()) == before
+    assert revenue.total(-5, 200) == 300
+
+    revenue.edit(INCOMPATIBLE_EDIT)
+    checked = run_line("odradek streams check revenue.py -o json")
+    assert (checked.code, json.loads(checked.out)["status"]) == (1, "incompatible")
+    with pytest.raises(IncompatibleTopology, match=r"window size.*odradek streams rebuild"):
+        revenue.total(1)
+    rebuilt = run_line(fragment_with(PAGE, "streams rebuild").strip())
+    assert rebuilt.code == 0, rebuilt.err
+    assert run_line("odradek streams check revenue.py --strict").code == 0
+    assert revenue.total(10) == 311
+
+
+def test_rebuild_needs_a_flag_after_records_were_deleted(revenue):
+    revenue.total(100)
+    revenue.call("delete_records", {TopicPartition(revenue.source, index): -1 for index in range(2)})
+    refused = run_line(REBUILD)
+    assert (refused.code, "deleted the first 1 offsets" in refused.err) == (1, True)
+    assert revenue.total(10) == 110
+    assert run_line(f"{REBUILD} --accept-missing-input").code == 0
+    assert revenue.total(1) == 11
+
+
+def test_rebuild_remembers_that_its_input_was_recreated(revenue):
+    revenue.total(100)
+    revenue.call("delete_topics", [revenue.source, revenue.sink])
+    assert f"its input {revenue.source} does not exist" in run_line(REBUILD).err
+    asyncio.run(revenue.create(2, **{"retention.ms": "-1"}))
+    assert "was recreated" in run_line(REBUILD).err
+    assert revenue.total(10) == 110
+    assert "was recreated" in run_line(REBUILD).err
+
+
+def test_interrupted_rebuild_prevents_a_start_and_can_be_repeated(revenue, monkeypatch):
+    async def interrupted(rebuild, names):
+        raise KeyboardInterrupt
+
+    revenue.total(100)
+    with monkeypatch.context() as patch:
+        patch.setattr(Rebuild, "_delete_topics", interrupted)
+        assert run_line(REBUILD).code == 130
+    assert run_line("odradek streams check revenue.py").code == 1
+    with pytest.raises(IncompatibleTopology, match="rebuild was interrupted"):
+        revenue.total(10)
+    assert run_line(REBUILD).code == 0
+    assert revenue.total(1) == 111
+
+
+def test_new_repartition_is_rejected_if_the_keys_were_in_other_partitions(revenue):
+    revenue.order(1, 2, partitions=[0, 1])
+    revenue.total(100)
+    revenue.edit('orders = app.stream("orders", value=dict).map(lambda key, order: (key, order))')
+    assert "puts keys into other partitions" in run_line("odradek streams check revenue.py").out
+
+
+def test_store_behind_a_shifted_repartition_topic_is_found_by_queries_and_by_a_reset(revenue):
+    async def query(instance):
+        assert await instance.partition_count("totals") == 2
+        assert await until(lambda: LocalStore(instance, "totals").get("anna")) == 300
+
+    revenue.text = revenue.text.replace(".windowed_by(windows)", "")
+    revenue.edit('orders = app.stream("orders", value=dict).repartition()')
+    revenue.total(100)
+    revenue.edit('orders = app.stream("orders", value=dict).filter(bool).repartition()')
+    assert revenue.total(200, then=query) == 300
+    assert run_line("odradek streams reset revenue.py --dry-run").out.count("delete topic") == 2
+
+
+def test_streams_group_continues_after_a_filter_and_is_rebuilt_with_another_topology(revenue):
+    revenue.protocol = "streams"
+    revenue.text = revenue.text.replace(', "totals"', "")
+    revenue.edit()
+    revenue.total(100)
+    revenue.edit(COMPATIBLE_EDIT.splitlines()[0])
+    assert run_line("odradek streams check revenue.py").code == 0
+    assert revenue.total(200) == 300
+    revenue.edit(COMPATIBLE_EDIT)
+    assert "a streams group cannot change its topology" in run_line("odradek streams check revenue.py").out
+    revenue.edit(f'{INCOMPATIBLE_EDIT}orders = app.stream("orders", value=dict).repartition()')
+    rebuilt = run_line(REBUILD)
+    assert rebuilt.code == 0, rebuilt.err
+    assert revenue.total(1) == 301
