@@ -185,7 +185,9 @@ def test_chart_follows_updates_and_deletions_of_a_view(pipeline, page):
         page.goto("sql?q=SELECT * FROM doubled ORDER BY n NULLS LAST;&show=bar")
         # A refresh that times out would reload the page, and a hidden page does not refresh.
         page.evaluate("() => { Object.defineProperty(document, 'hidden', {value: true}) }")
-        expect(page.locator(".catalog details", has_text="doubled").locator("dt")).to_have_text(["name", "n"])
+        listed = page.locator(".catalog details", has=page.locator("summary", has_text="doubled"))
+        expect(listed.locator("dt")).to_have_text(["name", "n"])
+        expect(listed).to_contain_text("Reads: levels")
         expect(page.locator("#sql-dialect :checked")).to_have_text("ksqlDB, the server's default")
         click(page, "Run")
         expect(page.locator(".bars span, .bars b")).to_have_text([HOSTILE, "-10", "b", "NULL"])
