@@ -38,7 +38,7 @@ def _row(event, version):
 
 
 def _stepped(event, reader, version):
-    row = _row(event, version)
+    row = _row(event, version) | {"within": reader.size_s * SECOND}
     for kind, number in () if version.operator in TABLES else reader.steps:
         if kind == "filter" and not row["id"] % number:
             return None
@@ -142,7 +142,8 @@ def _records(version, lefts, rights):
         passed = {}
         for row in lefts:
             identity = row["key"], version.identity and row[version.identity]
-            if identity not in passed or row["time"] - passed[identity] > size:
+            # A record is a duplicate of one that has really passed, which the version that read it has decided.
+            if identity not in passed or row["time"] - passed[identity] > row["within"]:
                 passed[identity] = row["time"]
                 yield (row,)
     elif version.operator == "count_windows":

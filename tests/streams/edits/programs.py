@@ -374,6 +374,9 @@ def _processed(app, stream, version, model):
 
 def _table_results(app, version, model):
     table = app.table(LEFT, _store(version), value=model)
+    # The steps form a side branch, which shifts the generated names that follow.
+    for kind, number in version.steps:
+        _stepped(table.to_stream(), kind, number, model)
     if version.operator == "table_join":
         return getattr(table, version.how)(app.table(RIGHT, value=model), _pair)
     if version.table_filter:

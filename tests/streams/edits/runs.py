@@ -97,8 +97,9 @@ class _Run:
         assert not [delivery.error for delivery in deliveries if delivery.error], "the input was not written"
 
     async def read(self, phase):
-        while records := await self.reader.get_many(timeout_s=0.3):
-            for record in records:
+        ends = await self.admin.log_end_offsets([TopicPartition(topic, 0) for topic in self.outputs])
+        while any(self.reader.positions().get(partition, 0) < end for partition, end in ends.items()):
+            for record in await self.reader.get_many(timeout_s=0.1):
                 self.outputs[record.topic][phase].append(tuple(json.loads(record.value)))
 
     async def process(self, instance, clients, settle=None):
@@ -151,7 +152,8 @@ class _Run:
         remaining = iter(second.steps)
         if self.pair.edits.keys() != {"steps"} or not all(step in remaining for step in first.steps):
             return False
-        return first.logging and not (self.pair.is_released and first.twin and first.operator not in TABLES)
+        needs_manifest = first.table_filter and first.operator != "table_join" if first.operator in TABLES else first.twin
+        return first.logging and not (self.pair.is_released and needs_manifest)
 
     async def rebuild(self):
         instance, clients = self.deployment(self.pair.second)

@@ -47,7 +47,8 @@ class TimeWindowAggregate(WindowAggregate):
             add = bare
 
         initializer, add = self.aggregation.functions(node, use)
-        context, time, forward, misses = node.context, node.time, node.forward, node.join_misses[store.name]
+        assert self.store is not None
+        context, time, forward, misses = node.context, node.time, node.forward, node.join_misses[self.store.name]
         starts_of, size_ms, grace_ms, sends_old = self._starts, self._size_ms, self._grace_ms, self.sends_old and forwards_each
         encode_key, entry_of, value_of, update = store.encode_key, store.cache.entry, store.cache.value_of, store.cache.update
         # The latest record's windows. Most records have the same ones.
