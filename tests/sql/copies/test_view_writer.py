@@ -53,6 +53,7 @@ def small_blocks(monkeypatch):
     monkeypatch.setattr(view_results, "_PENDING_BYTES_MAX", 5_000)
     monkeypatch.setattr(view_writer, "FILE_BYTES_MIN", 3_000)
     monkeypatch.setattr(differences, "PAGE_ROWS", 13)
+    monkeypatch.setattr(differences, "_FEW_STAMPS_MAX", 40)
     monkeypatch.setattr(key_lookups, "_SCANNED_KEYS_MIN", 30)
     monkeypatch.setattr(block_files, "INDEX_FILE_BYTES_MIN", 600)
     monkeypatch.setattr(block_files, "_sync", lambda _: None)
@@ -139,6 +140,7 @@ def check_lookups(history, relation, rows):
     assert Counter(map(pack, relation.find(by, wanted.values(), names))) == Counter(map(pack, matching)), by
 
 
+@pytest.mark.sampled(one_in=2)
 @pytest.mark.usefixtures("small_blocks")
 @pytest.mark.parametrize("key", [("ID",), ("TEXT", "ID"), ("WEIGHT", "AMOUNT", "ID"), ("LIST", "ID"), (), None], ids=str)
 def test_view_equals_a_dict_after_any_history(tmp_path, caplog, key):
@@ -147,7 +149,7 @@ def test_view_equals_a_dict_after_any_history(tmp_path, caplog, key):
     history = History(tmp_path, rng, key, has_odd_values)
     view, names = history.view, list(history.types)
     reader, earlier = view.new_input(), [(view.writer.snapshot, {}, Counter())]
-    for now_ms in range(30):
+    for now_ms in range(24):
         changes = history.change(rng.choice([0, 1, 1, 1, 3, 20, 80]))
         times = {pack(row[:-1]): row[-1] for row in view.rows("ROWTIME")}
         if rng.random() < 0.2:

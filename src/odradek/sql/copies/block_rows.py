@@ -87,6 +87,13 @@ class BlockRows:
             assert has_row.offset == 0, "a block is not a slice"
             self.row_bits = has_row.buffers()[1].to_pybytes()
 
+    def getter(self, stored_name: str) -> Getter:
+        """For a column that needs no conversion."""
+        getter = self.getters.get(stored_name)
+        if getter is None:
+            getter = self.getters[stored_name] = value_getter(self.batch.column(stored_name))
+        return getter
+
 
 def value_getter(array: pa.Array) -> Getter:
     """Return the function that equals `array[row].as_py()`."""

@@ -73,7 +73,15 @@ class Block:
         return np.unpackbits(np.frombuffer(self.live_bits, np.uint8), count=self.row_count, bitorder="little").view(bool)
 
     def live_rows(self) -> Numbers:
-        return np.arange(self.row_count) if self.live_bits is None else np.flatnonzero(self.live_flags())
+        if self.live_bits is None:
+            return np.arange(self.row_count)
+        if self.live_count > _SEARCHED_KEYS_MAX:
+            return np.flatnonzero(self.live_flags())
+        bits, rows = int.from_bytes(self.live_bits, "little"), []
+        while bits:
+            rows.append(bits.bit_length() - 1)
+            bits ^= 1 << rows[-1]
+        return np.array(rows[::-1], np.int64)
 
     def only_live(self, rows: pa.RecordBatch, start: int = 0) -> pa.RecordBatch:
         """Filter consecutive rows of this block, which begin at `start`."""
@@ -85,6 +93,17 @@ class Block:
         flags = self.live_flags()
         flags[live_rows] = False
         return self.with_live(flags)
+
+    def row_of(self, key: bytes) -> int | None:
+        """For a key between `first` and `last`. Return None unless it is live here."""
+        keys = self.keys()
+        row = keys.search(key)
+        return row if self.is_live(row) and keys.at(row) == key else None
+
+    def without_row(self, row: int) -> Block:
+        bits = bytearray(self.live_bits or ((1 << self.row_count) - 1).to_bytes((self.row_count + 7) // 8, "little"))
+        bits[row >> 3] ^= 1 << (row & 7)
+        return replace(self, live_count=self.live_count - 1, live_bits=bytes(bits))
 
     def with_live(self, flags: Numbers) -> Block:
         return replace(self, live_count=int(np.count_nonzero(flags)), live_bits=np.packbits(flags, bitorder="little").tobytes())
@@ -154,35 +173,39 @@ def rows_only_in(own: Sequence[Block], others: Sequence[Block]) -> Iterator[Bloc
         if other is None:
             yield block
         elif other is not block and other.live_bits is not None:
-            rest = block.with_live(block.live_flags() & ~other.live_flags())
-            if rest.live_count:
-                yield rest
+            own_bits = (1 << block.row_count) - 1 if block.live_bits is None else int.from_bytes(block.live_bits, "little")
+            if bits := own_bits & ~int.from_bytes(other.live_bits, "little"):
+                yield replace(block, live_count=bits.bit_count(), live_bits=bits.to_bytes(len(other.live_bits), "little"))
 
 
 def new_blocks(changes: pa.RecordBatch, order: Numbers, level: int, store: Store) -> Iterator[Block]:
     """`order` selects changes with distinct, ascending keys."""
-    has_timestamps = changes.schema.get_field_index(TIMESTAMP) >= 0
     size_bytes = changes.nbytes * len(order) / len(changes) if len(order) > 1 else 0
     count = min(len(order), ceil(max(len(order) / BLOCK_ROWS, size_bytes / BLOCK_BYTES)))
     bounds = [len(order) * number // count for number in range(count)]
     for start, end in pairwise([*bounds, len(order)]):
-        rows = changes.take(arrow_of(order[start:end]))
-        keys = SortedKeys(rows.column(KEY))
-        if len(rows) <= _SEARCHED_KEYS_MAX:
-            stored = store(rows)
-        else:
-            index = np.sort(keys.hashes & ~_ROW_BITS | np.arange(len(rows), dtype=np.uint64))
-            stored = store(rows.append_column(_INDEX, arrow_of(index)))
-        yield Block(
-            content=stored if isinstance(stored, BlockFile) else BlockRows(stored),
-            first=keys.at(0),
-            last=keys.at(len(rows) - 1),
-            row_count=len(rows),
-            size_bytes=rows.get_total_buffer_size(),
-            oldest_ms=int(numbers_of(rows.column(TIMESTAMP)).min()) if has_timestamps else 0,
-            level=level,
-            live_count=len(rows),
-        )
+        yield new_block(changes.take(arrow_of(order[start:end])), level, store)
+
+
+def new_block(rows: pa.RecordBatch, level: int, store: Store) -> Block:
+    """The rows have distinct, ascending keys, and are not a slice."""
+    keys = SortedKeys(rows.column(KEY))
+    if len(rows) <= _SEARCHED_KEYS_MAX:
+        stored = store(rows)
+    else:
+        index = np.sort(keys.hashes & ~_ROW_BITS | np.arange(len(rows), dtype=np.uint64))
+        stored = store(rows.append_column(_INDEX, arrow_of(index)))
+    has_timestamps = rows.schema.get_field_index(TIMESTAMP) >= 0
+    return Block(
+        content=stored if isinstance(stored, BlockFile) else BlockRows(stored),
+        first=keys.at(0),
+        last=keys.at(len(rows) - 1),
+        row_count=len(rows),
+        size_bytes=rows.get_total_buffer_size(),
+        oldest_ms=int(numbers_of(rows.column(TIMESTAMP)).min()) if has_timestamps else 0,
+        level=level,
+        live_count=len(rows),
+    )
 
 
 def ordered_slices(blocks: Sequence[Block], start: bytes) -> Iterator[list[tuple[Block, int, int]]]:

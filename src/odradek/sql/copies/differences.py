@@ -7,6 +7,7 @@ blocks, where their partitions and offsets identify them. So a difference costs 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from itertools import repeat
 from typing import Final, TypeAlias, final
 
@@ -25,6 +26,10 @@ from odradek.sql.views.encoding import Change, consolidator, pack
 RowPair: TypeAlias = tuple[Row | None, Row | None]
 
 PAGE_ROWS: Final = 4_096
+# So few rows are paired in a dict, which is faster than searching the blocks.
+_FEW_ROWS_MAX: Final = 32
+# The same for recognizing the rows of a merge.
+_FEW_STAMPS_MAX: Final = 256
 
 
 @final
@@ -51,6 +56,9 @@ class SnapshotDifference:
 
     def pairs(self, names: Sequence[str]) -> Iterator[list[RowPair]]:
         """Yield pages of the keys whose rows differ in these columns. The deletions come first."""
+        if self.count <= _FEW_ROWS_MAX:
+            yield from filter(None, [self._few_pairs(names)])
+            return
         for block, numbers in _pages(self.removed):
             is_deleted = np.ones(len(numbers), bool)
             for _, positions, _ in matches(_keys_at(block, numbers), self.added):
@@ -68,6 +76,19 @@ class SnapshotDifference:
                     page.append((old, new))
             if page:
                 yield page
+
+    def _few_pairs(self, names: Sequence[str]) -> list[RowPair]:
+        old, new = _by_key(self._before, self.removed, names), _by_key(self._after, self.added, names)
+        deleted: list[RowPair] = [(row, None) for key, row in old.items() if key not in new]
+        return deleted + [(old.get(key), row) for key, row in new.items() if key not in old or pack(old[key]) != pack(row)]
+
+
+def _by_key(layout: TableLayout, blocks: Sequence[Block], names: Sequence[str]) -> dict[bytes, Row]:
+    found: dict[bytes, Row] = {}
+    for block in blocks:
+        rows, numbers = block.open(), block.live_rows().tolist()
+        found.update(zip(map(rows.keys.at, numbers), layout.exact_rows(rows, numbers, names), strict=True))
+    return found
 
 
 def difference(before: TableSnapshot | None, after: TableSnapshot) -> SnapshotDifference:
@@ -98,21 +119,40 @@ def matches(keys: SortedKeys, blocks: Sequence[Block]) -> Iterator[tuple[Block, 
 def _drop_moved_rows(removed: list[Block], added: list[Block], remaining: set[int]) -> None:
     """`remaining` has the ids of the contents that the later snapshot has. A row has moved only if its block is gone."""
     merged_numbers = [number for number, block in enumerate(removed) if id(block.content) not in remaining]
+    if merged_numbers and sum([block.live_count for block in (*removed, *added)]) <= _FEW_STAMPS_MAX:
+        removed_stamps, added_stamps = (list(map(_live_stamps, blocks)) for blocks in (removed, added))
+        moved = set().union(*removed_stamps).intersection(set().union(*added_stamps))
+        removed[:] = map(_without_stamps, removed, removed_stamps, repeat(moved))
+        added[:] = map(_without_stamps, added, added_stamps, repeat(moved))
+        return
     for added_number, target in enumerate(added):
         overlapping = [number for number in merged_numbers if removed[number].first <= target.last and target.first <= removed[number].last]
         if not overlapping:
             continue
         stamps = _stamps(target)
         order = stamps[0].argsort()
-        is_moved = np.zeros(target.row_count, bool)
+        is_live = target.live_flags()
         for number in overlapping:
             rows, target_rows = _same_stamps(removed[number], stamps, order)
-            is_live = target.live_flags()[target_rows]
-            if is_live.any():
-                removed[number] = removed[number].without(rows[is_live])
-                is_moved[target_rows[is_live]] = True
-        if is_moved.any():
-            added[added_number] = target.without(np.flatnonzero(is_moved))
+            is_moved = is_live[target_rows]
+            if is_moved.any():
+                removed[number] = removed[number].without(rows[is_moved])
+                is_live[target_rows[is_moved]] = False
+        added[added_number] = target.with_live(is_live)
+
+
+def _live_stamps(block: Block) -> dict[Row, int]:
+    """The row numbers by the columns that identify a row."""
+    rows, numbers = block.open(), block.live_rows().tolist()
+    columns = [map(rows.getter(name), numbers) for name in (OFFSET, TIMESTAMP, PARTITION) if rows.batch.schema.get_field_index(name) >= 0]
+    return dict(zip(zip(*columns, strict=True), numbers, strict=True))
+
+
+def _without_stamps(block: Block, stamps: dict[Row, int], moved: set[Row]) -> Block:
+    numbers = [number for stamp, number in stamps.items() if stamp in moved]
+    if len(numbers) == block.live_count:
+        return replace(block, live_count=0)
+    return block.without(np.array(numbers)) if numbers else block
 
 
 def _stamps(block: Block) -> list[Numbers]:

@@ -19,7 +19,7 @@ from odradek.sql.adhoc.avro_cursor import Numbers
 from odradek.sql.adhoc.collation_keys import for_each_distinct_text
 from odradek.sql.collations.known import keys_checksum
 from odradek.sql.copies.arrays import arrow_of, concatenated
-from odradek.sql.copies.block_rows import HAS_ROW, KEY, BlockRows, SortedKeys, value_getter
+from odradek.sql.copies.block_rows import HAS_ROW, KEY, SortedKeys
 from odradek.sql.copies.block_search import BlockSearch, Entry
 from odradek.sql.copies.blocks import Block, Store, key_order, new_blocks, rows_only_in
 from odradek.sql.copies.merging import merged
@@ -69,14 +69,7 @@ def indexed_rows(layout: TableLayout, names: Sequence[str], batch: pa.RecordBatc
 
 def stored_key_of(entry: Entry) -> bytes:
     data, rows, row = entry
-    return data[_key_starts(rows)(row) :]
-
-
-def _key_starts(rows: BlockRows) -> Callable[[int], int]:
-    getter = rows.getters.get(_KEY_START)
-    if getter is None:
-        getter = rows.getters[_KEY_START] = value_getter(rows.batch.column(_KEY_START))
-    return getter
+    return data[rows.getter(_KEY_START)(row) :]
 
 
 @final

@@ -40,6 +40,7 @@ class ViewLayout(TableLayout):
         self.stored_names = {ROWTIME.name: TIMESTAMP} | {column.name: self.stored_names[column.name] for column in self.columns}
         fields = {KEY: pa.binary(), TIMESTAMP: pa.int64(), OFFSET: pa.int64(), HAS_ROW: pa.bool_(), PACKED: pa.binary()}
         self.schema = pa.schema(fields | {self.stored_names[name]: storage.arrow for name, storage in self.storages.items()})
+        self.all_names: list[str] = self.schema.names
         self._positions = {column.name: position for position, column in enumerate(self.columns)}
         self._unpack = row_decoder(column.type for column in self.columns)
 

@@ -104,8 +104,9 @@ class ResultWriter:
             else:
                 removed.append(stored_key)
         is_each_removed_once = len(set(removed)) == len(removed)
-        if not is_each_removed_once or self._draft.remove(removed) != len(removed) or self._put(list(added), list(added.values())):
+        if not is_each_removed_once or self._draft.remove(removed) != len(removed) or self._draft.present(list(added.keys() - removed)):
             raise ResultMismatch(self._layout.source.name)
+        self._draft.add(added, self._now_ms)
 
     def _apply_by_digest(self, changes: list[Change]) -> None:
         """The key of a row is its digest and the number of its copy."""
@@ -124,7 +125,7 @@ class ResultWriter:
             self._draft.remove(keys)
         added = ((f"{digest}-{number}", *rows[digest]) for digest, shown, wanted in ranges for number in range(shown, wanted))
         while page := list(islice(added, _PENDING_ROWS_MAX)):
-            self._put([self._layout.stored_key(row[:1]) for row in page], page)
+            self._draft.add({self._layout.stored_key(row[:1]): row for row in page}, self._now_ms)
 
     def _copy_counts(self, digests: Iterable[str]) -> Mapping[str, int]:
         """The copies are numbered without gaps, so a search doubles the number until a copy is missing, and then bisects."""
