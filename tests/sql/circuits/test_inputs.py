@@ -3,11 +3,12 @@
 import random
 from collections import Counter
 from dataclasses import replace
+from itertools import pairwise
 
 import pytest
 
 from odradek.sql.circuits.inputs import InputMismatch, SharedChanges, ViewInput
-from odradek.sql.copies import block_files, blocks, key_lookups
+from odradek.sql.copies import block_files, blocks, differences, key_lookups
 from odradek.sql.types import sql_types as t
 from odradek.sql.views.sources import declared
 from tests.sampling import random_seed
@@ -24,6 +25,7 @@ def small_blocks(monkeypatch):
     monkeypatch.setattr(block_files, "_sync", lambda _: None)
     monkeypatch.setattr(key_lookups, "_SCANNED_KEYS_MIN", 150)
     monkeypatch.setattr(key_lookups, "PAGE_ROWS", 70)
+    monkeypatch.setattr(differences, "_FEW_STAMPS_MAX", 40)
 
 
 def orders(path, count=0, partition_count=1):
@@ -130,12 +132,32 @@ def test_estimates_are_close_to_the_average_rows_per_key(tmp_path):
     assert estimates == pytest.approx([1, 1, 50, 500, 500])
 
 
-def test_input_reads_a_renamed_column_and_rejects_a_wider_one(tmp_path):
+def test_input_reads_a_renamed_column_and_rejects_another_type(tmp_path):
     table = orders(tmp_path, 3)
     planned = declared(table.source)
     renamed = replace(planned, columns=[replace(column, name=column.name.replace("NOTE", "TEXT")) for column in planned.columns])
     relation = ViewInput(renamed, ["ID", "TEXT"], {"TEXT": "NOTE"}).relation(table.writer.snapshot)
     assert relation.find(("ID",), [(2,)], ["TEXT"]) == [("a",)]
-    table.migrate([replace(column, type=t.BIGINT) if column.name == "CUSTOMER" else column for column in table.source.schema.columns])
-    with pytest.raises(InputMismatch, match="CUSTOMER of T has changed from INTEGER to BIGINT"):
+    table.migrate([replace(column, type=t.DOUBLE) if column.name == "CUSTOMER" else column for column in table.source.schema.columns])
+    with pytest.raises(InputMismatch, match="CUSTOMER of T has changed from INTEGER to DOUBLE"):
         ViewInput(planned, NAMES).relation(table.writer.snapshot)
+
+
+def test_input_reads_a_widened_integer_until_a_value_does_not_fit(tmp_path):
+    table = IndexedTable(tmp_path, {"id": ("long", t.BIGINT)}, [])
+    planned = declared(table.source)
+    reader = ViewInput(replace(planned, columns=[replace(planned.columns[0], type=t.INTEGER)]), ["ID"])
+    snapshots = [table.writer.snapshot]
+    for key in (2**31 - 1, 2**31):
+        table.write([({"id": key}, "c")])
+        snapshots.append(table.writer.commit())
+    fitting, unfit = (reader.change(before, after, SharedChanges()) for before, after in pairwise(snapshots))
+    reads = (
+        lambda change: change.changes(["ID"]),
+        lambda change: list(change.after.batches(["ID"])),
+        lambda change: change.after.find(("ID",), [(2**31 - 1,), (2**31,)], ["ID"]),
+    )
+    for read in reads:
+        assert len(read(fitting)) == 1
+        with pytest.raises(InputMismatch, match="from INTEGER to BIGINT"):
+            read(unfit)

@@ -1,6 +1,6 @@
 """Presents snapshots to the maintainer of a view, under the names and types of its plan.
 
-The views of a circuit share the snapshots, their indexes and their decoded changes. The methods raise DamagedCopy.
+The views of a circuit share the snapshots, their indexes and their decoded changes. The methods raise DamagedCopy and InputMismatch.
 """
 
 from __future__ import annotations
@@ -9,11 +9,13 @@ import random
 import threading
 import weakref
 from collections import Counter
-from collections.abc import Callable, Collection, Hashable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Mapping, Sequence
 from decimal import Decimal
+from operator import itemgetter
 from typing import Any, Final, NamedTuple, final
 
 import pyarrow as pa
+import pyarrow.compute as pc
 
 from odradek.sql.adhoc.sources import ColumnBatch
 from odradek.sql.copies.differences import SnapshotDifference, difference
@@ -23,6 +25,7 @@ from odradek.sql.copies.table_layout import ALL_KEYS, TableLayout
 from odradek.sql.copies.table_snapshot import IndexRequests, TableSnapshot
 from odradek.sql.duck.storage import storage_of
 from odradek.sql.errors import SqlError
+from odradek.sql.formats.scalars import INTEGER_RANGES
 from odradek.sql.types.sql_types import BIGINT, INTEGER, NUMERIC, ArrayType, DecimalType, Row, SqlType
 from odradek.sql.views.encoding import Change, are_plain, normalized, pack
 from odradek.sql.views.indexes import IndexColumns
@@ -34,6 +37,8 @@ _SAMPLED_KEYS: Final = 64
 _COUNTED_ROWS_MAX: Final = 512
 # It is made again when the table has grown or shrunk by this factor.
 _ESTIMATE_GROWTH_MAX: Final = 2
+# A view continues with its plan after this change of a column, for as long as the values fit.
+_WIDENED: Final = (INTEGER, BIGINT)
 
 
 class InputMismatch(SqlError):
@@ -118,13 +123,18 @@ class ViewInput:
         name, table = self._renames.get(planned_name, planned_name), layout.source.name
         if name not in layout.stored_names:
             raise InputMismatch(f"The column {name} of {table} cannot be read any more.")
-        if not _can_read(self.types[planned_name], layout.type_of(name)):
-            raise InputMismatch(f"The column {name} of {table} has changed from {self.types[planned_name]} to {layout.type_of(name)}.")
+        planned, stored = self.types[planned_name], layout.type_of(name)
+        if not _can_read(planned, stored) and (planned, stored) != _WIDENED:
+            raise _changed(layout, name, planned)
         return name
 
 
+def _changed(layout: TableLayout, name: str, planned: SqlType) -> InputMismatch:
+    return InputMismatch(f"The column {name} of {layout.source.name} has changed from {planned} to {layout.type_of(name)}.")
+
+
 def _can_read(planned: SqlType, stored: SqlType) -> bool:
-    """Whether each stored value is one of the planned type as it is."""
+    """Whether a stored value is one of the planned type as it is."""
     if isinstance(planned, DecimalType) and isinstance(stored, DecimalType):
         return planned.scale == stored.scale and planned.precision >= stored.precision
     if isinstance(planned, ArrayType) and isinstance(stored, ArrayType):
@@ -153,9 +163,28 @@ class SnapshotRelation:
         """A decimal column is Arrow's decimal if the snapshot has it so, even if the plan's type is stored as text."""
         current, layout = self.current(names), self.snapshot.layout
         types = [(self._input.types[name], layout.type_of(self.names[name])) for name in names]
+        widened = self._widened_positions(names)
         for batch in self.snapshot.select(current, ALL_KEYS):
             arrays = [_converted(array, planned, stored) for array, (planned, stored) in zip(batch.arrays, types, strict=True)]
+            for position in widened:
+                self._check_range(names[position], [bound.as_py() for bound in pc.min_max(arrays[position]).values()])
             yield ColumnBatch(batch.row_count, arrays)
+
+    def check_fit(self, names: Sequence[str], rows: Iterable[Row]) -> None:
+        """Raises InputMismatch unless the rows fit the plan's types."""
+        widened = self._widened_positions(names)
+        for row in rows if widened else ():
+            for position in widened:
+                self._check_range(names[position], [row[position]])
+
+    def _widened_positions(self, names: Sequence[str]) -> list[int]:
+        types, type_of = self._input.types, self.snapshot.layout.type_of
+        return [position for position, name in enumerate(names) if types[name] == INTEGER and type_of(self.names[name]) == BIGINT]
+
+    def _check_range(self, name: str, values: Sequence[int | None]) -> None:
+        lowest, highest = INTEGER_RANGES[INTEGER.base]
+        if not all(value is None or lowest <= value <= highest for value in values):
+            raise _changed(self.snapshot.layout, self.names[name], INTEGER)
 
     def find(self, by: tuple[str, ...], keys: Collection[Row], names: Sequence[str], rows_max: int | None = None) -> list[Row]:
         if not keys:
@@ -163,10 +192,12 @@ class SnapshotRelation:
         current_by, current, path = self.current(by), self.current(names), self._path(by)
         self._keep_index(path, current_by)
         try:
-            return self._find(path, current_by, keys, current, rows_max)
+            found = self._find(path, current_by, keys, current, rows_max)
         except UnusableIndex:
             self._paths[by] = LookupPath(())
-            return self._find(self._paths[by], current_by, keys, current, rows_max)
+            found = self._find(self._paths[by], current_by, keys, current, rows_max)
+        self.check_fit(names, found)
+        return found
 
     def _find(self, path: LookupPath, by: Sequence[str], keys: Collection[Row], names: Sequence[str], rows_max: int | None) -> list[Row]:
         layout = self.snapshot.layout
@@ -232,7 +263,9 @@ class SnapshotChange:
         return self._difference.count
 
     def changes(self, names: Sequence[str]) -> list[Change]:
-        return self._shared.changes(self._difference, self.after.current(names))
+        changes = self._shared.changes(self._difference, self.after.current(names))
+        self.after.check_fit(names, map(itemgetter(0), changes))
+        return changes
 
 
 def _converted(array: pa.Array, planned: SqlType, stored: SqlType) -> pa.Array:
