@@ -6,7 +6,7 @@ have only the columns that it uses.
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import suppress
 from itertools import repeat
 from typing import Any, Final, TypeAlias, final
@@ -48,7 +48,7 @@ class ColumnScan:
         self._selected = selected if len(selected) == len(projection.outputs) else None
 
     async def results(
-        self, batches: Sequence[pa.RecordBatch], evaluate: Evaluate, accepts_tables: Callable[[], bool]
+        self, batches: Iterable[pa.RecordBatch], evaluate: Evaluate, accepts_tables: Callable[[], bool]
     ) -> AsyncIterator[list[Row] | pa.Table]:
         async for batch in self._filtered(batches, evaluate):
             if not len(batch):
@@ -59,7 +59,7 @@ class ColumnScan:
                 for start in range(0, len(batch), _SLICE_ROWS):
                     yield await evaluate(self._rows(batch.slice(start, _SLICE_ROWS), self._projection_inputs), self._project)
 
-    async def _filtered(self, batches: Sequence[pa.RecordBatch], evaluate: Evaluate) -> AsyncIterator[pa.RecordBatch]:
+    async def _filtered(self, batches: Iterable[pa.RecordBatch], evaluate: Evaluate) -> AsyncIterator[pa.RecordBatch]:
         for batch in batches:
             masked = await self._thread.run(self._masked, batch) if self._thread else self._masked(batch)
             if masked is not None:

@@ -35,7 +35,7 @@ from odradek.sql.reads.query_shapes import Shape
 from odradek.sql.reads.row_plans import RowPlan
 from odradek.sql.reads.row_runs import RowRun, report_to_current_run
 from odradek.sql.reads.tables import Tables
-from odradek.sql.reads.view_rows import indexed_rows, scanned_ranges, stored_batches
+from odradek.sql.reads.view_rows import column_batches, exact_pages, scanned_ranges
 from odradek.sql.reads.view_snapshots import ViewSnapshots
 from odradek.sql.results import Rows
 from odradek.sql.server.settings import RANGE_SCANS, TABLE_SCANS, SqlSettings
@@ -46,7 +46,6 @@ from odradek.sql.user_threads import UserThread
 
 # A query that reaches its LIMIT within this many rows of a view does not justify a copy of all of them.
 _PREVIEW_ROWS_MAX: Final = 10_000
-_PAGE_ROWS: Final = 1_000
 
 
 class _Compiled(NamedTuple):
@@ -174,20 +173,16 @@ class TableScan:
 
         async def results() -> AsyncIterator[list[Row] | pa.Table]:
             evaluate = partial(evaluation.results, check=rows.check_running)
-            if index is not None and index.index_columns:
-                found = await asyncio.to_thread(indexed_rows, snapshot, self._stored_names, index)
-                if found is not None:
-                    for start in range(0, len(found), _PAGE_ROWS):
-                        yield await evaluate(found[start : start + _PAGE_ROWS], compiled.filter_and_project)
-                    return
+            pages = await asyncio.to_thread(exact_pages, snapshot, self._stored_names, index)
+            if pages is not None:
+                for page in pages:
+                    yield await evaluate(page, compiled.filter_and_project)
+                return
             plan = partial(ColumnScan, *compiled, thread)
             scan = await thread.run(plan) if thread else plan()
-            for batch in stored_batches(snapshot, self._stored_names, scan.used_names, scanned_ranges(index)):
-                if isinstance(batch, list):
-                    yield await evaluate(batch, compiled.filter_and_project)
-                else:
-                    async for result in scan.results([batch], evaluate, lambda: rows.accepts_tables):
-                        yield result
+            batches = column_batches(snapshot, self._stored_names, scan.used_names, scanned_ranges(index))
+            async for result in scan.results(batches, evaluate, lambda: rows.accepts_tables):
+                yield result
 
         rows = Rows(self._columns, _limited(results(), self._select.limit, evaluation), warnings=evaluation.warnings)
         return rows

@@ -38,22 +38,31 @@ def scanned_ranges(read: IndexRead | None) -> KeyRanges:
     return ALL_KEYS if read is None or read.index_columns else read.ranges
 
 
-def stored_batches(
-    snapshot: TableSnapshot, all_names: Sequence[str], used: Collection[str], key_ranges: KeyRanges
-) -> Iterator[list[Row] | pa.RecordBatch]:
-    """Yield rows of all these columns, in which the unused ones may be NULL. Raises DamagedCopy."""
-    if any(has_packed_rows(block.read()) for block in snapshot.blocks):
-        yield from _pages(snapshot, all_names, key_ranges)
-        return
-    names = [name for name in all_names if name in used]
-    for row_count, arrays in snapshot.select(names, key_ranges):
-        by_name = dict(zip(names, arrays, strict=True))
-        yield pa.RecordBatch.from_arrays([by_name.get(name, pa.nulls(row_count)) for name in all_names], all_names)
+def _has_altered_values(snapshot: TableSnapshot) -> bool:
+    """Whether the columns lack the exact form of some value. This opens every block. Raises DamagedCopy."""
+    return any(has_packed_rows(block.read()) for block in snapshot.blocks)
 
 
-def _pages(snapshot: TableSnapshot, names: Sequence[str], key_ranges: KeyRanges) -> Iterator[list[Row]]:
+def column_batches(snapshot: TableSnapshot, names: Sequence[str], used: Collection[str], key_ranges: KeyRanges) -> Iterator[pa.RecordBatch]:
+    """The columns that are not `used` are NULL. Raises DamagedCopy."""
+    selected = [name for name in names if name in used]
+    for row_count, arrays in snapshot.select(selected, key_ranges):
+        by_name = dict(zip(selected, arrays, strict=True))
+        yield pa.RecordBatch.from_arrays([by_name.get(name, pa.nulls(row_count)) for name in names], names)
+
+
+def _row_pages(snapshot: TableSnapshot, names: Sequence[str], key_ranges: KeyRanges) -> Iterator[list[Row]]:
+    """Yield the exact values. Raises DamagedCopy."""
     for start, end in key_ranges:
         entries = snapshot.search.scan(OpenBlocks(may_verify=True), start, end, _PAGE_ROWS, False)
         while entries:
             yield snapshot.rows_at(entries, names)
             entries = snapshot.search.scan(OpenBlocks(may_verify=True), following(entries[-1][0]), end, _PAGE_ROWS, False)
+
+
+def exact_pages(snapshot: TableSnapshot, names: Sequence[str], read: IndexRead | None) -> Iterator[list[Row]] | None:
+    """Return the rows that an index finds, or those of a view with altered values. None means that `column_batches` is better."""
+    found = indexed_rows(snapshot, names, read)
+    if found is not None:
+        return (found[start : start + _PAGE_ROWS] for start in range(0, len(found), _PAGE_ROWS))
+    return _row_pages(snapshot, names, scanned_ranges(read)) if _has_altered_values(snapshot) else None
