@@ -214,9 +214,7 @@ class Comparison:
                 elif _is_only_on_disk(holder):
                     self.verdicts[holder.name].reject(f"{holder.label} is new and the store {name} was removed, as if it was renamed")
         known = {manifest_key(name) for name in self.verdicts}
-        parts = self.topology.sub_topologies()
-        read = [partition for partition in deployed.values if any(part.source_for(partition.topic, self.topology) for part in parts)]
-        former = [recorded.manifest for partition in read for key, recorded in deployed.manifests[partition].items() if key not in known]
+        former = [recorded.manifest for found in deployed.manifests.values() for key, recorded in found.items() if key not in known]
         for old in {manifest for manifest in former if manifest.kind != REPARTITION and manifest.log == NO_LOG}:
             for holder in added:
                 if old.storage != IN_MEMORY and old.origin is not None:
