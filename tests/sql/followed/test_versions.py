@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from odradek.changes.catalog import CatalogProgress, SourcePhase, TableStatus
 from odradek.changes.channels import REPAIR_HEADER, UNSETTLED_HEADER
-from odradek.changes.commits import commit_order
+from odradek.changes.commits import commit_order, restarts
 from odradek.changes.commits.sequencer import CLOCK_SKEW_MS
 from odradek.changes.transactions import unsettled_text
 from odradek.client.admin.admin_client import wall_clock_ms
@@ -213,7 +213,7 @@ def test_read_fails_or_warns_when_a_restarted_server_finds_no_commit(bank, monke
 
 
 def test_follower_continues_after_a_lost_end_record_and_a_transaction_that_is_too_large(bank, monkeypatch):
-    monkeypatch.setattr(rounds, "STALL_MS", 0)
+    monkeypatch.setattr(restarts, "STALL_MS", 0)
     bank.send(*bank.transaction(2)[:-1], *bank.transaction(3))
     assert bank.client.execute(JOINS[1]).fetchall() == [(1, 1)]
     bank.report(scripted_connect.FAR_FUTURE_MS)

@@ -27,7 +27,8 @@ pytestmark = pytest.mark.timeout(300)
 
 @pytest.fixture
 def clock(monkeypatch, platform, shop):
-    clock = SimpleNamespace(ms=wall_clock_ms())
+    # It stays behind the real clock, beyond which a follower accepts no progress.
+    clock = SimpleNamespace(ms=wall_clock_ms() - 600_000)
     for module in (database_reads, source_catalogs, source_health):
         monkeypatch.setattr(module, "wall_clock_ms", lambda: clock.ms)
     monkeypatch.setattr(platform.worker, "has_heartbeats", False)

@@ -173,19 +173,18 @@ def test_view_is_not_planned_again_while_a_server_of_an_earlier_release_runs_it(
 
 def test_view_that_can_show_part_of_a_transaction_warns_at_its_creation(shop):
     shop.create()
+    shop.run("CREATE TABLE @_codes (id int PRIMARY KEY, code text) WITH (KAFKA_TOPIC = '@_codes', FORMAT = 'JSON', PARTITIONS = 1)")
     views = {
         "direct": "AS SELECT id, cents FROM @.orders",
         "stacked": "AS SELECT sum(cents) FROM @_direct",
         "stated": "WITH (CONSISTENCY = 'EVENTUAL') AS SELECT id, cents FROM @.orders",
         "wide": "WITH (PARTITIONS = 2) AS SELECT id, cents FROM @.orders",
+        "with_topic": "AS SELECT id FROM @.orders JOIN @_codes USING (id)",
+        "with_view": "AS SELECT id FROM @_direct JOIN @_with_topic USING (id)",
     }
 
     warnings = [" ".join(shop.run(f"CREATE MATERIALIZED VIEW @_{name} {text}").warnings) for name, text in views.items()]
 
-    assert [text.partition(PARTIAL)[2][:25] for text in warnings] == [
-        "",
-        "it reads the materialized",
-        "it has CONSISTENCY = 'EVE",
-        "it has several partitions",
-    ]
-    assert [row["CONSISTENCY"] for row in shop.run("SHOW VIEWS EXTENDED").dicts()] == ["TRANSACTION", "EVENTUAL", "EVENTUAL", "EVENTUAL"]
+    assert [text.partition(PARTIAL)[2][:13] for text in warnings] == ["", "", "", "", "it reads SHOP", "it reads the "]
+    assert [row["CONSISTENCY"] for row in shop.run("SHOW VIEWS EXTENDED").dicts()] == ["TRANSACTION"] * 4 + ["EVENTUAL"] * 2
+    shop.run("DROP TABLE @_codes CASCADE")

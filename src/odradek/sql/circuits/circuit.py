@@ -22,7 +22,7 @@ from odradek.sql.catalog.databases import DatabaseSource
 from odradek.sql.catalog.model import Source
 from odradek.sql.circuits.circuit_view import CircuitView
 from odradek.sql.circuits.commit_watch import watch_commits
-from odradek.sql.circuits.inputs import SharedChanges
+from odradek.sql.circuits.inputs import InputMismatch, SharedChanges
 from odradek.sql.circuits.schedule import TURN_S, Frame, Job, Schedule
 from odradek.sql.circuits.threads import Threads
 from odradek.sql.circuits.topic_rows import load_topic
@@ -104,7 +104,7 @@ class Circuit:
         deployments = {view: state.deployments[view.id] for view in views}
         self._live = {str(deployment.query.sink): view for view, deployment in deployments.items() if deployment.phase == "LIVE"}
         for view in views:
-            view.define(state, self._live, self._catalog)
+            view.define(state, self._live, self._catalog, self.follower.tables)
         # A view has more ancestors than each of those.
         self.views = sorted(views, key=lambda view: len(view.ancestors))
         self._tables = {table.name: table for view in views for table in view.tables}
@@ -286,7 +286,8 @@ class Circuit:
         current = (view for view in self.views if view.frame is front and view.job is None and not view.is_stopped)
         if not self._needs_frame() and not any(view.needs_upkeep for view in current):
             return False
-        self._schedule.open(version, wall_clock_ms())
+        # If the clock steps back, the views wait for it.
+        self._schedule.open(version, max(wall_clock_ms(), 0 if front is None else front.now_ms))
         self._needs_tick, self._opened_s = False, now_s
         self._note_coverage()
         return True
@@ -302,6 +303,8 @@ class Circuit:
         if front is not None and not self._schedule.needs_frame:
             if front is not self._settled:
                 self._pace_s = min(max(now_s - self._opened_s, _PACE_S_MIN), _PACE_S_MAX)
+            for view in self.views:
+                view.note_coverage(front)
             version = self._version_of(front)
             known = self._version
             if front is not self._settled or known is None or (known.tables, known.detached) != (version.tables, version.detached):
@@ -373,6 +376,10 @@ class Circuit:
     def _note_failure(self, view: CircuitView, job: Job, error: Exception) -> None:
         view.release()
         view.needs_rows = False
+        if isinstance(error, InputMismatch):
+            # The next command ends this. The view is about to be planned again.
+            view.mismatch = error.message
+            return
         if isinstance(error, _DamagedInput):
             self.report_damage(error.state.snapshot.source.name, error.state, str(error))
         elif isinstance(error, DamagedCopy):
@@ -398,7 +405,7 @@ class Circuit:
         """Request the follower's next version after a commit, while a view waits for a table, and at intervals."""
         polls_s = _WAITING_POLLS_S.delays()
         while True:
-            lacking = (view for view in self.views if view.job is None and not (view.is_stopped or self.is_attached(view)))
+            lacking = (view for view in self.views if view.job is None and not (self.is_attached(view) or view.lasting_obstacle()))
             is_waiting = self.follower.is_behind or any(not self._has_inputs(view) for view in lacking)
             uses_clock = any(view.uses_clock and not view.is_stopped for view in self.views)
             check_s = min(self._database.staleness_limit_ms, STALENESS_WARNING_MS) / _CHECKS_PER_LIMIT / 1_000

@@ -12,11 +12,15 @@ from odradek.changes.readability import Condition, table_condition
 from odradek.sql.catalog.model import Source
 from odradek.sql.circuits.schedule import Frame, Member
 from odradek.sql.circuits.view_work import Computed, ViewWork, WorkSettings, used_columns
+from odradek.sql.copies.column_copy import UnstorableValue
+from odradek.sql.copies.space import NoSpace
 from odradek.sql.copies.table_snapshot import TableSnapshot
 from odradek.sql.ddl.view_migrations import is_outdated
 from odradek.sql.ddl.view_query import view_plan_of
 from odradek.sql.faults import Finding
+from odradek.sql.followed.read_positions import ReadPosition
 from odradek.sql.followed.table_directories import TableDirectories
+from odradek.sql.followed.table_set import FollowedTable
 from odradek.sql.followed.versions import TableState
 from odradek.sql.functions.registry import Functions
 from odradek.sql.planner.processing_log import ProcessingFailure
@@ -63,6 +67,8 @@ class CircuitView(Member):
         self.failure: Exception | None = None
         self.is_backing_off = False
         self.is_outdated = False
+        # Why its plan could not read an input, although the catalog allows that.
+        self.mismatch: str | None = None
         # Whether its rows are to be loaded from its topic, because it cannot compute any.
         self.needs_rows = False
         self.was_published = self.has_empty_topic = False
@@ -73,7 +79,8 @@ class CircuitView(Member):
         self.table_findings: Sequence[Finding] = ()
         # The clock of the last frame that has changed its rows.
         self.changed_ms = 0
-        # Those of the last frame that it has released.
+        # What its rows are known to include. See `Frame`.
+        self.read_position: ReadPosition | None = None
         self.checked_ms = 0
         self.complete_ms: int | None = None
         self.released_offsets = 0
@@ -86,6 +93,7 @@ class CircuitView(Member):
         self._tables: dict[str, _Table] = {}
         self._views: dict[str, CircuitView] = {}
         self._catalog: SourceCatalog | None = None
+        self._copies: Mapping[str, FollowedTable] = {}
         self._build_number = next(_BUILD_NUMBERS)
         settings = WorkSettings(
             key=directory_key(deployment),
@@ -142,13 +150,13 @@ class CircuitView(Member):
             found += [parent for parent in dict.fromkeys(view._views.values()) if parent not in found]
         return found
 
-    def define(self, state: State, live: Mapping[str, CircuitView], catalog: SourceCatalog) -> None:
+    def define(self, state: State, live: Mapping[str, CircuitView], catalog: SourceCatalog, copies: Mapping[str, FollowedTable]) -> None:
         """Follow a command. `live` has the views of the circuit by name."""
         self.deployment = deployment = state.deployments[self.id]
         plan, sources = view_plan_of(deployment.query), state.catalog.sources
         self.sink = sources[str(deployment.query.sink)] if self.is_live else plan.sink
         self.phase = state.phase_of(deployment.query.sink)
-        self._catalog, self._tables, self._views = catalog, {}, {}
+        self._catalog, self._copies, self._tables, self._views = catalog, copies, {}, {}
         for name, planned in plan.planned_inputs.items():
             current = sources.get(name)
             if planned.name not in self._used:
@@ -157,7 +165,7 @@ class CircuitView(Member):
                 self._views[planned.name] = live[name]
             elif current is not None and current.upstream is not None and not current.upstream.problem:
                 self._tables[planned.name] = _Table(current, current.upstream.collection, self._used[planned.name])
-        self.parents = list(self._views.values())
+        self.parents, self.mismatch = list(self._views.values()), None
         self.is_outdated = len(self._tables) + len(self._views) < len(self._used) or is_outdated(deployment.query, state.catalog)
 
     @property
@@ -166,7 +174,7 @@ class CircuitView(Member):
             return "it is suspended"
         if self.deployment.is_paused:
             return "it is paused"
-        if self.is_outdated:
+        if self.is_outdated or self.mismatch is not None:
             return _OUTDATED
         return "it has failed" if self.is_backing_off else None
 
@@ -175,13 +183,17 @@ class CircuitView(Member):
         return self.stop_reason is not None
 
     @property
-    def has_different_table(self) -> bool:
-        return self._table_obstacle(Condition.DIFFERENT, _DIFFERENT) is not None
+    def table_problem(self) -> str | None:
+        """Why a table that it reads needs the help of a user."""
+        copies = (self._copies.get(table.source.name) for table in self._tables.values())
+        if any(copy is not None and isinstance(copy.failure, UnstorableValue | NoSpace) for copy in copies):
+            return "the server cannot store its copy of a table that the view reads"
+        return self._table_obstacle(Condition.DIFFERENT, _DIFFERENT)
 
     def lasting_obstacle(self) -> str | None:
         """Why it will not advance without the help of a user, a retry or a new plan."""
         for view in (self, *self.ancestors):
-            reason = view.stop_reason or view._table_obstacle(Condition.DIFFERENT, _DIFFERENT)
+            reason = view.stop_reason or view.table_problem
             if reason is not None:
                 return reason if view is self else "a view that it reads has stopped"
         return None
@@ -246,10 +258,21 @@ class CircuitView(Member):
         if self.state is None or self.state.snapshot is not snapshot or self.state.findings != findings:
             self.state = TableState(snapshot, self._services.formats, findings, build_number=self._build_number)
 
+    def note_coverage(self, front: Frame) -> None:
+        """A view that has stopped does not become stale until its source has another transaction."""
+        frame = self.frame
+        if frame is not None and frame.checked_ms >= self.checked_ms:
+            self.read_position, self.checked_ms, self.complete_ms = frame.read_position, frame.checked_ms, frame.complete_ms
+        if self.read_position == front.read_position and self.state is not None and not self._uses_clock:
+            self.checked_ms, self.complete_ms = front.checked_ms, front.complete_ms
+
+    def note_topic(self, read_position: ReadPosition, complete_ms: int | None) -> None:
+        """Until it has computed any rows, it can only have those of its topic."""
+        self.read_position, self.complete_ms = read_position, complete_ms
+
     def release(self) -> None:
         """Let go of its inputs, whose files it would otherwise keep. It then has to be recomputed."""
         if self.frame is not None:
-            self.checked_ms, self.complete_ms = self.frame.checked_ms, self.frame.complete_ms
             self.released_offsets = self.input_offsets(self.frame)
         self.frame = self.inputs = None
 

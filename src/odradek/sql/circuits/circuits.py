@@ -16,8 +16,10 @@ from odradek.sql.circuits.membership import circuit_of, runs_in_circuit
 from odradek.sql.circuits.publication import Publication, publication_group
 from odradek.sql.circuits.threads import Threads
 from odradek.sql.circuits.view_output import ViewOutput
+from odradek.sql.circuits.view_work import ViewWork
 from odradek.sql.errors import SqlError
 from odradek.sql.followed.table_directories import TableDirectories
+from odradek.sql.followed.versions import PIN_MS_MAX
 from odradek.sql.server.services import Services
 from odradek.sql.server.state import Deployment, State
 from odradek.sql.sources.source_catalogs import SourceCatalogs
@@ -43,6 +45,8 @@ class Circuits:
         self._circuits: dict[str, Circuit] = {}
         self._views: dict[CircuitView, tuple[DatabaseSource, Publication]] = {}
         self._defined: State | None = None
+        # Statements may still read the rows of a replaced view. Each file is deleted with its last reader, and the rest by this timer.
+        self._replaced: dict[ViewWork, asyncio.TimerHandle] = {}
         self._closing: set[asyncio.Task[None]] = set()
 
     def serving(self, view_name: str) -> DatabaseSource | None:
@@ -110,15 +114,25 @@ class Circuits:
         deadline_s = services.loop.time() + _JOB_END_S
         while view.job is not None and services.loop.time() < deadline_s:
             await asyncio.sleep(_POLL_S)
-        current = services.state.deployments.get(view.id)
+        current, sources = services.state.deployments.get(view.id), services.state.catalog.sources.values()
         is_kept = self.keeps_files and current is not None and directory_key(current) == directory_key(view.deployment)
-        if view.job is None:
+        is_replaced = current is None and any(
+            source.topic == view.sink.topic or view.sink.topic in source.other_topics for source in sources
+        )
+        if view.job is None and is_replaced:
+            view.work.stop()
+            self._replaced[view.work] = services.loop.call_later(PIN_MS_MAX / 1_000, self._close_replaced, view.work)
+        elif view.job is None:
             # An interpreter that is shutting down starts no thread.
             view.work.close(output.checkpoint_note() if is_kept else None)
         else:
             view.on_job_end = lambda: view.work.close(None)
         view.release()
         view.state = output.result = output.published = output.committed_state = output.rejected = None
+
+    def _close_replaced(self, work: ViewWork) -> None:
+        self._replaced.pop(work).cancel()
+        work.close(None)
 
     async def remove_unused_files(self) -> None:
         """Those of the views that were dropped while this server was down."""
@@ -140,4 +154,6 @@ class Circuits:
         """Call this after all views were removed and closed."""
         if self._closing:
             await asyncio.wait(self._closing)
+        for work in list(self._replaced):
+            self._close_replaced(work)
         self._threads.close()

@@ -26,7 +26,9 @@ _TOPIC_LIMIT: Final = "max.message.bytes"
 
 
 def missing_topic(topic: str) -> SqlError:
-    return SqlError(f"The view's topic {topic} does not exist. Create it again, and the view fills it.")
+    return SqlError(
+        f"The view's topic {topic} does not exist, or the server may not describe it. If you create it again, the view fills it."
+    )
 
 
 async def create_staging_topic(cluster: Cluster, deployment: Deployment) -> None:

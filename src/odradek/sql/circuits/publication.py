@@ -15,7 +15,7 @@ from typing import Final, final
 
 from odradek.base.backoff import Backoff, RestartDelays
 from odradek.base.error_codes import ErrorCode
-from odradek.base.errors import OdradekError
+from odradek.base.errors import Misuse, OdradekError, SettingError
 from odradek.client import BrokerError, ClientError, Producer, TopicPartition
 from odradek.config.client.producer_settings import PRODUCER_SETTINGS
 from odradek.sql.catalog.databases import DatabaseSource
@@ -86,8 +86,9 @@ class Publication:
         self.member_count = 0
         self._services, self._circuit, self._endpoint = services, circuit, endpoint
         self._catalog_topic = database.catalog_topic
-        self._settings = producer_settings(services, first.record.streams_properties)
-        self._settings |= {"transactional.id": self.group, "client.id": f"{self.group}-producer"}
+        self._properties = first.record.streams_properties
+        # Those of the producer, from the first term on.
+        self._settings: dict[str, object] = {}
         self._parts = TermParts(
             services, circuit, threads, self.group, self._settings, self._outputs, self._check_groups, self.read_positions, self._notify
         )
@@ -207,12 +208,7 @@ class Publication:
         while True:
             self._has_result.clear()
             if not self.is_elected:
-                with suppress(OdradekError, TimeoutError):
-                    await self.read_positions()
-                    await self._check_groups()
-                    async with asyncio.timeout(CHECK_S):
-                        await self._has_result.wait()
-                await asyncio.sleep(0 if self.is_elected else _RETRIES_S.after(0))
+                await self._stand_by()
                 continue
             started_s = clock()
             self._term = term = asyncio.create_task(self._serve_term(), name=f"sql publisher {self.group}")
@@ -222,7 +218,21 @@ class Publication:
                 self._note_failure(error)
                 await asyncio.sleep(delays.after_run(clock() - started_s))
 
+    async def _stand_by(self) -> None:
+        """The campaign reports a failure that these requests have too."""
+        with suppress(OdradekError, TimeoutError):
+            await self.read_positions()
+            await self._check_groups()
+        with suppress(TimeoutError):
+            async with asyncio.timeout(CHECK_S):
+                await self._has_result.wait()
+        # The views that are added together share one check.
+        await asyncio.sleep(0 if self.is_elected else _RETRIES_S.after(0))
+
     async def _serve_term(self) -> None:
+        if not self._settings:
+            self._settings.update(producer_settings(self._services, self._properties))
+            self._settings.update({"transactional.id": self.group, "client.id": f"{self.group}-producer"})
         producer = Producer(None, self._settings)
         try:
             await producer.start()
@@ -244,7 +254,7 @@ class Publication:
         extra = {"group": self.group, "reason": str(error) or "Kafka did not answer in time"}
         level = logging.INFO if is_fenced(error) else logging.WARNING
         log.log(level, "the views of a source cannot be published; retrying", extra=extra, exc_info=None if is_expected else error)
-        if not is_expected or (isinstance(error, BrokerError) and error.code in _DENIALS):
+        if not is_expected or isinstance(error, SettingError | Misuse) or (isinstance(error, BrokerError) and error.code in _DENIALS):
             for output in self.outputs.values():
                 output.failure = error
                 output.view.on_failure(error)

@@ -19,7 +19,7 @@ from typing import Final, NamedTuple, final
 import msgspec
 
 from odradek.base.backoff import Backoff
-from odradek.client import ClientError, OffsetAndMetadata, Producer, TopicPartition
+from odradek.client import BrokerError, ClientError, OffsetAndMetadata, Producer, TopicPartition
 from odradek.client.producer.block_delivery import BlockDelivery
 from odradek.sql.circuits.circuit import RELEASE_MS, Circuit
 from odradek.sql.circuits.positions import Position, TopicMark
@@ -40,6 +40,7 @@ _UNCHANGED_RESULT_S: Final = 0.5
 _UNCHANGED_INPUTS_S: Final = 5.0
 # The brokers delete an offset after offsets.retention.minutes, which is a week by default.
 _REWRITE_S: Final = 600.0
+_MISSING_CHECKS: Final = 4
 _RETRIES_S: Final = Backoff(0.5, 30.0)
 # A result with rows that cannot be written is encoded again after it has changed, or after this time, as a limit may have been raised.
 _REJECTED_S: Final = 30.0
@@ -107,14 +108,16 @@ class Publisher:
 
     def _pause_s(self) -> float:
         outputs = self._parts.outputs()
-        if any(output.result is not None and output.result.state is not output.committed_state for output in outputs):
-            return _UNCHANGED_RESULT_S
+        for output in outputs:
+            if output.missing_count or (output.result is not None and output.result.state is not output.committed_state):
+                return _UNCHANGED_RESULT_S
         return max(self._checked_s + CHECK_S - self._now_s(), 0)
 
     async def _step(self, producer: Producer) -> None:
         outputs = self._parts.outputs()
         has_new = any(output.is_foreign is None for output in outputs)
-        if has_new or self._now_s() - self._checked_s >= CHECK_S:
+        is_missing = any(output.missing_count and self._now_s() >= output.retry_s for output in outputs)
+        if has_new or is_missing or self._now_s() - self._checked_s >= CHECK_S:
             await self._check(reads_positions=has_new)
         await self._prepare()
         if self._writes() and self._now_s() - self._checked_s > _LEASE_S:
@@ -132,8 +135,8 @@ class Publisher:
             await self._parts.read_positions()
         outputs = self._parts.outputs()
         for output in outputs:
-            if not output.view.is_live and output.topic not in self._topics and output.is_foreign is False:
-                await create_staging_topic(cluster, output.view.deployment)
+            if output.topic not in self._topics or output.is_new:
+                await self._prepare_staging(output)
         described = (await cluster.admin.describe_topics(sorted({output.topic for output in outputs}))).topics
         partitions = [TopicPartition(name, number) for name, topic in described.items() for number in topic.partitions]
         ends: defaultdict[str, dict[int, int]] = defaultdict(dict)
@@ -146,10 +149,26 @@ class Publisher:
                 self._check_topic(output, topic.topic_id.hex() if any(topic.topic_id) else "", ends[output.topic])
         self._checked_s = started_s
 
+    async def _prepare_staging(self, output: ViewOutput) -> None:
+        """A replacement has a staging topic until its switch."""
+        deployment, cluster = output.view.deployment, self._services.cluster
+        if output.is_foreign is not False or not deployment.is_replacement or self._now_s() < output.retry_s:
+            return
+        try:
+            if output.view.is_live:
+                await cluster.delete_topics([deployment.staging_topic])
+            else:
+                await create_staging_topic(cluster, deployment)
+        except BrokerError as error:
+            self._fail(output, error)
+        output.is_new = output.topic != output.view.topic
+
     def _check_topic(self, output: ViewOutput, topic_id: str, ends: Mapping[int, int]) -> None:
         published, result = output.published, output.result
-        if not ends and output.view.is_live and self._now_s() >= output.retry_s:
-            self._fail(output, missing_topic(output.topic))
+        if ends:
+            output.missing_count = 0
+        elif self._now_s() >= output.retry_s:
+            self._note_missing(output)
         if output.is_foreign or (output.prepared is not None and not output.prepared.mark.matches(topic_id, ends)):
             output.cancel()
         if published is None:
@@ -163,6 +182,14 @@ class Publisher:
             is_held = result is not None and (result.is_wrong or output.rejected is not None)
             if is_held and result is not None and result.state.snapshot is not published.snapshot:
                 output.published = None
+
+    def _note_missing(self, output: ViewOutput) -> None:
+        """A broker can learn of a new topic a little later than the one that has confirmed it."""
+        output.missing_count += 1
+        if output.missing_count < _MISSING_CHECKS:
+            output.retry_s = self._now_s() + _UNCHANGED_RESULT_S
+        else:
+            self._fail(output, missing_topic(output.topic))
 
     def _fail(self, output: ViewOutput, error: Exception) -> None:
         output.cancel()
@@ -296,6 +323,8 @@ class Publisher:
     def _position_delay_s(self, output: ViewOutput, result: Result) -> float:
         known = output.own_position
         if known is None or known.stopped_at is not None or known.is_held != (result.is_wrong or output.rejected is not None):
+            return 0
+        if output.failure is not None:
             return 0
         if output.waiter_count and not output.has_published(result):
             return 0

@@ -16,6 +16,7 @@ from odradek.sql.circuits.schedule import Frame
 from odradek.sql.circuits.threads import Cancellation
 from odradek.sql.circuits.view_records import RecordEncoder, Records, TopicShape
 from odradek.sql.copies.table_snapshot import TableSnapshot
+from odradek.sql.followed.read_positions import ReadPosition
 from odradek.sql.followed.versions import TableState
 
 
@@ -63,6 +64,9 @@ class ViewOutput:
         self.is_foreign: bool | None = None
         self.complete_ms: int | None = None
         # The rest belongs to the elected publisher.
+        self.is_new = True
+        # The number of checks in a row that have not found the topic.
+        self.missing_count = 0
         self.shape: TopicShape | None = None
         self.encoder: RecordEncoder | None = None
         self.preparing: tuple[asyncio.Task[None], Cancellation] | None = None
@@ -83,6 +87,7 @@ class ViewOutput:
         if view.topic != self.topic:
             self.cancel()
             self.topic, self.position, self.published, self.shape, self.rejected = view.topic, None, None, None, None
+            self.is_foreign, self.is_new = None, True
         if frame is None or view.is_stopped:
             self.result = None
         elif self.result is None or self.result.frame is not frame:
@@ -124,6 +129,8 @@ class ViewOutput:
             self.view.was_published = self.topic == self.view.sink.topic
             self.view.has_empty_topic = False
             self.note_complete(own.complete_ms)
+            if self.view.state is None or self.view.read_position is None:
+                self.view.note_topic(ReadPosition(own.progress.transactions, own.progress.catalog), own.complete_ms)
 
     def note_complete(self, complete_ms: int | None) -> None:
         if complete_ms is not None:

@@ -166,21 +166,25 @@ class ViewWork:
             self.directories[key] = directory
         return self.directories[key]
 
-    def close(self, note: bytes | None) -> None:
-        """With a note, the rows stay on the disk for the next process."""
+    def stop(self) -> None:
+        """Release everything but the directories."""
         if self.maintainer is not None:
             self.maintainer.close()
-        for view_input in self._inputs.values():
-            view_input.close()
+        while self._inputs:
+            self._inputs.popitem()[1].close()
+        if self.writer is not None:
+            self.writer.close()
+        self.maintainer = self.writer = self.checkpoint = None
+
+    def close(self, note: bytes | None) -> None:
+        """With a note, the rows stay on the disk for the next process."""
         if self.writer is not None and note is not None:
             with suppress(SqlError):
                 self.writer.save(note)
-        if self.writer is not None:
-            self.writer.close()
+        self.stop()
         while self.directories:
             key, directory = self.directories.popitem()
             self._settings.directories.close(key, directory, keeps_files=note is not None and key == self._settings.key)
-        self.maintainer = self.writer = self.checkpoint = None
 
 
 def _table_findings(state: TableState, used: frozenset[str]) -> list[Finding]:

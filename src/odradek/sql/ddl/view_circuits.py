@@ -8,7 +8,6 @@ from odradek.sql.catalog.catalog import Catalog
 from odradek.sql.ddl.view_query import ViewQueryPlan
 from odradek.sql.views.plan import ReadStep, ViewPlan
 
-IS_ENABLED = False
 # A circuit computes a view's rows before they have a record.
 _RECORD_COLUMNS: Final = frozenset({"ROWPARTITION", "ROWOFFSET"})
 
@@ -16,7 +15,7 @@ _RECORD_COLUMNS: Final = frozenset({"ROWPARTITION", "ROWOFFSET"})
 def circuit_database(view: ViewPlan, catalog: Catalog) -> str | None:
     """The name of the source whose tables and circuit views are all inputs of a plan, if there is one."""
     databases = {_database_of(step, catalog) for step in view.steps if isinstance(step, ReadStep)}
-    return databases.pop() if len(databases) == 1 and IS_ENABLED else None
+    return databases.pop() if len(databases) == 1 else None
 
 
 def view_database(name: str, catalog: Catalog) -> str | None:
@@ -26,8 +25,9 @@ def view_database(name: str, catalog: Catalog) -> str | None:
 
 
 def _database_of(step: ReadStep, catalog: Catalog) -> str | None:
-    source = step.source.definition
-    if not step.source.is_declared:
+    """A stored plan does not have the origin of its tables."""
+    source = catalog.sources.get(step.source.name) if step.source.is_declared else None
+    if source is None:
         return None
     if source.view is None:
         return source.database

@@ -13,6 +13,7 @@ from odradek.security.acl import AclOperation, ResourceKind
 from odradek.sql.answers import Entity
 from odradek.sql.catalog.model import Source
 from odradek.sql.catalog.plan import QueryPlan
+from odradek.sql.circuits.explanation import explain_in_circuit
 from odradek.sql.circuits.membership import circuit_of
 from odradek.sql.circuits.publication import publication_group
 from odradek.sql.ddl.commands import plan_command
@@ -26,6 +27,7 @@ from odradek.sql.running.freshness import view_staleness_s
 from odradek.sql.running.peers import Peers
 from odradek.sql.running.persistent import PersistentQueries
 from odradek.sql.running.runner import Running
+from odradek.sql.running.runner_base import Runner
 from odradek.sql.running.view_progress import ViewProgress
 from odradek.sql.running.view_usage import ViewUsage
 from odradek.sql.server.activity import OpenQuery
@@ -184,7 +186,8 @@ class Descriptions:
         if isinstance(inner, CreateAsSelect | CreateView | InsertSelect):
             text = inner.text or format_statement(inner)
             if query := (await self._permissions.thread.run(plan_command, inner, text, self._catalog, environment, 0)).start:
-                return _description(query.id, text, query.plan) | {"sinks": [query.sink], "queryType": "PERSISTENT"}
+                described = _description(query.id, text, query.plan) | _circuit_plan(query.plan, None)
+                return described | {"sinks": [query.sink], "queryType": "PERSISTENT"}
         raise SqlError("The provided statement does not run a ksql query", statement.position)
 
     def _sources(self, what: str) -> list[Source]:
@@ -318,6 +321,7 @@ class Descriptions:
         running = None if runner is None else runner.running
         may_read = await self._permissions.may_read(query.plan.topics)
         described = _description(query.id, query.statement, query.plan, running and running.query.counts())
+        described |= _circuit_plan(query.plan, runner)
         if isinstance(runner, CircuitRunner):
             described |= await self._of_circuit(runner)
         return {
@@ -337,10 +341,9 @@ class Descriptions:
         }
 
     async def _of_circuit(self, runner: CircuitRunner) -> Entity:
-        log, plan = self._services.processing_log, runner.explain()
+        log = self._services.processing_log
         counts = {"processed": runner.member.work.change_count, "processingLogTopic": log.topic if log.exists else None}
-        described = {"consumerGroupId": runner.publication.group, "recordCounts": counts | await runner.view.record_counts()}
-        return described if plan is None else described | {"executionPlan": plan}
+        return {"consumerGroupId": runner.publication.group, "recordCounts": counts | await runner.view.record_counts()}
 
     async def _view(self, deployment: Deployment) -> Entity | None:
         """The progress of a query that maintains a materialized view."""
@@ -421,6 +424,12 @@ class Descriptions:
             "ageSeconds": round(time.monotonic() - query.started_s, 1),
             "pid": None if query.session is None else query.session.process_id,
         }
+
+
+def _circuit_plan(plan: QueryPlan, runner: Runner | None) -> Entity:
+    if not isinstance(plan, ViewQueryPlan) or plan.database is None:
+        return {}
+    return {"executionPlan": explain_in_circuit(plan, runner.member if isinstance(runner, CircuitRunner) else None)}
 
 
 def _owner(deployment: Deployment) -> Entity:

@@ -16,8 +16,9 @@ from typing import Final, Protocol, final
 
 from odradek.base.identifiers import TopicPartition
 from odradek.changes.catalog import Catalog, CatalogTable
-from odradek.changes.commits.commit_order import TRANSACTIONS_MAX, CommitOrder, Mark
+from odradek.changes.commits.commit_order import CommitOrder, Mark
 from odradek.changes.commits.positions import Position, on_timeline, parse_position
+from odradek.changes.commits.restarts import BACKLOG_OFFSETS, Restarts, skips_backlog, unread_count
 from odradek.changes.commits.sequencer import CLOCK_SKEW_MS
 from odradek.changes.readability import SourceReport
 from odradek.client.consumer.partition_reader import ReadBatches
@@ -31,12 +32,8 @@ from odradek.sql.formats.codecs import Formats
 
 # A table with a longer backlog is loaded before it becomes a member.
 JOINING_OFFSETS_MAX: Final = 50_000
-# Ordering costs several times as much for each record as a load. With more unread ones, a later horizon is considered.
-BACKLOG_OFFSETS: Final = 10_000
 # Without readers, more records than this are not ordered at all.
 UNREAD_OFFSETS_MAX: Final = 2_000
-# An order that has made no progress for this long is *stalled*.
-STALL_MS: Final = 1_000
 # The topic of a table that is being read is compared with its copy at this interval.
 INSPECTION_INTERVAL_MS: Final = 5_000
 _UNREAD_INSPECTION_INTERVAL_MS: Final = 60_000
@@ -115,8 +112,7 @@ class Rounds:
         # By topic, the time of the last listing that had new offsets.
         self._changed_ms: dict[str, int] = {}
         self._described_ms = 0
-        # The order's `waiting_since`, when it got that value, and the order's newest timestamp then.
-        self._stall: tuple[int, int, int] | None = None
+        self._restarts = Restarts()
 
     @property
     def order(self) -> CommitOrder | None:
@@ -124,14 +120,15 @@ class Rounds:
 
     @property
     def is_stalled(self) -> bool:
-        return self._stall is not None and not self.has_more and self._now_ms() - self._stall[1] >= STALL_MS
+        return not self.has_more and self._restarts.is_stalled(self._now_ms())
 
     def is_member(self, table: FollowedTable) -> bool:
         return self._reader is not None and table.source.name in self._reader.tables
 
     def reset(self) -> None:
         """Call this after a round has failed. The version stays."""
-        self._reader = self._stall = None
+        self._reader = None
+        self._restarts.reset()
         self._described_ms = 0
         self.has_more = False
 
@@ -284,10 +281,13 @@ class Rounds:
             if name in joining or name in members:
                 staying[name] = table.source
         horizon_ms = _horizon_ms(mark)
-        if reader is not None and (staying != members or self._has_to_restart(reader, listing, horizon_ms)):
+        now_ms = self._now_ms()
+        is_due = reader is not None and self._restarts.is_due(reader.order, listing.ends, horizon_ms, now_ms, has_more=self.has_more)
+        if reader is not None and (staying != members or is_due):
             reader = self._reader = None
-        unread_count = None if reader is None else _count(reader.order.offsets, listing)
-        if unread_count is not None and unread_count <= (BACKLOG_OFFSETS if is_active else UNREAD_OFFSETS_MAX):
+        if reader is not None and unread_count(reader.order.offsets, listing.ends) <= (
+            BACKLOG_OFFSETS if is_active else UNREAD_OFFSETS_MAX
+        ):
             return
         if await self._topics.describe(self._all_topics()):
             # A new order would not notice that the events of an unknown partition are missing.
@@ -295,10 +295,11 @@ class Rounds:
             self._reader, self.has_more = None, True
             return
         starts = await self._starts(joining.values(), catalog, listing, horizon_ms)
-        if not is_active and _count(starts, listing) > UNREAD_OFFSETS_MAX:
+        if not is_active and unread_count(starts, listing.ends) > UNREAD_OFFSETS_MAX:
             self._reader = None
-        elif unread_count is None or not is_active or unread_count - _count(starts, listing) > BACKLOG_OFFSETS // 2:
-            self._reader, self._stall = OrderedReader(joining, starts, self._boundaries, horizon_ms, self._formats()), None
+        elif reader is None or not is_active or skips_backlog(reader.order.offsets, starts, listing.ends):
+            self._reader = OrderedReader(joining, starts, self._boundaries, horizon_ms, self._formats())
+            self._restarts.reset()
 
     async def _starts(
         self, tables: Collection[Source], catalog: Mapping[str, CatalogTable], listing: Listing, horizon_ms: int
@@ -307,7 +308,7 @@ class Rounds:
         starts = await self._topics.offsets_after([table.topic for table in tables], horizon_ms, listing)
         # An END record can be slightly older than its events.
         topic, earlier_ms = self._boundaries.topic, horizon_ms - CLOCK_SKEW_MS
-        if _count(starts, listing) > UNREAD_OFFSETS_MAX and not await self._topics.has_records_after(topic, earlier_ms):
+        if unread_count(starts, listing.ends) > UNREAD_OFFSETS_MAX and not await self._topics.has_records_after(topic, earlier_ms):
             # A source stores all its records before it lists a table as ready. So those are the rows of a snapshot, in no transaction.
             for table in tables:
                 assert table.upstream is not None, "it is a source's table"
@@ -317,16 +318,6 @@ class Rounds:
                         starts[partition] = max(starts[partition], min(ready_offset, listing.ends[partition]))
         starts[self._boundaries] = (await self._topics.offsets_after([topic], earlier_ms, listing)).get(self._boundaries, 0)
         return starts
-
-    def _has_to_restart(self, reader: OrderedReader, listing: Listing, horizon_ms: int) -> bool:
-        order = reader.order
-        if order.transaction_count > TRANSACTIONS_MAX or (order.gap_ms is not None and horizon_ms >= order.gap_ms):
-            return True
-        if any(listing.ends.get(partition, 0) < offset for partition, offset in order.offsets.items()):
-            return True
-        # Kafka has all that the source will write of the transactions before the horizon.
-        is_waiting_in_vain = self._stall is not None and horizon_ms > self._stall[2] and not order.needs_listing
-        return is_waiting_in_vain and self.is_stalled
 
     async def _read(self, reader: OrderedReader, listing: Listing, mark: Mark) -> None:
         order = reader.order
@@ -341,11 +332,7 @@ class Rounds:
         else:
             order.advance()
         self.has_more |= bool(order.unread(listing.ends)) or order.needs_listing
-        waiting_since = order.waiting_since
-        if waiting_since is None:
-            self._stall = None
-        elif self._stall is None or self._stall[0] != waiting_since:
-            self._stall = waiting_since, self._now_ms(), order.newest_ms
+        self._restarts.note(order, self._now_ms())
 
     def _members(self, reader: OrderedReader) -> list[FollowedTable]:
         """Those that have neither failed nor been discarded since the order has started."""
@@ -419,7 +406,3 @@ class Rounds:
 
 def _horizon_ms(mark: Mark) -> int:
     return (mark.complete_ms or mark.time_ms - _ASSUMED_DELAY_MS) - CLOCK_SKEW_MS
-
-
-def _count(offsets: Mapping[TopicPartition, int], listing: Listing) -> int:
-    return sum(max(listing.ends.get(partition, 0) - offset, 0) for partition, offset in offsets.items())

@@ -248,6 +248,9 @@ class DatabaseReads:
                 self._caught_up[source.topic] = readiness
 
     def is_catching_up(self, name: str) -> bool:
+        """A circuit never applies a part of a repair."""
+        if self._queries.circuits.serving(name) is not None:
+            return False
         source, inputs = self._services.state.catalog.sources.get(name), self.lineage(name).inputs
         return bool(source and source.view and inputs and self._caught_up.get(source.topic) != self.readiness(inputs))
 

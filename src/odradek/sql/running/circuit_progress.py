@@ -10,7 +10,6 @@ from odradek.client import TopicPartition
 from odradek.client.admin.admin_client import wall_clock_ms
 from odradek.sql.catalog.databases import DatabaseSource
 from odradek.sql.circuits.circuit import Circuit
-from odradek.sql.circuits.inputs import InputMismatch
 from odradek.sql.circuits.publication import Publication
 from odradek.sql.circuits.view_output import Result, ViewOutput
 from odradek.sql.ddl.view_query import view_plan_of
@@ -53,8 +52,7 @@ class CircuitProgress:
 
     @property
     def _checked_ms(self) -> int:
-        frame = self._view.frame
-        return (self._view.checked_ms if frame is None else frame.checked_ms) or self._started_ms
+        return self._view.checked_ms or self._started_ms
 
     @property
     def is_backfilling(self) -> bool:
@@ -62,7 +60,9 @@ class CircuitProgress:
         view = self._view
         if view.is_remote:
             return self._output.own_position is None and not self._output.is_foreign
-        return view.state is None and not any(member.is_outdated or member.has_different_table for member in (view, *view.ancestors))
+        return view.state is None and not any(
+            member.is_outdated or member.mismatch or member.table_problem for member in (view, *view.ancestors)
+        )
 
     @property
     def is_behind(self) -> bool:
@@ -70,8 +70,7 @@ class CircuitProgress:
 
     @property
     def complete_ms(self) -> dict[str, int]:
-        frame = self._view.frame
-        return self._by_database(self._view.complete_ms if frame is None else frame.complete_ms)
+        return {} if self.is_backfilling else self._by_database(self._view.complete_ms)
 
     @property
     def topic_complete_ms(self) -> dict[str, int]:
@@ -110,14 +109,14 @@ class CircuitProgress:
         return self.counts[FAILED] > 0
 
     def has_commits_until_ms(self, database: str) -> int | None:
-        if self._view.frame is None and not self._view.checked_ms:
+        if self._view.state is None:
             return None
         return self.complete_ms.get(database, self._checked_ms)
 
     async def has_errors(self) -> bool:
         has_counted = any(count > 0 for count in error_counts(self.counts, ()).values())
         has_wrong_table = any(finding.sqlstate is not None for finding in self._view.table_findings)
-        return has_counted or has_wrong_table or isinstance(self._view.failure, InputMismatch)
+        return has_counted or has_wrong_table or self._view.mismatch is not None
 
     async def record_counts(self) -> dict[str, object]:
         counts = self.counts

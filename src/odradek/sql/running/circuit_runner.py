@@ -169,9 +169,14 @@ class CircuitRunner(Runner):
         found += [finding for finding in self.member.table_findings if finding.sqlstate is not None]
         return found + [Finding(text, INCOMPLETE) for text in self._retyped_inputs()]
 
+    def _retyped_inputs(self) -> list[str]:
+        mismatch = self.member.mismatch
+        of_values = [] if mismatch is None else [f"the view no longer follows its input: {mismatch.rstrip('.')}. {self.remedy()}"]
+        return super()._retyped_inputs() or of_values
+
     def evidence(self) -> object | None:
         member = self.member
-        if self.has_failed or self.view.is_backfilling or member.is_remote or member.is_outdated:
+        if self.has_failed or self.view.is_backfilling or member.is_remote or member.is_outdated or member.mismatch:
             return None
         return self.denial, dict(self.view.counts), tuple(member.table_findings), tuple(self.warnings)
 
@@ -186,8 +191,3 @@ class CircuitRunner(Runner):
     def detachment(self) -> str | None:
         """Why the view is at an earlier commit than its source, if it is."""
         return None if self.member.is_remote or self.circuit.is_attached(self.member) else self.member.obstacle()
-
-    def explain(self) -> str | None:
-        """The steps as they run, once the view has been computed."""
-        maintainer = self.member.work.maintainer
-        return None if maintainer is None else maintainer.explain()
