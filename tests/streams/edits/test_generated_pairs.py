@@ -7,7 +7,7 @@ from odradek.streams.runtime import store_manifests
 from tests.streams.edits.runs import run
 
 
-@pytest.mark.parametrize("seed", [1, 2, 3, 5, 8, 9, 10, 16, 24, 39, 3041])
+@pytest.mark.parametrize("seed", [1, 2, 3, 5, 8, 9, 10, 16, 24, 39, 3041, 3338])
 def test_an_edited_program_is_right_or_does_not_start(seed):
     outcome = run(seed)
     assert outcome.failure is None, outcome.failure

@@ -195,7 +195,8 @@ class Comparison:
         if gained or left_internal:
             former_partitions = tuple(partition for partition in partitions if partition.topic in gained | left_internal)
             self.moves.append(Move(holder, former_partitions, frozenset(gained | lost)))
-            if left == former_topics:
+            # Without a manifest, the former number of the task is unknown.
+            if left == former_topics or not has_manifest:
                 verdict.restore("it belongs to another task")
 
     def _add_removed_stores(self) -> None:
