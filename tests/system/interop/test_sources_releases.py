@@ -1,5 +1,7 @@
 """A source resumes from the slot that a release created, and its views, sink and mirror follow (see `sources_release.py`)."""
 
+import json
+
 import psycopg
 import pytest
 
@@ -35,6 +37,22 @@ def operations(platform):
     return [event["op"] for event in platform.events() if event]
 
 
+def check_move_to_circuit(platform, sql):
+    """The views keep their topics, which get no record for an unchanged row, and lose their internal ones."""
+    for view in stored.VIEWS:
+        sql.execute(f"REFRESH MATERIALIZED VIEW {view}")
+    rows, repeated = {}, []
+    output = platform.run(f"consume {' '.join(stored.VIEWS).upper()} -e -o json -b {platform.bootstrap}")
+    for record in map(json.loads, output.splitlines()):
+        key = record["topic"], json.dumps(record["key"])
+        if rows.get(key) == record["value"]:
+            repeated.append(record)
+        rows[key] = record["value"]
+    row_count = sum(len(list(sql.execute(f"SELECT * FROM {view}"))) for view in stored.VIEWS)
+    assert (repeated, len(list(filter(None, rows.values())))) == ([], row_count)
+    eventually(lambda: [row[0] for row in sql.execute("SHOW ALL TOPICS") if "_query_VIEW_" in row[0]], [], stored.WAIT_S)
+
+
 def check_pipeline(platform, server, database):
     platform.call_connector("PATCH", "config", server.sink_connection, stored.SINK)
     platform.call_connector("PUT", "resume", name=stored.SINK)
@@ -65,6 +83,7 @@ def test_source_resumes_follows_migrations_and_is_dropped_whole(archive, tmp_pat
         platform.call_connector("PUT", "resume")
         platform.check(database)
         assert operations(platform) == [*stored_operations, "u", "d"]
+        check_move_to_circuit(platform, sql)
         if platform.has_pipeline():
             check_pipeline(platform, server, database)
 

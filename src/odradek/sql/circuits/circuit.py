@@ -132,6 +132,9 @@ class Circuit:
         """When that version was last the latest one."""
         return 0 if self._settled is None else self._settled.checked_ms
 
+    def is_long_detached(self, view: CircuitView) -> bool:
+        return view in self._logged and not self.is_attached(view)
+
     def is_attached(self, view: CircuitView) -> bool:
         """Whether the view is in the last frame that has settled."""
         return self._settled is not None and self._is_in(view, self._settled)

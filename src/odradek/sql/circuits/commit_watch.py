@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
+from functools import cache
 from typing import Final
 
 from odradek.base.backoff import Backoff
@@ -15,7 +16,6 @@ from odradek.base.errors import OdradekError
 from odradek.changes.commits.items import event_counts
 from odradek.client import ConsumerRecord, TopicPartition
 from odradek.sql.catalog.model import Source
-from odradek.sql.formats.codecs import Formats
 from odradek.sql.formats.spec import FormatSpec
 from odradek.sql.server.services import Services
 
@@ -23,7 +23,8 @@ _READING: Final[dict[str, object]] = {"isolation.level": "read_committed", "auto
 _RETRIES_S: Final = Backoff(0.1, 1.0)
 # More records than this count as a change without being decoded, and the rest of their backlog is skipped.
 _DECODED_MAX: Final = 200
-_PAUSE_S: Final = 0.02
+# The transactions of this time share a fetch.
+_PAUSE_S: Final = 0.05
 
 
 async def watch_commits(services: Services, topic: str, tables: Callable[[], Collection[Source]], on_commit: Callable[[], None]) -> None:
@@ -38,29 +39,30 @@ async def watch_commits(services: Services, topic: str, tables: Callable[[], Col
 
 async def _watch(services: Services, topic: str, tables: Callable[[], Collection[Source]], on_commit: Callable[[], None]) -> None:
     partition = TopicPartition(topic, 0)
+    reader_of = cache(lambda format_name: services.formats.part_reader(FormatSpec(format_name), topic, False))
+
+    def has_change(records: Sequence[ConsumerRecord], read_tables: Collection[Source]) -> bool:
+        """This may block on the registry. A record that cannot be decoded counts as a change."""
+        collections = {table.upstream.collection for table in read_tables if table.upstream is not None}
+        if not collections:
+            return False
+        try:
+            read = reader_of(next(iter(read_tables)).value_format.name)
+            values = (read(record.value or b"", record.headers)[1] for record in records)
+            return any(value["status"] != "BEGIN" and not collections.isdisjoint(event_counts(value)) for value in values)
+        except (OdradekError, AttributeError, KeyError, TypeError, ValueError):
+            return True
+
     async with services.cluster.new_consumer(extra=_READING) as consumer:
         await consumer.assign([partition])
         await consumer.position(partition)
         on_commit()
         while True:
             records = await consumer.get_many(_DECODED_MAX)
-            if len(records) == _DECODED_MAX:
+            is_backlog = len(records) == _DECODED_MAX
+            if is_backlog:
                 await consumer.seek_to_end()
                 await consumer.position(partition)
-                on_commit()
-            elif await asyncio.to_thread(_has_change, services.formats, records, tables()):
+            if is_backlog or await asyncio.to_thread(has_change, records, tables()):
                 on_commit()
             await asyncio.sleep(_PAUSE_S)
-
-
-def _has_change(formats: Formats, records: Sequence[ConsumerRecord], tables: Collection[Source]) -> bool:
-    """This may block on the registry. A record that cannot be decoded counts as a change."""
-    collections = {table.upstream.collection for table in tables if table.upstream is not None}
-    if not (records and collections):
-        return False
-    try:
-        read = formats.part_reader(FormatSpec(next(iter(tables)).value_format.name), records[0].topic, False)
-        values = (read(record.value or b"", record.headers)[1] for record in records)
-        return any(value["status"] != "BEGIN" and not collections.isdisjoint(event_counts(value)) for value in values)
-    except (OdradekError, AttributeError, KeyError, TypeError, ValueError):
-        return True

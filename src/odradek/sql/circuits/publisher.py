@@ -81,7 +81,6 @@ class Publisher:
         self._parts, self._services, self._wake = parts, parts.services, wake
         self._now_s = parts.services.loop.time
         self._term = secrets.token_hex(8)
-        self._first_number = 0
         self._checked_s = -CHECK_S
         self._turns = asyncio.Semaphore(_PREPARATIONS_MAX)
         # The topics that existed at the last check.
@@ -90,7 +89,6 @@ class Publisher:
     async def run(self, producer: Producer) -> None:
         """`producer` has just started. This ends only with an exception, after which it must be closed."""
         try:
-            self._first_number = await self._parts.circuit.latest_number()
             await self._check(reads_positions=True)
             while True:
                 self._wake.clear()
@@ -104,7 +102,7 @@ class Publisher:
             self.sending = ()
             for output in self._parts.outputs():
                 output.cancel()
-                output.shape = output.rejected = output.committed_state = None
+                output.shape = output.rejected = output.committed_state = output.first_number = None
 
     def _pause_s(self) -> float:
         outputs = self._parts.outputs()
@@ -134,6 +132,7 @@ class Publisher:
         if reads_positions:
             await self._parts.read_positions()
         outputs = self._parts.outputs()
+        await self._choose_first_frames(outputs)
         for output in outputs:
             if output.topic not in self._topics or output.is_new:
                 await self._prepare_staging(output)
@@ -148,6 +147,17 @@ class Publisher:
             if topic is not None and len(ends[output.topic]) == len(topic.partitions):
                 self._check_topic(output, topic.topic_id.hex() if any(topic.topic_id) else "", ends[output.topic])
         self._checked_s = started_s
+
+    async def _choose_first_frames(self, outputs: Sequence[ViewOutput]) -> None:
+        """The previous writer of a topic may have had any transaction that the source's topics have now."""
+        for output in outputs:
+            if output.is_foreign:
+                output.first_number = None
+        starting = [output for output in outputs if output.is_foreign is False and output.first_number is None]
+        if starting:
+            number = await self._parts.circuit.latest_number()
+            for output in starting:
+                output.first_number = number
 
     async def _prepare_staging(self, output: ViewOutput) -> None:
         """A replacement has a staging topic until its switch."""
@@ -206,7 +216,9 @@ class Publisher:
 
     def _publishable(self, output: ViewOutput) -> Result | None:
         result, view = output.result, output.view
-        if result is None or result.frame.number < self._first_number or view.is_stopped or output.is_held_by_replacement:
+        if result is None or output.first_number is None or result.frame.number < output.first_number:
+            return None
+        if view.is_stopped or output.is_held_by_replacement:
             return None
         return result if self._may_write(output) else None
 

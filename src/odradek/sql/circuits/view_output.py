@@ -65,6 +65,8 @@ class ViewOutput:
         self.complete_ms: int | None = None
         # The rest belongs to the elected publisher.
         self.is_new = True
+        # The number of the first frame that it may publish.
+        self.first_number: int | None = None
         # The number of checks in a row that have not found the topic.
         self.missing_count = 0
         self.shape: TopicShape | None = None

@@ -126,6 +126,8 @@ def check_rebuildable(statement: DropSource, before: Catalog, command: Command, 
         if query.kind != "VIEW" or (query.sink == statement.name and not is_dbt_backup):
             continue
         plan = view_plan_of(query)
+        if plan.database is not None:
+            continue
         steps = [step for step in read_steps(plan.view) if step.source.topic not in command.delete_topics]
         current = environment.topic_histories({step.source.topic for step in steps})
         for step in steps:
@@ -156,6 +158,7 @@ def describe_loss(before: TopicHistory | None, now: TopicHistory, *, is_table: b
 def _feeding_plans(view: str, catalog: Catalog) -> Iterator[ViewQueryPlan]:
     names = [view]
     for name in names:
-        if (query := catalog.materializing(name)) is not None and isinstance(query.plan, ViewQueryPlan):
+        # A circuit view has nothing that its tables lack.
+        if (query := catalog.materializing(name)) is not None and isinstance(query.plan, ViewQueryPlan) and query.plan.database is None:
             yield query.plan
             names += [one for one in query.sources if one not in names]

@@ -155,6 +155,8 @@ class Descriptions:
         if (deployment := self._state.deployments.get(query_id)) is None:
             return []
         runner, found = self._queries.runners.get(query_id), await self._clients.warnings.of_query(query_id)
+        if not found and isinstance(runner, CircuitRunner) and runner.circuit.is_long_detached(runner.member):
+            found = [f"the view shows an earlier commit, because {runner.detachment()}."]
         if found and await self._permissions.may_read(deployment.query.plan.topics):
             return found
         return [runner.denial] if runner and runner.denial else []
