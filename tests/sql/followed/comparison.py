@@ -1,4 +1,4 @@
-"""Compares the reads of followed tables during writes with a real database's result after each of its commits.
+"""Compares the reads of followed tables and their views during writes with a real database's result after each of its commits.
 
     python -m tests.sql.followed.comparison [--seed N] [--histories 2] [--database mariadb] [--partitions 2] [--blocked-tables 60]
 
@@ -9,6 +9,9 @@ the platform and a second SQL server. Every read must have the result of a commi
 the same commit. A session's reads must be in commit order, also if it moves between the servers and outlives them.
 A session that reads its own writes, with or without their position, must have the last commit.
 A subscriber must see only commits, in order. Some transactions have a row that is too large for Kafka, which the source withholds.
+
+Materialized views are stacked on the tables and on each other. One is replaced, one is paused, and a server loses its disk. Only a read
+that warns of a view's earlier commit may differ. Each view's topic must have the result of a commit after each of its Kafka transactions.
 """
 
 import argparse
@@ -16,6 +19,7 @@ import logging
 import os
 import random
 import re
+import shutil
 import signal
 import subprocess
 import sys
@@ -35,6 +39,7 @@ from odradek.sql.followed.rounds import PARTIAL_TABLES_MIN
 from odradek.sql.reads.planning import SMALL_TABLE_ROWS_MAX
 from odradek.sql.sqlstates import sqlstate_of
 from tests.connect.differential.servers import MySql
+from tests.sql.followed.stacked_views import StackedViews
 from tests.sql.subscriptions.proxy import running_proxy
 from tests.sql.subscriptions.support import Copy
 from tests.sql.views.transactions import workload
@@ -66,6 +71,8 @@ OWN_WRITES_QUERIES = tuple(query for query in (*QUERIES, *INDEX_QUERIES) if "doc
 INDEXES = {"accounts_k": "accounts (k)", "accounts_x": "accounts (x)", "orders_k": "orders (k)", "notes_k": "notes (k)"}
 SUBSCRIBED = "SELECT id, k, x FROM accounts"
 FAULTS = ("truncate", "add_column", "rewrite", "replace_index", "kill", "kill_second", "new_table", "change_rare", "withhold")
+FAULTS += ("replace_view", "pause_view", "lose_disk")
+EARLIER_COMMIT = re.compile("The view .* shows an earlier commit|the view is paused")
 SESSION_POSITION = "ksql.session.position"
 OWN_WRITES = "ksql.query.read.your.writes"
 # A loaded machine must not end a wait.
@@ -171,20 +178,26 @@ class History:
         self._services, self._seed, self._partitions = services, seed, partitions
         self._rng, self._name = random.Random(seed), f"h{seed}"
         self._queries = [*(workload.query(self._rng) for _ in range(2)), *QUERIES, *INDEX_QUERIES]
+        self._views = StackedViews(self._rng, self._name)
+        self._queries += self._views.reads
+        # By the name of a view, the query of all its rows.
+        self._whole_views = {name: f"SELECT * FROM {name}" for name in self._views.definitions}
         # The result of each query after each commit.
         self._commits = []
         self._is_done = threading.Event()
         self._own = {}
+        self._earlier_reads = []
         self.counts = Counter()
 
     def run(self, rounds, faults=FAULTS):
         connection, url = self._services.new_database(self._name)
-        with closing(connection), ExitStack() as stack, ThreadPoolExecutor() as pool:
+        with closing(connection), ExitStack() as stack, ThreadPoolExecutor(8) as pool:
             self._stack, self._cursor = stack, connection.cursor()
             self._start(url)
             sessions = [self._stay_on(0), self._stay_on(1), self._move_between_connections, self._use_library]
             readers = [pool.submit(read, random.Random(f"{self._seed} {number}")) for number, read in enumerate(sessions)]
-            subscriber = pool.submit(self._subscribe)
+            subscribed = {f"{self._name}.accounts": SUBSCRIBED, (view := self._views.named("shares")): self._whole_views[view]}
+            subscribers = [pool.submit(self._subscribe, name, query) for name, query in subscribed.items()]
             planned = dict(zip(self._rng.sample(range(rounds), len(faults)), faults, strict=True))
             try:
                 for number in range(rounds):
@@ -197,10 +210,14 @@ class History:
                 self._is_done.set()
             for reader in readers:
                 self._check(reader.result(), "reads")
-            self._check(subscriber.result(), "batches")
+            for results in self._earlier_reads:
+                self._check([results], "warned reads")
+            for subscriber in subscribers:
+                self._check(subscriber.result(), "batches")
+            self._check_topics()
             self._check_routes()
         with self._services.connect("standard") as sql:
-            sql.execute(f"DROP SOURCE {self._name}")
+            sql.execute(f"DROP SOURCE {self._name} CASCADE")
         return self.counts
 
     def _start(self, url):
@@ -226,13 +243,15 @@ class History:
 
             wait_until(has_connect)
             sql.execute(f"CREATE SOURCE {self._name} FROM '{url}' WITH (STALENESS_LIMIT = '10 MINUTES', PARTITIONS = {self._partitions})")
-        wait_until(lambda: self._has_source(1), "the source on the second server")
+        with self._services.connect(self._name) as sql:
+            self._views.create(sql)
+        wait_until(lambda: self._has_views(1), "the views on the second server")
         for table in blocked:
             self._cursor.execute(f"UPDATE {table} SET body = {OVERSIZED_TEXT}")
 
-    def _has_source(self, server_number):
+    def _has_views(self, server_number):
         with self._services.connect("standard", server_number) as sql:
-            return self._name in str(sql.execute("SHOW SOURCES").fetchall()).lower()
+            return self._name in str(sql.execute("SHOW INDEXES").fetchall()).lower()
 
     def _write_some(self):
         for _ in range(self._rng.randint(1, 12)):
@@ -250,8 +269,8 @@ class History:
         for statement in statements:
             self._cursor.execute(statement)
         results = {}
-        for query in (*self._queries, SUBSCRIBED):
-            self._cursor.execute(query)
+        for query in (*self._queries, SUBSCRIBED, *self._whole_views.values()):
+            self._cursor.execute(self._views.for_database(query))
             results[query] = workload.result(self._cursor.fetchall())
         self._commits.append(results)
 
@@ -291,8 +310,30 @@ class History:
     def _kill_second(self):
         self._restart(self._services.second)
 
-    def _restart(self, command):
+    def _replace_view(self):
+        with self._services.connect(self._name, self._rng.randrange(2)) as sql:
+            self._views.replace(sql)
+
+    def _pause_view(self):
+        """The views that read it stop too."""
+        with self._services.connect(self._name, self._rng.randrange(2)) as sql:
+            sql.execute(self._views.named("PAUSE first"))
+            self._write_some()
+            sql.execute(self._views.named("RESUME first"))
+        for number in range(2):
+            wait_until(lambda number=number: not self._has_paused_view(number), "the resumed view")
+
+    def _has_paused_view(self, server_number):
+        with self._services.connect("standard", server_number) as sql:
+            return "PAUSED" in str(sql.execute("SHOW VIEWS").fetchall())
+
+    def _lose_disk(self):
+        self._restart(self._services.second, f"{self._services.directory}/second")
+
+    def _restart(self, command, lost_directory=None):
         command.kill()
+        if lost_directory is not None:
+            shutil.rmtree(lost_directory)
         self._write_some()
         command.start()
         self._own = {}
@@ -309,7 +350,8 @@ class History:
 
     def _read_own_writes(self):
         """No read is retried, not even the first one after a kill."""
-        client, query = self._own_session(has_position=self._rng.random() < 0.5), self._rng.choice(OWN_WRITES_QUERIES)
+        client = self._own_session(has_position=self._rng.random() < 0.5)
+        query = self._rng.choice(self._rng.choice((OWN_WRITES_QUERIES, self._views.reads)))
         assert workload.result(client.execute(query)) == self._commits[-1][query], f"{query} lacks commit {len(self._commits) - 1}"
         self.counts["own writes"] += 1
 
@@ -359,34 +401,66 @@ class History:
         reads = []
         with running_proxy(lambda: rng.choice(self._services.urls), lambda: None) as proxy, connect(proxy.url, dialect="standard") as sql:
             while not self._is_done.wait(rng.choice((0, PAUSE_S))):
-                query = rng.choice((*QUERIES[:3], QUERIES[-1], *INDEX_QUERIES))
-                qualified = re.sub(r"(FROM|JOIN) ", rf"\1 {self._name}.", query)
+                query = rng.choice((*QUERIES[:3], QUERIES[-1], *INDEX_QUERIES, *self._views.reads))
+                qualified = re.sub(rf"(FROM|JOIN) (?!{self._name}_)", rf"\1 {self._name}.", query)
                 with self._counting_rejections():
-                    reads.append([(query, workload.result(sql.execute(qualified).fetchall()))])
+                    found = sql.execute(qualified)
+                    results = [(query, workload.result(found.fetchall()))]
+                    reads.append(self._unless_warned(results, found.warnings))
         return reads
 
-    def _subscribe(self):
+    def _subscribe(self, name, query):
         copy, reads, deadline = Copy(), [], None
-        while deadline is None or not reads or reads[-1] != [(SUBSCRIBED, self._commits[-1][SUBSCRIBED])]:
+        while deadline is None or not reads or reads[-1] != [(query, self._commits[-1][query])]:
             with (
                 self._counting_rejections(),
-                subscribe(",".join(self._services.urls), f"{self._name}.accounts", after=copy.position) as changes,
+                subscribe(",".join(self._services.urls), name, after=copy.position) as changes,
             ):
                 while (batch := changes.get(timeout_s=1)) is not None:
                     copy.apply(batch)
-                    reads.append([(SUBSCRIBED, workload.result(row[:3] for row in copy.rows.elements()))])
+                    reads.append([(query, workload.result(row[:3] for row in copy.rows.elements()))])
             if self._is_done.wait(PAUSE_S):
                 deadline = deadline or Deadline()
                 assert deadline.is_ahead, "the subscriber has not reached the last commit"
         return reads
 
     def _read_once(self, client, rng):
-        queries = rng.choices(self._queries, (1, 1, 6, 6, 3, 2, 2, 4, 2, *[4] * len(INDEX_QUERIES)), k=rng.choice((1, 1, 3)))
-        if len(queries) == 1:
-            return [(queries[0], workload.result(client.execute(queries[0])))]
+        weights = (1, 1, 6, 6, 3, 2, 2, 4, 2, *[4] * len(INDEX_QUERIES), *[10] * 4, *[3] * (len(self._views.reads) - 4))
+        queries, warnings = rng.choices(self._queries, weights, k=rng.choice((1, 1, 3))), []
+
+        def note(notice):
+            warnings.append(notice.message_primary)
+
         client.isolation_level = psycopg.IsolationLevel.REPEATABLE_READ
-        with client.transaction():
-            return [(query, workload.result(client.execute(query))) for query in queries]
+        with ExitStack() as stack:
+            client.add_notice_handler(note)
+            stack.callback(client.remove_notice_handler, note)
+            if len(queries) > 1:
+                stack.enter_context(client.transaction())
+            results = [(query, workload.result(client.execute(query))) for query in queries]
+        return self._unless_warned(results, warnings)
+
+    def _unless_warned(self, results, warnings):
+        """Even a view at an earlier commit has the rows of some commit, and the tables are still in order."""
+        warned = next(filter(EARLIER_COMMIT.search, warnings), None)
+        if warned is None:
+            return results
+        self.counts[f"warned: {warned.rpartition(', because')[2].rpartition(': ')[2]}"] += 1
+        for query, rows in results:
+            if query in self._views.reads and len(re.findall("FROM|JOIN", query)) == 1:
+                self._earlier_reads.append([(query, rows)])
+        return [(query, rows) for query, rows in results if query not in self._views.reads]
+
+    def _check_topics(self):
+        """A view that has moved to a new topic starts there with its rows at that time."""
+        bootstrap = f"127.0.0.1:{self._services.node.ports['port']}"
+        with connect(self._services.urls[0], dialect="standard") as sql:
+            for name, query in self._whole_views.items():
+                sql.execute(f"REFRESH MATERIALIZED VIEW {name}")
+                topic = sql.execute(f"DESCRIBE {name}").entity["sourceDescription"]["topic"]
+                seen = workload.committed_results(bootstrap, topic)
+                workload.check_order(seen, [commit[query] for commit in self._commits], f"the topic {topic}")
+                self.counts["Kafka transactions"] += len(seen)
 
     def _check(self, reads, noun):
         position = 0
@@ -396,14 +470,16 @@ class History:
             assert matches[-1] >= position, f"these {noun} go back from commit {position} to {matches[-1]}: {results}"
             later = min(number for number in matches if number >= position)
             uses_index = any(query in INDEX_QUERIES for query, _ in results)
+            has_view = any(query in self._views.reads for query, _ in results)
             self.counts += Counter({noun: 1, f"{noun} that advance": later > position, f"{noun} with an index": uses_index})
+            self.counts += Counter({f"{noun} with a view": has_view})
             position = later
 
     def _check_routes(self):
         """A small table is scanned until its index is built. A built one has files after the next checkpoint."""
         self.counts["index files"] = sum(name.endswith(".index") for _, _, names in os.walk(self._services.directory) for name in names)
         client = self._own_session(has_position=False)
-        plans = {query: client.execute(f"EXPLAIN {query}").fetchall() for query in INDEX_QUERIES}
+        plans = {query: client.execute(f"EXPLAIN {query}").fetchall() for query in (*INDEX_QUERIES, self._views.reads[3])}
         without_index = {query: plan for query, plan in plans.items() if ("Route: index",) not in plan}
         assert not without_index, without_index
 

@@ -4,7 +4,7 @@ In PostgreSQL, each view is also a plain view, which follows renames. Where that
 again afterwards. MySQL's views follow nothing, so its oracle is the query with the current names.
 
 After each step, a read of own writes must equal the database, without any statement for the view. Only a view whose column was replaced
-must fail instead, until CREATE OR REPLACE. Meanwhile, every read of a view with whole transactions must fail or equal an earlier state.
+must fail instead, until CREATE OR REPLACE. Meanwhile, every read of a view, stacked or not, must fail or equal an earlier state.
 """
 
 import argparse
@@ -195,11 +195,10 @@ class Playback:
                     self.faults.append(f"{view} {condition} gave {found}\n    instead of {expected}")
 
     def _keep_reading(self):
-        views = [view for view in self._views if VIEWS[view].has_whole_transactions]
         last_messages = {}
         with closing(Session(self._services)) as session:
-            while views and not self._has_ended.wait(READ_PAUSE_S):
-                view = random.choice(views)
+            while not self._has_ended.wait(READ_PAUSE_S):
+                view = random.choice(self._views)
                 outcome = session.execute(f"SELECT * FROM {self._name}_{view}")
                 if isinstance(outcome, psycopg.Error):
                     self.counts["failed concurrent reads"] += 1

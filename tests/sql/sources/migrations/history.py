@@ -47,10 +47,6 @@ class View:
     index: str | None = None
     is_postgres_only: bool = False
 
-    @property
-    def has_whole_transactions(self):
-        return not self.properties and (self.parent is None or VIEWS[self.parent].is_plain)
-
 
 VIEWS = {
     "open": View(

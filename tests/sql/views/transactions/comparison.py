@@ -7,7 +7,6 @@ batch of a view's topic must have the result of a commit, in commit order.
 """
 
 import argparse
-import json
 import random
 import tempfile
 import threading
@@ -16,8 +15,7 @@ from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 
 import odradek.sql
-from odradek.client import TopicPartition
-from odradek.client.blocking import Admin, Consumer
+from odradek.client.blocking import Admin
 from odradek.testing import Kafka
 from tests.connect.application import unharmed_application, with_limited_lock_waits
 from tests.connect.differential.servers import DATABASES, WAIT_S, Worker, wait
@@ -54,16 +52,7 @@ class Platform:
             return list(found), found.warnings
 
     def committed_batches(self, topic):
-        """The rows after each Kafka transaction. A commit marker leaves a gap in the offsets."""
-        results, rows, next_offset = [], {}, None
-        with Consumer(self.kafka.bootstrap, {"isolation.level": "read_committed", "auto.offset.reset": "earliest"}) as consumer:
-            consumer.assign([partition := TopicPartition(topic, 0)])
-            while consumer.lag().get(partition) != 0:
-                for record in consumer.get_many(timeout_s=0.1):
-                    if next_offset not in (None, record.offset):
-                        results.append(workload.result(filter(None, rows.values())))
-                    rows[record.key], next_offset = record.value and json.loads(record.value).values(), record.offset + 1
-        return [*results, workload.result(filter(None, rows.values()))]
+        return workload.committed_results(self.kafka.bootstrap, topic)
 
 
 @contextmanager

@@ -1,6 +1,10 @@
 """Generated queries and transactions that PostgreSQL, MySQL and SQLite all run, and the check against their commits."""
 
+import json
 from collections import Counter
+
+from odradek.client import TopicPartition
+from odradek.client.blocking import Consumer
 
 # No query reads `notes`.
 TABLES = ("accounts", "orders", "notes")
@@ -8,11 +12,11 @@ COLUMNS = "id INT PRIMARY KEY, k INT, x INT"
 KEYS = 24
 
 
-def _relation(rng, depth):
+def _relation(rng, depth, inputs=TABLES[:2], may_join=True):
     """Every relation has the columns id, k and x."""
     if not depth:
-        return rng.choice(TABLES[:2])
-    left, right = _relation(rng, depth - 1), _relation(rng, rng.randrange(depth))
+        return rng.choice(inputs)
+    left, right = _relation(rng, depth - 1, inputs), _relation(rng, rng.randrange(depth), inputs)
     on = rng.choice(["l.k = r.k", "l.k = r.id", "l.id = r.id", "l.k = r.k AND l.x < r.x"])
     aggregate = rng.choice(["SUM(x)", "MIN(x)", "MAX(x)", "COUNT(DISTINCT x)"])
     ranked = f"SELECT id, k, x, {rng.choice(['RANK', 'DENSE_RANK'])}() OVER (PARTITION BY k ORDER BY COALESCE(x, 0)) AS n FROM {left} l"
@@ -25,7 +29,12 @@ def _relation(rng, depth):
         f"SELECT id, k, x FROM {left} l {rng.choice(['UNION', 'UNION ALL', 'EXCEPT'])} SELECT id, k, x FROM {right} r",
         f"SELECT id, k, x FROM ({ranked}) ranked WHERE n <= {rng.randint(1, 3)}",
     ]
-    return f"({rng.choice(forms)})"
+    return f"({rng.choice([form for form in forms if may_join or ' JOIN ' not in form])})"
+
+
+def relation_query(rng, inputs, *, may_join=True):
+    """One operation on tables or views that have the columns id, k and x."""
+    return _relation(rng, 1, inputs, may_join)[1:-1]
 
 
 def query(rng):
@@ -62,3 +71,16 @@ def check_order(seen, commits, what):
         assert one in commits[position:], f"{what}: result {number} goes back from commit {position} to {commits.index(one)}"
         position = commits.index(one, position)
     assert (seen[-1] if seen else Counter()) == commits[-1], f"{what}: stopped at commit {position} of {len(commits) - 1}"
+
+
+def committed_results(bootstrap, topic):
+    """The rows of a topic with one partition after each Kafka transaction. A commit marker leaves a gap in the offsets."""
+    results, rows, next_offset = [], {}, None
+    with Consumer(bootstrap, {"isolation.level": "read_committed", "auto.offset.reset": "earliest"}) as consumer:
+        consumer.assign([partition := TopicPartition(topic, 0)])
+        while consumer.lag().get(partition) != 0:
+            for record in consumer.get_many(timeout_s=0.1):
+                if next_offset not in (None, record.offset):
+                    results.append(result(filter(None, rows.values())))
+                rows[record.key], next_offset = record.value and json.loads(record.value).values(), record.offset + 1
+    return [*results, result(filter(None, rows.values()))]
