@@ -180,7 +180,7 @@ def check_view(name, views, tables, now_ms, is_first):
         except Exception as error:
             found = f"{type(error).__name__}: {error!s:.60}", "".join(traceback.format_exception(error)[-7:])
         if found:
-            return Difference(name, found[0], f"{method.__name__} with {limits}: {found[1]}\n{view.maintainer.explain()}")
+            return Difference(name, found[0], f"{method.__name__} with {limits}: {found[1]}")
     return None
 
 

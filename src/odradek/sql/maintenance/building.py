@@ -6,10 +6,12 @@ from collections.abc import Sequence, Set
 from dataclasses import dataclass, replace
 from typing import final
 
+from odradek.sql.maintenance.dimensions import split_aggregate
 from odradek.sql.maintenance.nodes.base import Bulk, Node
 from odradek.sql.maintenance.nodes.clock import Clock
 from odradek.sql.maintenance.nodes.groups import Groups
 from odradek.sql.maintenance.nodes.inner_join import Equality, InnerJoin
+from odradek.sql.maintenance.nodes.leaders import Leaders
 from odradek.sql.maintenance.nodes.outer_join import OuterJoin
 from odradek.sql.maintenance.nodes.row_wise import Constant, Explode, Stages, Union, origins
 from odradek.sql.maintenance.nodes.stored import StoredJoin
@@ -113,6 +115,10 @@ class _Builder:
                 return StoredJoin(sources[0], sources[1], step)
             case JoinStep():
                 return OuterJoin(sources[0], sources[1], step)
+            case TopStep() if not step.inputs[0].keys and step.function != "DENSE_RANK":
+                return Leaders(sources[0], step)
+            case AggregateStep() if split := split_aggregate(sources[0], step):
+                return split
         assert isinstance(step, AggregateStep | TopStep | WindowStep | TileStep)
         return Groups(sources[0], step)
 

@@ -92,6 +92,8 @@ class Maintainer:
         self._recomputed_sizes = {name: relation.row_count for name, relation in work.relations.items()}
         evaluation = Evaluation(work, self._directory, self._user)
         root = build_tree(self._plan, work, evaluation)
+        if self._has_failing_facts(work):
+            return self.recompute(inputs, now_ms)
         self._nodes = list(root.walk())
         return Recomputed(self._counted(evaluation.result(root), work))
 
@@ -120,8 +122,15 @@ class Maintainer:
         except OverBudget:
             pass
         else:
-            return Changed(self._take_changes(work))
+            if not self._has_failing_facts(work):
+                return Changed(self._take_changes(work))
         return self.recompute(relations, work.now_ms)
+
+    def _has_failing_facts(self, work: Work) -> bool:
+        """A split aggregate also evaluates the facts that no dimension matches. Their failures must not count, so it stays whole then."""
+        is_failing = any(any(problems.counts.values()) for problems in work.early_problems)
+        self._lessons.has_failing_facts |= is_failing
+        return is_failing
 
     def _has_outgrown(self, relations: Mapping[str, Relation]) -> bool:
         smallest = self._limits.hot_rows_min

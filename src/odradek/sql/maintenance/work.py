@@ -77,6 +77,9 @@ class Work:
         self.rows_spent = 0
         # The rows that the innermost running lookup has received from the nodes below it.
         self.rows_received = 0
+        self.job_count = 0
+        # The stages of split aggregates, which do not see the same rows as the plan's stages.
+        self.early_problems: list[NodeProblems] = []
 
     def spend(self, rows: int) -> None:
         """Raises OverBudget."""

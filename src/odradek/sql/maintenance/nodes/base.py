@@ -43,11 +43,14 @@ class Bulk(Protocol):
     def rows_where(self, node: Node, condition: Expression) -> Iterator[list[Change]]:
         """Yield at least the rows that satisfy a condition."""
 
+    def distinct_rows(self, node: Node) -> Iterator[list[Change]]:
+        """Like `rows`, but identical rows are merged where that is cheap."""
+
     def grouped_rows(self, node: Node, step: Step) -> Iterator[list[Change]] | None:
         """Yield the input of a step group by group. Rows that cannot affect the result of a small group may be missing."""
 
     def first_rows(self, node: Node, step: TopStep, count: int) -> Iterator[list[Change]] | None:
-        """Yield the rows whose RANK in the order of a step is at most `count`."""
+        """Yield the first `count` rows in the order of a step."""
 
     def partial_states(self, node: Node, step: AggregateStep) -> Iterator[list[Partial]] | None:
         """Yield each group of an aggregate once, with its state."""
@@ -75,6 +78,8 @@ class Node:
         self.problems = NodeProblems(work.log, step_id)
         # Whether `problems` covers all rows. The first complete scan counts them.
         self.is_counted = False
+        # False if the rows have values that are not of their columns' types, and so cannot be sent to DuckDB.
+        self.fits_columns = True
         # The net changes that have led to the current version.
         self.changes: list[Change] = []
         self.consolidate = consolidator([column.type for column in columns])
@@ -92,6 +97,10 @@ class Node:
 
     def load(self) -> None:
         """Build the state. The inputs are already loaded."""
+
+    def input_rows(self) -> int:
+        """The rows of tables and of state that a scan reads."""
+        return sum(source.input_rows() for source in self.inputs)
 
     def is_due(self, now_ms: int) -> bool:
         return False
@@ -199,7 +208,7 @@ class Node:
         if wasted_rows > 0:
             # An arrangement pays off once the lookups have wasted as much as building it costs.
             access.wasted_rows += wasted_rows
-            access.needs_arrangement = access.wasted_rows > self.estimate(()).returned
+            access.needs_arrangement = access.wasted_rows > self.input_rows() // _ROWS_READ_PER_ROW
         return rows
 
     def lookup_former(self, by: Positions, keys: Set[Row]) -> list[Change]:

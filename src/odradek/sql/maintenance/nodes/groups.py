@@ -50,6 +50,9 @@ class Groups(Node):
         limit = self.step.state().rpartition("limit: ")
         return f"[ {self.step.kind} ] {self.step.describe()} | stores: {state}" + f" | limit: {limit[2]}" * bool(limit[1])
 
+    def input_rows(self) -> int:
+        return self._stored.output.row_count if self.is_stored else self.source.input_rows()
+
     # The operator
 
     def _create_operator(self, resources: Resources) -> Operator:
@@ -83,9 +86,11 @@ class Groups(Node):
         self._operator = None
         self._hot_keys.clear()
 
+    def _is_large(self) -> bool:
+        return not self.keys or self.source.estimate(self.keys).read > self.work.limits.group_rows_max
+
     def load(self) -> None:
-        is_large = not self.keys or self.source.estimate(self.keys).read > self.work.limits.group_rows_max
-        if is_large or self.step_id in self.work.lessons.stored_steps:
+        if self._is_large() or self.step_id in self.work.lessons.stored_steps:
             self._store_all(1)
             self.is_counted = True
 
@@ -98,10 +103,11 @@ class Groups(Node):
         self._stored.settle(sign)
 
     def _all_items(self) -> Iterable[list[Any]]:
-        states = None
-        if isinstance(self.step, AggregateStep) and self.step.is_preaggregated:
-            states = self.bulk.partial_states(self.source, self.step)
-        return states or map(self._items_of, self.bulk.rows(self.source))
+        if not isinstance(self.step, AggregateStep):
+            return self.bulk.rows(self.source)
+        if not self.step.is_preaggregated:
+            return self.bulk.distinct_rows(self.source)
+        return self.bulk.partial_states(self.source, self.step) or map(self._items_of, self.bulk.rows(self.source))
 
     # Small groups
 

@@ -100,6 +100,9 @@ class StoredJoin(Node):
     def describe(self) -> str:
         return f"[ JOIN ] {self._step.describe()} | stores: both inputs and its result"
 
+    def input_rows(self) -> int:
+        return self._stored.output.row_count
+
     def load(self) -> None:
         # The right input goes first, so that an outer join does not pad rows that have matches.
         for side in (1, 0):

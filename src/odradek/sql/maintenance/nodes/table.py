@@ -39,6 +39,9 @@ class Table(Node):
         text = f"[ TABLE ] {self.name}, columns: {', '.join(self.column_names) or 'none'} | stores: nothing"
         return f"{text} | looked up by: {lookups}" if lookups else text
 
+    def input_rows(self) -> int:
+        return self.relation.row_count
+
     def advance(self) -> None:
         change = self.work.changes.get(self.name)
         if change is None or not change.changed_count:

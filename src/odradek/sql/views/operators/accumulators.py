@@ -40,7 +40,7 @@ OF_DOUBLES: Final[dict[str, tuple[Any, tuple[str, ...]]]] = {
     **dict.fromkeys(("CORR", "CORRELATION"), (exact_sums.correlation(False).result, ("x", "y", "x * x", "y * y", "x * y"))),
 }
 # As in `exact_sums`, the sums of doubles follow the numbers of values, infinities, negative infinities and NaNs.
-_COUNTERS: Final = 4
+DOUBLE_COUNTERS: Final = 4
 _ANY_DECIMAL: Final = DecimalType(1, 0)
 
 
@@ -48,7 +48,7 @@ def _slot_types(call: Call) -> list[SqlType]:
     if call.function in ("COUNT", "FIRST") or call.is_ordered:
         return [BIGINT if call.function == "COUNT" else BYTES]
     if call.arguments[0].type == DOUBLE:
-        return [*[BIGINT] * _COUNTERS, *[_ANY_DECIMAL] * len(OF_DOUBLES[call.function][1])]
+        return [*[BIGINT] * DOUBLE_COUNTERS, *[_ANY_DECIMAL] * len(OF_DOUBLES[call.function][1])]
     return [BIGINT, *(_ANY_DECIMAL if one == NUMERIC else one for one in standard_sums.sum_types(call))]
 
 
@@ -115,7 +115,7 @@ class Accumulators:
             with writer.block(f"if {' and '.join(f'{writer.constant(math.isfinite)}({one})' for one in arguments)}:"):
                 for name, argument in zip("xy", arguments, strict=False):
                     writer.line(f"{name} = {writer.constant(Decimal)}({argument})")
-                for index, term in enumerate(OF_DOUBLES[call.function][1], slot + _COUNTERS):
+                for index, term in enumerate(OF_DOUBLES[call.function][1], slot + DOUBLE_COUNTERS):
                     writer.line(f"state[{index}] += {term} * weight")
             writer.line(f"else: state[{slot} + (1 if {arguments[0]} > 0 else 2 if {arguments[0]} < 0 else 3)] += weight")
 

@@ -29,10 +29,10 @@ def terms(call: Call, value: str, constant: Callable[[Any], str]) -> list[str]:
     if sql_type == INTERVAL:
         return [f"{constant(intervals.parts)}({value})[{index}]" for index in range(3)]
     powers = [value, f"{value} * {value}"] if call.function in SPREADS else [value]
-    return [*powers, f"{constant(_scale_counter)}({value})"] if sql_type == NUMERIC else powers
+    return [*powers, f"{constant(scale_counter)}({value})"] if sql_type == NUMERIC else powers
 
 
-def _scale_counter(value: Decimal) -> Decimal:
+def scale_counter(value: Decimal) -> Decimal:
     return EXACT.scaleb(1, _DIGITS_PER_SCALE * scale_of(value))
 
 
