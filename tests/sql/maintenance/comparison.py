@@ -26,6 +26,7 @@ from decimal import Decimal
 from pathlib import Path
 
 from odradek.sql.errors import SqlError
+from odradek.sql.functions.standard.revisions import FIRST_REVISION, LATEST_REVISION
 from odradek.sql.maintenance.limits import Limits
 from odradek.sql.maintenance.maintainer import can_maintain
 from odradek.sql.views.encoding import normalized
@@ -104,13 +105,13 @@ class History:
         return {name.upper(): MemoryTable(self.schemas[name.upper()], list(rows.values())) for name, rows in self._rows.items()}
 
 
-def plans_of(case, variant, schemas, counts):
+def plans_of(case, variant, functions, schemas, counts):
     """Return the plans by view. `schemas` gets those of the views."""
     rng, plans = random.Random(case.seed), {}
     for view in case.views:
         text = with_failures(query_of(view), rng) if variant in ("failing", "standard") else query_of(view)
         try:
-            plan = planned(text, schemas, STANDARD if variant == "standard" else KSQLDB)
+            plan = planned(text, schemas, functions)
         except (SqlError, KeyError):
             # The comparison of Streams applications checks what the planner accepts.
             plan = None
@@ -136,9 +137,10 @@ def disagreement(reference, other):
 def run(case, counts, variant=None):
     """Return the differences."""
     variant, case = variant or VARIANTS[case.seed % len(VARIANTS)], as_tables(case)
-    functions, rng = STANDARD if variant == "standard" else KSQLDB, random.Random(case.seed)
+    rng = random.Random(case.seed)
+    functions = STANDARD.with_settings({}, rng.randint(FIRST_REVISION, LATEST_REVISION)) if variant == "standard" else KSQLDB
     history = History(case, variant in ("wide", "standard"))
-    plans = plans_of(case, variant, history.schemas, counts)
+    plans = plans_of(case, variant, functions, history.schemas, counts)
     counts["views"] += len(plans)
     # The first version has many rows, so that the methods are chosen for real sizes.
     ends = sorted(rng.sample(range(rng.choice((0, len(case.changes) // 2)), len(case.changes)), BATCH_COUNT - 2))

@@ -19,10 +19,11 @@ class Relation(Protocol):
     def batches(self, names: Sequence[str]) -> Iterator[ColumnBatch]:
         """Yield all rows, in the storage types of their columns."""
 
-    def find(self, by: tuple[str, ...], keys: Collection[Row], names: Sequence[str]) -> list[Row]:
+    def find(self, by: tuple[str, ...], keys: Collection[Row], names: Sequence[str], rows_max: int | None = None) -> list[Row]:
         """Return the rows whose columns `by` have one of these distinct, normalized keys. NULL matches NULL.
 
         It uses the primary key or a shared index. Without one, it requests the index, and scans meanwhile.
+        If more than `rows_max` rows match, it may return only some of them, but more than that many.
         """
 
     def rows_per_key(self, by: tuple[str, ...]) -> float:

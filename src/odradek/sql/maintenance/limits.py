@@ -14,7 +14,7 @@ class Limits:
     # Otherwise it stores each group that has more rows than this.
     hot_rows_min: int = 256
     # A change may handle as many rows as a recomputation would cost, within these limits. The upper one bounds its memory.
-    change_rows_min: int = 20_000
+    change_rows_min: int = 40_000
     change_rows_max: int = 500_000
     # DuckDB computes a part of a view only if its tables have this many rows.
     duckdb_rows_min: int = 2_000

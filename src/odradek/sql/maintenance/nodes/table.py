@@ -79,7 +79,7 @@ class Table(Node):
     def _find(self, by: Positions, keys: Set[Row]) -> list[Change]:
         self._looked_up_by[by] = None
         if by:
-            return [(row, 1) for row in self.relation.find(self._named(by), keys, self.column_names)]
+            return [(row, 1) for row in self.relation.find(self._named(by), keys, self.column_names, self.work.rows_left)]
         if self.relation.row_count > self.work.rows_left:
             raise OverBudget
         return [change for batch in self._scan(0) for change in batch]
