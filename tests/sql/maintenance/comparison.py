@@ -13,6 +13,7 @@ python -m tests.sql.maintenance.comparison [--cases generated] [--seeds 200] [--
 
 import argparse
 import gc
+import logging
 import random
 import re
 import sys
@@ -27,6 +28,7 @@ from pathlib import Path
 
 from odradek.sql.errors import SqlError
 from odradek.sql.functions.standard.revisions import FIRST_REVISION, LATEST_REVISION
+from odradek.sql.maintenance.bulk import evaluation
 from odradek.sql.maintenance.limits import Limits
 from odradek.sql.maintenance.maintainer import can_maintain
 from odradek.sql.views.encoding import normalized
@@ -82,8 +84,10 @@ def query_of(view):
     return view.statement.partition(") AS ")[2]
 
 
-def time_text(now_ms):
-    return f"TIMESTAMP '{EPOCH + timedelta(milliseconds=now_ms)}'"
+def at_time(view, now_ms):
+    """Return the view whose batch query has this time. A bound of ROWTIME is a number there."""
+    text = re.sub(r"(ROWTIME [<>]=? \{[^~]*~)(\d+)", lambda match: f"{match[1]}{int(match[2]) + now_ms - clocks.END_MS}", view.text)
+    return view._replace(text=clocks.with_time(text, f"TIMESTAMP '{EPOCH + timedelta(milliseconds=now_ms)}'"))
 
 
 class History:
@@ -190,7 +194,7 @@ def check_oracle(case, maintained, now_ms, counts):
     """DuckDB's sums are not exact, so it cannot judge a version with a spike."""
     if any(has_spike(change.values) for change in case.final_changes() if "d" in case.sources[change.source].columns):
         return []
-    views = [view._replace(text=clocks.with_time(view.text, time_text(now_ms))) for view in case.views if view.name in maintained]
+    views = [at_time(view, now_ms) for view in case.views if view.name in maintained]
     case = Case(case.seed, case.sources, case.changes, views)
     counts["comparisons with the oracle"] += len(views)
     return differences(case, expected_rows(case), {name: each[0][1].rows() for name, each in maintained.items()})
@@ -206,6 +210,8 @@ def main():
     gc.freeze()
     gc.set_threshold(100_000)
     counts = Counter()
+    evaluation.log.setLevel(logging.INFO)
+    evaluation.log.addFilter(lambda record: counts.update([f"jobs failed with {record.args[0]:.70}"]))
     for seed in range(options.first, options.first + options.seeds):
         case = CASES[options.cases](seed)
         for difference in run(case, counts, options.variant):

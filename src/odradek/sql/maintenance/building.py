@@ -15,6 +15,7 @@ from odradek.sql.maintenance.nodes.leaders import Leaders
 from odradek.sql.maintenance.nodes.outer_join import OuterJoin
 from odradek.sql.maintenance.nodes.row_wise import Constant, Explode, Stages, Union, origins
 from odradek.sql.maintenance.nodes.stored import StoredJoin
+from odradek.sql.maintenance.nodes.stored_values import GroupsWithValues
 from odradek.sql.maintenance.nodes.table import Table
 from odradek.sql.maintenance.work import Work
 from odradek.sql.views.plan import (
@@ -33,7 +34,7 @@ from odradek.sql.views.plan import (
     ViewPlan,
     WindowStep,
 )
-from odradek.sql.views.relations import Variable, variables_in
+from odradek.sql.views.relations import Call, Variable, variables_in
 from odradek.sql.views.stages import sorted_text_of
 
 
@@ -119,12 +120,18 @@ class _Builder:
                 return Leaders(sources[0], step)
             case AggregateStep() if split := split_aggregate(sources[0], step):
                 return split
+            case AggregateStep() if not any(call.is_ordered for call in step.calls) and any(map(_needs_values, step.calls)):
+                return GroupsWithValues(sources[0], step)
         assert isinstance(step, AggregateStep | TopStep | WindowStep | TileStep)
         return Groups(sources[0], step)
 
 
 def _needed(stages: Sequence[Stage], columns: Sequence[Variable]) -> frozenset[Variable]:
     return variables_in(*(stage.expression for stage in stages)).union(columns)
+
+
+def _needs_values(call: Call) -> bool:
+    return call.distinct or call.function == "FIRST"
 
 
 def _has_only_inequality(step: JoinStep) -> bool:

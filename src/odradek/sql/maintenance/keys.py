@@ -8,8 +8,8 @@ from typing import Any, TypeAlias
 
 from odradek.sql.adhoc.run import picker
 from odradek.sql.binder.comparable import is_container
-from odradek.sql.types.sql_types import Row, SqlType
-from odradek.sql.views.encoding import Change, are_plain, normalized, pack
+from odradek.sql.types.sql_types import DOUBLE, DecimalType, Row, SqlType
+from odradek.sql.views.encoding import Change, normalized, pack
 from odradek.sql.views.relations import Variable
 
 # The positions of some columns in a row.
@@ -19,17 +19,35 @@ KeyOf: TypeAlias = Callable[[Row], Row]
 
 def key_function(columns: Sequence[Variable], by: Positions) -> KeyOf:
     """A container becomes bytes, so that it is hashable. Every NaN becomes the same object, which makes tuples equal."""
-    if are_plain(columns[index].type for index in by):
-        pick: KeyOf = picker(by)
+    pick: KeyOf = picker(by)
+    types = [columns[index].type for index in by]
+    parts = [(index, _normalizer(sql_type)) for index, sql_type in enumerate(types) if sql_type == DOUBLE or is_container(sql_type)]
+    if not parts:
         return pick
-    parts = [(index, _normalizer(columns[index].type)) for index in by]
-    return lambda row: tuple([normalize(row[index]) for index, normalize in parts])
+
+    def key_of(row: Row) -> Row:
+        values = list(pick(row))
+        for index, normalize in parts:
+            values[index] = normalize(values[index])
+        return tuple(values)
+
+    return key_of
 
 
 def _normalizer(sql_type: SqlType) -> Callable[[Any], Any]:
     if is_container(sql_type):
         return lambda value: None if value is None else pack(normalized(sql_type, value))
     return partial(normalized, sql_type)
+
+
+def scale_normalizer(columns: Sequence[Variable], by: Positions) -> KeyOf:
+    """Return the function that gives the decimals of a key their types' scales, so that equal keys have equal bytes."""
+    types = [columns[index].type for index in by]
+    if not any(isinstance(sql_type, DecimalType) for sql_type in types):
+        return tuple
+    return lambda key: tuple(
+        [normalized(sql_type, value) if isinstance(sql_type, DecimalType) else value for sql_type, value in zip(types, key, strict=True)]
+    )
 
 
 def by_key(changes: Iterable[Change], key_of: KeyOf) -> dict[Row, list[Change]]:

@@ -89,7 +89,17 @@ def normalized(sql_type: SqlType, value: Any) -> Any:
 def key_getter(keys: Sequence[Variable]) -> Callable[[Row], Row]:
     """Return the function from a row that starts with these columns to its normalized key."""
     types = [key.type for key in keys]
-    return itemgetter(slice(len(types))) if are_plain(types) else lambda row: tuple(map(normalized, types, row))
+    irregular = [(index, sql_type) for index, sql_type in enumerate(types) if not are_plain([sql_type])]
+    if not irregular:
+        return itemgetter(slice(len(types)))
+
+    def key_of(row: Row) -> Row:
+        values = list(row[: len(types)])
+        for index, sql_type in irregular:
+            values[index] = normalized(sql_type, values[index])
+        return tuple(values)
+
+    return key_of
 
 
 def order_encoder(keys: Sequence[SortKey], columns: Sequence[Variable]) -> Callable[[Row], bytes]:

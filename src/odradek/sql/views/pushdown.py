@@ -100,7 +100,8 @@ class Pushdown:
         return result
 
     def _outer_join(self, join: Join, conditions: Sequence[Expression]) -> Relation:
-        needs_left, needs_right = (any(_rejects_nulls(one, side.columns) for one in conditions) for side in (join.left, join.right))
+        tests = conditions if self._algebra.keeps_first_rules else list(map(_without_sort_keys, conditions))
+        needs_left, needs_right = (any(_rejects_nulls(one, side.columns) for one in tests) for side in (join.left, join.right))
         if join.kind == "FULL":
             if needs_left or needs_right:
                 sides = (join.left, join.right) if needs_left else (join.right, join.left)
@@ -183,6 +184,14 @@ def _factored(conditions: Iterable[Expression]) -> list[Expression]:
 
 def _implied(condition: Expression, columns: Set[Variable]) -> Expression | None:
     return _any_of([_split(one, columns)[0] for one in _alternatives(condition)])
+
+
+def _without_sort_keys(condition: Expression) -> Expression:
+    """A comparison of NUMERIC values compares their sort keys, which are NULL for NULL."""
+    match condition:
+        case Comparison(_, ast.FunctionCall("SORT_KEY", (left,)), ast.FunctionCall("SORT_KEY", (right,))):
+            return replace(condition, left=left, right=right)
+    return condition
 
 
 def _rejects_nulls(condition: Expression, columns: Set[Variable]) -> bool:

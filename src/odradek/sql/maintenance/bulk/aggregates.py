@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from decimal import Decimal
 from typing import Any, Final, NamedTuple, final
 
@@ -11,13 +11,13 @@ from odradek.sql.duck.storage import DECIMAL_DIGITS_MAX, storage_of
 from odradek.sql.expressions.standard_casts import exact_type
 from odradek.sql.functions.java_numbers import EXACT
 from odradek.sql.maintenance.bulk.narrowing import stands_for
-from odradek.sql.maintenance.bulk.statements import Value, key_text
+from odradek.sql.maintenance.bulk.statements import Query, Value, key_text
 from odradek.sql.types.sql_types import BIGINT, DOUBLE, NUMERIC, STRING, DecimalType, Row, SqlType, has_spellings
 from odradek.sql.views.encoding import key_getter, pack
 from odradek.sql.views.operators.accumulators import DOUBLE_COUNTERS, Accumulators, Partial
 from odradek.sql.views.operators.standard_sums import scale_counter
 from odradek.sql.views.plan import AggregateStep
-from odradek.sql.views.relations import Call, Variable
+from odradek.sql.views.relations import Call, SortKey, Variable
 
 _SUMS: Final = ("SUM", "PARTIAL_SUM", "SUM_OF_COUNTS")
 # A sum of fewer than ten billion rows needs this many more digits. Beyond that, a cast fails the job.
@@ -71,6 +71,38 @@ def result_of(call: Call, arguments: Sequence[Value], planned: SqlType) -> Value
     return Value(f"CAST({total} AS {storage_of(sum_type).name})", sum_type) if stands_for(sum_type, planned) else None
 
 
+def order_text(order: Sequence[SortKey], values: Mapping[Variable, Value]) -> str:
+    """Return nothing unless DuckDB sorts by these keys as Python does."""
+    if not can_group_by(key.variable for key in order):
+        return ""
+    items = []
+    for variable, descending, nulls_first in order:
+        items.append(f"{key_text(values[variable])} {'DESC' if descending else 'ASC'} NULLS {'FIRST' if nulls_first else 'LAST'}")
+    return ", ".join(items)
+
+
+def values_query(values: Mapping[Variable, Value], keys: Sequence[Variable], call: Call, limit: int | None) -> Query | None:
+    """Select the distinct inputs of a call in each group, followed by their number of rows and their rank."""
+    used = dict.fromkeys((*keys, *call.inputs))
+    order = order_text(call.order, values)
+    if any(is_container(column.type) for column in used) or not can_group_by(keys) or (limit is not None and not order):
+        return None
+    grouped_by = [key_text(values[column]) for column in used]
+    # The two zeros are equal, but an extreme keeps its sign.
+    grouped_by += [f"signbit({values[column].text})" for column in call.inputs if column.type == DOUBLE]
+    selected = [
+        Value(f"first({value.text})" if column in used else f"NULL::{storage_of(value.type).name}", value.type)
+        for column, value in values.items()
+    ]
+    present = " AND ".join(f"{values[column].text} IS NOT NULL" for column in call.inputs)
+    rank, clauses = "0", f"WHERE {present} GROUP BY {', '.join(grouped_by)}"
+    if limit is not None:
+        partition = ", ".join(key_text(values[key]) for key in keys)
+        rank = f"dense_rank() OVER ({partition and f'PARTITION BY {partition}'} ORDER BY {order})"
+        clauses += f" QUALIFY {rank} <= {limit}"
+    return Query([*selected, Value("count(*)", BIGINT), Value(rank, BIGINT)], clauses)
+
+
 class _Slots(NamedTuple):
     """`fill` takes a state and the results of `values`. A group can have several rows, which differ in `grouped_by`."""
 
@@ -83,11 +115,13 @@ class _Slots(NamedTuple):
 class StateQuery:
     """The select list from which the states of an aggregate follow."""
 
-    def __init__(self, step: AggregateStep, values: Sequence[Value]) -> None:
+    def __init__(self, step: AggregateStep, values: Sequence[Value], *, skips_values: bool) -> None:
         self._input = step.inputs[0]
         self._accumulators = Accumulators(step)
         self._values = values
-        slots = [self._slots(call, slot) for call, slot in self._accumulators.slots.items()]
+        slots = [
+            self._slots(call, slot) for call, slot in self._accumulators.slots.items() if not (skips_values and step.stores_values(call))
+        ]
         self.is_possible = can_group_by(self._input.keys) and None not in slots
         self._calls = [call for call in slots if call is not None]
         self.keys = [Value(key_text(value), value.type) for value in values[: self._input.key_width]]

@@ -18,9 +18,9 @@ from odradek.sql.adhoc.sources import ColumnBatch
 from odradek.sql.adhoc.text_times import MACRO
 from odradek.sql.duck.jobs import Callback, Job, JobFailed, run_job
 from odradek.sql.errors import SqlError
-from odradek.sql.maintenance.bulk.aggregates import StateQuery, can_group_by, has_one_form
+from odradek.sql.maintenance.bulk.aggregates import StateQuery, can_group_by, order_text, values_query
 from odradek.sql.maintenance.bulk.spool import Spool, batch_of
-from odradek.sql.maintenance.bulk.statements import Rows, Statements, Value, key_text
+from odradek.sql.maintenance.bulk.statements import Query, Rows, Statements, key_text
 from odradek.sql.maintenance.bulk.translation import NeedsPython, Translation, may_translate
 from odradek.sql.maintenance.columns import NotRepresentable, batches_of, changes_of, converted, is_wide, rows_of, slices_of
 from odradek.sql.maintenance.nodes.base import Node
@@ -31,20 +31,13 @@ from odradek.sql.maintenance.nodes.row_wise import Stages
 from odradek.sql.maintenance.nodes.table import Table
 from odradek.sql.maintenance.work import Work
 from odradek.sql.syntax.expressions import Expression
-from odradek.sql.types.sql_types import BIGINT, Row, SqlType
+from odradek.sql.types.sql_types import Row, SqlType
 from odradek.sql.views.encoding import Change
 from odradek.sql.views.operators.accumulators import Partial
 from odradek.sql.views.plan import AggregateStep, Step, TopStep
-from odradek.sql.views.relations import Variable
+from odradek.sql.views.relations import Call
 
 log: Final = logging.getLogger("odradek.sql.maintenance")
-
-
-class _Query(NamedTuple):
-    """The last SELECT of a job, which reads the rows of a node."""
-
-    values: Sequence[Value]
-    clauses: str = ""
 
 
 class _Result(NamedTuple):
@@ -53,7 +46,7 @@ class _Result(NamedTuple):
 
 
 # Returns None if DuckDB cannot compute what is wanted.
-_Finish: TypeAlias = Callable[[Rows, Translation], _Query | None]
+_Finish: TypeAlias = Callable[[Rows, Translation], Query | None]
 
 
 @final
@@ -89,33 +82,35 @@ class Evaluation:
         only_reads = isinstance(node, Table) or (isinstance(node, Stages) and node.only_renames and isinstance(node.source, Table))
         if only_reads or not self._gains(node):
             return None
-        return self._run(node, lambda rows, _: _Query(rows.values), needs_root=True)
+        return self._run(node, lambda rows, _: Query(rows.values), needs_root=True)
 
     def rows_where(self, node: Node, condition: Expression) -> Iterator[list[Change]]:
-        def finish(rows: Rows, translation: Translation) -> _Query:
+        def finish(rows: Rows, translation: Translation) -> Query:
             test = translation.condition(node, condition, dict(zip(node.columns, rows.values, strict=True)))
-            return _Query(rows.values, f"WHERE {test or 'true'}")
+            return Query(rows.values, f"WHERE {test or 'true'}")
 
         found = self._run(node, finish, needs_root=True) if self._gains(node) else None
         return node.scan() if found is None else self._changes(found)
 
-    def distinct_rows(self, node: Node) -> Iterator[list[Change]]:
-        def finish(rows: Rows, _: Translation) -> _Query:
-            return _Query([*rows.values, Value("count(*)", BIGINT)], "GROUP BY ALL ORDER BY ALL")
+    def ranked_values(self, node: Node, step: AggregateStep, call: Call, limit: int | None) -> Iterator[list[tuple[Change, int]]] | None:
+        keys = step.inputs[0].keys
 
-        is_possible = all(has_one_form(column.type) for column in node.columns) and self._gains(node)
-        found = self._run(node, finish, needs_root=True) if is_possible else None
+        def finish(rows: Rows, _: Translation) -> Query | None:
+            values = dict(zip(node.columns, rows.values, strict=True))
+            return values_query(values, keys, call, limit)
+
+        found = self._run(node, finish, needs_root=True) if self._gains(node) else None
         if found is None:
-            return self.rows(node)
-        return ([(row[:-1], row[-1]) for row in rows if row[-1]] for rows in self._decoded(found))
+            return None
+        return ([((row[:-2], row[-2]), row[-1]) for row in rows] for rows in self._decoded(found))
 
     def grouped_rows(self, node: Node, step: Step) -> Iterator[list[Change]] | None:
-        def finish(rows: Rows, _: Translation) -> _Query:
+        def finish(rows: Rows, _: Translation) -> Query:
             keys, qualify = ", ".join(map(key_text, rows.values[: step.inputs[0].key_width])), ""
-            if isinstance(step, TopStep) and (order := _order_text(step, node.columns, rows)):
+            if isinstance(step, TopStep) and (order := order_text(step.order, dict(zip(node.columns, rows.values, strict=True)))):
                 rank = f"{'dense_rank' if step.function == 'DENSE_RANK' else 'rank'}() OVER (PARTITION BY {keys} ORDER BY {order})"
                 qualify = f"QUALIFY {rank} <= {step.last} OR count(*) OVER (PARTITION BY {keys}) > {self._work.limits.hot_rows_min}"
-            return _Query(rows.values, f"{qualify} ORDER BY {keys}")
+            return Query(rows.values, f"{qualify} ORDER BY {keys}")
 
         if not (can_group_by(step.inputs[0].keys) and node.fits_columns and self._is_large(node)):
             return None
@@ -123,23 +118,23 @@ class Evaluation:
         return None if found is None else self._changes(found)
 
     def first_rows(self, node: Node, step: TopStep, count: int) -> Iterator[list[Change]] | None:
-        def finish(rows: Rows, _: Translation) -> _Query | None:
-            order = _order_text(step, node.columns, rows)
-            return _Query(rows.values, f"ORDER BY {order} LIMIT {count}") if order else None
+        def finish(rows: Rows, _: Translation) -> Query | None:
+            order = order_text(step.order, dict(zip(node.columns, rows.values, strict=True)))
+            return Query(rows.values, f"ORDER BY {order} LIMIT {count}") if order else None
 
         found = self._run(node, finish, needs_root=True) if self._gains(node) else None
         return None if found is None else self._changes(found)
 
-    def partial_states(self, node: Node, step: AggregateStep) -> Iterator[list[Partial]] | None:
+    def partial_states(self, node: Node, step: AggregateStep, *, skips_values: bool = False) -> Iterator[list[Partial]] | None:
         queries: list[StateQuery] = []
 
-        def finish(rows: Rows, _: Translation) -> _Query | None:
-            queries.append(query := StateQuery(step, rows.values))
+        def finish(rows: Rows, _: Translation) -> Query | None:
+            queries.append(query := StateQuery(step, rows.values, skips_values=skips_values))
             keys = [key.text for key in query.keys]
             clauses = f"GROUP BY {', '.join([*keys, *query.also_grouped_by]) or '()'}"
             if keys and query.also_grouped_by:
                 clauses += f" ORDER BY {', '.join(keys)}"
-            return _Query(query.values, clauses) if query.is_possible else None
+            return Query(query.values, clauses) if query.is_possible else None
 
         found = self._run(node, finish, needs_root=True) if self._gains(node) else None
         return None if found is None else queries[-1].states(self._decoded(found))
@@ -207,7 +202,7 @@ class Evaluation:
     def _spool(self, batches: Iterable[ColumnBatch]) -> Spool:
         return Spool(batches, self._directory, self._work.limits.spool_memory_bytes)
 
-    def _execute(self, statements: Statements, rows: Rows, query: _Query) -> _Result:
+    def _execute(self, statements: Statements, rows: Rows, query: Query) -> _Result:
         limits, program = self._work.limits, statements.program
         text = statements.select(query.values, rows.text, query.clauses, is_streamed=False).text[1:-1]
         uses_macro = any("sortable_time(" in statement for statement in (text, *statements.tables))
@@ -244,17 +239,6 @@ def _mark_counted(nodes: Iterable[Node]) -> None:
         if not node.is_counted:
             node.problems.counts.clear()
             node.is_counted = True
-
-
-def _order_text(step: TopStep, columns: Sequence[Variable], rows: Rows) -> str:
-    """Return nothing unless DuckDB sorts by these keys as Python does."""
-    if not can_group_by(key.variable for key in step.order):
-        return ""
-    items = []
-    for variable, descending, nulls_first in step.order:
-        direction = f"{'DESC' if descending else 'ASC'} NULLS {'FIRST' if nulls_first else 'LAST'}"
-        items.append(f"{key_text(rows.values[columns.index(variable)])} {direction}")
-    return ", ".join(items)
 
 
 def _in_result(array: pa.Array, actual: SqlType, planned: SqlType) -> pa.Array:

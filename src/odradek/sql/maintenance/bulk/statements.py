@@ -42,6 +42,13 @@ class Rows(NamedTuple):
     is_streamed: bool
 
 
+class Query(NamedTuple):
+    """The last SELECT of a job, which reads the rows of a node."""
+
+    values: Sequence[Value]
+    clauses: str = ""
+
+
 def _no_subquery(query: tree.Query) -> NoReturn:
     raise AssertionError("a plan has no subqueries")
 

@@ -19,7 +19,7 @@ from odradek.sql.types.sql_types import Row
 from odradek.sql.views.encoding import Change, consolidator
 from odradek.sql.views.operators.accumulators import Partial
 from odradek.sql.views.plan import AggregateStep, Step, TopStep
-from odradek.sql.views.relations import Variable
+from odradek.sql.views.relations import Call, Variable
 
 # A lookup wastes nothing while it reads at most this many rows for each row that it returns.
 _ROWS_READ_PER_ROW: Final = 8
@@ -43,8 +43,11 @@ class Bulk(Protocol):
     def rows_where(self, node: Node, condition: Expression) -> Iterator[list[Change]]:
         """Yield at least the rows that satisfy a condition."""
 
-    def distinct_rows(self, node: Node) -> Iterator[list[Change]]:
-        """Like `rows`, but identical rows are merged where that is cheap."""
+    def ranked_values(self, node: Node, step: AggregateStep, call: Call, limit: int | None) -> Iterator[list[tuple[Change, int]]] | None:
+        """Yield each group's distinct inputs of a call, as rows whose other columns are NULL.
+
+        With a limit, each has its DENSE_RANK in the order of the call, and those with a greater rank are omitted.
+        """
 
     def grouped_rows(self, node: Node, step: Step) -> Iterator[list[Change]] | None:
         """Yield the input of a step group by group. Rows that cannot affect the result of a small group may be missing."""
@@ -52,8 +55,8 @@ class Bulk(Protocol):
     def first_rows(self, node: Node, step: TopStep, count: int) -> Iterator[list[Change]] | None:
         """Yield the first `count` rows in the order of a step."""
 
-    def partial_states(self, node: Node, step: AggregateStep) -> Iterator[list[Partial]] | None:
-        """Yield each group of an aggregate once, with its state."""
+    def partial_states(self, node: Node, step: AggregateStep, *, skips_values: bool = False) -> Iterator[list[Partial]] | None:
+        """Yield each group of an aggregate once, with its state. `skips_values` omits the calls that store values."""
 
 
 @dataclass

@@ -98,15 +98,16 @@ class Groups(Node):
         self._forget_hot_groups()
         self.is_stored = True
         self._stored.initialize()
-        for items in self._all_items():
-            self._stored.add(0, items, sign)
+        self._load_groups(sign)
         self._stored.settle(sign)
 
+    def _load_groups(self, sign: int) -> None:
+        for items in self._all_items():
+            self._stored.add(0, items, sign)
+
     def _all_items(self) -> Iterable[list[Any]]:
-        if not isinstance(self.step, AggregateStep):
+        if not (isinstance(self.step, AggregateStep) and self.step.is_preaggregated):
             return self.bulk.rows(self.source)
-        if not self.step.is_preaggregated:
-            return self.bulk.distinct_rows(self.source)
         return self.bulk.partial_states(self.source, self.step) or map(self._items_of, self.bulk.rows(self.source))
 
     # Small groups

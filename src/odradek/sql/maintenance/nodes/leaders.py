@@ -15,7 +15,7 @@ from odradek.sql.views.encoding import END, Change, order_encoder
 from odradek.sql.views.plan import TopStep
 
 # A larger input makes a recomputation more expensive, so it gets more spare rows.
-_INPUT_ROWS_PER_SPARE_ROW: Final = 500
+INPUT_ROWS_PER_SPARE_ROW: Final = 500
 
 
 @final
@@ -36,7 +36,7 @@ class Leaders(Groups):
         return f"[ {self.step.kind} ] {self.step.describe()} | stores: the first {self._stored_count:,} rows, and its result"
 
     def _all_items(self) -> Iterable[list[Any]]:
-        spare_rows = self.work.limits.spare_top_rows + self.source.input_rows() // _INPUT_ROWS_PER_SPARE_ROW
+        spare_rows = self.work.limits.spare_top_rows + self.source.input_rows() // INPUT_ROWS_PER_SPARE_ROW
         count = self._top.last + spare_rows + 1
         batches = self.bulk.first_rows(self.source, self._top, count)
         if batches is not None:

@@ -8,7 +8,7 @@ from typing import Final, final
 from odradek.sql.binder.comparable import is_container
 from odradek.sql.maintenance.columns import changes_of
 from odradek.sql.maintenance.contract import Relation
-from odradek.sql.maintenance.keys import Positions
+from odradek.sql.maintenance.keys import Positions, scale_normalizer
 from odradek.sql.maintenance.nodes.base import Bulk, Estimate, Node
 from odradek.sql.maintenance.work import OverBudget, Work
 from odradek.sql.types.sql_types import Row
@@ -79,7 +79,8 @@ class Table(Node):
     def _find(self, by: Positions, keys: Set[Row]) -> list[Change]:
         self._looked_up_by[by] = None
         if by:
-            return [(row, 1) for row in self.relation.find(self._named(by), keys, self.column_names, self.work.rows_left)]
+            normalized_keys = list(map(scale_normalizer(self.columns, by), keys))
+            return [(row, 1) for row in self.relation.find(self._named(by), normalized_keys, self.column_names, self.work.rows_left)]
         if self.relation.row_count > self.work.rows_left:
             raise OverBudget
         return [change for batch in self._scan(0) for change in batch]

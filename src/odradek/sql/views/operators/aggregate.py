@@ -19,7 +19,7 @@ from odradek.sql.views.relations import Call, SortKey
 from odradek.sql.views.state import Section
 
 # By group: the slot of a FIRST call, a candidate that no longer exists, and the section with the others.
-_Removed: TypeAlias = defaultdict[bytes, list[tuple[int, bytes, Section]]]
+RemovedCandidates: TypeAlias = defaultdict[bytes, list[tuple[int, bytes, Section]]]
 # The input on which the tasks of a step with a retention exchange their horizons.
 _HORIZONS: Final = 1
 _EARLIEST: Final = -(1 << 63)
@@ -54,10 +54,17 @@ class Aggregate(Operator):
 
     def accept(self, side: int, items: list[Any]) -> None:
         partials: list[Partial] = items if self._combine is None else self._combine(items)
-        removed: _Removed = defaultdict(list)
+        removed: RemovedCandidates = defaultdict(list)
         for call in self._values:
             partials += self._update_values(call, items, removed)
-        ordered = self._ordered_deltas(items, partials)
+        self._add(partials, removed, self._ordered_deltas(items, partials))
+
+    def _add(
+        self,
+        partials: list[Partial],
+        removed: Mapping[bytes, list[tuple[int, bytes, Section]]],
+        ordered: Mapping[bytes, dict[Call, Counter[bytes]]],
+    ) -> None:
         prefix, writes, merge, encode_key = self._groups.prefix, self._groups.writes, self._merge, self._encode_key
         deltas: dict[bytes, Partial] = {}
         for partial in partials:
@@ -108,7 +115,7 @@ class Aggregate(Operator):
             state[slot] = ordered.update(state[slot], ordered.section.prefix + self._encode_key(key), weights)
         return None if state == self._accumulators.empty else pack(state)
 
-    def _update_values(self, call: Call, changes: Sequence[Change], removed: _Removed) -> list[Partial]:
+    def _update_values(self, call: Call, changes: Sequence[Change], removed: RemovedCandidates) -> list[Partial]:
         """Return the effect of the values that appear or disappear. The candidates of FIRST that disappear are added to `removed`."""
         section, inputs = self._values[call], picker([self._input.columns.index(one) for one in call.inputs])
         distinct, encode_key, key_of, prefix = key_getter(call.inputs), self._encode_key, self._key_of, section.prefix
