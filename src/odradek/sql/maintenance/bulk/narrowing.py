@@ -113,8 +113,8 @@ class Narrowing:
     def _factor(self, operand: Expression) -> Expression:
         """An integer literal would count with all the digits of its type."""
         narrowed = self.narrow(operand)
-        if isinstance(narrowed, Literal) and (exact := self._exact_type(narrowed)) not in (None, narrowed.type):
-            return Literal(Decimal(narrowed.value), exact)
+        if isinstance(narrowed, Literal) and type(narrowed.value) is int and narrowed.type in (INTEGER, BIGINT):
+            return Literal(Decimal(narrowed.value), self._exact_type(narrowed))
         return narrowed
 
     def _with_narrow_operands(self, node: Expression) -> Expression | None:

@@ -16,6 +16,7 @@ from odradek.sql.views.encoding import END, pack, pack_all, unpack
 from odradek.sql.views.operators.base import Resources
 from odradek.sql.views.operators.table import Table
 from odradek.sql.views.plan import TableStep
+from odradek.sql.views.problems import Problems
 from odradek.streams.stores.backend import iterate
 
 # A larger table is not scanned until the same count is needed twice, because each batch of a backlog can need another.
@@ -28,6 +29,7 @@ class ChangeTable(Table):
 
     def __init__(self, step: TableStep, resources: Resources, name: str, copy: Copy) -> None:
         super().__init__(step, resources)
+        assert isinstance(resources.problems, Problems)
         self._name, self._copy, self._problems = name, copy, resources.problems
         self._pacer = resources.pacer
         self._summary = resources.section(1)
