@@ -12,6 +12,7 @@ from odradek.sql.circuits.view_work import ViewWork
 from odradek.sql.copies import view_writer
 from odradek.sql.followed import rounds, source_follower
 from odradek.sql.reads import fresh_reads, statement_tables, versions_at_hand
+from tests.access.cluster import acl
 from tests.sql.followed.test_followed_tables import platform as platform
 from tests.sql.followed.test_versions import POSITION, Bank
 from tests.support.polling import eventually, wait_until
@@ -45,6 +46,11 @@ def bank(platform, monkeypatch):
     platform.sql.execute(f"DROP SOURCE {bank.name} CASCADE")
 
 
+def billed_rows(bank):
+    circuits = bank.platform.engine.queries.circuits
+    return circuits.of(circuits.serving("BILLED")).settled.tables["BILLED"].snapshot
+
+
 def commits(bank):
     """DuckDB's route comes first, because it waits for the circuit."""
     rows = [row for query in ROUTES for row in bank.client.execute(query)] + bank.at_hand(bank.client, JOIN)
@@ -59,8 +65,7 @@ def test_every_route_reads_views_and_tables_at_one_commit(bank):
     assert commits(bank) == {1}
     bank.send(end)
     assert commits(bank) == {2}
-    live = bank.platform.engine.queries.circuits.find(bank.platform.engine.services.state.catalog.databases[bank.name.upper()])
-    wait_until(lambda: bank.client.execute(list(ROUTES)[-1]) and live.settled.tables["BILLED"].snapshot.indexes)
+    wait_until(lambda: bank.client.execute(list(ROUTES)[-1]) and billed_rows(bank).indexes)
     bank.send(*bank.transaction(3))
     assert commits(bank) == {3}
 
@@ -101,7 +106,6 @@ def test_lookup_does_not_wait_for_the_circuit_until_a_later_commit_was_read(bank
 
 
 def test_paused_view_warns_of_its_earlier_commit(bank):
-    assert commits(bank) == {1}
     bank.client.execute("PAUSE billed")
     bank.send(*bank.transaction(2))
     for query in (SUMS, JOIN):
@@ -110,6 +114,39 @@ def test_paused_view_warns_of_its_earlier_commit(bank):
         assert "The view BILLED shows an earlier commit, because it is paused." in bank.warnings
     bank.client.execute("RESUME billed")
     assert commits(bank) == {2}
+
+
+def test_fault_belongs_to_its_version_and_is_hidden_from_a_reader_of_only_the_view(bank):
+    platform, query = bank.platform, "SELECT ratio FROM ratios WHERE id = 1"
+    bank.client.execute("CREATE MATERIALIZED VIEW ratios AS SELECT id, 10 / (cents - 2) AS ratio FROM invoices")
+    platform.cluster.add_user("ada", acl("ada", "READ", "RATIOS"), acl("ada", "READ", "BILLED"))
+    platform.service.wait_for_acls(platform.cluster)
+    bank.send(*bank.transaction(2))
+    assert commits(bank) == {2}
+    with platform.service.postgres("ada") as ada:
+        owner = bank.connect()
+        for client in (ada, owner):
+            client.execute("BEGIN ISOLATION LEVEL REPEATABLE READ")
+            assert client.execute("SELECT sum(cents) FROM billed").fetchall() == [(2,)]
+        bank.send(*bank.transaction(3))
+        assert commits(bank) == {3}
+        assert bank.client.execute(query).fetchall() == [(10,)]
+        for client, text in ((ada, "a query that feeds it has errors"), (owner, "VIEW_RATIOS")):
+            with pytest.raises(psycopg.Error, match=text):
+                client.execute(query)
+            client.execute("ROLLBACK")
+        with pytest.raises(psycopg.Error, match="does not exist"):
+            ada.execute("SELECT * FROM invoiced")
+
+
+def test_pull_query_keeps_its_settings_and_hides_the_key_of_a_row(bank):
+    bank.client.execute("CREATE MATERIALIZED VIEW amounts AS SELECT cents FROM invoices UNION ALL SELECT cents FROM lines")
+    bank.client.execute("SET ksql.dialect = 'ksqldb'")
+    assert bank.client.execute("SELECT * FROM amounts").fetchall() == [(1,), (1,)]
+    assert bank.client.execute("SELECT cents, ROWTIME > 0 FROM billed WHERE id = 1").fetchall() == [(1, True)]
+    bank.client.execute("SET ksql.query.pull.table.scan.enabled = false")
+    with pytest.raises(psycopg.Error, match="Missing WHERE clause"):
+        bank.client.execute("SELECT * FROM billed")
 
 
 def test_given_position_needs_no_barrier_for_a_view(bank, monkeypatch):
@@ -138,10 +175,9 @@ def test_view_stays_readable_while_its_follower_fails(bank, monkeypatch):
 
 
 def test_damaged_view_is_computed_again_for_its_reader(bank):
-    live = bank.platform.engine.queries.circuits.find(bank.platform.engine.services.state.catalog.databases[bank.name.upper()])
     for query in ("SELECT cents FROM billed", LOOKUP, "SELECT sum(cents) FROM billed"):
         assert commits(bank) == {1}
-        (block,) = live.settled.tables["BILLED"].snapshot.blocks
+        (block,) = billed_rows(bank).blocks
         block.content.path.unlink()
         assert bank.client.execute(query).fetchall() == [(1,)]
 

@@ -98,7 +98,7 @@ class ViewLayout(TableLayout):
 
 def has_packed_rows(rows: pa.RecordBatch) -> bool:
     position = rows.schema.get_field_index(PACKED)
-    return position >= 0 and rows.column(position).null_count < len(rows)
+    return position >= 0 and bool(rows.column(position).null_count < len(rows))
 
 
 def _first_present(stored: Getter, exact: Getter) -> Getter:

@@ -345,7 +345,6 @@ class TableWatch:
 
     def note_version(self, version: Version, names: Collection[str]) -> None:
         """These tables and views are read at the version's commit. A table that also feeds another view still has to stay ready."""
-        self._behind = [name for name in self._behind if name not in names]
         inputs = {name: {table.table.name for table in self._reads.lineage(name).inputs} for name in self._names}
         covered = {table for name in names for table in inputs.get(name, ())}
         covered -= {table for name in self._names if name not in names for table in inputs[name]}
