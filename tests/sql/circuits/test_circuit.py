@@ -11,10 +11,12 @@ import pytest
 
 from odradek.client import NewTopic
 from odradek.client.blocking import Consumer
+from odradek.sql import connect
 from odradek.sql.circuits import circuit, publication, publisher
 from odradek.sql.circuits.view_work import ViewWork
 from odradek.sql.running import circuit_upkeep
 from odradek.sql.server.services import Services
+from tests.access.cluster import acl
 from tests.access.sql_service import sql_service
 from tests.sql.followed.test_followed_tables import platform as platform
 from tests.sql.followed.test_versions import Bank
@@ -140,7 +142,7 @@ def test_call_that_does_not_return_detaches_only_its_view_and_the_readers_of_tha
             assert books.refreshed("billed")[-1] == (1, number)
         assert books.run("SELECT * FROM @balance") == [(1, 1)]
         assert "shows an earlier commit" in " ".join(books.notices)
-        assert [bool(books.listed(view)["detached"]) for view in ("billed", "itemized", "balance")] == [False, True, True]
+        eventually(lambda: [bool(books.listed(view)["detached"]) for view in ("billed", "itemized", "balance")], [False, True, True])
     finally:
         may_return.set()
 
@@ -270,6 +272,34 @@ def test_second_server_answers_reads_and_takes_over(books, tmp_path):
             books.run("REFRESH MATERIALIZED VIEW @balance", other)
     books.commit()
     assert books.refreshed("balance") == [(number, number) for number in range(1, 6)]
+
+
+def test_view_is_suspended_while_its_owner_lacks_an_acl(books):
+    cluster, service = books.platform.cluster, books.platform.service
+    own, shared = acl("ann", "ALL", books.topic("own")), acl("ann", "READ", books.topic("billed"))
+    cluster.add_user("ann", own, shared)
+    service.wait_for_acls(cluster)
+    with service.postgres("ann") as ann:
+        books.run("CREATE MATERIALIZED VIEW @own AS SELECT id, cents FROM @billed; REFRESH MATERIALIZED VIEW @own", ann)
+        cluster.set_acls("ann", own)
+        service.wait_for_acls(cluster)
+        books.commit()
+        assert (books.refreshed("billed")[-1], books.published("own")) == ((1, 2), [(1, 1)])
+        with pytest.raises(psycopg.Error, match=r"would be wrong or incomplete"):
+            books.run("SELECT * FROM @own", ann)
+
+        cluster.set_acls("ann", own, shared)
+        eventually(lambda: books.published("own"), [(1, 1), (1, 2)])
+        books.run("DROP MATERIALIZED VIEW @own", ann)
+
+
+def test_embedded_engine_reads_a_view_with_an_owner_from_its_topic(books):
+    cluster = books.platform.cluster
+    settings = cluster.client("admin") | {"ksql.schema.registry.url": books.platform.worker.url}
+    with connect(bootstrap=cluster.bootstrap, settings=settings, dialect="standard") as embedded:
+        books.commit()
+        embedded.execute(f"REFRESH MATERIALIZED VIEW {books.name}_balance")
+        assert list(embedded.execute(f"SELECT * FROM {books.name}_balance")) == [(2, 2)]
 
 
 def test_view_of_the_clock_advances_without_a_commit(books):

@@ -105,6 +105,8 @@ class Circuit:
         self._live = {str(deployment.query.sink): view for view, deployment in deployments.items() if deployment.phase == "LIVE"}
         for view in views:
             view.define(state, self._live, self._catalog, self.follower.tables)
+        for view in views:
+            view.find_ancestors()
         # A view has more ancestors than each of those.
         self.views = sorted(views, key=lambda view: len(view.ancestors))
         self._tables = {table.name: table for view in views for table in view.tables}
@@ -231,9 +233,14 @@ class Circuit:
 
     async def note_latest(self) -> None:
         """Give the follower a moment to apply what the topics have now. It reports its own failures."""
-        with suppress(SqlError, TimeoutError):
+        try:
             async with asyncio.timeout(TICK_S):
                 await self.follower.await_latest(self._tables)
+        except TimeoutError:
+            # The clock must advance meanwhile, and the request is then repeated.
+            self._has_commit.set()
+        except SqlError:
+            pass
 
     async def changed(self, timeout_s: float) -> None:
         """Wait for the next event."""

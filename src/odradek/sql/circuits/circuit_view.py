@@ -58,6 +58,9 @@ class CircuitView(Member):
         self.sink = view_plan_of(deployment.query).sink
         # The phase of the view's pending replacement, if it has one or is one.
         self.phase: Phase = "LIVE"
+        # The views and the tables that feed it, directly or not.
+        self.ancestors: list[CircuitView] = []
+        self.table_names: set[str] = set()
         self.check_owner: Callable[[], None] = lambda: None
         self.on_failure: Callable[[Exception], None] = lambda _: None
         self.denial: str | None = None
@@ -142,13 +145,12 @@ class CircuitView(Member):
         """Those that it reads itself."""
         return [table.source for table in self._tables.values()]
 
-    @property
-    def ancestors(self) -> list[CircuitView]:
-        """The views that feed it, directly or not."""
-        found = list(dict.fromkeys(self._views.values()))
+    def find_ancestors(self) -> None:
+        """Call this after all views have been defined."""
+        self.ancestors = found = list(dict.fromkeys(self._views.values()))
         for view in found:
             found += [parent for parent in dict.fromkeys(view._views.values()) if parent not in found]
-        return found
+        self.table_names = {table.name for view in (self, *found) for table in view.tables}
 
     def define(self, state: State, live: Mapping[str, CircuitView], catalog: SourceCatalog, copies: Mapping[str, FollowedTable]) -> None:
         """Follow a command. `live` has the views of the circuit by name."""
@@ -288,6 +290,5 @@ class CircuitView(Member):
 
     def input_offsets(self, frame: Frame) -> int:
         """A number that grows with each record of the tables behind it, and is the same on all servers."""
-        names = {table.name for view in (self, *self.ancestors) for table in view.tables}
-        states = filter(None, map(frame.version.tables.get, names))
+        states = filter(None, map(frame.version.tables.get, self.table_names))
         return sum(sum(state.snapshot.progress.record_ends.values()) for state in states)

@@ -128,7 +128,7 @@ class Circuits:
         else:
             view.on_job_end = lambda: view.work.close(None)
         view.release()
-        view.state = output.result = output.published = output.committed_state = output.rejected = None
+        view.state = output.result = output.published = output.rejected = None
 
     def _close_replaced(self, work: ViewWork) -> None:
         self._replaced.pop(work).cancel()

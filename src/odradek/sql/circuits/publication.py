@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import hashlib
 import logging
-from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping
 from contextlib import suppress
 from contextvars import Context
 from typing import Final, final
@@ -90,8 +90,18 @@ class Publication:
         # Those of the producer, from the first term on.
         self._settings: dict[str, object] = {}
         self._parts = TermParts(
-            services, circuit, threads, self.group, self._settings, self._outputs, self._check_groups, self.read_positions, self._notify
+            services=services,
+            circuit=circuit,
+            threads=threads,
+            group=self.group,
+            producer_settings=self._settings,
+            outputs=lambda: list(self.outputs.values()),
+            is_alone=lambda: self.member_count <= 1,
+            check_groups=self._check_groups,
+            read_positions=self.read_positions,
+            on_commit=self._notify,
         )
+        self._state = services.state
         self._publisher: Publisher | None = None
         self._term: asyncio.Task[None] | None = None
         self._wake = asyncio.Event()
@@ -100,9 +110,6 @@ class Publication:
         self._campaign: asyncio.Task[None] | None = None
         self._task = asyncio.create_task(self._run(), name=f"sql {self.group}", context=Context())
         circuit.listeners.add(self._on_settled)
-
-    def _outputs(self) -> Sequence[ViewOutput]:
-        return list(self.outputs.values())
 
     def add(self, view: CircuitView) -> ViewOutput:
         self.outputs[view] = ViewOutput(view)
@@ -128,9 +135,10 @@ class Publication:
         self._wake.set()
 
     def _on_settled(self) -> None:
-        for output in self.outputs.values():
-            output.capture()
-        self._wake.set()
+        are_new = [output.capture() for output in self.outputs.values()]
+        if any(are_new) or self._state is not self._services.state:
+            self._state = self._services.state
+            self._wake.set()
 
     def _notify(self) -> None:
         self._has_committed.set()

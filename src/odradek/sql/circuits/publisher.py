@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
 import secrets
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Mapping, Sequence
@@ -35,9 +36,11 @@ log = logging.getLogger("odradek.sql")
 CHECK_S: Final = 5.0
 # No transaction starts unless the commands, the groups and the topics were checked within this time.
 _LEASE_S: Final = 3.0
-# A position without records is committed after this time: if the view's inputs have changed, if only others have, and if none has.
-_UNCHANGED_RESULT_S: Final = 0.5
-_UNCHANGED_INPUTS_S: Final = 5.0
+# A position without records is for the other engines. It is committed after this time if the view's inputs have changed and the group
+# has another member, after this time if any position or such a member's clock has changed, and after this time for the clock alone.
+_PROMPT_S: Final = 0.5
+_LAZY_S: Final = 5.0
+_CLOCK_S: Final = 60.0
 # The brokers delete an offset after offsets.retention.minutes, which is a week by default.
 _REWRITE_S: Final = 600.0
 _MISSING_CHECKS: Final = 4
@@ -60,7 +63,7 @@ class Write(NamedTuple):
 
 
 class TermParts(NamedTuple):
-    """`check_groups` updates `is_foreign` of all outputs, and `read_positions` their positions."""
+    """`check_groups` updates `is_foreign` of all outputs, and `read_positions` their positions. `is_alone` concerns the group."""
 
     services: Services
     circuit: Circuit
@@ -68,6 +71,7 @@ class TermParts(NamedTuple):
     group: str
     producer_settings: Mapping[str, object]
     outputs: Callable[[], Sequence[ViewOutput]]
+    is_alone: Callable[[], bool]
     check_groups: Callable[[], Awaitable[None]]
     read_positions: Callable[[], Awaitable[None]]
     on_commit: Callable[[], None]
@@ -82,6 +86,8 @@ class Publisher:
         self._now_s = parts.services.loop.time
         self._term = secrets.token_hex(8)
         self._checked_s = -CHECK_S
+        # When a position or another attempt is next due.
+        self._due_s = math.inf
         self._turns = asyncio.Semaphore(_PREPARATIONS_MAX)
         # The topics that existed at the last check.
         self._topics: set[str] = set()
@@ -102,14 +108,12 @@ class Publisher:
             self.sending = ()
             for output in self._parts.outputs():
                 output.cancel()
-                output.shape = output.rejected = output.committed_state = output.first_number = None
+                output.shape = output.rejected = output.first_number = None
 
     def _pause_s(self) -> float:
-        outputs = self._parts.outputs()
-        for output in outputs:
-            if output.missing_count or (output.result is not None and output.result.state is not output.committed_state):
-                return _UNCHANGED_RESULT_S
-        return max(self._checked_s + CHECK_S - self._now_s(), 0)
+        now_s = self._now_s()
+        retries_s = [output.retry_s for output in self._parts.outputs() if output.retry_s > now_s]
+        return max(min(self._checked_s + CHECK_S, self._due_s, *retries_s) - now_s, 0)
 
     async def _step(self, producer: Producer) -> None:
         outputs = self._parts.outputs()
@@ -117,10 +121,13 @@ class Publisher:
         is_missing = any(output.missing_count and self._now_s() >= output.retry_s for output in outputs)
         if has_new or is_missing or self._now_s() - self._checked_s >= CHECK_S:
             await self._check(reads_positions=has_new)
+        self._due_s = math.inf
         await self._prepare()
-        if self._writes() and self._now_s() - self._checked_s > _LEASE_S:
+        writes = self._writes()
+        if writes and self._now_s() - self._checked_s > _LEASE_S:
             await self._check(reads_positions=False)
-        if writes := self._writes():
+            writes = self._writes()
+        if writes:
             await self._commit(producer, writes)
 
     # Checks
@@ -197,7 +204,7 @@ class Publisher:
         """A broker can learn of a new topic a little later than the one that has confirmed it."""
         output.missing_count += 1
         if output.missing_count < _MISSING_CHECKS:
-            output.retry_s = self._now_s() + _UNCHANGED_RESULT_S
+            output.retry_s = self._now_s() + _PROMPT_S
         else:
             self._fail(output, missing_topic(output.topic))
 
@@ -232,7 +239,7 @@ class Publisher:
         if output.rejected is not None:
             has_changed = output.rejected.result.state.snapshot is not result.state.snapshot
             delay_s = _REJECTED_S if not has_changed else 0 if output.waiter_count else _REJECTED_CHANGED_S
-            return self._now_s() - output.committed_s >= delay_s
+            return self._has_passed(output, delay_s)
         return output.published is None or output.published.snapshot is not result.state.snapshot
 
     async def _prepare(self) -> None:
@@ -275,7 +282,7 @@ class Publisher:
         except Exception as error:  # one view must not stop the others
             output.preparing = None
             if isinstance(error, TimeoutError) or (isinstance(error, ClientError) and error.retriable):
-                output.retry_s = self._now_s() + _UNCHANGED_RESULT_S
+                output.retry_s = self._now_s() + _PROMPT_S
             else:
                 self._fail(output, error)
         finally:
@@ -293,59 +300,53 @@ class Publisher:
 
     # Transactions
 
-    def _writes(self) -> list[Write]:
-        """Empty unless one is due. The positions of changed inputs then come along."""
-        writes, is_due = [], False
-        for output in self._parts.outputs():
-            planned = self._write_of(output)
-            if planned is None:
-                continue
-            write, delay_s = planned
-            is_ripe = self._now_s() - output.committed_s >= delay_s
-            is_due |= is_ripe
-            if is_ripe or delay_s < _UNCHANGED_INPUTS_S:
-                writes.append(write)
-        return writes if is_due else []
+    def _has_passed(self, output: ViewOutput, delay_s: float) -> bool:
+        """Whether such a period has ended since the output's last commit. All views have the same periods, and so share a commit."""
+        due_s = (output.committed_s // delay_s + 1) * delay_s if delay_s else 0
+        if self._now_s() < due_s:
+            self._due_s = min(self._due_s, due_s)
+        return self._now_s() >= due_s
 
-    def _write_of(self, output: ViewOutput) -> tuple[Write, float] | None:
-        """Return it with the time after the last commit at which it is due."""
-        known, count = output.own_position, self._services.state.command_count
+    def _writes(self) -> list[Write]:
+        return list(filter(None, map(self._write_of, self._parts.outputs())))
+
+    def _write_of(self, output: ViewOutput) -> Write | None:
         if output.is_held_by_replacement:
-            output.cancel()
-            if not self._may_write(output) or (known is not None and known.stopped_at == count):
-                return None
-            position = known or Position(query_id=output.view.id, term=self._term)
-            return Write(output, msgspec.structs.replace(position, term=self._term, stopped_at=count)), 0
+            return self._stop_of(output)
         result, prepared, rejected = self._publishable(output), output.prepared, output.rejected
         if result is None:
             return None
         if prepared is not None:
             output.view.check_owner()
             position = self._position(output, prepared.result, prepared.records.omitted)
-            return None if output.view.is_stopped else (Write(output, position, prepared.result, prepared), 0)
-        shown = rejected.result if rejected is not None else None
-        snapshot = shown.state.snapshot if shown is not None else None if output.published is None else output.published.snapshot
-        if not result.is_wrong and snapshot is not result.state.snapshot:
+            return None if output.view.is_stopped else Write(output, position, prepared.result, prepared)
+        if not (result.is_wrong or output.has_encoded(result)) or not self._has_passed(output, self._position_delay_s(output, result)):
             return None
-        delay_s = self._position_delay_s(output, result)
-        if result.state is output.committed_state and self._now_s() - output.committed_s < delay_s:
+        return Write(output, self._position(output, result, {} if rejected is None else rejected.records.omitted), result)
+
+    def _stop_of(self, output: ViewOutput) -> Write | None:
+        """Confirm to a replacement that the view writes no more records."""
+        output.cancel()
+        known, count = output.own_position, self._services.state.command_count
+        if not self._may_write(output) or (known is not None and known.stopped_at == count):
             return None
-        return Write(output, self._position(output, result, {} if rejected is None else rejected.records.omitted), result), delay_s
+        position = known or Position(query_id=output.view.id, term=self._term)
+        return Write(output, msgspec.structs.replace(position, term=self._term, stopped_at=count))
 
     def _position_delay_s(self, output: ViewOutput, result: Result) -> float:
         known = output.own_position
         if known is None or known.stopped_at is not None or known.is_held != (result.is_wrong or output.rejected is not None):
             return 0
-        if output.failure is not None:
+        if output.failure is not None or (output.waiter_count and not output.has_published(result)):
             return 0
-        if output.waiter_count and not output.has_published(result):
-            return 0
-        progress = output.progress_of(result)
+        progress, is_alone = output.progress_of(result), self._parts.is_alone()
         if (progress.input_offsets, progress.catalog) != (known.progress.input_offsets, known.progress.catalog):
-            return _UNCHANGED_RESULT_S
-        # The state differs only in its indexes or files.
-        output.committed_state = result.state
-        return _REWRITE_S if progress == known.progress else _UNCHANGED_INPUTS_S
+            return _LAZY_S if is_alone else _PROMPT_S
+        if progress.transactions != known.progress.transactions:
+            return _LAZY_S
+        if progress.clock_ms != known.progress.clock_ms:
+            return _CLOCK_S if is_alone else _LAZY_S
+        return _REWRITE_S
 
     def _position(self, output: ViewOutput, result: Result, omitted: Mapping[str, int]) -> Position:
         return Position(
@@ -396,7 +397,6 @@ class Publisher:
         output.published, output.committed_s = published, self._now_s()
         output.note_position(write.position)
         if write.result is not None:
-            output.committed_state = write.result.state
             output.failure, output.retry_delay_s = None, 0.0
         if write.prepared is not None:
             output.prepared, output.rejected = None, write.prepared if write.position.is_held else None

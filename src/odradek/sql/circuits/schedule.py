@@ -137,10 +137,10 @@ class Schedule:
         for view in self._views:
             if view.job is not None:
                 continue
-            job = None if view.is_stopped else self._job_of(view, now_s)
+            job = None if view.frame is self.front or view.is_stopped else self._job_of(view, now_s)
             if job is not None and job.is_foreground:
                 return job
-            if job is None and view.needs_upkeep and (view.is_stopped or view.frame is not self.front):
+            if job is None and (view.frame is not self.front or view.is_stopped) and view.needs_upkeep:
                 job = Job(view, None, {}, now_s, is_foreground=False)
             if job is not None:
                 waiting.append(job)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import threading
 from collections.abc import Callable
-from concurrent.futures import Future
+from contextlib import suppress
 from functools import partial
 from queue import Empty, SimpleQueue
 from typing import Final, TypeVar, final
@@ -41,26 +41,27 @@ class Threads:
 
     def run(self, work: Callable[[], T]) -> asyncio.Future[T]:
         """Call this in the event loop. Cancelling the future does not stop the work."""
-        future: Future[T] = Future()
-        future.set_running_or_notify_cancel()
+        future: asyncio.Future[T] = asyncio.get_running_loop().create_future()
         if not self._idle.acquire(blocking=False):
             threading.Thread(target=self._serve, name="sql circuit", daemon=True).start()
         self._calls.put(partial(self._call, work, future))
-        return asyncio.wrap_future(future)
+        return future
 
     def close(self) -> None:
         """End the idle threads."""
         while self._idle.acquire(blocking=False):
             self._calls.put(None)
 
-    def _call(self, work: Callable[[], T], future: Future[T]) -> None:
+    def _call(self, work: Callable[[], T], future: asyncio.Future[T]) -> None:
         """The thread counts as idle before the caller gets the result, so that the next call needs no other thread."""
         try:
             report = partial(future.set_result, work())
         except BaseException as error:
             report = partial(future.set_exception, error)
         self._idle.release()
-        report()
+        # The loop may have been closed meanwhile.
+        with suppress(RuntimeError):
+            future.get_loop().call_soon_threadsafe(lambda: future.cancelled() or report())
 
     def _serve(self) -> None:
         while self._serve_next():

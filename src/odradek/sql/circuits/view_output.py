@@ -27,6 +27,7 @@ class Result(NamedTuple):
     state: TableState
     changed_ms: int
     problems: Counter[str]
+    input_offsets: int
 
     @property
     def is_wrong(self) -> bool:
@@ -78,14 +79,12 @@ class ViewOutput:
         self.failure: Exception | None = None
         self.retry_s = 0.0
         self.retry_delay_s = 0.0
-        # The state and the time of the last commit.
-        self.committed_state: TableState | None = None
         self.committed_s = 0.0
         self.waiter_count = 0
 
-    def capture(self) -> None:
-        """Call this when the circuit has settled, so that the results of all views belong to one frame."""
-        view, frame = self.view, self.view.frame
+    def capture(self) -> bool:
+        """Call this when the circuit has settled, so that the results of all views belong to one frame. Return whether that is new."""
+        view, frame, earlier = self.view, self.view.frame, self.result
         if view.topic != self.topic:
             self.cancel()
             self.topic, self.position, self.published, self.shape, self.rejected = view.topic, None, None, None, None
@@ -93,12 +92,13 @@ class ViewOutput:
         if frame is None or view.is_stopped:
             self.result = None
         elif self.result is None or self.result.frame is not frame:
-            self.result = Result(frame, frame.results[view], view.changed_ms, view.problem_counts)
+            self.result = Result(frame, frame.results[view], view.changed_ms, view.problem_counts, view.input_offsets(frame))
         if view.job is None and view.work.checkpoint is not None:
             (snapshot, note), view.work.checkpoint = view.work.checkpoint, None
             with suppress(msgspec.DecodeError):
                 self.published = Published(snapshot, msgspec.json.decode(note, type=TopicMark))
             self.is_foreign = None
+        return self.result is not earlier
 
     def cancel(self) -> None:
         if self.preparing is not None:
@@ -143,7 +143,13 @@ class ViewOutput:
         frame = result.frame
         catalog = max(frame.read_position.catalog, frame.version.position.catalog)
         clock_ms = frame.now_ms if self.view.uses_clock else 0
-        return Progress(catalog, frame.read_position.transactions, self.view.input_offsets(frame), clock_ms)
+        return Progress(catalog, frame.read_position.transactions, result.input_offsets, clock_ms)
+
+    def has_encoded(self, result: Result) -> bool:
+        """Whether the topic has these rows, or has been held because some of them cannot be written."""
+        if self.rejected is not None:
+            return self.rejected.result.state.snapshot is result.state.snapshot
+        return self.published is not None and self.published.snapshot is result.state.snapshot
 
     def has_published(self, result: Result) -> bool:
         """Whether the topic has this result or a later one, or is held because that is wrong."""
@@ -153,7 +159,7 @@ class ViewOutput:
         if self.published is not None and self.published.snapshot is result.state.snapshot and not (own.is_held or result.is_wrong):
             return True
         position, clock_ms = frame.version.position, result.changed_ms if self.view.uses_clock else 0
-        return own.progress.includes(Progress(position.catalog, position.transactions, self.view.input_offsets(frame), clock_ms))
+        return own.progress.includes(Progress(position.catalog, position.transactions, result.input_offsets, clock_ms))
 
     def checkpoint_note(self) -> bytes | None:
         """What the next process needs to skip the comparison with the topic. None if there are no rows to keep."""

@@ -138,8 +138,7 @@ class CircuitProgress:
         view, tables = self._view, self._circuit.follower.tables
         if view.is_remote or (view.frame is not None and view.frame is self._circuit.front):
             return 0
-        names = {table.name for member in (view, *view.ancestors) for table in member.tables}
-        states = filter(None, (tables[name].latest for name in names if name in tables))
+        states = filter(None, (tables[name].latest for name in view.table_names if name in tables))
         reached = view.released_offsets if view.frame is None else view.input_offsets(view.frame)
         return max(sum(sum(state.snapshot.progress.record_ends.values()) for state in states) - reached, 0)
 
