@@ -44,6 +44,8 @@ _PRODUCING: Final = {_TRANSACTION_TIMEOUT: LONG_TRANSACTION_MS, "delivery.timeou
 _SHORT_TIMEOUT_MS: Final = 60_000
 _DENIALS: Final = (ErrorCode.GROUP_AUTHORIZATION_FAILED, ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED)
 _RETRIES_S: Final = Backoff(0.2, 5.0)
+# A server of an earlier release gets this long to join the group of a new view.
+_EARLIER_JOIN_S: Final = 15.0
 _POLLS_S: Final = Backoff(0.01, 0.25)
 # The open transaction gets this long when one of its views is dropped, or the engine stops.
 _FINISH_S: Final = 2.0
@@ -112,7 +114,7 @@ class Publication:
         circuit.listeners.add(self._on_settled)
 
     def add(self, view: CircuitView) -> ViewOutput:
-        self.outputs[view] = ViewOutput(view)
+        self.outputs[view] = ViewOutput(view, self._services.loop.time())
         if self._campaign is None and not view.is_remote:
             self._campaign = asyncio.create_task(self._keep_campaigning(), name=f"sql election {self.group}", context=Context())
         self._wake.set()
@@ -185,8 +187,10 @@ class Publication:
         members = {group_id: [member.client_id for member in group.members] for group_id, group in described.done.items()}
         self.servers, self.member_count = servers_among(members.get(self.group, ())), len(members.get(self.group, ()))
         self.is_checked = True
+        has_earlier_server, now_s = any(map(members.get, outputs)), self._services.loop.time()
         for group_id, output in outputs.items():
-            is_foreign = bool(members.get(group_id))
+            is_expected = has_earlier_server and output.own_position is None and now_s - output.added_s < _EARLIER_JOIN_S
+            is_foreign = is_expected or bool(members.get(group_id))
             if is_foreign and not output.is_foreign:
                 log.info("a server of an earlier release runs a view, and writes its topic", extra={"view": output.view.name})
             output.is_foreign = is_foreign

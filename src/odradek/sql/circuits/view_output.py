@@ -53,8 +53,9 @@ class Prepared(NamedTuple):
 class ViewOutput:
     """The event loop owns it."""
 
-    def __init__(self, view: CircuitView) -> None:
+    def __init__(self, view: CircuitView, added_s: float) -> None:
         self.view = view
+        self.added_s = added_s
         self.topic = view.topic
         # The view's result when the circuit last settled.
         self.result: Result | None = None
