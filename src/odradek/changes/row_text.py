@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 import re
 from base64 import b64decode, b64encode
-from collections.abc import Callable
+from collections.abc import Sequence
 from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
 from typing import Any, Final, NamedTuple
@@ -13,7 +13,7 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from odradek.changes.row_objects import to_datetime
-from odradek.changes.rows import Row, RowType, Table
+from odradek.changes.rows import Row, RowType
 from odradek.values.conversion import Convert, nullable
 
 DAY_US: Final = 86_400_000_000
@@ -204,16 +204,10 @@ def json_conversion(row_type: RowType) -> Convert | None:
     return lambda items: [convert_item(item) for item in items]
 
 
-def json_document(table: Table) -> Callable[[Row], dict[str, Any]]:
-    """From a row to an argument of `encode_json`, with all columns by name."""
-    names = [column.name for column in table.columns]
-    conversions = [(column.name, convert) for column in table.columns if (convert := json_conversion(column.type))]
-
-    def document_of(row: Row) -> dict[str, Any]:
-        document = dict(zip(names, row, strict=True))
-        for name, convert in conversions:
-            if (value := document[name]) is not None:
-                document[name] = convert(value)
-        return document
-
-    return document_of
+def converted_columns(rows: Sequence[Row], conversions: Sequence[Convert | None]) -> list[Sequence[Any]]:
+    """The rows as columns, which are converted in fewer steps. NULL stays None."""
+    columns: list[Sequence[Any]] = list(zip(*rows, strict=True)) or [()] * len(conversions)
+    for position, convert in enumerate(conversions):
+        if convert is not None:
+            columns[position] = [None if value is None else convert(value) for value in columns[position]]
+    return columns

@@ -17,6 +17,7 @@ An infinite date or timestamp is `math.inf` or `-math.inf`. Years can be negativ
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from operator import itemgetter
 from typing import Any, Literal, NamedTuple, TypeAlias
 
 import msgspec
@@ -98,6 +99,10 @@ class RowBatch(NamedTuple):
     table: Table
     upserts: Sequence[Row] = ()
     deletes: Sequence[Key] = ()
+
+    @property
+    def upserted_keys(self) -> list[Key]:
+        return list(zip(*(map(itemgetter(position), self.upserts) for position in self.table.key_positions), strict=True))
 
 
 class TableChange(NamedTuple):

@@ -408,3 +408,23 @@ def test_mariadb_copy_can_have_more_text_columns_than_fit_a_row_as_varchars(stac
     with stack.following(source):
         sink = stack.sink(f"SOURCE {source.name}", target)
         sink.await_equal(source, target, "SELECT * FROM long_texts", "SELECT * FROM short_texts")
+
+
+def test_check_names_a_loop_and_the_sink_that_has_a_table_before_it_advises_a_takeover(stack):
+    source, target = stack.database("postgresql"), stack.database("postgresql")
+    source.run("CREATE TABLE items (id int PRIMARY KEY, note text)", "CREATE TABLE twins (id int PRIMARY KEY)")
+    takeover = "WITH (TAKE_OVER = TRUE, TABLE_NAME = 'items')"
+    with stack.following(source):
+        with pytest.raises(psycopg.Error, match="would feed its own source"):
+            stack.sink(f"{source.name}.items", source)
+        with pytest.raises(psycopg.Error, match="target cannot be used: the URL does not point to a search cluster"):
+            stack.sql(f"CREATE SINK search FROM {source.name}.items INTO 'opensearch://127.0.0.1:{stack.node.ports['registry-port']}'")
+        first = stack.sink(f"{source.name}.items", target)
+        first.await_status("streaming")
+        with pytest.raises(psycopg.Error, match=f"public.items is the copy of the sink with the connector {first.name}-"):
+            stack.sink(f"{source.name}.twins", target, takeover)
+        config = stack.connect.get(f"{first.path}/config").json()
+        stack.sql(f"DROP SINK {first.name}")
+        config |= {"copy.id": "other", "copy.table": "public.twins", "copy.name": "items", "copy.take.over": "true"}
+        checked = stack.connect.post("/connector-plugins/debezium-jdbc-sink/config/check", json=config).json()
+        assert (checked["problems"], [warning["problem"].rpartition(": ")[2] for warning in checked["warnings"]]) == ([], ["note"])

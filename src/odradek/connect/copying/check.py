@@ -24,12 +24,13 @@ _SOURCE_REMEDY: Final = "Run DESCRIBE SOURCE"
 
 
 class CopyCheck(NamedTuple):
-    """`tables` has the locations of the copies."""
+    """`tables` has the locations of the copies. `former_owners` has the `copy.id` of each that would be taken from another sink."""
 
     problems: list[Obstacle]
     warnings: list[Obstacle]
     effects: list[Obstacle]
     tables: list[str]
+    former_owners: dict[str, str]
     identity: str = ""
 
 
@@ -51,17 +52,21 @@ async def check_copy(
         authorize(relation.topic)
     if target.is_transactional and relations.transaction_topic:
         authorize(relations.transaction_topic)
-    result = CopyCheck([], [], [], [])
+    result = CopyCheck([], [], [], [], {})
     _check_relations(settings, relations, present, result)
     try:
         await target.open()
         await _check_target(settings, target, present, result)
         return result._replace(identity=await target.identity())
     except (RetriableError, ConnectError) as error:
-        result.problems.append(Obstacle(f"the target cannot be used: {str(error).rstrip('.')}", _CONNECTION_REMEDY))
+        result.problems.append(unusable_target(str(error)))
         return result
     finally:
         await target.close()
+
+
+def unusable_target(reason: str) -> Obstacle:
+    return Obstacle(f"the target cannot be used: {reason.rstrip('.')}", _CONNECTION_REMEDY)
 
 
 def _check_relations(settings: CopySettings, relations: Relations, present: list[Relation], result: CopyCheck) -> None:
@@ -92,7 +97,13 @@ async def _check_target(settings: CopySettings, target: RowTarget, present: list
             continue
         if not settings.takes_over:
             result.problems.append(Obstacle(conflict(location, stored), TAKE_OVER_REMEDY))
-        elif stored.has_rows:
+            continue
+        if state is not None:
+            result.former_owners[location] = state.owner
+        if others := await target.other_columns(table):
+            problem = f"{location} has columns that {name} lacks, and whose values the sink leaves as they are: {', '.join(others)}"
+            result.warnings.append(Obstacle(problem, "Drop them unless you need them"))
+        if stored.has_rows:
             result.effects.append(Obstacle(f"the rows of {location} will be replaced", f"Those that {name} lacks will be deleted"))
     if not result.problems:
         result.problems.extend(await target.check(list(tables.values())))

@@ -155,6 +155,8 @@ class Copies:
             state.needs_repair = stored.has_rows
             await self._target.take_over(table, state.text)
             copy.is_linked = stored.is_linked
+        elif stored.state is not None and relation.name in self._entries.owned:
+            raise _Conflict(f"another sink has taken over {location}. Drop one of the two sinks")
         else:
             raise _Conflict(f"{conflict(location, stored)}. {TAKE_OVER_REMEDY}")
         copy.is_dirty = True

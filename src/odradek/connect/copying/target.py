@@ -74,6 +74,10 @@ class RowTarget(ABC):
     async def inspect(self, name: TableName) -> StoredCopy | None:
         """None if nothing has this name. The sink also calls it every few seconds, to notice a copy that was dropped or emptied."""
 
+    async def other_columns(self, table: Table) -> list[str]:
+        """The columns of an existing table that its relation lacks, if a takeover would keep their values."""
+        return []
+
     @abstractmethod
     async def create(self, table: Table, state: str) -> None:
         """Create an empty copy together with its state."""

@@ -67,7 +67,18 @@ async def checked_copy(connectors: Connectors, connector: Any, config: Config) -
         problem = Obstacle(f"the target has not responded within {CHECK_S:g} s", "Check that the Connect worker can reach it")
     except OdradekError as error:
         problem = Obstacle("the Connect worker cannot check the sink", str(error))
-    return CopyCheck([problem], [], [], [])
+    return CopyCheck([problem], [], [], [], {})
+
+
+def takeover_problems(connectors: Connectors, caller: Caller, check: CopyCheck) -> list[Obstacle]:
+    """A takeover is for the table of a sink that no longer exists."""
+    names = {config[COPY_ID].strip(): name for name, config in connectors.store.state.configs.connectors.items() if keeps_copy(config)}
+    problems = []
+    for location, owner in check.former_owners.items():
+        if owner in names:
+            sink = f"the sink with the connector {names[owner]}" if names[owner] in connectors.names(caller) else "another user's sink"
+            problems.append(Obstacle(f"{location} is the copy of {sink}, which still exists", "Drop that sink, or choose another name"))
+    return problems
 
 
 def loop_warnings(connectors: Connectors, caller: Caller, config: Config, check: CopyCheck) -> list[Obstacle]:

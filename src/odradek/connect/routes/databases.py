@@ -11,13 +11,13 @@ from starlette.requests import Request
 
 from odradek.base.errors import OdradekError
 from odradek.connect.connectors.cdc.prerequisites import Obstacle, Prerequisites
-from odradek.connect.copying.check import CopyCheck
+from odradek.connect.copying.check import CopyCheck, unusable_target
 from odradek.connect.core.configs import Config, TargetState
 from odradek.connect.error_redaction import error_redactor
 from odradek.connect.plugin.catalog import UnknownConnector, canonical_name
 from odradek.connect.plugin.connector import SinkConnector
 from odradek.connect.plugin.settings import settings_from
-from odradek.connect.routes.copies import checked_copy, keeps_copy, loop_warnings
+from odradek.connect.routes.copies import checked_copy, keeps_copy, loop_warnings, takeover_problems
 from odradek.connect.routes.route import Endpoint, body_of, texts_in
 from odradek.connect.worker.connectors import Connectors
 from odradek.connect.worker.isolated import isolated
@@ -34,6 +34,7 @@ REMOVAL_S: Final = 50.0
 STOP_WAIT_S: Final = 10.0
 _STOP_RETRY_S: Final = 0.05
 _REGISTRY_URL: Final = "schema.registry.url"
+_TARGET_URL: Final = "connection.url"
 _NO_REGISTRY: Final = Obstacle(
     "the Connect worker has no schema registry", f"Set {_REGISTRY_URL} in the worker's configuration, or run `odradek up --all`"
 )
@@ -65,10 +66,14 @@ class DatabaseRoutes:
         result: Prerequisites | CopyCheck
         if any(_REGISTRY_URL in problem for problem in found.problems.get("value.converter", ())):
             result = Prerequisites([_NO_REGISTRY])
+        elif is_copy and found.problems.keys() == {_TARGET_URL}:
+            # A connector's validation can connect. The user of CREATE SINK has not seen its settings.
+            result = Prerequisites([unusable_target(problem) for problem in found.problems[_TARGET_URL]])
         elif found.problems:
             raise invalid(found.problems)
         elif is_copy:
             result = await checked_copy(connectors, connector, config)
+            result.problems.extend(takeover_problems(connectors, caller, result))
             result.warnings.extend(loop_warnings(connectors, caller, config, result))
         else:
             result = await self._prerequisites(connector, config)

@@ -31,6 +31,8 @@ class Checked(NamedTuple):
     warnings: list[str]
     # What the sink would create or change in its target.
     effects: list[str]
+    # Why it cannot write there.
+    error: SqlError | None
 
 
 def wanted_config(statement: CreateSink, before: Catalog, after: Catalog, current: dict[str, str] | None) -> dict[str, str]:
@@ -79,14 +81,16 @@ class SinkConnector(ManagedConnector):
                 team = (owner or self._caller.principal).removeprefix("User:")
                 error.hint = f"To use a name that your ACLs cover, add WITH (CONNECTOR_PREFIX = '{team}')."
             raise
+        rejection = None
         if problems := found["problems"]:
             message = f"The sink {self._sink.name} cannot write to its target: " + "\n".join(item["problem"] for item in problems)
-            raise SqlError(message, hint="\n".join(dict.fromkeys(item["remedy"] for item in problems if item["remedy"])) or None)
+            remedies = dict.fromkeys(item["remedy"] for item in problems if item["remedy"])
+            rejection = SqlError(message, hint="\n".join(remedies) or None)
         target = TargetTables()
         if identity := found.get("identity"):
             names = (table.partition(".") for table in found["tables"])
             target = TargetTables(identity, tuple((schema, name) for schema, _, name in names))
-        return Checked(target, sentences(found["warnings"]), sentences(found.get("effects", [])))
+        return Checked(target, sentences(found["warnings"]), sentences(found.get("effects", [])), rejection)
 
     async def copy_status(self) -> CopyStatus | None:
         """None if the connector does not exist."""

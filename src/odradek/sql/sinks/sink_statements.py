@@ -103,8 +103,12 @@ class SinkStatements:
                 await self._describe_view(sink)
                 checked = await connector.check(config, owner)
             change, warnings = replace(change, sink_target=checked.target), checked.warnings
-            if is_check_only(statement):
+            if checked.error is not None or is_check_only(statement):
+                # A loop comes first, because the remedy for an existing table could be to drop the followed one.
                 await self._trial(change)
+            if checked.error is not None:
+                raise checked.error
+            if is_check_only(statement):
                 return Written(replace(trial, message=CHECK_PASSED), None, [*checked.effects, *warnings])
 
         if not before.sinks:

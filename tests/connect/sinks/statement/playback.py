@@ -30,6 +30,7 @@ EVERY_ROUND = ("compaction", "recreate_source")
 IN_TURN = ("outage", "kill", "drop_copies", "restart_tasks", "repair")
 INCIDENTS = (*EVERY_ROUND, *IN_TURN)
 SETTLE_S = 420
+SETTLE_S_PER_HISTORY = 10
 COMPACT_NOW = {"max.compaction.lag.ms": "1", "min.compaction.lag.ms": "0", "min.cleanable.dirty.ratio": "0", "delete.retention.ms": "0"}
 EQUAL, REPORTED, STOPPED, SILENT = "equal", "reported", "STOPPED", "SILENT"
 
@@ -236,7 +237,7 @@ class Round:
     def _check(self, occasion, *, has_limits=False):
         pending = [copy for copy in self._copies() if copy.history.has_limits or not has_limits]
         expected = {query: Expected(self._connection, query) for query in {copy.query for copy in pending}}
-        written_ms, deadline = time.time() * 1_000, Deadline(SETTLE_S)
+        written_ms, deadline = time.time() * 1_000, Deadline(SETTLE_S + SETTLE_S_PER_HISTORY * len(self.histories))
         while pending:
             time.sleep(3)
             statuses = {sink: self._status(sink) for sink in {copy.sink for copy in pending}}

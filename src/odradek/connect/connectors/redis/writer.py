@@ -16,7 +16,9 @@ from odradek.connect.connectors.redis.server import RedisServerSettings, failure
 from odradek.connect.plugin.errors import ConnectError
 
 _REPLACE_HASH: Final = "redis.call('UNLINK', KEYS[1]) return redis.call('HSET', KEYS[1], unpack(ARGV))"
-_FILL_HASHES: Final = "for i, fields in ipairs(cjson.decode(ARGV[1])) do redis.call('HSET', KEYS[i], unpack(fields)) end"
+_REPLACE_HASHES: Final = """
+    redis.call('UNLINK', unpack(KEYS))
+    for i, fields in ipairs(cjson.decode(ARGV[1])) do redis.call('HSET', KEYS[i], unpack(fields)) end"""
 
 
 @final
@@ -56,9 +58,9 @@ class RedisWriter:
             return []
         if self._is_cluster:
             return [("EVAL", _REPLACE_HASH, 1, key, *map(raw, fields)) for key, fields in zip(keys, hashes, strict=True)]
-        commands = self.deletions(keys)
         if not is_binary and await self._can_run_scripts():
-            return [*commands, ("EVAL", _FILL_HASHES, len(keys), *keys, encode_json(hashes))]
+            return [("EVAL", _REPLACE_HASHES, len(keys), *keys, encode_json(hashes))]
+        commands = self.deletions(keys)
         for key, fields in zip(keys, hashes, strict=True):
             commands += hash_commands(key, list(map(raw, fields)), ())
         return commands

@@ -26,6 +26,8 @@ _INTEGER_CODES: Final = {8: "b", 16: "h", 32: "i", 64: "q"}
 _DECIMAL_BYTES: Final = {9: 4, 18: 8, 38: 16, 76: 32}
 _TIMESTAMPS_US: Final = range(WIDE_RANGE_S.start * 1_000_000, WIDE_RANGE_S.stop * 1_000_000)
 _DAYS: Final = range(_TIMESTAMPS_US.start // DAY_US, _TIMESTAMPS_US.stop // DAY_US)
+# The varints of one byte.
+_SHORT_LENGTHS: Final = [bytes([length]) for length in range(128)]
 _OUTSIDE_YEARS: Final = "is outside the years 1900 to 2299"
 
 
@@ -112,8 +114,10 @@ class Strings(Codec):
         self.zero, self._encode, self._decode = zero, encode, decode
 
     def pack(self, values: Sequence[Any]) -> bytes:
-        packed = bytearray()
-        for data in map(self._encode, values):
+        encoded, packed = list(map(self._encode, values)), bytearray()
+        if max(map(len, encoded), default=0) < len(_SHORT_LENGTHS):
+            return b"".join([_SHORT_LENGTHS[len(data)] + data for data in encoded])
+        for data in encoded:
             write_unsigned_varint(packed, len(data))
             packed += data
         return bytes(packed)

@@ -2,23 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Sequence
+from itertools import repeat
 from typing import Any
 
-from odradek.changes.row_text import json_document
-from odradek.changes.rows import Row, Table
+from odradek.changes.row_text import converted_columns, json_conversion
+from odradek.changes.rows import Column, Row
 
 
-def document_builder(table: Table) -> Callable[[Row], dict[str, Any]]:
-    """From a row to an argument of `encode_json`. A JSON column that is NULL is absent, because null is one of its values."""
-    document_of = json_document(table)
-    json_names = [column.name for column in table.columns if column.type.kind == "json"]
-
-    def without_absent_json(row: Row) -> dict[str, Any]:
-        document = document_of(row)
-        for name in json_names:
+def documents_of(columns: Sequence[Column], rows: Sequence[Row]) -> list[dict[str, Any]]:
+    """Each is an argument of `encode_json`. A JSON column that is NULL is absent, because null is one of its values."""
+    names = [column.name for column in columns]
+    values = converted_columns(rows, [json_conversion(column.type) for column in columns])
+    documents = list(map(dict, map(zip, repeat(names), zip(*values, strict=True))))
+    for name in (column.name for column in columns if column.type.kind == "json"):
+        for document in documents:
             if document[name] is None:
                 del document[name]
-        return document
-
-    return without_absent_json if json_names else document_of
+    return documents

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from base64 import b64decode, b64encode
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from decimal import Decimal
 from typing import Any, Final, TypeAlias, final
@@ -61,9 +61,12 @@ class KeyText:
         self._conversions = [_conversions(column.type) for column in table.key_columns]
         self._is_composite = len(self._conversions) > 1
 
+    def texts(self, keys: Sequence[Key]) -> list[str]:
+        if self._conversions == [(str, int)]:
+            return [str(key[0]) if type(key[0]) is int else self.text(key) for key in keys]
+        return list(map(self.text, keys))
+
     def text(self, key: Key) -> str:
-        if type(key[0]) is int and self._conversions == [(str, int)]:
-            return str(key[0])
         if isinstance(key[0], StrayKey):
             return str(key[0])
         parts = []

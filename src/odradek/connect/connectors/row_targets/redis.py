@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from typing import Any, Final, final
 from uuid import uuid4
 
-from odradek.changes.row_text import encode_json, json_conversion
+from odradek.changes.row_text import converted_columns, encode_json, json_conversion
 from odradek.changes.rows import Key, Row, RowBatch, RowType, Table, TableChange, TableName
 from odradek.connect.connectors.cdc.prerequisites import Obstacle
 from odradek.connect.connectors.redis.commands import Command
@@ -22,7 +22,7 @@ from odradek.connect.connectors.redis.writer import RedisWriter, answered, raw, 
 from odradek.connect.connectors.row_targets.key_text import KeyText, StrayKey, has_same_keys
 from odradek.connect.copying.target import CannotAlter, Rejection, RowTarget, StoredCopy
 from odradek.connect.plugin.errors import ConnectError, RetriableError
-from odradek.values.conversion import nullable
+from odradek.values.conversion import Convert, nullable
 
 STATE_PREFIX: Final = "odradek:sink:"
 # A transaction blocks the server's other clients.
@@ -136,21 +136,16 @@ class RedisTarget(RowTarget):
 
     async def write(self, batch: RowBatch) -> Sequence[Rejection]:
         copy = await self._copy(batch.table.name)
-        keys, positions, fields_of = KeyText(batch.table), batch.table.key_positions, _field_builder(batch.table)
-        is_binary = any(column.type.kind == "bytes" for column in batch.table.columns)
-
-        def name_of(key: Key) -> bytes:
-            return raw(f"{copy.prefix}:{keys.text(key)}")
-
-        for start in range(0, max(len(batch.upserts), len(batch.deletes)), TRANSACTION_ROWS_MAX):
+        table, keys = batch.table, KeyText(batch.table)
+        prefix, is_binary = f"{copy.prefix}:", any(column.type.kind == "bytes" for column in table.columns)
+        names, deleted = ([raw(prefix + text) for text in keys.texts(part)] for part in (batch.upserted_keys, batch.deletes))
+        hashes = _hashes(table, batch.upserts)
+        for start in range(0, max(len(names), len(deleted)), TRANSACTION_ROWS_MAX):
             part = slice(start, start + TRANSACTION_ROWS_MAX)
-            rows = batch.upserts[part]
-            names = [name_of(tuple([row[position] for position in positions])) for row in rows]
-            commands = self._writer.deletions([name_of(key) for key in batch.deletes[part]])
-            commands += await self._writer.replacements(names, list(map(fields_of, rows)), is_binary=is_binary)
-            await self._apply(copy, commands)
-            if names:
-                copy.witness = names[0]
+            replacements = await self._writer.replacements(names[part], hashes[part], is_binary=is_binary)
+            await self._apply(copy, [*self._writer.deletions(deleted[part]), *replacements])
+        if names:
+            copy.witness = names[0]
         return ()
 
     async def commit(self, states: Mapping[TableName, str]) -> None:
@@ -174,10 +169,8 @@ class RedisTarget(RowTarget):
             yield found
 
     def stored_form(self, table: Table) -> Callable[[Row], Any]:
-        fields_of = _field_builder(table)
-
         def form(row: Row) -> dict[bytes, bytes]:
-            fields = list(map(raw, fields_of(row)))
+            fields = list(map(raw, _hashes(table, [row])[0]))
             return dict(zip(fields[::2], fields[1::2], strict=True))
 
         return form
@@ -228,30 +221,30 @@ def _overlap(prefix: str, others: Sequence[str]) -> Obstacle | None:
     return None
 
 
-def _field_builder(table: Table) -> Callable[[Row], Sequence[str]]:
-    """From a row to the arguments of HSET, before `raw`."""
-    columns = [(column.name, _value_text(column.type)) for column in table.columns]
-
-    def fields_of(row: Row) -> Sequence[str]:
-        fields: list[str] = []
-        for (name, to_text), value in zip(columns, row, strict=True):
-            if value is not None:
-                fields += name, to_text(value)
-        return fields or _ALL_NULL
-
-    return fields_of
+def _hashes(table: Table, rows: Sequence[Row]) -> list[Sequence[str]]:
+    """The arguments of HSET for each row, before `raw`."""
+    texts = converted_columns(rows, [_value_text(column.type) for column in table.columns])
+    parts = [part for column, values in zip(table.columns, texts, strict=True) for part in ([column.name] * len(rows), values)]
+    return [_without_nulls(fields) if None in fields else fields for fields in zip(*parts, strict=True)]
 
 
-def _value_text(row_type: RowType) -> Callable[[Any], str]:
+def _without_nulls(fields: Sequence[Any]) -> Sequence[str]:
+    pairs = zip(fields[::2], fields[1::2], strict=True)
+    return [part for pair in pairs if pair[1] is not None for part in pair] or _ALL_NULL
+
+
+def _value_text(row_type: RowType) -> Convert | None:
     """Text, JSON and bytes stay as they are. Any other value has its JSON text, without quotes."""
-    convert = nullable(json_conversion(row_type))
     match row_type.kind:
+        case "string" | "uuid" | "json" | "interval":
+            return None
         case "bytes":
             return lambda data: data.decode(errors="surrogateescape")
-        case "int" | "string" | "uuid" | "json" | "interval":
+        case "int":
             return str
         case "decimal":
             return "{:f}".format
         case "date" | "time" | "timestamp" | "timestamptz":
-            return convert
+            return json_conversion(row_type)
+    convert = nullable(json_conversion(row_type))
     return lambda value: encode_json(convert(value)).decode().strip('"')

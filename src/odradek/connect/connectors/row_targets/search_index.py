@@ -16,10 +16,11 @@ from msgspec.structs import replace
 from odradek.changes.row_text import decode_json, encode_json
 from odradek.changes.rows import Key, Row, RowBatch, RowType, Table, TableName
 from odradek.connect.connectors.elasticsearch.mapping import DATE_FIELD, TEXT_FIELD
-from odradek.connect.connectors.row_targets.documents import document_builder
+from odradek.connect.connectors.row_targets.documents import documents_of
 from odradek.connect.connectors.row_targets.fitting import unused_name
 from odradek.connect.connectors.row_targets.key_text import KeyText, StrayKey
 
+_CHARACTER_BYTES_MAX: Final = 4
 ID_BYTES_MAX: Final = 512
 # A longer key has its hash as the ID, and its text in this field.
 LONG_KEY_FIELD: Final = "_odradek_key"
@@ -83,28 +84,29 @@ def field_mapping(row_type: RowType) -> Mapping[str, Any]:
 class IndexDocuments:
     def __init__(self, table: Table) -> None:
         fields = field_names(table)
-        renamed = replace(table, columns=tuple(replace(column, name=fields[column.name]) for column in table.columns))
         self.table = table
-        self._document_of = document_builder(renamed)
-        self._json_fields = {column.name for column in renamed.columns if column.type.kind == "json"}
-        self._keys, self._key_positions = KeyText(table), table.key_positions
+        self._fields = [replace(column, name=fields[column.name]) for column in table.columns]
+        self._json_fields = {column.name for column in self._fields if column.type.kind == "json"}
+        self._keys = KeyText(table)
 
     def actions(self, batch: RowBatch, version: int) -> tuple[list[Key], list[bytes]]:
         """The key of each change, and its lines in a bulk request."""
         versioned = b',"version":%d,"version_type":"external_gte"}}\n' % version
-        keys = [tuple([row[position] for position in self._key_positions]) for row in batch.upserts]
-        lines = []
-        for key, row in zip(keys, batch.upserts, strict=True):
-            text, document = self._keys.text(key), self._document_of(row)
-            document_id = _document_id(text)
-            if document_id is not text:
-                document[LONG_KEY_FIELD] = text
-            lines.append(b'{"index":{"_id":%b%b%b\n' % (encode_json(document_id), versioned, encode_json(document)))
-        lines += [b'{"delete":{"_id":%b%b' % (encode_json(_document_id(self._keys.text(key))), versioned) for key in batch.deletes]
-        return [*keys, *batch.deletes], lines
+        keys = [*batch.upserted_keys, *batch.deletes]
+        texts, documents = self._keys.texts(keys), documents_of(self._fields, batch.upserts)
+        ids = texts
+        if max(map(len, texts), default=0) * _CHARACTER_BYTES_MAX > ID_BYTES_MAX:
+            ids = list(map(_document_id, texts))
+            for document, document_id, text in zip(documents, ids, texts, strict=False):
+                if document_id is not text:
+                    document[LONG_KEY_FIELD] = text
+        quoted_ids = list(map(encode_json, ids))
+        index_action, delete_action = b'{"index":{"_id":%b' + versioned + b"%b\n", b'{"delete":{"_id":%b' + versioned
+        lines = [index_action % parts for parts in zip(quoted_ids, map(encode_json, documents), strict=False)]
+        return keys, lines + [delete_action % quoted_id for quoted_id in quoted_ids[len(documents) :]]
 
     def stored_form(self, row: Row) -> dict[str, Any]:
-        return self._without_nulls(decode_json(encode_json(self._document_of(row))))
+        return self._without_nulls(decode_json(encode_json(documents_of(self._fields, [row])[0])))
 
     def found(self, hits: Sequence[Mapping[str, Any]]) -> list[tuple[Key, Any]]:
         """The keys and stored forms of a search's hits."""
@@ -124,6 +126,6 @@ class IndexDocuments:
 
 
 def _document_id(text: str) -> str:
-    if len(text) * 4 <= ID_BYTES_MAX or len(text.encode()) <= ID_BYTES_MAX:
+    if len(text.encode()) <= ID_BYTES_MAX:
         return text
     return "\\H" + sha256(text.encode()).hexdigest()

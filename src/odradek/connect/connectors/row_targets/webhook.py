@@ -14,14 +14,13 @@ from contextlib import contextmanager
 from typing import Any, Final, final
 
 import msgspec
-from msgspec.structs import replace
 
 from odradek.changes.row_text import encode_json
 from odradek.changes.rows import RowBatch, Table, TableChange, TableName
 from odradek.connect.connectors.cdc.prerequisites import Obstacle
 from odradek.connect.connectors.http_server import Response, ServerUnreachable
 from odradek.connect.connectors.http_sink import Framing, HttpSinkSettings, HttpWriter
-from odradek.connect.connectors.row_targets.documents import document_builder
+from odradek.connect.connectors.row_targets.documents import documents_of
 from odradek.connect.copying.target import CannotAlter, Rejection, RowTarget, StoredCopy
 from odradek.connect.plugin.errors import ConnectError, RetriableError
 
@@ -87,16 +86,10 @@ class WebhookTarget(RowTarget):
         await self.create(change.new, state)
 
     async def write(self, batch: RowBatch) -> Sequence[Rejection]:
-        table, positions = batch.table, batch.table.key_positions
-        name, row_of, key_of = (
-            self.location(table.name),
-            document_builder(table),
-            document_builder(replace(table, columns=table.key_columns)),
-        )
-        keys = [tuple([row[position] for position in positions]) for row in batch.upserts]
-        events = [_Event("upsert", name, key_of(key), row_of(row)) for key, row in zip(keys, batch.upserts, strict=True)]
-        events += [_Event("delete", name, key_of(key)) for key in batch.deletes]
-        keys += batch.deletes
+        table, name, keys = batch.table, self.location(batch.table.name), [*batch.upserted_keys, *batch.deletes]
+        key_documents, rows = documents_of(table.key_columns, keys), documents_of(table.columns, batch.upserts)
+        events = [_Event("upsert", name, key, row) for key, row in zip(key_documents, rows, strict=False)]
+        events += [_Event("delete", name, key) for key in key_documents[len(rows) :]]
         parts, rejections = list(map(encode_json, events)), []
         with _retried():
             async for (position, *_), response in self._writer.write(parts):

@@ -206,6 +206,9 @@ class MySqlTarget(SqlTarget):
     def _existing_columns(self, name: TableName) -> dict[str, list[Any]]:
         return {column.lower(): rest for column, *rest in self._describe(_COLUMNS, _table_name(name))}
 
+    def _other_columns(self, table: Table) -> list[str]:
+        return sorted(self._existing_columns(table.name).keys() - _lower([column.name for column in table.columns]))
+
     def _missing_parts(self, table: Table) -> list[str]:
         """What ALTER TABLE has to add to an existing table. Raises ConnectError if one of its columns would change values."""
         existing, parts = self._existing_columns(table.name), []

@@ -166,6 +166,9 @@ class PostgresTarget(SqlTarget):
     def _existing_columns(self, name: TableName) -> dict[str, _Existing]:
         return {column: _Existing(*rest) for column, *rest in self._run(_COLUMNS, (self._quoted(name),))}
 
+    def _other_columns(self, table: Table) -> list[str]:
+        return sorted(self._existing_columns(table.name).keys() - {column.name for column in table.columns})
+
     def _check(self, table: Table) -> None:
         if self._inspect(table.name) is None:
             self._create(table, "")

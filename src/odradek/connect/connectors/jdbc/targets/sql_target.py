@@ -111,6 +111,9 @@ class SqlTarget(RowTarget):
     def _inspect(self, name: TableName) -> StoredCopy | None: ...
 
     @abstractmethod
+    def _other_columns(self, table: Table) -> list[str]: ...
+
+    @abstractmethod
     def _create(self, table: Table, state: str) -> None: ...
 
     @abstractmethod
@@ -201,6 +204,8 @@ class SqlTarget(RowTarget):
         self._database = database = Database(
             settings.connection_url, settings.connection_user, settings.connection_password, settings.tls_over
         )
+        # CREATE SINK has added this prefix to the user's URL.
+        database.shown = database.shown.removeprefix("jdbc:")
         database.limit_mysql_waits(settings.database_timeout_ms)
 
         def connect() -> None:
@@ -262,6 +267,9 @@ class SqlTarget(RowTarget):
             return stored
 
         return await self.call(inspect, f"{self.location(name)} cannot be read")
+
+    async def other_columns(self, table: Table) -> list[str]:
+        return await self.call(partial(self._other_columns, table), f"{self.location(table.name)} cannot be read")
 
     async def create(self, table: Table, state: str) -> None:
         await self.call(partial(self._create, table, state), f"{self.location(table.name)} cannot be created")
