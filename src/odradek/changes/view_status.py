@@ -13,6 +13,8 @@ import msgspec
 
 from odradek.changes.readability import STALENESS_WARNING_MS
 
+VIEW_REMEDY: Final = "Query the view for the details."
+
 
 class ViewCondition(StrEnum):
     """The values are stored."""
@@ -59,11 +61,10 @@ def reason_of(condition: str) -> str:
 
 def view_warning(topic: str, status: ViewStatus, reported_ms: int, now_ms: int) -> str:
     """The text stays the same while the situation lasts. It is empty if the topic has the view's current result."""
-    remedy = "Query the view for the details."
     if now_ms - reported_ms > STALENESS_WARNING_MS:
         since = datetime.fromtimestamp(reported_ms / 1_000, UTC).strftime("%Y-%m-%d %H:%M:%S UTC")
         return f"The topic {topic} may be stale: no SQL server has run the view {status.view} since {since}."
     if status.condition == ViewCondition.CURRENT:
         return ""
     effect = "may have wrong rows" if status.is_published else "is stale"
-    return f"The topic {topic} {effect}: the view {status.view} {reason_of(status.condition)}. {remedy}"
+    return f"The topic {topic} {effect}: the view {status.view} {reason_of(status.condition)}. {VIEW_REMEDY}"

@@ -428,3 +428,24 @@ def test_check_names_a_loop_and_the_sink_that_has_a_table_before_it_advises_a_ta
         config |= {"copy.id": "other", "copy.table": "public.twins", "copy.name": "items", "copy.take.over": "true"}
         checked = stack.connect.post("/connector-plugins/debezium-jdbc-sink/config/check", json=config).json()
         assert (checked["problems"], [warning["problem"].rpartition(": ")[2] for warning in checked["warnings"]]) == ([], ["note"])
+
+
+def test_status_reports_a_reused_name_a_copy_without_its_table_and_a_stalled_target(stack):
+    source, target, other = (stack.database("postgresql") for _ in range(3))
+    source.run(*(f"CREATE TABLE {name} (id int PRIMARY KEY)" for name in ("sales", "users", "new_users")))
+    with stack.following(source):
+        single, whole = stack.sink(f"{source.name}.sales", target), stack.sink(f"SOURCE {source.name}", other)
+        single.await_status("streaming")
+        whole.await_status("streaming")
+        source.run("ALTER TABLE sales RENAME TO old_sales")
+        single.await_equal(source, target, "SELECT * FROM old_sales")
+        source.run("CREATE TABLE sales (id int PRIMARY KEY)")
+        source.run("ALTER TABLE users RENAME TO old_users; ALTER TABLE new_users RENAME TO users")
+        single.await_status("streaming", "was renamed from public.sales, and does not copy the new table")
+        whole.await_status("streaming", "public.new_users: it was dropped or renamed")
+        other.run(
+            "CREATE FUNCTION stall() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(60); RETURN new; END'",
+            "CREATE TRIGGER stall BEFORE INSERT ON users FOR EACH ROW EXECUTE FUNCTION stall()",
+        )
+        source.run("INSERT INTO users VALUES (1)")
+        whole.await_status("streaming", "waits for its target")

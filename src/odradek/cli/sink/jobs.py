@@ -52,8 +52,8 @@ def compare(client: ConnectClient, connector: str, options: argparse.Namespace) 
     report = _report(tables, options.output, "compared")
     for table in tables:
         if not table.problem and _difference_count(table):
-            remedy = shlex.join(["odradek", "sink", "repair", connector, *options.tables])
-            report.failures.append(CommandFailed(f"the copy of {table.relation} differs from it", help_line=remedy))
+            remedy = shlex.join(["odradek", "sink", "repair", getattr(options, "sink", connector), *options.tables])
+            report.failures.append(CommandFailed(f"the target differs from {table.relation}", help_line=remedy))
     return report
 
 
@@ -93,7 +93,7 @@ def _report(tables: Sequence[TableComparison], output: str, participle: str) -> 
         if len(table.keys) < _difference_count(table):
             summary += f"; the first {len(table.keys):,} are listed"
         if table.changed:
-            summary += f"; {table.changed:,} keys changed meanwhile and were skipped"
+            summary += f"; skipped {table.changed:,} key{'s' * (table.changed != 1)} that changed meanwhile"
         report.notes.append(summary)
     return report
 
@@ -140,5 +140,5 @@ def _await_end(client: ConnectClient, connector: str, job_id: str) -> JobStatus:
 
 
 def _progress(job: JobStatus, problem: str) -> str:
-    text = "waiting for the sink's task" if job.state == JobState.WAITING else f"{job.activity or job.kind}: {job.rows:,} rows"
+    text = "waiting for the sink's task" if job.state == JobState.WAITING else f"{job.activity or job.kind}; {job.rows:,} rows in all"
     return f"{text}; {problem.splitlines()[0]}" if problem else text

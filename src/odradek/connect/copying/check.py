@@ -6,6 +6,7 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any, Final, NamedTuple
 
+from odradek.changes.view_status import VIEW_REMEDY
 from odradek.client import Admin
 from odradek.client.history.source_topics import SourceTopics
 from odradek.connect.client_settings import ClientSettings
@@ -74,7 +75,8 @@ def _check_relations(settings: CopySettings, relations: Relations, present: list
     if not present and (is_single or not relations.transaction_topic):
         result.problems.append(Obstacle(f"{settings.table or settings.source} has no table to copy", _SOURCE_REMEDY))
     for relation in present:
-        obstacle = Obstacle(f"{relation.name}: {relation.problem.rstrip('.')}", "Query it for the details")
+        problem = relation.problem.removesuffix(f" {VIEW_REMEDY}").rstrip(".")
+        obstacle = Obstacle(f"{relation.name}: {problem}", "Query it for the details")
         if relation.shape is None:
             (result.problems if is_single else result.warnings).append(obstacle)
         elif relation.problem and relation.readiness is not Readiness.SETTLING:

@@ -6,6 +6,7 @@ The sink writes it anyway, so it is neither reported nor repaired.
 
 from __future__ import annotations
 
+import json
 import pickle
 import sqlite3
 from collections.abc import Callable, Iterable, Sequence
@@ -160,7 +161,7 @@ class Comparison:
             return encode_json({column.name: nullable(json_conversion(column.type))(value) for column, value in pairs}).decode()
         except (ValueError, TypeError, AttributeError, KeyError, ArithmeticError):
             # Another writer's key need not have the columns' types.
-            return ascii(list(map(str, key)))
+            return json.dumps(":".join(map(str, key)))
 
     def take_fixes(self, count: int) -> list[Change] | None:
         """The next writes that make the copy equal, apart from those whose keys have changed since. None after the last."""

@@ -72,11 +72,22 @@ class Copies:
         self._settings, self._target, self._topics, self._entries, self._memory = settings, target, topics, entries, memory
         self._inspections: deque[str] = deque()
         self._target_identity: str | None = None
+        # When the step that now uses the target has started.
+        self.waiting_since_ms: int | None = None
+
+    @contextmanager
+    def _waiting(self) -> Iterator[None]:
+        self.waiting_since_ms = wall_clock_ms()
+        try:
+            yield
+        finally:
+            self.waiting_since_ms = None
 
     @contextmanager
     def blaming(self, relation: str) -> Iterator[None]:
         try:
-            yield
+            with self._waiting():
+                yield
         except ConnectError as error:
             previous = self._memory.blocks.get(relation)
             if previous is None or previous.problem != str(error):
@@ -268,7 +279,8 @@ class Copies:
         if not dirty:
             return
         texts = {copy.table.name: copy.state_text() for copy in dirty}
-        await self._target.commit(texts)
+        with self._waiting():
+            await self._target.commit(texts)
         if not self._target.is_readable:
             await self._entries.store_states({self._target.location(name): text for name, text in texts.items()})
         await self._entries.store_owned(

@@ -128,6 +128,16 @@ class SourceRelations(Relations):
         self.problem = " ".join(verdict.text for verdict in verdicts)
         if self._settings.table and not self.by_name:
             self.problem = f"The source does not have the table {self._settings.table}. Run DESCRIBE SOURCE."
+        elif self._has_namesake():
+            self.problem = (
+                f"The sink follows {', '.join(self.by_name)}, which was renamed from {self._settings.table}, and does not copy the new "
+                f"table of that name. Create a sink for that, or confirm the rename with CREATE OR REPLACE SINK. {self.problem}"
+            ).rstrip()
+
+    def _has_namesake(self) -> bool:
+        """Whether another table has the name that the sink's only table had."""
+        table = self._catalog.tables.get(self._settings.table)
+        return table is not None and table.status is not TableStatus.DROPPED and table.collection not in self.by_name
 
     async def _read_catalog(self) -> None:
         topic, partition = self._partition.topic, self._partition
@@ -149,8 +159,9 @@ class SourceRelations(Relations):
         if not self._settings.table:
             # The source's database can be the target of another sink.
             listed = [table for table in tables.values() if table.name != STATE_TABLE]
-            identities = {table.identity.table for table in listed if table.identity is not None}
-            kept = {name for name, copy in owned.items() if copy.identity not in identities}
+            # A copy is about to get its table's new name, unless that name has a copy already.
+            moving = {table.identity.table for table in listed if table.identity is not None and table.collection not in owned}
+            kept = {name for name, copy in owned.items() if copy.identity not in moving}
             return [table for table in listed if table.status is not TableStatus.DROPPED or table.collection in kept]
         name, copy = next(iter(owned.items()), (self._settings.table, None))
         if name in tables and tables[name].status is TableStatus.DROPPED and copy is not None and copy.identity:

@@ -328,7 +328,10 @@ class Session:
     @property
     def problem(self) -> str:
         """What concerns all tables."""
-        obstacle = self._cuts.obstacle(wall_clock_ms(), _REPORTED_STALL_MS)
+        now_ms, waiting_since_ms = wall_clock_ms(), self.copies.waiting_since_ms
+        obstacle = self._cuts.obstacle(now_ms, _REPORTED_STALL_MS)
+        if waiting_since_ms is not None and now_ms - waiting_since_ms >= _REPORTED_STALL_MS:
+            obstacle = f"its target, which has not responded for more than {_REPORTED_STALL_MS // 1_000} seconds"
         return self.relations.problem or (f"The sink waits for {obstacle}." if obstacle else "")
 
     def table_statuses(self) -> Mapping[str, TableCopyStatus]:

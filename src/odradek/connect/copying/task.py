@@ -212,7 +212,7 @@ class CopyTask:
         troubled.sort(key=lambda table: -_PHASES.index(table.phase))
         problems = [self._session.problem, *(_sentence(f"{table.relation}: {table.problem}") for table in troubled[:_NAMED_PROBLEMS_MAX])]
         if len(troubled) > _NAMED_PROBLEMS_MAX:
-            problems.append(f"{len(troubled) - _NAMED_PROBLEMS_MAX} more tables have problems.")
+            problems.append(f"In all, {len(troubled)} tables have problems.")
         return phase, " ".join(filter(None, problems))
 
     async def _commit_to_group(self, admin: Admin) -> None:

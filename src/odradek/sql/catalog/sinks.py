@@ -47,7 +47,8 @@ class Sink:
     @property
     def connector(self) -> str:
         name = f"{self.name.lower()}-sink-{self.id}"
-        return f"{self.options['CONNECTOR_PREFIX']}-{name}" if "CONNECTOR_PREFIX" in self.options else name
+        prefix = self.options.get("CONNECTOR_PREFIX")
+        return name if prefix is None else f"{prefix.removesuffix('-')}-{name}"
 
     @property
     def table_name(self) -> str | None:
