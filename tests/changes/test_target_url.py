@@ -4,6 +4,7 @@ import pytest
 
 from odradek.base.errors import SettingError
 from odradek.changes.target_url import is_target_url, parse_target_url
+from odradek.config.redaction import redacted_config
 
 CLICKHOUSE = {"connector.class": "clickhouse-sink", "hostname": "h", "port": "8123", "ssl": "false", "database": "default"}
 SEARCH = {"connector.class": "elasticsearch-sink", "connection.timeout.ms": "10000", "read.timeout.ms": "60000"}
@@ -87,3 +88,8 @@ def test_an_invalid_url_is_rejected_without_being_quoted(url, message):
 
 def test_the_url_of_a_relational_database_is_not_one_of_these():
     assert not any(map(is_target_url, ("postgresql://h/d", "mysql://h/d", "host=h", "redis")))
+
+
+def test_the_connector_of_a_webhook_is_shown_without_its_path_and_query():
+    config = {**parse_target_url("https://h/SECRET?k=SECRET").config, "copy.id": "1"}
+    assert redacted_config(config)["http.url"] == "https://h/[hidden]"

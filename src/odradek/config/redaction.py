@@ -44,7 +44,11 @@ SALT: Final = re.compile(r"(?<=\.with\.salt\.)\S+")
 
 def redacted_config(config: Mapping[str, object], secret_names: Collection[str] = ()) -> dict[str, str]:
     """The configuration for display. `secret_names` are the settings that the plugin declares as passwords."""
-    return {name: _redacted(name, "" if value is None else str(value), secret_names) for name, value in config.items()}
+    shown = {name: _redacted(name, "" if value is None else str(value), secret_names) for name, value in config.items()}
+    # CREATE SINK treats the path and the query of a webhook as secrets.
+    if "copy.id" in shown and "http.url" in shown:
+        shown["http.url"] = origins_only(shown["http.url"])
+    return shown
 
 
 def reader_config(config: Mapping[str, object], secret_names: Collection[str]) -> dict[str, str]:

@@ -51,11 +51,9 @@ def parse_avro(text: str, referenced: Mapping[str, str], *, is_strict: bool) -> 
     Raises:
         SerdeError: it is none.
     """
+    root, types = parse_definitions(text, referenced)
     try:
-        schema = parse(text, referenced, is_new=False)
-        fitting = Fitting(schema.types)
-        types = {name: _with_usable_defaults(defined, fitting) for name, defined in schema.types.items()}
-        inlined = canonical_text(schema.root, types, ())
+        inlined = canonical_text(root, types, ())
         parsed = _for_fastavro(inlined)
         prepare = preparation(parsed, Defaults(types, is_logical=False))
         name = parsed.get("name") if isinstance(parsed, dict) else None
@@ -63,8 +61,18 @@ def parse_avro(text: str, referenced: Mapping[str, str], *, is_strict: bool) -> 
         if isinstance(parsed, dict) and (parsed["type"], parsed.get("logicalType")) == ("bytes", "decimal"):
             report_loss("a schema that is only a decimal", "it has a length prefix here, but none in Java; put it into a record")
         check = fit_check(parsed, is_strict=is_strict)
-        return ParsedAvro(parsed, inlined, schema.root, types, prepare, check, name, is_bytes, fast_encoder(parsed))
+        return ParsedAvro(parsed, inlined, root, types, prepare, check, name, is_bytes, fast_encoder(parsed))
     except (InvalidSchema, SchemaParseException, UnknownType, LookupError, TypeError, ValueError) as error:
+        raise SerdeError(f"invalid Avro schema: {error}") from error
+
+
+def parse_definitions(text: str, referenced: Mapping[str, str]) -> tuple[Node, NamedTypes]:
+    """The `root` and the `types` of `parse_avro`, which take a small part of its time. Raises SerdeError."""
+    try:
+        schema = parse(text, referenced, is_new=False)
+        fitting = Fitting(schema.types)
+        return schema.root, {name: _with_usable_defaults(defined, fitting) for name, defined in schema.types.items()}
+    except (InvalidSchema, LookupError, TypeError, ValueError) as error:
         raise SerdeError(f"invalid Avro schema: {error}") from error
 
 

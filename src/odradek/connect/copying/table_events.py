@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Sequence
-from functools import partial
+from functools import lru_cache, partial
 from hashlib import blake2b
 from itertools import compress
 from operator import attrgetter
@@ -33,9 +33,12 @@ from odradek.values.model import Type
 _OTHER_KEY: Final = "the topic has a row with a former key of the table"
 # The magic byte and the schema id.
 _PREFIX_BYTES: Final = 5
+_CODECS_CACHED: Final = 512
 
 
+@lru_cache(_CODECS_CACHED)
 def _codec(schema: str) -> Codec:
+    """Each change of a table's status needs its schemas again, in every sink of its source."""
     return open_codec(Schema(schema, SchemaType.AVRO), {})
 
 

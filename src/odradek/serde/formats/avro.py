@@ -10,11 +10,12 @@ from typing import Any, final
 import fastavro
 
 from odradek.config.client.load import Given
+from odradek.schema.avro import nodes
 from odradek.serde.avro_decoder import avro_decoder
 from odradek.serde.avro_encoder import fast_encoder
 from odradek.serde.avro_json import AvroFromJson
 from odradek.serde.avro_layout import layout_of
-from odradek.serde.avro_parsing import parse_avro
+from odradek.serde.avro_parsing import ParsedAvro, parse_avro, parse_definitions
 from odradek.serde.avro_serde import AvroSerde, encoded
 from odradek.serde.formats.codec import Codec, MessageChoice, Serde
 from odradek.serde.registered_schema import Schema
@@ -30,13 +31,21 @@ from odradek.values.text import Style
 @final
 class AvroCodec(Codec):
     def __init__(self, schema: Schema, referenced: Mapping[str, Schema], message: MessageChoice) -> None:
-        self._parsed = parse_avro(schema.text, {name: one.text for name, one in referenced.items()}, is_strict=False)
-        self._layout = layout_of(self._parsed.root, self._parsed.types)
-        self.schema, self.name = schema, self._parsed.name
+        self.schema, self._referenced = schema, {name: one.text for name, one in referenced.items()}
+        self._root, self._types = parse_definitions(schema.text, self._referenced)
+        self._layout = layout_of(self._root, self._types)
+        record = nodes.resolved(self._root, self._types)
+        self._is_bytes = not isinstance(record, nodes.RecordType) and self._parsed.is_bytes
+        self.name = str(record.name) if isinstance(record, nodes.RecordType) else self._parsed.name
+
+    @cached_property
+    def _parsed(self) -> ParsedAvro:
+        """It prepares the writing of values, which takes most of the time, and which a reader of records does not need."""
+        return parse_avro(self.schema.text, self._referenced, is_strict=False)
 
     @cached_property
     def type(self) -> Type:
-        return avro.type_of(self._parsed.root, self._parsed.types)
+        return avro.type_of(self._root, self._types)
 
     def decoder(self) -> Convert:
         decode_layout = avro_decoder(self._layout)
@@ -46,7 +55,7 @@ class AvroCodec(Codec):
             value = decode_layout(payload)["value"]
             return value if read is None or value is None else read(value)
 
-        return nullable(read) if self._parsed.is_bytes else decode
+        return nullable(read) if self._is_bytes else decode
 
     def encoder(self) -> Convert:
         layout, write = self._layout, nullable(conversion(self.type, _write_rule, is_writing=True))
@@ -60,7 +69,7 @@ class AvroCodec(Codec):
             fastavro.schemaless_writer(output, layout, record)
             return output.getvalue()
 
-        return write if self._parsed.is_bytes else encode
+        return write if self._is_bytes else encode
 
     def renderer(self, style: Style) -> Convert:
         return self.resolved_renderer(self, style)
@@ -72,7 +81,7 @@ class AvroCodec(Codec):
         return AvroFromJson(self._parsed.schema, is_text=is_text).value
 
     def payload_of(self, value: Any) -> bytes:
-        return bytes(value) if self._parsed.is_bytes else encoded(self._parsed, value)
+        return bytes(value) if self._is_bytes else encoded(self._parsed, value)
 
 
 def _read_rule(type_: Type) -> Convert | None:
