@@ -46,6 +46,7 @@ BY_SAMPLES = {
     "SourceStale": {SOURCE_STALENESS.name: (2, 50), VIEW_STALENESS.name + '{view="V"}': (5, 55), STALENESS_LIMIT.name: (30, 30)},
     "ViewStale": {SOURCE_STALENESS.name: (2, 2), VIEW_STALENESS.name + '{view="V"}': (5, 55), STALENESS_LIMIT.name: (30, 30)},
     "SinkBlocked": {copy_metrics.BLOCKED.name: (0, 1), copy_metrics.STALENESS.name: (3, 400)},
+    "SinkDiffers": {copy_metrics.DIFFERING.name: (0, 1)},
     "SinkStale": {copy_metrics.BLOCKED.name: (0, 0), copy_metrics.STALENESS.name: (3, 400)},
     "CertificateExpiring": {"odradek_certificate_expiry_timestamp_seconds": (22 * 86_400, 20 * 86_400)},
     "MirrorDiffers": {REWOUND.name: ("_", 5)},
