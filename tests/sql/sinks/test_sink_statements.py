@@ -348,7 +348,7 @@ def test_commands_compare_and_repair(shop, monkeypatch):
     for words in ("sink compare COPY", f"connect compare {connector}"):
         different = command(f"{words} -o json")
         assert (different.code, json.loads(different.out)) == (1, {"table": "public.orders", "difference": "missing", "key": '{"id":7}'})
-        assert "odradek sink repair copy" in different.err
+        assert f"odradek sink repair {words.split()[-1]}" in different.err
     assert command("sink repair copy").code == 2
     assert ("POST", "copy", "repair") not in worker.requests
     repaired = command("sink repair copy --yes")

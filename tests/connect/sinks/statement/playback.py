@@ -65,6 +65,7 @@ class Round:
         for history, kind in zip(self.histories, self._rng.sample(list(destinations), len(destinations)), strict=False):
             self._sinks.append(Sink(f"{self._name}_of{history.seed}", kind, "view" if history.seed % 3 else "table", history))
         self.verdicts, self.faults = Counter(), {}
+        self._settle_s = SETTLE_S + SETTLE_S_PER_HISTORY * len(seeds)
         self._copy_names, self._has_dropped_copies = set(), False
 
     def run(self):
@@ -111,7 +112,10 @@ class Round:
     def _require(self, *statements):
         with closing(Session(self._services, OWN_WRITES)) as session:
             for statement in statements:
-                outcome = session.until_accepted(statement)
+                # The source repairs the tables of all histories after their migrations, which can take longer than one attempt.
+                deadline = Deadline(self._settle_s)
+                while isinstance(outcome := session.until_accepted(statement), psycopg.Error) and deadline.is_ahead:
+                    self._note(f"still retrying {statement:.80}: {str(outcome).splitlines()[0]}")
                 assert not isinstance(outcome, psycopg.Error), f"{statement}: {outcome}"
 
     def _each(self, function, sinks):
@@ -237,7 +241,7 @@ class Round:
     def _check(self, occasion, *, has_limits=False):
         pending = [copy for copy in self._copies() if copy.history.has_limits or not has_limits]
         expected = {query: Expected(self._connection, query) for query in {copy.query for copy in pending}}
-        written_ms, deadline = time.time() * 1_000, Deadline(SETTLE_S + SETTLE_S_PER_HISTORY * len(self.histories))
+        written_ms, deadline = time.time() * 1_000, Deadline(self._settle_s)
         while pending:
             time.sleep(3)
             statuses = {sink: self._status(sink) for sink in {copy.sink for copy in pending}}
