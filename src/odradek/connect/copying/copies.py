@@ -283,9 +283,8 @@ class Copies:
             await self._target.commit(texts)
         if not self._target.is_readable:
             await self._entries.store_states({self._target.location(name): text for name, text in texts.items()})
-        await self._entries.store_owned(
-            {copy.state.relation: OwnedCopy(copy.table.name, copy.state.topic, copy.state.shape.identity) for copy in dirty}
-        )
+        owned = {copy.state.relation: OwnedCopy(copy.table.name, copy.state.topic, copy.state.shape.identity) for copy in dirty}
+        await self._entries.store_owned(owned, self.by_relation.keys())
         for copy in dirty:
             copy.on_committed(texts[copy.table.name])
             if copy.migrated_to is not None:

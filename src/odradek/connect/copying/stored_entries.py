@@ -5,7 +5,7 @@ Each entry is JSON in one field, because a Java worker rejects an offset with a 
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from typing import Any, Final, TypeVar, final
 
@@ -69,10 +69,10 @@ class StoredEntries:
     async def store_job(self, job: JobStatus) -> None:
         await self._change(_JOB, self._jobs, {"": job})
 
-    async def store_owned(self, owned: Mapping[str, OwnedCopy]) -> None:
-        """A table that has a new name no longer counts under its former one."""
+    async def store_owned(self, owned: Mapping[str, OwnedCopy], present: Collection[str]) -> None:
+        """A table that has a new name no longer counts under its former one, unless that is `present` for another table."""
         identities = {copy.identity for name, copy in owned.items() if copy.identity and name not in self.owned}
-        renamed = [name for name, copy in self.owned.items() if copy.identity in identities]
+        renamed = [name for name, copy in self.owned.items() if copy.identity in identities and name not in present]
         await self._change(_OWNED, self.owned, {**owned, **dict.fromkeys(name for name in renamed if name not in owned)})
 
     async def store_states(self, states: Mapping[str, str]) -> None:
