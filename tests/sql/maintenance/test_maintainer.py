@@ -194,6 +194,13 @@ def test_the_clock_is_due_only_when_its_bound_passes_a_row(database):
     assert view.rows() == []
 
 
+def test_a_plan_with_nearly_the_most_steps_stays_within_the_recursion_limit(database):
+    steps = ", ".join(f"t{number + 1} AS (SELECT k, max(x + 1) AS x FROM t{number} GROUP BY k)" for number in range(170))
+    view = database.put("A", [1], k=1, x=0).view(f"WITH t0 AS (SELECT k, x FROM a), {steps} SELECT k, x FROM t170")
+    database.put("A", [1], x=5).advance(view)
+    assert view.rows() == [(1, 175)]
+
+
 EXACT_QUERIES = [
     "SELECT k, sum(f), avg(f), min(f), max(f), count(DISTINCT f) FROM a GROUP BY k",
     "SELECT sum(f), min(f), max(m), sum(m * m), avg(m), sum(m / 3), sum(CASE WHEN k = 1 THEN m ELSE 0 END) FROM a WHERE abs(f) < 1e308",

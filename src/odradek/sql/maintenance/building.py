@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence, Set
 from dataclasses import dataclass, replace
-from typing import final
+from itertools import repeat
+from typing import Final, final
 
 from odradek.sql.maintenance.dimensions import split_aggregate
 from odradek.sql.maintenance.nodes.base import Bulk, Node
@@ -13,7 +14,7 @@ from odradek.sql.maintenance.nodes.groups import Groups
 from odradek.sql.maintenance.nodes.inner_join import Equality, InnerJoin
 from odradek.sql.maintenance.nodes.leaders import Leaders
 from odradek.sql.maintenance.nodes.outer_join import OuterJoin
-from odradek.sql.maintenance.nodes.row_wise import Constant, Explode, Stages, Union, origins
+from odradek.sql.maintenance.nodes.row_wise import Explode, Stages, StoredRows, Union, origins
 from odradek.sql.maintenance.nodes.stored import StoredJoin
 from odradek.sql.maintenance.nodes.stored_values import GroupsWithValues
 from odradek.sql.maintenance.nodes.table import Table
@@ -36,6 +37,9 @@ from odradek.sql.views.plan import (
 )
 from odradek.sql.views.relations import Call, Variable, variables_in
 from odradek.sql.views.stages import sorted_text_of
+
+# Lookups and scans are recursive, so a longer chain of nodes is interrupted by stored rows.
+_HEIGHT_MAX: Final = 64
 
 
 @dataclass(frozen=True)
@@ -70,7 +74,8 @@ class _Builder:
         self._bulk = bulk
 
     def input(self, step: Step, rows: Input) -> Node:
-        parts = [self._flow(flow, rows.columns, step) for flow in rows.flows]
+        # A comprehension would add a frame for each step, and the deepest plans would exceed the recursion limit.
+        parts = list(map(self._flow, rows.flows, repeat(rows.columns), repeat(step)))
         return parts[0] if len(parts) == 1 else Union(parts, step.id)
 
     def _flow(self, flow: Flow, columns: Sequence[Variable], step: Step) -> Node:
@@ -86,11 +91,12 @@ class _Builder:
         sorted_text = sorted_text_of(step)
         if stages or sorted_text or list(source.columns) != list(columns):
             source = Stages(source, stages, columns, sorted_text, step.id)
-        if isinstance(source, Constant) or any(isinstance(node, Table | Clock) for node in source.walk()):
-            return source
-        constant = Constant(self._work, self._bulk, source, step.id)
-        constant.load()
-        return constant
+        # Only rows that depend on no table can have the result of a user function, which must be computed once.
+        is_constant = not isinstance(source, StoredRows) and not any(isinstance(node, Table | Clock) for node in source.walk())
+        if is_constant or source.height > _HEIGHT_MAX:
+            source = StoredRows(self._work, self._bulk, source, step.id)
+            source.load()
+        return source
 
     def _table(self, step: TableStep, needed: Set[Variable]) -> Node:
         read = step.inputs[0].flows[0].producer
@@ -103,10 +109,10 @@ class _Builder:
 
     def _step(self, step: Step) -> Node:
         if not step.inputs:
-            return Constant(self._work, self._bulk, None, step.id)
+            return StoredRows(self._work, self._bulk, None, step.id)
         if isinstance(step, TopStep):
             step = _without_local_top(step)
-        sources = [self.input(step, rows) for rows in step.inputs]
+        sources = list(map(self.input, repeat(step), step.inputs))
         match step:
             case ExplodeStep():
                 return Explode(sources[0], step)

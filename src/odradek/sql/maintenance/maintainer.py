@@ -14,7 +14,7 @@ from odradek.sql.maintenance.bulk.evaluation import Evaluation
 from odradek.sql.maintenance.contract import Changed, InputChange, Recomputed, Relation
 from odradek.sql.maintenance.limits import Limits
 from odradek.sql.maintenance.nodes.base import Node
-from odradek.sql.maintenance.nodes.row_wise import Stages, Union
+from odradek.sql.maintenance.nodes.row_wise import Stages, StoredRows, Union
 from odradek.sql.maintenance.scratch import Scratch
 from odradek.sql.maintenance.work import Lessons, OverBudget, Work
 from odradek.sql.planner.processing_log import ProcessingFailure
@@ -140,7 +140,7 @@ class Maintainer:
         changes = self._nodes[-1].changes
         self._step_counts[self._plan.steps[-1].id] += len(changes)
         for node in self._nodes:
-            if node.changes and not isinstance(node, Stages | Union):
+            if node.changes and not isinstance(node, Stages | StoredRows | Union):
                 self._step_counts[node.step_id] += len(node.changes)
             node.forget_changes()
         # The caller decides how long a version stays in memory.

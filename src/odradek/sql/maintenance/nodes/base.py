@@ -78,6 +78,8 @@ class Node:
         self.columns = columns
         self.inputs = inputs
         self.step_id = step_id
+        # The most nodes through which a lookup or a scan passes.
+        self.height: int = 1 + max((source.height for source in inputs), default=0)
         self.problems = NodeProblems(work.log, step_id)
         # Whether `problems` covers all rows. The first complete scan counts them.
         self.is_counted = False
@@ -237,7 +239,7 @@ class Node:
         return self._arrangements[by]
 
     def arranged_by(self) -> list[str]:
-        return [self.names(by) for by in self._arrangements]
+        return [self.names(by) for by in list(self._arrangements)]
 
     def names(self, by: Positions) -> str:
         return ", ".join(self.columns[index].name for index in by)

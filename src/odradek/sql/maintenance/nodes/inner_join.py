@@ -68,6 +68,7 @@ class InnerJoin(Node):
             merged = self._class_of(left) | self._class_of(right)
             self._classes.update(dict.fromkeys(merged, merged))
         self._null_rejecting = {self._class_of(equality.left) for equality in equalities if equality.operator == "="}
+        self._places_by_input = [[place for place in self._classes if place.input == number] for number in range(len(inputs))]
         self._own_tests = [self._own_test(number) for number in range(len(inputs))]
         self._paths_from_input: dict[int, _Path] = {}
         self._paths_from_keys: dict[Positions, _Path] = {}
@@ -129,7 +130,7 @@ class InnerJoin(Node):
         return _Path(hops, output_of, Estimate(read, returned))
 
     def _bound_columns(self, number: int, bound: Set[frozenset[Place]]) -> Positions:
-        return tuple(place.position for place, members in self._classes.items() if place.input == number and members in bound)
+        return tuple(place.position for place in self._places_by_input[number] if self._classes[place] in bound)
 
     def _cost(self, number: int, by: Positions) -> tuple[bool, float]:
         """A cross join comes last."""

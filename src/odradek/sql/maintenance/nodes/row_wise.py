@@ -1,4 +1,4 @@
-"""The nodes that treat each row alone: filters and projections, table functions, UNION ALL, and the row of a SELECT without FROM."""
+"""The nodes that treat each row alone: filters and projections, table functions, UNION ALL, and stored rows."""
 
 from __future__ import annotations
 
@@ -166,24 +166,31 @@ class Union(Node):
 
 
 @final
-class Constant(Node):
-    """Rows that depend on no table. They are computed once, because only such rows can have the result of a user function."""
+class StoredRows(Node):
+    """Keeps the rows of its input, so that no lookup or scan reaches that."""
 
     def __init__(self, work: Work, bulk: Bulk, source: Node | None, step_id: str) -> None:
         """Without a source, there is one row without columns."""
         super().__init__(work, bulk, source.columns if source else [], [source] if source else [], step_id)
         self.is_counted = True
+        self.height = 0
+        self._rows = Arrangement(work.scratch.section(), self.columns, ())
 
     def describe(self) -> str:
-        return "[ VALUES ] | stores: its rows" if self.inputs else "[ VALUES ] one row | stores: nothing"
+        return "[ ROWS ] | stores: the rows of its input" if self.inputs else "[ VALUES ] one row | stores: nothing"
+
+    def input_rows(self) -> int:
+        return self._rows.row_count
 
     def load(self) -> None:
-        self._rows = Arrangement(self.work.scratch.section(), self.columns, ())
-        for batch in self.inputs[0].scan() if self.inputs else [[((), 1)]]:
+        for batch in self.bulk.rows(self.inputs[0]) if self.inputs else [[((), 1)]]:
             self._rows.add(batch)
 
     def _advance(self) -> list[Change]:
-        return []
+        changes = [change for source in self.inputs for change in source.changes]
+        if changes:
+            self._rows.add(changes)
+        return changes
 
     def _scan(self, sign: int) -> Iterator[list[Change]]:
         return self._rows.batches(self.work.limits.batch_rows)

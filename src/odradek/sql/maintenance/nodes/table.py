@@ -35,7 +35,7 @@ class Table(Node):
         return self.work.relations[self.name]
 
     def describe(self) -> str:
-        lookups = "; ".join(self.names(by) or "a scan" for by in self._looked_up_by)
+        lookups = "; ".join(self.names(by) or "a scan" for by in list(self._looked_up_by))
         text = f"[ TABLE ] {self.name}, columns: {', '.join(self.column_names) or 'none'} | stores: nothing"
         return f"{text} | looked up by: {lookups}" if lookups else text
 
