@@ -81,7 +81,8 @@ def find_rows(snapshot: TableSnapshot, path: LookupPath, by: Sequence[str], keys
     opened = OpenBlocks(may_verify=True)
     if path.is_whole_key:
         stored_key = snapshot.layout.stored_key
-        yield from _by_stored_keys(snapshot, {stored_key(tuple([key[position] for position in positions])) for key in keys}, opened)
+        stored_keys = {stored_key(tuple([key[position] for position in positions])) for key in keys}
+        yield from _by_stored_keys(snapshot, [data for data in stored_keys if data >= _UNFIT_KEYS[1]], opened)
         prefixes = set()
     else:
         encoders = [(position, value_encoder(snapshot.layout.type_of(by[position]))) for position in positions]
@@ -117,8 +118,13 @@ def _discarded(snapshot: TableSnapshot, index: TableIndex, error: UnusableIndex)
 
 def _pages(search: BlockSearch, ranges: KeyRanges, opened: OpenBlocks) -> Iterator[list[Entry]]:
     entries: list[Entry] = []
-    for start, end in ranges:
-        entries += search.scan(opened, start, end, PAGE_ROWS - len(entries), False)
+    # The bytes of an integer beyond 64 bits start like those of NULL or of an unfit key, so the ranges can overlap.
+    reached = b""
+    for start, end in sorted(ranges):
+        if end <= reached:
+            continue
+        first, reached = max(start, reached), end
+        entries += search.scan(opened, first, end, PAGE_ROWS - len(entries), False)
         while len(entries) == PAGE_ROWS:
             yield entries
             entries = search.scan(opened, following(entries[-1][0]), end, PAGE_ROWS, False)
