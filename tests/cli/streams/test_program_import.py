@@ -1,5 +1,6 @@
 """The commands load a program from a file, a package or a module, and show where an import failed."""
 
+import pickle
 import sys
 from pathlib import Path
 
@@ -51,11 +52,29 @@ def test_a_file_in_a_package_finds_its_neighbors_and_is_run_once(capsys):
 def test_a_failed_import_shows_the_lines_of_the_application(command, program, line, capsys):
     write({"bakery/__init__.py": "", "bakery/bills.py": "from . import bakery_names", "bakery/bakery_names.py": f"x = 1\n{line}"})
     assert main([command, "run", program]) == 1
-    lines = [each.strip() for each in capsys.readouterr().err.splitlines()]
+    lines = capsys.readouterr().err.splitlines()
     assert lines[1].endswith("bakery/bills.py:1: from . import bakery_names")
-    assert lines[2:] == [f"bakery/bakery_names.py:2: {line}"]
+    assert lines[2:] == [f"        bakery/bakery_names.py:2: {line}"]
 
 
 def test_a_missing_module_is_explained(capsys):
     assert main(["worker", "run", "bakery.bills"]) == 1
     assert "run the command in the directory" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("neighbor", ["bakery", "bakery_names"])
+def test_a_script_in_a_package_prefers_its_neighbors_and_does_not_run_the_package(neighbor, monkeypatch, capsys):
+    write({"installed/bakery_names.py": "", "bakery/__init__.py": "import no_such_library", f"bakery/{neighbor}.py": "TOPIC = 'loaves'"})
+    write({"bakery/bills.py": f"from {neighbor} import TOPIC\nprint(__name__)\n{APP}"})
+    monkeypatch.syspath_prepend("installed")
+    assert main(["streams", "describe", "bakery/bills.py"]) == 0
+    output = capsys.readouterr().out
+    assert output.startswith("__streams_application__")
+    assert "loaves" in output
+
+
+def test_a_file_in_a_package_finds_the_classes_that_it_pickled_as_a_script():
+    program = "from bakery import TOPIC\nclass Total: ...\n" + APP
+    write({"bakery/__init__.py": "TOPIC = 'loaves'", "bakery/bills.py": program})
+    assert main(["streams", "describe", "bakery/bills.py"]) == 0
+    assert pickle.loads(b"c__streams_application__\nTotal\n.") is sys.modules["bakery.bills"].Total

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import ast
 import importlib
 import importlib.util
+import pkgutil
 import sys
 import sysconfig
 import traceback
@@ -14,17 +16,22 @@ from typing import Final
 from odradek.base.interpreted import PACKAGE_DIRECTORY
 
 _LINES_SHOWN_MAX: Final = 8
+# Aligns a line with the first one, which follows the label of an error's cause.
+_NEXT_LINE: Final = "\n        "
 
 
 def import_program(source: str, script_name: str) -> ModuleType:
-    """`source` is a file or a module. A file outside a package gets `script_name`, because its own name could shadow a module."""
+    """`source` is a file or a module. A file that does not import from its package runs as a script.
+
+    A script gets `script_name`, because its own name could shadow a module. Pickled state can refer to that name.
+    """
     if not source.endswith(".py"):
         sys.path.insert(0, str(Path.cwd()))
         return importlib.import_module(source)
     path = Path(source).resolve()
     root = import_root(path)
     parts = path.relative_to(root).with_suffix("").parts
-    if len(parts) == 1 or "." in parts[-1] or parts[0] in sys.modules:
+    if len(parts) == 1 or "." in parts[-1] or parts[0] in sys.modules or not _needs_package(path, parts[0]):
         return _run_script(path, script_name)
     # The package must win against an installed copy, but a neighbor such as `shop/queue.py` must not shadow a library.
     sys.path.insert(0, str(root))
@@ -32,7 +39,20 @@ def import_program(source: str, script_name: str) -> ModuleType:
     importlib.import_module(parts[0])
     sys.path.remove(str(root))
     sys.path.append(str(root))
-    return importlib.import_module(".".join(parts).removesuffix(".__init__"))
+    module = sys.modules[script_name] = importlib.import_module(".".join(parts).removesuffix(".__init__"))
+    return module
+
+
+def _needs_package(path: Path, package: str) -> bool:
+    """A file that imports a neighbor by its plain name was written for `python FILE`, where the neighbor wins against any other module."""
+    nodes = list(ast.walk(ast.parse(path.read_bytes(), str(path))))
+    if any(isinstance(node, ast.ImportFrom) and node.level for node in nodes):
+        return True
+    modules = [alias.name for node in nodes if isinstance(node, ast.Import) for alias in node.names]
+    modules += [node.module or "" for node in nodes if isinstance(node, ast.ImportFrom)]
+    names = {module.partition(".")[0] for module in modules}
+    neighbors = {module.name for module in pkgutil.iter_modules([str(path.parent)])} - {path.stem}
+    return package in names and names.isdisjoint(neighbors)
 
 
 def import_root(path: Path) -> Path:
@@ -46,7 +66,7 @@ def import_root(path: Path) -> Path:
 def _run_script(path: Path, name: str) -> ModuleType:
     """The file can import its neighbors, as with `python FILE`. Below the working directory, it is also part of a namespace package."""
     sys.path.insert(0, str(path.parent))
-    sys.path.append(str(Path.cwd()))
+    sys.path += [str(import_root(path)), str(Path.cwd())]
     spec = importlib.util.spec_from_file_location(name, path)
     assert spec is not None
     assert spec.loader is not None
@@ -67,11 +87,13 @@ def failure_location(error: Exception) -> str | None:
     lines = [_line(frame.filename, frame.lineno, frame.line) for frame in own or frames]
     if isinstance(error, SyntaxError) and error.filename is not None:
         lines.append(_line(error.filename, error.lineno, error.text))
-    return "\n".join(lines[-_LINES_SHOWN_MAX:]) or None
+    return _NEXT_LINE.join(lines[-_LINES_SHOWN_MAX:]) or None
 
 
 def _is_loader(file: str) -> bool:
-    return file.startswith("<frozen ") or file == importlib.__file__ or Path(file).resolve().is_relative_to(PACKAGE_DIRECTORY)
+    return (
+        file.startswith("<frozen ") or file in (importlib.__file__, ast.__file__) or Path(file).resolve().is_relative_to(PACKAGE_DIRECTORY)
+    )
 
 
 def _is_library(file: str) -> bool:
