@@ -75,6 +75,10 @@ def counted_by(app, selector):
     app.stream("in", value=dict).group_by(selector, key=str).count("store")
 
 
+def mapped(app, mapper):
+    app.stream("in", value=dict).map(mapper).group_by_key(key=str).count("store")
+
+
 def sessions(app, gap):
     app.stream("in", value=str).group_by_key().windowed_by(session(gap, grace=0)).count("store")
 
@@ -116,6 +120,8 @@ def logged(app, logging):
         (aggregated, protobuf(duration_pb2.Duration, REGISTRY), protobuf(wrappers_pb2.Int64Value, REGISTRY), "removed or renamed"),
         (aggregated, protobuf(duration_pb2.Duration, REGISTRY), protobuf(empty_pb2.Empty, REGISTRY), "was removed"),
         (counted_by, lambda row: row["city"], lambda row: row["country"], "selected or partitioned by other functions"),
+        (mapped, lambda row: (row["city"], row), lambda row: (row["country"], row), "now computes other keys"),
+        (mapped, lambda key, row: (key.lower(), 1), lambda key, row: (f"{key}:{row['city']}", 1), "now computes other keys"),
         (sessions, 1_000, 2_000, "gap"),
         (suppressed, True, False, "would never be emitted"),
         (regrouped, False, True, "subtract"),
@@ -142,6 +148,20 @@ def test_edit_is_incompatible(build, first, second, reason):
 def test_edit_is_compatible(build, first, second):
     comparison = compare(build, first, second)
     assert (comparison.problems(), comparison.verdicts["store"].status, comparison.verdicts["store"].notes) == ([], "kept", [])
+
+
+@pytest.mark.parametrize(
+    "edited",
+    [
+        lambda order: (order["city"].lower(), {"cents": max(order["cents"], 0), "tags": (1, order["tag"])}),
+        lambda row: (row["city"].lower(), row["cents"] or 0),
+        lambda row: (row["city"].lower(), [item * 2 for item in row for other in row]),
+    ],
+)
+def test_map_that_changes_only_its_values_is_noted(edited):
+    comparison = compare(mapped, lambda row: (row["city"].lower(), row["cents"]), edited)
+    assert comparison.problems() == []
+    assert "a function before the store store was changed" in comparison.verdicts["store"].notes[0]
 
 
 def test_changed_function_or_constant_is_noted():

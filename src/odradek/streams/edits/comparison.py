@@ -39,9 +39,17 @@ def incompatibilities(holder: Holder, old: Manifest, additional_retention_ms: in
         yield f'{label} would not emit its open windows with less grace or retention, or without emit="close"'
     if old.origin is not None and new.origin is not None:
         yield from _program_problems(holder, spec, old, is_same_python=old.origin.python == new.origin.python)
+        if old.origin.python == new.origin.python and _maps_other_keys(old.origin.mapped_keys, new.origin.mapped_keys):
+            yield f"a map before {label} now computes other keys than those of the stored entries"
         copies_input = spec.kind == "join-window" or any(source.is_table for source in holder.inputs)
         if copies_input and set(old.origin.inputs).isdisjoint(new.origin.inputs):
             yield f"{label} was computed from other input topics"
+
+
+def _maps_other_keys(before: tuple[int, ...], after: tuple[int, ...]) -> bool:
+    """A map can be added or removed, and the key of a longer function is unknown. `function_edits` reports those."""
+    is_known = all(before) and all(after)
+    return is_known and len(before) == len(after) and sorted(before) != sorted(after)
 
 
 def _program_problems(holder: Holder, spec: StoreSpec, old: Manifest, *, is_same_python: bool) -> Iterator[str]:

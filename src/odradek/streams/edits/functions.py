@@ -12,6 +12,7 @@ import zlib
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from functools import partial
+from itertools import accumulate
 from types import BuiltinFunctionType, CodeType, FunctionType, MethodDescriptorType, MethodType
 from typing import Any, Final
 
@@ -92,6 +93,30 @@ def code_checksum(functions: Iterable[Any], *, with_constants: bool) -> int:
     return checksum([list(_described(function, with_constants, set())) for function in functions])
 
 
+def key_checksum(mapper: Any) -> int:
+    """Covers the key's expression in a function that only returns `(key, value)`. It is zero for any other function."""
+    if not isinstance(mapper, FunctionType):
+        return 0
+    instructions = [found for found in dis.get_instructions(mapper) if found.opname not in _PADDING]
+    has_statements = any(found.opcode in dis.hasjrel or found.opname.startswith(("STORE_", "POP_TOP")) for found in instructions)
+    if has_statements or [(found.opname, found.arg) for found in instructions[-2:]] != [("BUILD_TUPLE", 2), ("RETURN_VALUE", None)]:
+        return 0
+    depths = list(accumulate(dis.stack_effect(found.opcode, found.arg) for found in instructions[:-2]))
+    # The key is complete when it is alone on the stack for the last time. Newer Pythons can load it together with a part of the value.
+    if 1 not in depths:
+        return 0
+    key_length = len(depths) - depths[::-1].index(1)
+    key = [found for found in instructions[:key_length] if found.opname not in ("COPY_FREE_VARS", "MAKE_CELL")]
+    return checksum([_key_operation(found, mapper.__code__) for found in key]) & 0xFFFF
+
+
+def _key_operation(instruction: dis.Instruction, code: CodeType) -> object:
+    """The instruction that loads a parameter depends on whether the value's expression captures it."""
+    if instruction.opname.startswith(("LOAD_FAST", "LOAD_DEREF")) and instruction.argval in code.co_varnames:
+        return code.co_varnames.index(instruction.argval)
+    return list(_operations([instruction]))
+
+
 def _described(function: Any, with_constants: bool, seen: set[int]) -> Iterator[object]:
     if id(function) in seen or len(seen) >= _FUNCTIONS_MAX:
         return
@@ -138,7 +163,11 @@ def _outer_values(function: FunctionType, instructions: list[tuple[str, object]]
 
 
 def _instructions(code: CodeType) -> Iterator[tuple[str, object]]:
-    for instruction in dis.get_instructions(code):
+    return _operations(dis.get_instructions(code))
+
+
+def _operations(instructions: Iterable[dis.Instruction]) -> Iterator[tuple[str, object]]:
+    for instruction in instructions:
         operation, operand = instruction.opname, instruction.argval
         if operation in _PADDING:
             continue

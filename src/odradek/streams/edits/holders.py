@@ -10,7 +10,7 @@ from typing import Any, Final, final
 
 from msgspec.structs import replace
 
-from odradek.streams.edits.functions import application_functions, checksum, code_checksum
+from odradek.streams.edits.functions import application_functions, checksum, code_checksum, key_checksum
 from odradek.streams.edits.manifest import NO_LOG, OWN_LOG, REPARTITION, SOURCE_LOG, Computation, Manifest, Origin
 from odradek.streams.edits.shapes import Shape, shape_of
 from odradek.streams.processors import sequences, stateless
@@ -77,6 +77,11 @@ def list_holders(topology: Topology, settings: StreamsSettings, *, is_detailed: 
 
 def _function_of(node: Node) -> object:
     return node.operator.func if isinstance(node, ProcessorNode) and isinstance(node.operator, partial) else None
+
+
+def _mapped_key(node: ProcessorNode) -> int:
+    functions = application_functions(node.operator)
+    return key_checksum(functions[0]) if len(functions) == 1 else 0
 
 
 def _own_store(node: Node) -> StoreSpec | None:
@@ -227,6 +232,7 @@ class _Graph:
         sinks = [node.topic for node in self._reached(writers, self._children) if isinstance(node, SinkNode)]
         outputs = {topic for topic in sinks if isinstance(topic, str) and topic not in self._topology.internal_topics}
         functions = [found & 0xFFFF for node in upstream if (found := self._checksum(node, True))]
+        maps = [node for node in upstream if isinstance(node, ProcessorNode) and _function_of(node) is stateless.map_records]
         return Origin(
             number=generated_number(program_name),
             timed_number=generated_number(timed[0]) if timed else -1,
@@ -237,6 +243,7 @@ class _Graph:
             # The farthest are listed, so that a step that is added near the store hides none.
             upstream_functions=tuple(functions[-_LISTED_MAX:]),
             key_changes=sum(_function_of(node) in _KEY_CHANGERS for node in upstream),
+            mapped_keys=tuple(map(_mapped_key, maps[-_LISTED_MAX:])),
         )
 
 

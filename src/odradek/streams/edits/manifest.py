@@ -40,6 +40,8 @@ class Origin(msgspec.Struct, array_like=True, frozen=True):
     upstream_functions: tuple[int, ...]
     # The number of preceding steps that can change a key.
     key_changes: int
+    # The `key_checksum` of each preceding `map`.
+    mapped_keys: tuple[int, ...] = ()
 
 
 class Computation(msgspec.Struct, array_like=True, frozen=True):

@@ -23,6 +23,7 @@ from odradek.streams.topology.names import generated_number
 from odradek.streams.topology.topology import Topology
 
 KEPT, RESTORED, NEW, REMOVED, INCOMPATIBLE = "kept", "restored", "new", "removed", "incompatible"
+DELETED_CHANGELOG: Final = "its changelog was deleted, so it starts empty"
 _HOLDS_RESULTS: Final = ("suppression", "join-unmatched", "join-buffer")
 _UNDECLARED: Final = "(if a function has hidden the type, annotate its result, or pass key= and value=)"
 _UNCOMMITTED: Final = (
@@ -138,7 +139,7 @@ class Comparison:
             verdict.notes += [f"{edit}; that applies only to new records" for edit in function_edits(holder, old)]
         verdict.notes = list(dict.fromkeys(verdict.notes)) if manifests else [_NO_MANIFEST]
         if any(old.log == OWN_LOG for old in manifests) and deployed.changelog(holder.name) not in deployed.partition_counts:
-            verdict.notes.append("its changelog was deleted, so it starts empty")
+            verdict.notes.append(DELETED_CHANGELOG)
         if (new := holder.manifest.origin) and any(old.origin and old.origin.python != new.python for old in manifests):
             verdict.notes.append("it was deployed with another Python version, so its functions cannot be compared")
         if UNKNOWN in (holder.key_serde, holder.value_serde):

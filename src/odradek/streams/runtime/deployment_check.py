@@ -14,7 +14,7 @@ from odradek.streams.assignment.partitions import AssignmentError, SubtopologyTo
 from odradek.streams.assignment.topology_change import IncompatibleTopology, unused_topics
 from odradek.streams.edits.deployed import LOST_INPUT, Deployed
 from odradek.streams.edits.manifest import SUMMARY_PREFIX, manifest_key
-from odradek.streams.edits.verdicts import INCOMPATIBLE, NEW, Comparison, Move
+from odradek.streams.edits.verdicts import DELETED_CHANGELOG, INCOMPATIBLE, NEW, Comparison, Move
 from odradek.streams.runtime.clients import Clients
 from odradek.streams.runtime.internal_topics import InternalTopics, report_incompatibility
 from odradek.streams.runtime.key_placement import has_misplaced_key
@@ -95,7 +95,8 @@ class DeploymentCheck:
         deployed = comparison.deployed
         for name, verdict in comparison.verdicts.items():
             # The tasks report the notes about the stores that they have committed.
-            if verdict.notes and not deployed.partitions_with(name) and any(deployed.values.values()):
+            is_added = not deployed.partitions_with(name) and any(deployed.values.values())
+            if (verdict.notes and is_added) or DELETED_CHANGELOG in verdict.notes:
                 log.warning("a store may lack earlier records: %s", "; ".join(verdict.notes), extra={"store": name})
         for name, deployed_name in comparison.topology.deployed_names.items():
             log.info("an unnamed store or topic keeps its deployed name", extra={"generated": name, "deployed": deployed_name})
