@@ -80,3 +80,22 @@ def test_the_keys_of_a_quiet_topic_expire_with_an_idle_timeout():
         assert driver.read_values("out") == ["row"]
         driver.advance(1)
         assert driver.read_pairs("out") == [("a", None)]
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "is_doubtful"),
+    [
+        pytest.param([500], [0], True, id="a gap is hidden"),
+        pytest.param([0, 150], [75], True, id="a gap is created"),
+        pytest.param([0, 90], [50], False, id="the order does not matter"),
+    ],
+)
+def test_an_aggregate_warns_if_the_order_of_partitions_decides_where_it_starts_again(first, second, is_doubtful, caplog):
+    app = Streams("app")
+    app.stream("in", value=str).group_by(lambda word: word, key=str).count(TTL)
+    with app.test(partitions=2) as driver:
+        for partition, timestamps in enumerate([first, second]):
+            for timestamp in timestamps:
+                driver.send("in", "word", timestamp=timestamp, partition=partition)
+        driver.table("rows")
+    assert ("arrive out of order from several partitions" in caplog.text) == is_doubtful

@@ -17,6 +17,10 @@ from odradek.streams.stores.segmented import SegmentedStore
 from odradek.streams.stores.store import Change, StoreSpec, TableStore
 
 _EXPIRED = "the join needs a window that has left its table, so results can be missing; set a longer Materialized(retention=)"
+_UNORDERED_TTL = (
+    "the records of a key arrive out of order from several partitions, so its aggregate may start again at other records "
+    "than its TTL specifies; use session windows, or a TTL that is longer than the lag between the partitions"
+)
 
 
 class Getter(Protocol):
@@ -116,11 +120,14 @@ class TableOperator(ABC):
         if not isinstance(store, ExpiringStore):
             return process
         context, write, sends_old = node.context, self.writer(node), self.sends_old
+        # The latest expiry of a row that a record deleted ahead of the clock. An earlier record could have kept that row alive.
+        early_expiry = -1
 
         def delete(key: Any) -> None:
             write(key, None, value_of(store.read(key)) if sends_old else None, context.timestamp)
 
         def process_expiring(key: Any, value: Any) -> None:
+            nonlocal early_expiry
             if key is None or value is None:
                 process(key, value)
                 return
@@ -131,7 +138,11 @@ class TableOperator(ABC):
                 context.load((None, row_timestamp + store.ttl_ms, ()))
                 delete(key)
                 context.load(saved)
-                row_timestamp = None
+                early_expiry, row_timestamp = max(early_expiry, row_timestamp + store.ttl_ms), None
+            if not replaces_rows and row_timestamp is not None and timestamp < row_timestamp and not store.has_expired(timestamp):
+                may_hide_gap = timestamp + store.ttl_ms <= row_timestamp
+                if may_hide_gap or store.clock <= timestamp < early_expiry:
+                    node.warn_once(_UNORDERED_TTL)
             if store.has_expired(timestamp) and (replaces_rows or row_timestamp is None):
                 node.drop("expired")
                 if row_timestamp is not None:
