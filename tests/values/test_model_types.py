@@ -19,6 +19,7 @@ from odradek.schema.parsed_schema import SchemaType
 from odradek.serde import Digits, JsonSchemaSerde, Schema
 from odradek.serde.json_classes import JsonClass
 from odradek.sql import connect
+from odradek.streams import Streams
 from odradek.tables.layout import Form, Layout
 from odradek.testing import Kafka
 from tests.sampling import random_seed
@@ -258,3 +259,39 @@ def test_export_keeps_the_bytes_of_text_that_does_not_fit_its_column(usual, othe
         table = layout.arranged(records(usual, other))
         assert table["value"].to_pylist() == [expected, {"item": None}], other
         assert table["value_bytes"].to_pylist() == [None, json.dumps({"item": other}).encode()]
+
+
+class Lease(pydantic.BaseModel):
+    length: timedelta
+    code: str = "P2Y"
+
+
+@pytest.mark.parametrize("writer", ["client", "streams", "release"])
+def test_a_year_of_a_timedelta_has_365_days(writer, sql, send, address):
+    topic = f"leases_{writer}"
+    leases = [Lease(length=timedelta(days=days, seconds=seconds)) for days, seconds in [(365, 0), (400, 1.5), (-800, 3)]]
+    if writer == "client":
+        send(topic, Lease, leases)
+    elif writer == "streams":
+        app = Streams("leases")
+        app.stream("in", value=Lease).to("out")
+        with app.test() as driver:
+            for lease in leases:
+                driver.send_raw("in", lease.model_dump_json().encode())
+            send(topic, bytes, [record.value for record in driver.read_raw("out")])
+    else:
+        send(topic, JsonSchemaSerde(address, unmarked_schema(Lease)), [lease.model_dump(mode="json") for lease in leases])
+        JsonSchemaSerde(address, Lease).prepare(topic)
+
+    rows = sql.execute(f"SELECT extract(epoch FROM length), code FROM {topic} ORDER BY rowoffset")
+    assert list(map(tuple, rows)) == [(lease.length.total_seconds(), lease.code) for lease in leases]
+
+
+def test_declared_struct_reads_the_duration_of_a_model_in_any_case(sql, send, address):
+    class Contract(pydantic.BaseModel):
+        Terms: pydantic.create_model("Terms", Length=(timedelta, ...))
+
+    send("contracts", JsonSchemaSerde(address, unmarked_schema(Contract)), [{"Terms": {"Length": "P1Y"}}])
+    JsonSchemaSerde(address, Contract).prepare("contracts")
+    sql.execute("CREATE STREAM contracts (terms STRUCT<length INTERVAL>) WITH (KAFKA_TOPIC='contracts', VALUE_FORMAT='JSON_SR')")
+    assert list(map(tuple, sql.execute("SELECT (terms).length FROM contracts"))) == [(timedelta(days=365),)]

@@ -55,7 +55,7 @@ def marked_values(schema: dict[str, Any], class_name: str) -> Convert | None:
     def rule(type_: Type) -> Convert | None:
         marked = typed_text.marked_type(type_)
         if marked is typed_text.DURATION:
-            return _without_years
+            return typed_text.without_years
         if marked is typed_text.INSTANT:
             return partial(_reported, _lacks_offset, class_name, "SQL and exports read a datetime without a time zone as UTC")
         if marked is typed_text.LOCAL_TIME:
@@ -75,14 +75,6 @@ def _converted(convert: Convert, value: Any) -> Any:
         return convert(value)
     except (TypeError, AttributeError):
         return value
-
-
-def _without_years(text: Any) -> Any:
-    """pydantic writes 365 days as `P1Y`, which SQL reads as twelve months."""
-    try:
-        return typed_text.duration_text(typed_text.parse_duration(text)) if isinstance(text, str) and "Y" in text else text
-    except ValueError:
-        return text
 
 
 def _lacks_offset(text: str) -> bool:

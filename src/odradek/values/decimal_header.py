@@ -12,6 +12,7 @@ from contextlib import suppress
 from typing import Any, Final
 
 from odradek.values.model import Field, Type
+from odradek.values.typed_text import parse_decimal
 
 DECIMALS_HEADER: Final = "__odradek.decimals"
 PRECISION: Final = 38
@@ -49,3 +50,22 @@ def declared_decimal(headers: Sequence[Any]) -> Type | None:
         return Type("decimal", properties={DECIMALS_HEADER: True})
     scales = [one for one in headers if type(one) is int and 0 <= one <= PRECISION]
     return Type("decimal", precision=PRECISION, scale=max(scales), properties={DECIMALS_HEADER: True}) if scales else None
+
+
+def fitted(scales: Any, value: Any) -> Any:
+    """Return the part of a parsed header that is true of a JSON value, or None. A number with more digits gets `ANY_SCALE`."""
+    if value is None:
+        return scales
+    if isinstance(value, list):
+        parts = [fitted(scales, item) for item in value]
+        return next((part for part in parts if part != scales or type(part) is not type(scales)), scales)
+    if isinstance(scales, dict) and isinstance(value, dict):
+        fields = {name: fitted(scale, value[name]) for name, scale in scales.items() if name in value}
+        return {name: scale for name, scale in fields.items() if scale is not None} or None
+    if not isinstance(scales, int) or type(value) not in (str, int):
+        return None
+    try:
+        exponent = int(parse_decimal(value).as_tuple().exponent)
+    except ValueError:
+        return None
+    return scales if -exponent <= scales else ANY_SCALE

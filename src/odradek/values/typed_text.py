@@ -143,3 +143,11 @@ def duration_text(duration_us: int) -> str:
     sign = "-" if duration_us < 0 else ""
     fraction_text = f".{fraction:06}".rstrip("0") if fraction else ""
     return f"{sign}P{days}DT{seconds}{fraction_text}S"
+
+
+def without_years(text: Any) -> Any:
+    """pydantic writes 365 days as `P1Y`, which SQL reads as twelve months. Any other value is returned as it is."""
+    try:
+        return duration_text(parse_duration(text)) if isinstance(text, str) and "Y" in text else text
+    except ValueError:
+        return text

@@ -5,19 +5,19 @@ from __future__ import annotations
 import dataclasses
 import math
 import typing
-from collections import deque
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from typing import Any
 
 import msgspec
 
-from odradek.client.formats.json_format import is_numpy_scalar, is_pydantic_model
+from odradek.client.formats.json_format import is_numpy_scalar, is_pydantic_model, parts_of
+from odradek.client.formats.model_durations import with_durations_in_days
 from odradek.client.formats.type_formats import TypeFormat
 
 
 def checked_encoder(type_format: TypeFormat, *, is_key: bool) -> Callable[[Any], bytes]:
     """The encoder raises TypeError or ValueError. It reads each value back, unless pydantic has validated the instance."""
-    encode = type_format.encode_key if is_key else type_format.encode_value
+    encode = type_format.encode_key if is_key else with_durations_in_days(type_format.encode_value)
     kind, decode = type_format.kind, type_format.decode
     is_model = is_pydantic_model(kind)
     required_class = _record_class(kind)
@@ -58,19 +58,4 @@ def _count_non_finite(value: Any) -> int:
         return 0
     if isinstance(value, float) or (is_numpy_scalar(value) and value.dtype.kind == "f"):
         return not math.isfinite(value)
-    return sum(map(_count_non_finite, _parts(value)))
-
-
-def _parts(value: Any) -> Iterable[Any]:
-    kind = type(value)
-    if isinstance(value, dict):
-        return value.values()
-    if isinstance(value, list | tuple | set | frozenset | deque):
-        return value
-    if isinstance(value, msgspec.Struct):
-        return msgspec.structs.astuple(value)
-    if dataclasses.is_dataclass(kind):
-        return [getattr(value, field.name, None) for field in dataclasses.fields(kind)]
-    if is_pydantic_model(kind):
-        return [getattr(value, name, None) for name, field in kind.model_fields.items() if not field.exclude]
-    return ()
+    return sum(map(_count_non_finite, parts_of(value)))

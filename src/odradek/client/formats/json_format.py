@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import dataclasses
 import sys
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from functools import partial
 from typing import Any, NamedTuple
 
@@ -41,6 +42,22 @@ def is_pydantic_model(kind: Any) -> bool:
 
 def is_numpy_scalar(value: Any) -> bool:
     return "numpy" in sys.modules and isinstance(value, sys.modules["numpy"].generic)
+
+
+def parts_of(value: Any) -> Iterable[Any]:
+    """The items or fields that are written for a container or an instance of a class."""
+    kind = type(value)
+    if isinstance(value, dict):
+        return value.values()
+    if isinstance(value, list | tuple | set | frozenset | deque):
+        return value
+    if isinstance(value, msgspec.Struct):
+        return msgspec.structs.astuple(value)
+    if dataclasses.is_dataclass(kind):
+        return [getattr(value, field.name, None) for field in dataclasses.fields(kind)]
+    if is_pydantic_model(kind):
+        return [getattr(value, name, None) for name, field in kind.model_fields.items() if not field.exclude]
+    return ()
 
 
 def _encode_custom(value: Any) -> Any:

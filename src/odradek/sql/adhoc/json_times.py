@@ -12,7 +12,7 @@ from odradek.sql.types.sql_types import DATE, INTERVAL, ISO_DATE, TIMESTAMP_TZ, 
 
 _ISO: Final = re.compile(
     r"(\d{4}-(?:0[1-9]|1[0-2])-[0-3]\d)(?:([T ]\d\d:\d\d(?::\d\d(?:\.\d{1,9})?)?)(Z|[+-]\d\d(?::?\d\d)?)?)?"
-    r"|(P(?:-?\d+[YMD])*T(?:-?\d+(?:\.\d+)?[HMS])+)",
+    r"|(-?P(?:-?\d+[YMD])*T(?:-?\d+(?:\.\d+)?[HMS])+)",
     re.ASCII,
 )
 # By the last group that matches. A column has the latest type of its values.

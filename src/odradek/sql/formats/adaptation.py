@@ -8,7 +8,7 @@ from typing import Any, Final
 import msgspec
 
 from odradek.serde.resolution import time_conversion
-from odradek.sql.formats.marked_text import MarkedText, text_writer
+from odradek.sql.formats.marked_text import DURATION_TEXT, MarkedText, text_writer
 from odradek.sql.formats.scalars import INTEGER_RANGES, fit_decimal, in_range, scalar_text
 from odradek.sql.formats.standard_values import from_number, from_text, to_text
 from odradek.sql.functions.iso_time import parse_timestamp
@@ -27,6 +27,7 @@ from odradek.sql.types.sql_types import (
 )
 from odradek.values import model
 from odradek.values.conversion import Convert, chained, nullable
+from odradek.values.typed_text import without_years
 
 # The type of a part of a schema that SQL cannot represent, such as a record that contains itself.
 UNSUPPORTED: Final = Primitive("UNSUPPORTED")
@@ -86,6 +87,8 @@ def adapter(source: SqlType, target: SqlType, *, is_writing: bool = False, path:
     """
     if source == target:
         return None
+    if source == DURATION_TEXT:
+        return chained(without_years, adapter(STRING, target))
     if isinstance(target, MarkedText):
         return text_writer(source, target) or adapter(source, target.plain, is_writing=is_writing, path=path)
     if isinstance(source, StructType) and isinstance(target, StructType):

@@ -22,6 +22,7 @@ from odradek.sql.errors import FormatError, SqlError
 from odradek.sql.formats.adaptation import EMBEDDED, MICROSECOND_TIMES, adapter
 from odradek.sql.formats.generated_schemas import generated_schema
 from odradek.sql.formats.json_format import bare_json_reader, decode_json, json_reader, json_writer
+from odradek.sql.formats.marked_text import DURATION_TEXT, has_marked_duration
 from odradek.sql.formats.plain_formats import delimited_reader, delimited_writer, kafka_reader, kafka_writer, text_reader, text_writer
 from odradek.sql.formats.registered_formats import RegisteredFormat, subject_of
 from odradek.sql.formats.registry import SchemaRegistry
@@ -32,6 +33,7 @@ from odradek.sql.formats.time_counts import with_parts
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import (
     BIGINT,
+    INTERVAL,
     JSON,
     JSONB,
     NUMERIC,
@@ -126,6 +128,11 @@ class Formats:
         if spec.uses_registry and columns:
             self._registered(spec, topic, is_key).register(_record_type(spec, columns), dry_run=dry_run, if_absent=if_absent)
 
+    def _has_durations_of_class(self, spec: FormatSpec, types: Sequence[SqlType], topic: str, is_key: bool) -> bool:
+        """Other producers and earlier releases write such a duration as pydantic does, with years of 365 days."""
+        has_interval = any(INTERVAL in nested_types(sql_type) for sql_type in types)
+        return has_interval and self.registry is not None and has_marked_duration(self._registered(spec, topic, is_key).pinned_type())
+
     def reader(self, spec: FormatSpec, columns: Sequence[Column], topic: str, is_key: bool, used: Collection[str] | None = None) -> Reader:
         """Return the function that converts bytes to a row, or to None if they encode null. Columns that are not `used` may be None."""
         assert not spec.is_debezium, "change events need `part_reader`"
@@ -137,6 +144,11 @@ class Formats:
             quoted = [replace(one, type=with_leaves(one.type, lambda part: STRING if part in (JSON, JSONB) else part)) for one in columns]
             if quoted != list(columns) and not _embeds_documents(spec):
                 read_texts, parse = self.reader(spec, quoted, topic, is_key, used), _guarded(_row_adapter(quoted, columns), fail)
+                return lambda data, headers=(): parse(read_texts(data, headers))
+
+            if spec.name == "JSON_SR" and self._has_durations_of_class(spec, types, topic, is_key):
+                read_texts = self.reader(spec, _with_intervals_as(STRING, columns), topic, is_key, used)
+                parse = _guarded(_row_adapter(_with_intervals_as(DURATION_TEXT, columns), columns), fail)
                 return lambda data, headers=(): parse(read_texts(data, headers))
 
             def reader_of(own: Sequence[Column]) -> Reader:
@@ -202,6 +214,10 @@ class Formats:
 
 def _is_time(sql_type: SqlType) -> bool:
     return is_time(sql_type) or sql_type.base in MICROSECOND_TIMES
+
+
+def _with_intervals_as(text: SqlType, columns: Sequence[Column]) -> list[Column]:
+    return [replace(column, type=with_leaves(column.type, lambda part: text if part == INTERVAL else part)) for column in columns]
 
 
 def _embeds_documents(spec: FormatSpec) -> bool:

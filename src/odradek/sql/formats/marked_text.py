@@ -1,17 +1,17 @@
 """The SQL types of the strings that a class's JSON Schema marks as decimals and times, and their conversion for writing.
 
-Reading needs nothing here, because the JSON format parses a string as its column's type.
+The JSON format parses a string as its column's type. Only a duration is read differently, because a year of a class has 365 days.
 """
 
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, Final
 
 from odradek.sql.functions.standard import intervals, timestamps
 from odradek.sql.types import sql_types as t
 from odradek.values import typed_text
-from odradek.values.conversion import Convert
+from odradek.values.conversion import Convert, conversion
 from odradek.values.model import Type
 
 
@@ -38,6 +38,17 @@ class MarkedText(t.Primitive):
     """A part of a schema that is being written. `plain` is its type without the mark: a string, or a union that ends with one."""
 
     plain: t.SqlType
+
+
+# The text of a `timedelta`.
+DURATION_TEXT: Final = MarkedText("DURATION", t.STRING)
+
+
+def has_marked_duration(root: Type) -> bool:
+    marked: list[Type | None] = []
+    # This visits each part once, even in a type that contains itself.
+    conversion(root, lambda part: marked.append(typed_text.marked_type(part)))
+    return any(type_ is typed_text.DURATION for type_ in marked)
 
 
 def text_writer(source: t.SqlType, target: MarkedText) -> Convert | None:

@@ -15,7 +15,9 @@ from typing import Any, TypeVar
 import msgspec
 
 from odradek.client.formats.json_format import json_functions
+from odradek.client.formats.model_durations import with_durations_in_days
 from odradek.streams.serdes.model_fields import has_varying_default
+from odradek.streams.serdes.output_decimals import with_decimals_header
 from odradek.streams.serdes.record_classes import is_pydantic_model
 from odradek.streams.serdes.round_trip import (
     checked_encoder,
@@ -72,14 +74,24 @@ class JsonSerde(Serde[T]):
         return not has_varying_default(self.declared_type)
 
     def encoder(self, use: SerdeUse) -> Callable[[T], bytes]:
-        encode = self._encode_key if use.is_key else self._encode_value
         if not self._is_read_back:
-            return encode if use.context is None else output_encoder(encode, use.topic, use.context.warnings)
+            return self._output_encoder(use)
+        encode = self._encode_key if use.is_key else self._encode_value
         if use.is_key:
             return checked_encoder(encode, self._decode)
         if self._kind in _UNTYPED:
             return untyped_encoder(encode, self._decode, self._kind, use.topic)
         return flat_struct_encoder(encode, exact_encoder(encode, self._decode, use.topic), self._kind)
+
+    def _output_encoder(self, use: SerdeUse) -> Callable[[T], bytes]:
+        encode = self._encode_key if use.is_key else with_durations_in_days(self._encode_value)
+        if use.context is None:
+            return encode
+        encode = output_encoder(encode, use.topic, use.context.warnings)
+        if use.is_key:
+            return encode
+        kind = self.declared_type
+        return with_decimals_header(encode, kind, use.context, declares_fields=(typing.get_origin(kind) or kind) not in _UNTYPED)
 
     def decoder(self, use: SerdeUse) -> Callable[[bytes], T]:
         return self._decode if isinstance(use, InputUse) or use.is_key else or_tagged(self._decode)
