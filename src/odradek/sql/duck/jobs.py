@@ -80,6 +80,8 @@ class Job:
     spills_distinct: bool = False
     # Makes each join hold its right side in memory and stream its left side.
     keeps_join_order: bool = False
+    # Sends rows while DuckDB computes them, so an error can follow some. Otherwise the worker first holds the whole result in memory.
+    streams_result: bool = False
     setup: Sequence[str] = ()
     # The sequences to create. `run_job` returns those that the query has advanced.
     sequences: Sequence[str] = ()
@@ -181,6 +183,7 @@ def run_job(job: Job, check: Callable[[], None]) -> Generator[pa.Table, None, li
         ),
         "query": job.query,
         "prefix": job.prefix,
+        "streams_result": job.streams_result,
         "setup": job.setup,
         "sequences": job.sequences,
         "inputs": [(one.name, packed(pa.Table.from_batches([], one.schema))) for one in job.inputs],

@@ -222,7 +222,8 @@ def _execute(parent: _Parent, job: dict[str, Any], connection: Any) -> list[str]
     if [statement.type for statement in statements] != [duckdb.StatementType.SELECT]:
         raise duckdb.PermissionException("Only one SELECT statement is allowed.")
     query = job["prefix"] + job["query"] if job["prefix"] else statements[0]
-    for part in _result_parts(connection.execute(query).to_arrow_reader(FIRST_PART_ROWS)):
+    result = connection.sql(query) if job["streams_result"] else connection.execute(query)
+    for part in _result_parts(result.to_arrow_reader(FIRST_PART_ROWS)):
         step = max(1, len(part) * PART_BYTES_MAX // max(1, part.nbytes))
         for start in range(0, max(1, len(part)), step):
             parent.request("rows", rows=part.slice(start, step).combine_chunks())

@@ -210,6 +210,7 @@ class Evaluation:
             query=text,
             user=f"view of {self._user}",
             setup=[*[MACRO] * uses_macro, *program.setup, *statements.tables],
+            streams_result=True,
             inputs=statements.inputs,
             callbacks=list(map(_checked, program.callbacks)),
             spills_distinct=any("count(DISTINCT" in statement for statement in (text, *statements.tables)),
