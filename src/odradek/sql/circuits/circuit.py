@@ -67,7 +67,6 @@ class Circuit:
     def __init__(self, services: Services, database: DatabaseSource, catalog: SourceCatalog, threads: Threads) -> None:
         self.id = database.id
         self.follower = services.followers.of(database)
-        self.pins = self.follower.pins
         self.views: Sequence[CircuitView] = ()
         # They are called when a view has changed, or has entered a frame.
         self.listeners: set[Callable[[], None]] = set()
@@ -117,10 +116,6 @@ class Circuit:
     # For readers
 
     @property
-    def has_views(self) -> bool:
-        return bool(self._live)
-
-    @property
     def front(self) -> Frame | None:
         return self._schedule.front
 
@@ -140,19 +135,6 @@ class Circuit:
     def is_attached(self, view: CircuitView) -> bool:
         """Whether the view is in the last frame that has settled."""
         return self._settled is not None and self._is_in(view, self._settled)
-
-    @property
-    def read_position(self) -> ReadPosition:
-        """The version and each later one include it."""
-        return START if self._settled is None else self._settled.read_position
-
-    def recent(self, sources: Collection[Source]) -> Version | None:
-        """Like `SourceFollower.recent`. None also if one of these views is not at the follower's commit."""
-        latest = self.follower.recent([source for source in sources if source.view is None])
-        settled, version = self._settled, self._version
-        if latest is None or settled is None or version is None or settled.number < self._required_number():
-            return None
-        return None if any(source.name in version.detached for source in sources) else version
 
     async def version_with(self, wanted: Wanted, *, age_ms_max: float, timeout_s: float, at_least: ReadPosition = START) -> Found:
         """Like `SourceFollower.version_with`. A view that cannot reach that commit in time is returned as detached, if it has rows."""
