@@ -1,5 +1,6 @@
 """The pure parts of the row layer: values as text, migrations, the records of views, and comparisons."""
 
+import asyncio
 import math
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
@@ -16,6 +17,7 @@ from odradek.connect.connectors.batching import request_ranges
 from odradek.connect.copying.comparison import Comparison
 from odradek.connect.copying.decoding import Decoded, Failure
 from odradek.connect.copying.job import relation_named
+from odradek.connect.copying.session import Session
 from odradek.connect.copying.shapes import Origin, Shape, holds_all, plan_migration
 from odradek.connect.copying.spellings import Spellings, has_padded_key
 from odradek.connect.copying.state import CopyState, parse_state
@@ -229,3 +231,13 @@ def test_status_counts_the_withheld_rows_of_each_cause():
 )
 def test_table_of_a_job_can_have_any_name_that_fits_only_one(name, expected):
     assert relation_named(name, ["public.orders", "public.items", "sales.items"], "shop") == (expected or name)
+
+
+@pytest.mark.parametrize("is_emptied", [True, False])
+def test_compaction_gap_does_not_restart_the_resend_that_it_has_caused(is_emptied):
+    state = CopyState("owner", "public.items", "topic", OLD, caught_up_ms=0)
+    copy = SimpleNamespace(relation=SimpleNamespace(topic="topic"), state=state, is_emptied=is_emptied)
+    topic = SimpleNamespace(retention=SimpleNamespace(tombstone_ms=86_400_000))
+    session = SimpleNamespace(_retentions={"topic": (topic, math.inf)})
+    asyncio.run(Session._check_tombstones(session, copy))
+    assert state.needs_repair == (not is_emptied)

@@ -255,6 +255,7 @@ class Copies:
             await self._target.rebuild(change, copy.state_text())
             stored = await self._target.inspect(copy.table.name) if self._target.is_readable else None
             state.needs_repair = stored is not None and stored.has_rows
+            copy.is_emptied = not self._target.is_readable
         if not copy.positions:
             await self._skip_deleted_records(copy)
 

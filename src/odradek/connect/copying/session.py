@@ -274,6 +274,9 @@ class Session:
 
     async def _check_tombstones(self, copy: TableCopy) -> None:
         """A copy that was behind for longer than delete.retention.ms may have missed a delete."""
+        if copy.is_emptied:
+            # It has no row to delete. Otherwise the gap that has caused the resend would cause the next one.
+            copy.state.caught_up_ms = wall_clock_ms()
         topic, behind_ms = copy.relation.topic, wall_clock_ms() - copy.state.caught_up_ms
         if copy.state.needs_repair or behind_ms < _TOMBSTONE_MS_MIN:
             return

@@ -34,6 +34,8 @@ class TableCopy:
         # Whether its first copy has come close enough to be written together with the other tables.
         self.has_joined = False
         self.is_dirty = False
+        # Whether this session has emptied a copy that cannot be read, and has written nothing since.
+        self.is_emptied = False
         self.generation = 0
         self.stored_text = ""
         # The relation's shape at the last migration, which is the first thing that a session does before it writes to a copy.
@@ -128,7 +130,7 @@ class TableCopy:
         """Return the record keys that the target has rejected, with the problem."""
         if not changes:
             return []
-        batch = batch_of(self.table, changes)
+        batch, self.is_emptied = batch_of(self.table, changes), False
         rejections = await self._target.write(batch)
         self.state.has_rows = len(batch.upserts) > len(rejections) or (self.state.has_rows and not batch.deletes)
         self.is_dirty = True
