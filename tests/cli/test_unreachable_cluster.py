@@ -27,6 +27,8 @@ NOT_ASKED = {
     "doctor": "it says more",
     "rest": "it starts, and its log and /readyz report the outage",
     "schema breaks": "it asks a registry first",
+    "streams check": "it loads its program first",
+    "streams rebuild": "it loads its program first",
     "streams run": "it waits for the cluster",
     "tier check": "it reads the settings of a node first",
     "worker run": "it loads its program first",
