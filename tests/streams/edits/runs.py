@@ -153,7 +153,9 @@ class _Run:
         if self.pair.edits.keys() != {"steps"} or not all(step in remaining for step in first.steps):
             return False
         needs_manifest = first.table_filter and first.operator != "table_join" if first.operator in TABLES else first.twin
-        return first.logging and not (self.pair.is_released and needs_manifest)
+        former, present = ([kind for kind, _ in version.steps].count("repartition") for version in (first, second))
+        has_alike_repartitions = 0 < former < present
+        return first.logging and not (self.pair.is_released and (needs_manifest or has_alike_repartitions))
 
     async def rebuild(self):
         instance, clients = self.deployment(self.pair.second)
