@@ -229,6 +229,20 @@ def test_a_copy_follows_migrations(url):
     asyncio.run(play())
 
 
+def test_a_copy_follows_a_decimal_that_grows_beyond_eighteen_digits(clickhouse_url):
+    narrow = table_of(("id",), id=INT, amount=RowType("decimal", precision=12, scale=2))
+    key, amount = narrow.columns
+    wide = replace(narrow, columns=(key, Column("amount", RowType("decimal", precision=20, scale=4))))
+
+    async def play():
+        async with opened(clickhouse_url) as target:
+            await target.create(narrow, "first")
+            await apply(target, narrow, [(1, Decimal("1.25"))])
+            await migrate(target, narrow, wide, [(1, Decimal("1.2500"))], retyped=[(amount, wide.columns[1])])
+
+    asyncio.run(play())
+
+
 def test_a_replaced_task_neither_commits_nor_overwrites(url):
     table = table_of(("id",), id=INT, v=TEXT)
 

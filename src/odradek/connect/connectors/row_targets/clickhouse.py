@@ -26,7 +26,7 @@ from odradek.connect.connectors.clickhouse_writer import SYNCHRONOUS, ClickHouse
 from odradek.connect.connectors.row_targets import clickhouse_layout as layouts
 from odradek.connect.connectors.row_targets.clickhouse_layout import DELETED, VERSION, Layout
 from odradek.connect.connectors.row_targets.fitting import encode_storable
-from odradek.connect.copying.target import Rejection, RowTarget, StoredCopy
+from odradek.connect.copying.target import CannotAlter, Rejection, RowTarget, StoredCopy
 from odradek.connect.plugin.errors import ConnectError, RetriableError
 
 log = logging.getLogger("odradek.connect")
@@ -139,10 +139,19 @@ class ClickHouseTarget(RowTarget):
         former, copy = await self._migrating(change)
         location = self.location(change.new.name)
         layout, clauses = layouts.altered_layout(copy.layout, change, uuid4().hex)
-        await self._rename(former, location)
         if clauses:
-            await self._run(f"ALTER TABLE {quoted(self._database, layout.storage)} {', '.join(clauses)}")
+            await self._alter_storage(layout, clauses)
+        await self._rename(former, location)
         await self._switch(location, layout, state, replaces=True)
+
+    async def _alter_storage(self, layout: Layout, clauses: Sequence[str]) -> None:
+        try:
+            await self._run(f"ALTER TABLE {quoted(self._database, layout.storage)} {', '.join(clauses)}")
+        except ConnectError as error:
+            # Some builds convert no decimals of more than 18 digits. ClickHouse checks that before it changes anything.
+            if "(CANNOT_CONVERT_TYPE)" in str(error):
+                raise CannotAlter("ClickHouse cannot convert a column to its new type") from error
+            raise
 
     async def rebuild(self, change: TableChange, state: str) -> None:
         former, copy = await self._migrating(change)
