@@ -14,6 +14,8 @@ from odradek.client.blocking import Consumer
 from odradek.sql import connect
 from odradek.sql.circuits import circuit, publication, publisher
 from odradek.sql.circuits.view_work import ViewWork
+from odradek.sql.copies.table_writer import TableWriter
+from odradek.sql.errors import SqlError
 from odradek.sql.running import circuit_upkeep
 from odradek.sql.server.services import Services
 from tests.access.cluster import acl
@@ -125,6 +127,32 @@ def test_stacked_views_publish_whole_transactions_and_skip_unchanged_inputs(book
     eventually(lambda: books.published("balance")[-1], (7, 6))
     assert (work.change_count, books.refreshed("itemized")) == (processed_count, published)
     assert [topic for (topic, *_) in books.run("SHOW ALL TOPICS") if books.name.upper() in topic and topic.startswith("_")] == []
+
+
+def test_statement_names_the_properties_and_settings_that_a_circuit_ignores(books):
+    books.run("SET 'max.request.size' = '2000000'; CREATE MATERIALIZED VIEW @plain AS SELECT id FROM invoices")
+    assert books.notices == [f"Created materialized view {books.topic('plain')}"]
+
+    books.run("SET 'num.stream.threads' = '2'; SET 'commit.interval.ms' = '5000'")
+    books.run("CREATE MATERIALIZED VIEW @tuned WITH (CONSISTENCY = 'EVENTUAL') AS SELECT id FROM @billed")
+    assert books.notices[:-1] == [
+        "A view of one source always shows whole transactions, although this one has CONSISTENCY = 'EVENTUAL'.",
+        "These settings have no effect on a view of one source, which is not a Streams application: "
+        "commit.interval.ms, num.stream.threads.",
+    ]
+
+
+def test_view_of_a_table_whose_copy_fails_does_not_call_itself_slow(books, monkeypatch):
+    commit = TableWriter.commit
+
+    def failing(self):
+        if self.snapshot.source.name == f"{books.name}.lines".upper():
+            raise SqlError("scripted")
+        return commit(self)
+
+    monkeypatch.setattr(TableWriter, "commit", failing)
+    books.commit()
+    wait_until(lambda: "cannot update its copy" in books.runner("balance").member.obstacle())
 
 
 def test_call_that_does_not_return_detaches_only_its_view_and_the_readers_of_that(books, monkeypatch):

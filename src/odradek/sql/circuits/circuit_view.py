@@ -187,10 +187,13 @@ class CircuitView(Member):
     @property
     def table_problem(self) -> str | None:
         """Why a table that it reads needs the help of a user."""
-        copies = (self._copies.get(table.source.name) for table in self._tables.values())
-        if any(copy is not None and isinstance(copy.failure, UnstorableValue | NoSpace) for copy in copies):
+        if any(isinstance(failure, UnstorableValue | NoSpace) for failure in self._copy_failures()):
             return "the server cannot store its copy of a table that the view reads"
         return self._table_obstacle(Condition.DIFFERENT, _DIFFERENT)
+
+    def _copy_failures(self) -> list[Exception]:
+        copies = (self._copies.get(table.source.name) for table in self._tables.values())
+        return [copy.failure for copy in copies if copy is not None and copy.failure is not None]
 
     def lasting_obstacle(self) -> str | None:
         """Why it will not advance without the help of a user, a retry or a new plan."""
@@ -205,6 +208,8 @@ class CircuitView(Member):
         if (reason := self.lasting_obstacle()) is not None:
             return reason
         for view in (self, *self.ancestors):
+            if view._copy_failures():
+                return "the server cannot update its copy of a table that the view reads; the server's log has the reason"
             if reason := view._table_obstacle(Condition.SETTLING, "a table that it reads is being loaded or repaired"):
                 return reason
         if self.inputs is None:

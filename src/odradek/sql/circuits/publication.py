@@ -17,7 +17,6 @@ from odradek.base.backoff import Backoff, RestartDelays
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import Misuse, OdradekError, SettingError
 from odradek.client import BrokerError, ClientError, Producer, TopicPartition
-from odradek.config.client.producer_settings import PRODUCER_SETTINGS
 from odradek.sql.catalog.databases import DatabaseSource
 from odradek.sql.circuits.circuit import Circuit
 from odradek.sql.circuits.circuit_view import CircuitView
@@ -28,7 +27,7 @@ from odradek.sql.circuits.threads import Threads
 from odradek.sql.circuits.view_output import ViewOutput
 from odradek.sql.server.command_log import is_fenced
 from odradek.sql.server.services import Services
-from odradek.sql.server.settings import VIEW_SETTINGS, SqlSettings
+from odradek.sql.server.settings import VIEW_SETTINGS, SqlSettings, is_producer_setting
 from odradek.sql.server.state import Deployment
 from odradek.sql.views.topology import DEFAULT_SETTINGS
 from odradek.streams.assignment.task_id import HostInfo
@@ -62,14 +61,9 @@ def producer_settings(services: Services, properties: Mapping[str, str]) -> dict
 def publication_group(services: Services, database: DatabaseSource, deployment: Deployment) -> str:
     """It depends only on the view's command, so all servers agree on it."""
     properties = deployment.record.streams_properties
-    overrides = {name: text for name, text in properties.items() if _is_producer_setting(name)}
+    overrides = {name: text for name, text in properties.items() if is_producer_setting(name)}
     digest = hashlib.sha256(repr((database.id, deployment.record.owner, sorted(overrides.items()))).encode()).hexdigest()[:12]
     return f"{services.settings.topic_prefix}circuit_{database.topic_prefix[:100]}_{digest}"
-
-
-def _is_producer_setting(name: str) -> bool:
-    name = name.removeprefix("ksql.streams.")
-    return name.startswith("producer.") or name in PRODUCER_SETTINGS
 
 
 @final

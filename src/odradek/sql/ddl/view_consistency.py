@@ -26,6 +26,8 @@ def with_consistency(view: ViewPlan, old: Source | None, clause: WithClause, cat
     partitions = clause.integer("PARTITIONS", 1) or (existing.partitions if existing else 1)
     stated = clause.choice("CONSISTENCY", ("EVENTUAL", "TRANSACTION"))
     is_in_circuit = circuit_database(view, catalog) is not None
+    if is_in_circuit:
+        view = replace(view, notices=(*view.notices, *_circuit_notices(stated, clause)))
     # A circuit needs no log. During a rolling upgrade, a server of an earlier release runs the same plan, and does.
     has_log = not is_in_circuit or _default_consistency(inputs, partitions) == "TRANSACTION"
     if has_log and (stated or _default_consistency(inputs, partitions)) == "TRANSACTION":
@@ -40,6 +42,14 @@ def with_consistency(view: ViewPlan, old: Source | None, clause: WithClause, cat
     if is_in_circuit or not _has_database_changes(view.topics, catalog):
         return view
     return replace(view, notices=(*view.notices, f"{_PARTIAL}: {_reason(inputs, partitions, is_stated=stated is not None)}"))
+
+
+def _circuit_notices(stated: str | None, clause: WithClause) -> list[str]:
+    if stated == "EVENTUAL":
+        return ["A view of one source always shows whole transactions, although this one has CONSISTENCY = 'EVENTUAL'."]
+    if "TRANSACTION_TOPIC" in clause:
+        return ["TRANSACTION_TOPIC has no effect on a view of one source, which follows that source's transaction topic."]
+    return []
 
 
 def _default_consistency(inputs: Sequence[Source], partitions: int) -> str:

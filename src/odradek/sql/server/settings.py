@@ -14,6 +14,7 @@ from typing import Final, TypeVar, final
 from odradek.base.errors import SettingError
 from odradek.base.java.regex import compile_pattern
 from odradek.config.broker.unknown_names import meant_by
+from odradek.config.client.producer_settings import PRODUCER_SETTINGS
 from odradek.config.declaration import INERT, REFUSED, boolean, integer, listing, long, optional_string, password, string
 from odradek.config.redaction import is_secret, redacted_text
 from odradek.config.setting import Setting
@@ -386,6 +387,19 @@ def normalized(given: Mapping[str, object]) -> dict[str, str]:
 def is_overridable(name: str) -> bool:
     name = _current_name(name)
     return name in OVERRIDABLE or _OVERRIDABLE_STREAMS.fullmatch(name) is not None or _has_no_effect(name)
+
+
+def is_producer_setting(name: str) -> bool:
+    name = name.removeprefix(_STREAMS_PREFIX)
+    return name.startswith("producer.") or name in PRODUCER_SETTINGS
+
+
+def ignored_by_circuit(overrides: Mapping[str, object]) -> list[str]:
+    """The names of a session's settings that tune only a Streams application or its consumers."""
+    # Every view has its own guarantee and starting offset.
+    general = {*VIEW_SETTINGS, "auto.offset.reset"}
+    names = (name for name in normalized(overrides) if _OVERRIDABLE_STREAMS.fullmatch(name))
+    return sorted(name for name in names if name not in general and not is_producer_setting(name))
 
 
 def hidden(name: str, text: str) -> str:

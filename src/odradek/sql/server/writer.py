@@ -43,6 +43,7 @@ from odradek.sql.server.settings import (
     READ_ONLY_TOPICS,
     VIEW_SETTINGS,
     SqlSettings,
+    ignored_by_circuit,
     normalized,
 )
 from odradek.sql.server.sink_cycles import check_no_new_cycle
@@ -373,7 +374,11 @@ async def perform(services: Services, before: State, outcome: Outcome, change: C
         await cluster.create_topic(topic.name, NewTopic(topic.partitions, topic.replicas or -1, topic.settings))
     await asyncio.to_thread(command.register_schemas, change.permissions.formats)
     warnings = [*command.notices, *_format_warnings(command.created)]
-    if is_view and command.start is not None and view_plan_of(command.start).view.transactions:
+    view_plan = view_plan_of(command.start) if is_view and command.start is not None else None
+    if view_plan is not None and view_plan.database is not None:
+        if ignored := ", ".join(ignored_by_circuit(change.overrides)):
+            warnings.append(f"These settings have no effect on a view of one source, which is not a Streams application: {ignored}.")
+    elif view_plan is not None and view_plan.view.transactions:
         warnings += [
             f"A view with CONSISTENCY = 'TRANSACTION' always has {name}={value}, although it is set to {settings.given[name]}."
             for name, value in (("state.backend", "sqlite"), ("num.stream.threads", "1"))
