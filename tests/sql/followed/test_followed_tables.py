@@ -1,5 +1,6 @@
 """The copy of a captured table on a secured server, from its first background pass to its deletion."""
 
+import json
 import shutil
 from contextlib import ExitStack
 from decimal import Decimal
@@ -162,6 +163,22 @@ def test_copy_is_built_without_a_query_and_survives_a_restart_a_compaction_and_a
         path.write_bytes(b"")
     assert shop.rows("stars", "WHERE id = 2") == [(3,)]
     assert shop.build_count == 1
+
+
+def test_default_that_does_not_fit_its_type_stops_only_the_readers_of_its_column(platform, shop):
+    platform.sql.execute(f"CREATE MATERIALIZED VIEW {shop.name}_count AS SELECT count(*) AS orders FROM {shop.orders}")
+    milliseconds = {"type": "long", "logicalType": "timestamp-millis", "connect.name": "io.debezium.time.Timestamp"}
+    beyond_microseconds = MissingValue(json.dumps(milliseconds), b"\x80" * 8 + b"\x01").text
+    shop.describe(COLUMNS | {"until": milliseconds}, CatalogColumn("until", "until", "timestamp(3)", missing_value=beyond_microseconds))
+    platform.worker.publish(shop.name, shop.table)
+    wait_until(lambda: "UNTIL" in dict(platform.sql.execute(f"DESCRIBE {shop.orders}").fetchall()))
+    shop.write([ROW_COUNT], until=0)
+
+    eventually(lambda: shop.rows("count(*)"), [(ROW_COUNT + 1,)])
+    eventually(lambda: platform.sql.execute(f"SELECT * FROM {shop.name}_count").fetchall(), [(ROW_COUNT + 1,)])
+    with pytest.raises(psycopg.Error, match="TEXT COLUMNS"):
+        shop.rows("until")
+    platform.sql.execute(f"DROP MATERIALIZED VIEW {shop.name}_count")
 
 
 def test_lookups_equal_ad_hoc_queries_and_follow_the_table(platform, shop):

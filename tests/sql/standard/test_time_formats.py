@@ -144,3 +144,14 @@ def test_date_column_rejects_a_time_of_day():
 def test_change_event_column_keeps_its_meaning(name, value, declared, text, is_json):
     written = connect_type({"type": "string" if isinstance(value, str) else "int64", "name": f"io.debezium.{name}"})
     assert formatter(declared, BERLIN.zone)(ColumnRules(is_json, False).conversion(written, declared)(value)) == text
+
+
+@pytest.mark.parametrize("is_json", [True, False])
+def test_change_event_time_beyond_64_bits_of_microseconds_does_not_fit(is_json):
+    """No table copy could store it, so it would stop the views that do not read its column."""
+    written = connect_type({"type": "int64", "name": "io.debezium.time.Timestamp"})
+    convert = ColumnRules(is_json, False).conversion(written, t.TIMESTAMP_US)
+    last_day_of_postgres_ms = 9_224_317_929_600_000
+
+    with pytest.raises(ValueError, match="does not fit"):
+        convert(last_day_of_postgres_ms)

@@ -60,7 +60,7 @@ class Upstream:
     problem: str | None = None
     # The names of the tables that inherit from it. A query reads their rows too.
     children: tuple[str, ...] = ()
-    # Each column that the events lack, with the reason.
+    # Each column that the events lack or that cannot be stored, with the reason.
     missing_columns: tuple[tuple[str, str], ...] = ()
     is_mysql: bool = False
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Mapping
 from dataclasses import replace
+from typing import Final
 
 import msgspec
 
@@ -22,7 +23,10 @@ from odradek.sql.ddl.view_bindings import with_followed_views
 from odradek.sql.errors import SqlError
 from odradek.sql.formats.spec import DESCRIBED, MISSING_VALUES, FormatSpec
 from odradek.sql.planner.environment import inferred_column
+from odradek.sql.rows.change_rows import missing_value
 from odradek.sql.types.schema import Column, Schema
+
+_UNFIT_DEFAULT: Final = "it was added with a default that does not fit its type in SQL. List it in the source's TEXT COLUMNS."
 
 
 def changed_catalog(catalog: Catalog, change: SourceChange) -> Catalog:
@@ -117,7 +121,20 @@ def _declared(database: DatabaseSource, table: TableDefinition) -> Source:
             database.name, table.collection, children=children, missing_columns=missing, is_mysql=database.url.kind != POSTGRESQL
         ),
     )
-    return described_source(with_source_types(source, table.source_types), database.collation_ids)
+    return _without_unfit_defaults(described_source(with_source_types(source, table.source_types), database.collation_ids))
+
+
+def _without_unfit_defaults(source: Source) -> Source:
+    """The table's copy cannot store such a column. Its other columns and their views must stay readable."""
+    assert source.upstream is not None, "it is a table of a source"
+    missing, defaults = dict(source.upstream.missing_columns), source.value_format.missing_values
+    for column in source.schema.values:
+        if column.name in defaults:
+            try:
+                missing_value(source, column)
+            except SqlError:
+                missing.setdefault(column.name, _UNFIT_DEFAULT)
+    return replace(source, upstream=replace(source.upstream, missing_columns=tuple(missing.items())))
 
 
 def _column(column: ColumnDefinition) -> Column:

@@ -85,7 +85,12 @@ class ColumnRules(NamedTuple):
             whole, rest = divmod(int(count) * new, old)
             if rest and not may_truncate:
                 raise TruncatedTime(whole)
-            return whole if declared.base in MICROSECOND_TIMES else coerce(whole)
+            if declared.base not in MICROSECOND_TIMES:
+                return coerce(whole)
+            # PostgreSQL's last 30 years fit 64 bits of milliseconds, but not of microseconds.
+            if abs(whole) > _FINITE_MAX:
+                raise ValueError("The time does not fit 64 bits of microseconds")
+            return whole
 
         return convert
 

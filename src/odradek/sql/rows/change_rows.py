@@ -56,17 +56,19 @@ def declared_copy(source: Source, used: Collection[str]) -> Copy:
 
 
 def missing_values(source: Source) -> dict[str, Any]:
-    """By column, the value of the rows whose events lack it, unless that is null. Raises SqlError."""
-    texts, rules = source.value_format.missing_values, ColumnRules(is_json=False, is_key=False)
-    values = {}
-    for column in source.schema.values:
-        if column.name in texts:
-            written, value = _decoded_missing_value(texts[column.name])
-            try:
-                values[column.name] = rules.conversion(written, column.type)(value)
-            except _UNFIT_ERRORS as error:
-                raise SqlError(f"{unfit_text(column.name)} {column.type}. {error}") from error
-    return values
+    """By readable column, the value of the rows whose events lack it, unless that is null. Raises SqlError."""
+    unreadable = dict(source.upstream.missing_columns if source.upstream else ())
+    names = source.value_format.missing_values.keys() - unreadable.keys()
+    return {column.name: missing_value(source, column) for column in source.schema.values if column.name in names}
+
+
+def missing_value(source: Source, column: Column) -> Any:
+    """For a column that has one. Raises SqlError."""
+    written, value = _decoded_missing_value(source.value_format.missing_values[column.name])
+    try:
+        return ColumnRules(is_json=False, is_key=False).conversion(written, column.type)(value)
+    except _UNFIT_ERRORS as error:
+        raise SqlError(f"{unfit_text(column.name)} {column.type}. {error}") from error
 
 
 @lru_cache(SCHEMAS_CACHED)
