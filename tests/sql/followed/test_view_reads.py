@@ -182,6 +182,18 @@ def test_damaged_view_is_computed_again_for_its_reader(bank):
         assert bank.client.execute(query).fetchall() == [(1,)]
 
 
+def test_damage_that_a_reader_has_found_in_earlier_rows_of_a_view_is_repaired(bank):
+    circuits = bank.platform.engine.queries.circuits
+    shop = circuits.of(circuits.serving("BILLED"))
+    assert commits(bank) == {1}
+    earlier = shop.settled.tables["BILLED"]
+    bank.send(*bank.transaction(2))
+    assert commits(bank) == {2}
+    shop._loop.call_soon_threadsafe(shop.report_damage, "BILLED", earlier, "its checksum is wrong")
+    wait_until(lambda: bank.client.execute(SUMS) and (now := shop.settled) and now.tables["BILLED"].build_number != earlier.build_number)
+    assert commits(bank) == {2}
+
+
 def test_topic_has_what_a_select_has_shown_when_a_push_query_starts(bank, monkeypatch):
     monkeypatch.setattr("odradek.sql.reads.tables._FIRST_CATCH_UP_MS", 600_000)
     bank.send(*bank.transaction(2))

@@ -191,11 +191,11 @@ class Circuit:
         return view.state
 
     def report_damage(self, name: str, state: TableState, reason: str) -> None:
-        """A reader has found a damaged file. A view is computed again."""
+        """A reader has found a damaged file. A view is computed again, even if it has advanced since, as it may still have that file."""
         view = self._live.get(name)
         if view is None:
             self.follower.report_damage(name, state, reason)
-        elif view.state is state:
+        elif view.state is not None and view.state.build_number == state.build_number:
             self.discard(view, reason)
 
     def discard(self, view: CircuitView, reason: str) -> None:
