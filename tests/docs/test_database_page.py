@@ -207,7 +207,7 @@ def check_sink_form(pipeline, page, source_url):
     click(page, "Create a sink")
     fill(page, {"Name": "copy", "View, table or source": "crm", "URL": source_url.replace("127.0.0.1", "localhost"), "Password": "s3cret"})
     click(page, "Create")
-    expect(page.locator("dialog[open] .result")).to_contain_text("deals")
+    expect(page.locator("dialog[open] .result")).to_contain_text("would feed its own source")
 
     fill(page, {"URL": url})
     click(page, "Create")
