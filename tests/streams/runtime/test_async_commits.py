@@ -87,7 +87,7 @@ async def test_task_takes_no_input_while_a_call_after_a_store_cannot_start(kafka
     app.stream(kafka.source, value=str).group_by_key().count("counts").to_stream().map_values(str).foreach_async(calls.call)
     instance = await app.start().start()
     (worker,) = await instance.call(lambda worker: worker)
-    await until(lambda: any(task.records_processed >= 2 for task in worker._tasks.running.values()))
+    await until(lambda: worker.has_started and any(task.records_processed >= 2 for task in worker._tasks.running.values()))
     await close_while_held(instance, calls)
     assert (calls.started, await committed_offset(kafka)) == (["1", "2"], 2)
 
