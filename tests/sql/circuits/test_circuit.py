@@ -10,9 +10,10 @@ import psycopg
 import pytest
 
 from odradek.client import NewTopic
+from odradek.client.admin.admin_client import wall_clock_ms
 from odradek.client.blocking import Consumer
 from odradek.sql import connect
-from odradek.sql.circuits import circuit, publication, publisher
+from odradek.sql.circuits import circuit, publication, publisher, resting
 from odradek.sql.circuits.view_work import ViewWork
 from odradek.sql.copies.table_writer import TableWriter
 from odradek.sql.errors import SqlError
@@ -300,6 +301,47 @@ def test_second_server_answers_reads_and_takes_over(books, tmp_path):
             books.run("REFRESH MATERIALIZED VIEW @balance", other)
     books.commit()
     assert books.refreshed("balance") == [(number, number) for number in range(1, 6)]
+
+
+def test_two_servers_divide_the_circuits_and_each_answers_any_read(books, tmp_path, monkeypatch):
+    monkeypatch.setattr(resting, "AWAKE_S", 0.5)
+    monkeypatch.setattr(resting, "ROUND_S", 3_600)
+    platform, others = books.platform, Books(books.platform)
+    settings = {"ksql.schema.registry.url": platform.worker.url}
+    with sql_service(platform.cluster, tmp_path, settings) as second, second.postgres("admin") as second_client:
+        clients = {platform.engine: books.client, second.server.engine: second_client}
+
+        def resting_engines(source):
+            return [engine for engine in clients if all(source.runner(view, engine).member.is_resting for view in ("billed", "balance"))]
+
+        wait_until(lambda: {*resting_engines(books), *resting_engines(others)} == clients.keys())
+        (engine,) = resting_engines(books)
+        runner, client = books.runner("balance", engine), clients[engine]
+        processed_count = runner.member.work.change_count
+        books.commit()
+        committed_ms = wall_clock_ms()
+        eventually(lambda: books.published("balance")[-1], (2, 2))
+        wait_until(lambda: runner.circuit.front.version.position.transactions == runner.view_output.own_position.progress.transactions)
+        assert runner.member.work.change_count == processed_count
+        assert (runner.detachment(), runner.view.lag) == (None, 0)
+        wait_until(lambda: runner.view.complete_ms[books.name.upper()] > committed_ms)
+
+        notices = []
+        client.add_notice_handler(notices.append)
+        assert books.run(f"SELECT * FROM @balance, {books.name}.lines", client) == [(2, 2, 1, 2)]
+
+        wait_until(lambda: resting_engines(books) == [engine])
+        books.commit()
+        eventually(lambda: books.published("balance")[-1], (3, 3))
+        books.run("BEGIN ISOLATION LEVEL REPEATABLE READ", client)
+        assert books.run(f"SELECT sum(cents) FROM {books.name}.lines", client) == [(3,)]
+        assert books.run("SELECT * FROM @balance", client) == [(3, 3)]
+        books.run("COMMIT", client)
+        assert notices == []
+    others.commit()
+    books.commit()
+    assert (books.refreshed("balance")[-1], others.refreshed("balance")[-1]) == ((4, 4), (2, 2))
+    platform.sql.execute(f"DROP SOURCE {others.name} CASCADE")
 
 
 def test_view_is_suspended_while_its_owner_lacks_an_acl(books):

@@ -5,6 +5,7 @@ import random
 
 import pytest
 
+from odradek.sql.circuits.resting import ROUND_S, Resting
 from odradek.sql.circuits.schedule import TURN_S, Member, Schedule
 from tests.sampling import random_seed
 
@@ -19,7 +20,11 @@ class View(Member):
         super().__init__()
         self.parents, self.cost_s, self.finish_s = parents, cost_s, math.inf
 
-    is_stopped = needs_upkeep = False
+    is_stopped = needs_upkeep = is_published_elsewhere = False
+
+    @property
+    def may_rest(self):
+        return self.is_published_elsewhere and self.state is not None
 
     def is_due(self, now_ms):
         return False
@@ -32,6 +37,7 @@ class View(Member):
     def finish(self):
         job, self.job, self.finish_s = self.job, None, math.inf
         self.is_slow = self.inputs is not None and self.cost_s > TURN_S
+        self.busy_s += self.cost_s
         self.state, self.inputs = frozenset().union(*job.inputs.values()), job.inputs
         self.enter(job.frame)
 
@@ -41,12 +47,13 @@ class View(Member):
 
 def run(views):
     """Yield the time after each step."""
-    schedule, now_s = Schedule(), 0.0
+    schedule, resting, now_s = Schedule(), Resting(0.0), 0.0
     schedule.define(views)
     while now_s < END_S:
         for view in views:
             if view.finish_s <= now_s:
                 view.finish()
+        resting.update(views, schedule.front, now_s)
         while schedule.turn_end_s(now_s) is None:
             job, commit = schedule.next_job(now_s), int(now_s / COMMIT_S)
             if (job is None or not job.is_foreground) and (schedule.needs_frame or schedule.front.version != commit):
@@ -84,3 +91,35 @@ def test_view_of_two_slow_views_advances():
     both = View([first, second], 0.001)
     list(run([first, second, both]))
     assert age_s(both) < 10
+
+
+def views_of_another_server(rng, costs_s):
+    views = []
+    for cost_s in rng.sample(costs_s, len(costs_s)):
+        views.append(View(rng.sample(views, min(len(views), rng.randrange(3))), cost_s))
+        views[-1].is_published_elsewhere = True
+    return views
+
+
+@pytest.mark.parametrize("number", range(10))
+def test_views_of_another_server_catch_up_in_rounds_and_for_their_readers(number):
+    rng = random.Random(f"{random_seed()} {number}")
+    views = views_of_another_server(rng, [0.01] * 9 + [0.3])
+    read, unread = rng.choice(views), View([], 0.01)
+    unread.is_published_elsewhere = True
+
+    for now_s in run([*views, unread]):
+        assert all(view.state is None or len(view.state) == 1 for view in views)
+        if now_s > END_S - 5:
+            read.read_s = now_s
+
+    assert age_s(read) < 2
+    assert all(age_s(view) < ROUND_S + 5 for view in (*views, unread))
+    assert unread.busy_s <= unread.cost_s * (1 + END_S / ROUND_S)
+
+
+def test_expensive_rounds_take_a_tenth_of_the_time():
+    views = views_of_another_server(random.Random(random_seed()), [3.0, 2.0])
+    list(run(views))
+    # The first computation, and the rounds after 20 and 70 seconds.
+    assert 15 <= sum(view.busy_s for view in views) <= 20

@@ -23,6 +23,7 @@ from odradek.sql.catalog.model import Source
 from odradek.sql.circuits.circuit_view import CircuitView
 from odradek.sql.circuits.commit_watch import watch_commits
 from odradek.sql.circuits.inputs import InputMismatch, SharedChanges
+from odradek.sql.circuits.resting import Resting
 from odradek.sql.circuits.schedule import TURN_S, Frame, Job, Schedule
 from odradek.sql.circuits.threads import Threads
 from odradek.sql.circuits.topic_rows import load_topic
@@ -49,6 +50,8 @@ _PACE_S_MAX: Final = 0.25
 _WAITING_POLLS_S: Final = Backoff(0.05, 1.0)
 # How long a reader who accepts an earlier commit waits for a view that is advancing.
 REJOIN_WAIT_S: Final = 2.0
+# How long a reader waits for a view that has rested.
+_RETURN_WAIT_S: Final = 30.0
 # A view that has been unable to advance for this long lets go of its inputs.
 RELEASE_MS: Final = 60_000
 # A view is logged as detached after this time, so that a single long job is not.
@@ -73,6 +76,7 @@ class Circuit:
         self._services, self._database, self._catalog, self._threads = services, database, catalog, threads
         self._loop = services.loop
         self._schedule = Schedule()
+        self._resting = Resting(self._loop.time())
         self._live: dict[str, CircuitView] = {}
         self._tables: dict[str, Source] = {}
         # The last frame that has settled, and its version.
@@ -90,7 +94,7 @@ class Circuit:
         self._has_commit = asyncio.Event()
         self._is_closed = False
         self.follower.round_listeners.add(self.wake)
-        watching = watch_commits(services, database.transaction_topic, lambda: list(self._tables.values()), self._has_commit.set)
+        watching = watch_commits(services, database.transaction_topic, self._watched_tables, self._has_commit.set)
         # The first reader's context names its query, which the circuit must not keep.
         self._tasks = [
             asyncio.create_task(work, name=f"sql circuit of {database.name}", context=Context()) for work in (watching, self._feed())
@@ -110,10 +114,36 @@ class Circuit:
         self.views = sorted(views, key=lambda view: len(view.ancestors))
         self._tables = {table.name: table for view in views for table in view.tables}
         self._schedule.define(self.views)
+        self.update_resting()
+
+    def update_resting(self) -> None:
+        """Call this when a view may have to wake."""
+        self._resting.update(self.views, self._schedule.front, self._loop.time())
         self._has_commit.set()
         self.wake()
 
+    def _watched_tables(self) -> list[Source]:
+        return [table for view in self.views if not view.is_resting for table in view.tables]
+
     # For readers
+
+    def note_read(self, views: Collection[CircuitView]) -> bool:
+        """Keep these views awake. Return False if one has rested, so that the reader needs `wake_views`."""
+        now_s = self._loop.time()
+        for view in views:
+            view.read_s = now_s
+        return not any(view.has_rested and not view.is_stopped for view in views)
+
+    async def wake_views(self, views: Collection[CircuitView]) -> None:
+        """Wait until those that have rested have caught up. A view that takes too long, or cannot advance, is then detached."""
+        if self.note_read(views):
+            return
+        deadline_s = self._loop.time() + _RETURN_WAIT_S
+        self.update_resting()
+        while self._loop.time() < deadline_s and any(view.job is not None for view in self.views):
+            if self.note_read([view for view in views if view.lasting_obstacle() is None]):
+                return
+            await self.changed(TURN_S)
 
     @property
     def front(self) -> Frame | None:
@@ -342,6 +372,7 @@ class Circuit:
 
     def _finish(self, view: CircuitView, job: Job, future: asyncio.Future[_Outcome]) -> None:
         view.job, error = None, future.exception()
+        view.busy_s += self._loop.time() - job.started_s
         if view not in self.views:
             view.on_job_end()
             return
@@ -355,8 +386,8 @@ class Circuit:
         view.needs_rows = False
         if isinstance(result, Computed):
             assert job.frame is not None, "it has advanced"
-            # The first computation says little about the cost of a change.
-            view.duration_s = 0.0 if view.inputs is None else self._loop.time() - job.started_s
+            # The first computation says little about the cost of a change, and so does the first one after a rest.
+            view.duration_s = 0.0 if view.inputs is None or view.is_returning else self._loop.time() - job.started_s
             view.is_slow = view.duration_s > TURN_S
             view.accept(result, job.frame, job.inputs)
             self._delays.pop(view, None)
@@ -397,9 +428,10 @@ class Circuit:
         """Request the follower's next version after a commit, while a view waits for a table, and at intervals."""
         polls_s = _WAITING_POLLS_S.delays()
         while True:
-            lacking = (view for view in self.views if view.job is None and not (self.is_attached(view) or view.lasting_obstacle()))
+            awake = [view for view in self.views if not view.is_resting]
+            lacking = (view for view in awake if view.job is None and not (self.is_attached(view) or view.lasting_obstacle()))
             is_waiting = self.follower.is_behind or any(not self._has_inputs(view) for view in lacking)
-            uses_clock = any(view.uses_clock and not view.is_stopped for view in self.views)
+            uses_clock = any(view.uses_clock and not view.is_stopped for view in awake)
             check_s = min(self._database.staleness_limit_ms, STALENESS_WARNING_MS) / _CHECKS_PER_LIMIT / 1_000
             if not is_waiting:
                 polls_s = _WAITING_POLLS_S.delays()
@@ -412,13 +444,24 @@ class Circuit:
                 self._has_commit.clear()
                 await self.note_latest()
             self._needs_tick |= uses_clock and self._loop.time() - self._opened_s >= TICK_S - _PACE_S_MIN
+            self._resting.update(self.views, self._schedule.front, self._loop.time())
+            self._release_resting_views()
             self._tend_detached_views()
             self.wake()
             await asyncio.sleep(self._pace_s)
 
+    def _release_resting_views(self) -> None:
+        """Expensive rounds are rare. The next one then recomputes the view."""
+        front = self._schedule.front
+        for view in self.views:
+            is_idle = view.is_resting and view.job is None
+            if is_idle and front is not None and view.frame is not None and front.now_ms - view.frame.now_ms > RELEASE_MS:
+                view.release()
+
     def _tend_detached_views(self) -> None:
         now_s, front = self._loop.time(), self._schedule.front
-        detached = [view for view in self.views if front is None or not self._is_in(view, front)]
+        missing = (view for view in self.views if front is None or not self._is_in(view, front))
+        detached = [view for view in missing if not view.has_rested or view.lasting_obstacle() is not None]
         self._waiting_since_s = {view: self._waiting_since_s.get(view, now_s) for view in detached}
         self._delays = {view: delays for view, delays in self._delays.items() if view in self._waiting_since_s}
         for view in self._logged.difference(detached).intersection(self.views):

@@ -63,6 +63,7 @@ class CircuitView(Member):
         self.table_names: set[str] = set()
         self.check_owner: Callable[[], None] = lambda: None
         self.on_failure: Callable[[Exception], None] = lambda _: None
+        self.is_published_elsewhere: Callable[[], bool] = lambda: False
         self.denial: str | None = None
         # Whether this engine leaves the view to the servers, because it cannot enforce its owner's ACLs.
         self.is_remote = deployment.record.owner is not None and not services.access.owner(deployment.record.owner).has_acls
@@ -185,6 +186,16 @@ class CircuitView(Member):
         return self.stop_reason is not None
 
     @property
+    def may_rest(self) -> bool:
+        """Any server may have to check the result of a pending replacement."""
+        return self.state is not None and self.phase == "LIVE" and self.is_published_elsewhere()
+
+    @property
+    def has_rested(self) -> bool:
+        """Whether it may be at an earlier commit only because this server has not needed it."""
+        return self.is_resting or self.is_returning
+
+    @property
     def table_problem(self) -> str | None:
         """Why a table that it reads needs the help of a user."""
         if any(isinstance(failure, UnstorableValue | NoSpace) for failure in self._copy_failures()):
@@ -214,6 +225,8 @@ class CircuitView(Member):
                 return reason
         if self.inputs is None:
             return "it is being computed"
+        if self.has_rested:
+            return "it is catching up on this server, where it has not been read lately"
         return "it is slower than its source"
 
     def _table_obstacle(self, condition: Condition, reason: str) -> str | None:

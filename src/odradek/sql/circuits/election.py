@@ -1,45 +1,63 @@
 """Elects the engine that publishes some views: the member of their group that gets the one partition of the source's catalog topic.
 
-The range assignor chooses the first member id, which starts with the client id. That is a hash of the group and the server, so the
-publications spread over the servers, and a restart changes only those of one server. An embedded engine sorts after all servers.
+The publications are dealt to the servers in turn, in the order of their oldest views and of the servers' addresses. An embedded engine is
+elected only if no server is a member.
 """
 
 from __future__ import annotations
 
 import asyncio
-import hashlib
-from collections.abc import Callable, Collection
-from typing import Final
+from collections.abc import Callable, Collection, Mapping, Sequence
+from typing import Final, final
 
 from odradek.client import Consumer, TopicPartition
+from odradek.client.consumer import Assignment, PartitionAssignor, Subscriber
 from odradek.sql.server.cluster import Cluster
 from odradek.streams.assignment.task_id import HostInfo, parse_host
 
 # The client id of an engine that runs inside a shell or a program. It has no endpoint, so it must not take partitions from a server.
 EMBEDDED_CLIENT: Final = "odradek-sql-embedded"
-_SERVER_MARK: Final = "-odradek-sql@"
+_SERVER_PREFIX: Final = "odradek-sql@"
 _POLL_S: Final = 30.0
 
 
-def client_id_of(group: str, endpoint: HostInfo | None) -> str:
-    if endpoint is None:
-        return EMBEDDED_CLIENT
-    return hashlib.sha256(f"{group} {endpoint}".encode()).hexdigest()[:8] + f"{_SERVER_MARK}{endpoint}"
-
-
 def servers_among(client_ids: Collection[str]) -> set[HostInfo]:
-    hosts = (parse_host(client_id.partition(_SERVER_MARK)[2]) for client_id in client_ids if _SERVER_MARK in client_id)
+    hosts = (parse_host(client_id.removeprefix(_SERVER_PREFIX)) for client_id in client_ids if client_id.startswith(_SERVER_PREFIX))
     return set(filter(None, hosts))
 
 
-async def campaign(cluster: Cluster, group: str, topic: str, endpoint: HostInfo | None, on_result: Callable[[bool], None]) -> None:
+@final
+class Election(PartitionAssignor):
+    """`turn` returns the number of the publications that precede this one."""
+
+    name = "odradek-circuit"
+
+    def __init__(self, endpoint: HostInfo | None, turn: Callable[[], int]) -> None:
+        self.endpoint = endpoint
+        self._turn = turn
+
+    def subscription_user_data(self, topics: frozenset[str]) -> bytes | None:
+        return None if self.endpoint is None else str(self.endpoint).encode()
+
+    def assign(self, subscribers: Sequence[Subscriber], partition_counts: Mapping[str, int]) -> Mapping[str, Assignment]:
+        servers = [member for member in subscribers if member.user_data]
+        if servers:
+            servers.sort(key=lambda member: (member.user_data, member.member_id))
+            elected = servers[self._turn() % len(servers)]
+        else:
+            elected = min(subscribers, key=lambda member: member.member_id)
+        return {elected.member_id: Assignment(frozenset(TopicPartition(topic, 0) for topic in partition_counts))}
+
+
+async def campaign(cluster: Cluster, group: str, topic: str, election: Election, on_result: Callable[[bool], None]) -> None:
     """Stay in the group until this is cancelled or raises ClientError. A publisher continues during a rebalance, as it can be fenced."""
+    client_id = EMBEDDED_CLIENT if election.endpoint is None else f"{_SERVER_PREFIX}{election.endpoint}"
     settings = cluster.settings.validated_streams.main_consumer("", 0)
-    settings |= {"group.id": group, "client.id": client_id_of(group, endpoint), "partition.assignment.strategy": "range"}
+    settings |= {"group.id": group, "client.id": client_id}
     settings.pop("group.instance.id", None)
     # It reads no records, so a new partition does not concern it.
     settings.pop("metadata.max.age.ms", None)
-    async with Consumer(None, settings) as consumer:
+    async with Consumer(None, settings, assignors=[election]) as consumer:
 
         def on_assigned(_: Collection[TopicPartition]) -> None:
             consumer.pause(consumer.assignment)

@@ -20,7 +20,8 @@ from odradek.client import BrokerError, ClientError, Producer, TopicPartition
 from odradek.sql.catalog.databases import DatabaseSource
 from odradek.sql.circuits.circuit import Circuit
 from odradek.sql.circuits.circuit_view import CircuitView
-from odradek.sql.circuits.election import campaign, servers_among
+from odradek.sql.circuits.election import Election, campaign, servers_among
+from odradek.sql.circuits.membership import circuit_of
 from odradek.sql.circuits.positions import decode_position
 from odradek.sql.circuits.publisher import CHECK_S, Publisher, TermParts
 from odradek.sql.circuits.threads import Threads
@@ -109,6 +110,7 @@ class Publication:
 
     def add(self, view: CircuitView) -> ViewOutput:
         self.outputs[view] = ViewOutput(view, self._services.loop.time())
+        view.is_published_elsewhere = self._has_other_publisher
         if self._campaign is None and not view.is_remote:
             self._campaign = asyncio.create_task(self._keep_campaigning(), name=f"sql election {self.group}", context=Context())
         self._wake.set()
@@ -129,6 +131,9 @@ class Publication:
     def retry(self, output: ViewOutput) -> None:
         output.retry_s, output.is_foreign = 0.0, None
         self._wake.set()
+
+    def _has_other_publisher(self) -> bool:
+        return not self.is_elected and bool(self.servers - {self._endpoint})
 
     def _on_settled(self) -> None:
         are_new = [output.capture() for output in self.outputs.values()]
@@ -196,13 +201,28 @@ class Publication:
         while True:
             started_s = self._services.loop.time()
             try:
-                await campaign(self._services.cluster, self.group, self._catalog_topic, self._endpoint, self._on_election)
+                election = Election(self._endpoint, self._turn)
+                await campaign(self._services.cluster, self.group, self._catalog_topic, election, self._on_election)
             except (OdradekError, TimeoutError) as error:
                 self._note_failure(error)
             await asyncio.sleep(delays.after_run(self._services.loop.time() - started_s))
 
+    def _turn(self) -> int:
+        """The number of publications with an older view than this one has."""
+        state, earlier = self._services.state, set()
+        for deployment in state.deployments.values():
+            database = circuit_of(state.catalog, deployment.query)
+            if database is None:
+                continue
+            group = publication_group(self._services, database, deployment)
+            if group == self.group:
+                break
+            earlier.add(group)
+        return len(earlier)
+
     def _on_election(self, is_elected: bool) -> None:
         self.is_elected = is_elected
+        self._circuit.update_resting()
         if not is_elected and self._term is not None:
             self._term.cancel()
         for output in () if is_elected else self.outputs.values():

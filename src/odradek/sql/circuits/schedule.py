@@ -60,6 +60,21 @@ class Member:
         self.job: Job | None = None
         self.is_slow = False
         self.started_s = -math.inf
+        # The time that its jobs have taken.
+        self.busy_s = 0.0
+        # See `resting`. After a rest, `return_number` is that of the frame which it has to reach, and otherwise 0.
+        self.is_resting = False
+        self.return_number = 0
+        self.read_s = -math.inf
+
+    @property
+    def may_rest(self) -> bool:
+        """Whether it has rows, and another server publishes it."""
+        raise NotImplementedError
+
+    @property
+    def is_returning(self) -> bool:
+        return self.return_number > 0
 
     @property
     def is_stopped(self) -> bool:
@@ -81,6 +96,8 @@ class Member:
     def enter(self, frame: Frame) -> None:
         assert self.state is not None, "it has a result"
         frame.results[self], self.frame = self.state, frame
+        if frame.number >= self.return_number:
+            self.return_number = 0
 
 
 @final
@@ -157,6 +174,8 @@ class Schedule:
             if inputs == view.inputs and not view.needs_upkeep and not view.is_due(frame.now_ms):
                 view.enter(frame)
                 return self._job_of(view, now_s)
+            if view.is_resting:
+                return None
             is_foreground = frame is self.front and view.inputs is not None and not view.is_slow
             return Job(view, frame, inputs, now_s, is_foreground)
         return None

@@ -162,6 +162,13 @@ class ViewOutput:
         position, clock_ms = frame.version.position, result.changed_ms if self.view.uses_clock else 0
         return own.progress.includes(Progress(position.catalog, position.transactions, result.input_offsets, clock_ms))
 
+    def has_inputs_of(self, frame: Frame) -> bool:
+        """Whether the topic has the result of a frame's tables, which the view itself need not have reached."""
+        own, position = self.own_position, frame.version.position
+        if own is None or own.is_held or own.stopped_at is not None or not frame.version.tables.keys() >= self.view.table_names:
+            return False
+        return own.progress.includes(Progress(position.catalog, position.transactions, self.view.input_offsets(frame)))
+
     def checkpoint_note(self) -> bytes | None:
         """What the next process needs to skip the comparison with the topic. None if there are no rows to keep."""
         writer = self.view.work.writer

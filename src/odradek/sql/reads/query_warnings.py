@@ -15,6 +15,7 @@ from odradek.sql.ddl.view_migrations import replan_cause
 from odradek.sql.ddl.view_query import view_plan_of
 from odradek.sql.errors import SqlError
 from odradek.sql.faults import INCOMPLETE, Finding
+from odradek.sql.running.circuit_runner import CircuitRunner
 from odradek.sql.running.persistent import PersistentQueries
 from odradek.sql.running.runner import QueryRunner
 from odradek.sql.server.processing_log import is_failed_expression, is_failure
@@ -79,6 +80,12 @@ class QueryWarnings:
         with suppress(ClientError, SqlError, StreamsError, TimeoutError):
             await self.of_query(query_id)
             due_times_s[query_id] = max(due_times_s.get(query_id, 0), started_s + _AGE_S_MAX)
+
+    async def wake_views(self, sources: Sequence[str]) -> None:
+        """The faults of a view that has rested on this server are those of an earlier commit."""
+        for runner in map(self._queries.runners.get, self._feeding(sources)):
+            if isinstance(runner, CircuitRunner):
+                await runner.wake()
 
     async def await_stale_views(self, sources: Sequence[str]) -> None:
         """Check a view that seems too stale again. Its last check may only be old, as after an outage of its source."""

@@ -47,6 +47,7 @@ class ReadCheck:
         self._found += findings
 
     async def before_read(self) -> None:
+        await self._warnings.wake_views(self._sources)
         if self.rejects_faults:
             await self._warnings.await_stale_views(self._sources)
         await self._warnings.refresh(self._sources, force=self._needs_latest)

@@ -182,6 +182,8 @@ class StatementTables:
         pin = self._session.pins.get(follower.id)
         if pin is not None:
             return _pinned(pin, wanted)
+        if circuit is not None:
+            await circuit.wake_views([view for view in circuit.views if self._session.is_repeatable or view.name in wanted])
         age_ms_max, timeout_s = self._limits(database)
         required = self._session.required(follower)
         finding = (circuit or follower).version_with(wanted, age_ms_max=age_ms_max, timeout_s=timeout_s, at_least=required)

@@ -42,6 +42,8 @@ class VersionsAtHand:
         circuit = self._queries.circuits.find(database)
         if circuit is None:
             return latest
+        if session.is_repeatable and not circuit.note_read(circuit.views):
+            return None
         now_ms, settled = self._now_ms(), circuit.settled
         if len(tables) < len(sources):
             self._view_read_ms[database.name] = now_ms

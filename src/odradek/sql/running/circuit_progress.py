@@ -52,7 +52,15 @@ class CircuitProgress:
 
     @property
     def _checked_ms(self) -> int:
-        return self._view.checked_ms or self._started_ms
+        published_ms = self._published_complete_ms() if self._view.has_rested else None
+        return max(self._view.checked_ms or self._started_ms, published_ms or 0)
+
+    def _published_complete_ms(self) -> int | None:
+        """The publisher commits no position while the view's tables stay as they are."""
+        output, front = self._output, self._circuit.front
+        if front is not None and not self._view.uses_clock and output.has_inputs_of(front):
+            output.note_complete(front.complete_ms)
+        return output.complete_ms
 
     @property
     def is_backfilling(self) -> bool:
@@ -70,14 +78,18 @@ class CircuitProgress:
 
     @property
     def complete_ms(self) -> dict[str, int]:
-        return {} if self.is_backfilling else self._by_database(self._view.complete_ms)
+        """While it rests, this is how far its publisher is."""
+        if self.is_backfilling:
+            return {}
+        times_ms = [self._view.complete_ms, self._published_complete_ms() if self._view.has_rested else None]
+        return self._by_database(max(filter(None, times_ms), default=None))
 
     @property
     def topic_complete_ms(self) -> dict[str, int]:
         output, result = self._output, self._output.result
         if result is not None and (output.is_foreign or (not self.is_output_held and output.has_published(result))):
             output.note_complete(result.frame.complete_ms)
-        return self._by_database(output.complete_ms)
+        return self._by_database(self._published_complete_ms() if self._view.has_rested else output.complete_ms)
 
     def _by_database(self, time_ms: int | None) -> dict[str, int]:
         return {} if time_ms is None else {self._database.name: time_ms}
@@ -95,8 +107,10 @@ class CircuitProgress:
     @property
     def counts(self) -> Counter[str]:
         """Under the names of `views.problems`."""
-        position = self._output.own_position
-        computed = Counter(position.problems) if self._view.is_remote and position is not None else self._view.problem_counts
+        view, position = self._view, self._output.own_position
+        computed = view.problem_counts
+        if position is not None and (view.is_remote or view.has_rested):
+            computed = Counter(position.problems)
         return computed + Counter(self._output.omitted) if self._output.omitted else computed
 
     @property
@@ -111,7 +125,8 @@ class CircuitProgress:
     def has_commits_until_ms(self, database: str) -> int | None:
         if self._view.state is None:
             return None
-        return self.complete_ms.get(database, self._checked_ms)
+        local_ms = None if self.is_backfilling else self._view.complete_ms
+        return self._by_database(local_ms).get(database, self._view.checked_ms or self._started_ms)
 
     async def has_errors(self) -> bool:
         has_counted = any(count > 0 for count in error_counts(self.counts, ()).values())
@@ -134,12 +149,14 @@ class CircuitProgress:
 
     @property
     def lag(self) -> int:
-        """The offsets of the tables behind it that this server has applied, and the view has not."""
+        """The offsets of the tables behind it that this server has applied, and the view has not. A resting one has its publisher's."""
         view, tables = self._view, self._circuit.follower.tables
         if view.is_remote or (view.frame is not None and view.frame is self._circuit.front):
             return 0
         states = filter(None, (tables[name].latest for name in view.table_names if name in tables))
         reached = view.released_offsets if view.frame is None else view.input_offsets(view.frame)
+        if view.has_rested and (position := self._output.own_position) is not None:
+            reached = max(reached, position.progress.input_offsets)
         return max(sum(sum(state.snapshot.progress.record_ends.values()) for state in states) - reached, 0)
 
     async def measure(self) -> tuple[int, int]:
@@ -153,10 +170,12 @@ class CircuitProgress:
         view, circuit = self._view, self._circuit
         if view.lasting_obstacle() is not None:
             return None
+        await circuit.wake_views([view])
         number = await circuit.latest_number(ticks=any(member.uses_clock for member in (view, *view.ancestors)))
         while (result := self._output.result) is None or result.frame.number < number:
             if not is_wanted() or view.lasting_obstacle() is not None:
                 return None
+            circuit.note_read([view])
             await circuit.changed(_POLL_S)
         return result
 

@@ -175,7 +175,10 @@ class CircuitRunner(Runner):
         return super()._retyped_inputs() or of_values
 
     def evidence(self) -> object | None:
+        """Each small read calls this, which keeps the view awake."""
         member = self.member
+        if not self.circuit.note_read([member]):
+            return None
         if self.has_failed or self.view.is_backfilling or member.is_remote or member.is_outdated or member.mismatch:
             return None
         return self.denial, dict(self.view.counts), tuple(member.table_findings), tuple(self.warnings)
@@ -190,4 +193,10 @@ class CircuitRunner(Runner):
 
     def detachment(self) -> str | None:
         """Why the view is at an earlier commit than its source, if it is."""
-        return None if self.member.is_remote or self.circuit.is_attached(self.member) else self.member.obstacle()
+        member = self.member
+        if member.is_remote or self.circuit.is_attached(member):
+            return None
+        return member.lasting_obstacle() if member.has_rested else member.obstacle()
+
+    async def wake(self) -> None:
+        await self.circuit.wake_views([self.member])
