@@ -19,6 +19,7 @@ from odradek.sql.copies.table_writer import TableWriter
 from odradek.sql.errors import SqlError
 from odradek.sql.running import circuit_upkeep
 from odradek.sql.server.services import Services
+from odradek.sql.views.encoding import pack
 from tests.access.cluster import acl
 from tests.access.sql_service import sql_service
 from tests.sql.followed.test_followed_tables import platform as platform
@@ -284,6 +285,23 @@ def test_replacement_moves_a_view_and_its_readers_out_of_the_circuit_and_back(bo
     assert books.refreshed("balance")[-1] == (5, 5)
     assert books.run("SELECT * FROM @charged") == [(1, 5)]
     books.run("DROP TABLE @fees")
+
+
+def test_mixed_view_that_an_earlier_release_was_still_loading_is_rebuilt(books, monkeypatch):
+    monkeypatch.setattr(Services, "formats_of", lambda self, *_: self.formats)
+    books.run("CREATE TABLE @fees (id int PRIMARY KEY, fee int); INSERT INTO @fees VALUES (1, 10)")
+    books.run("CREATE MATERIALIZED VIEW @mixed AS SELECT i.id, cents + fee AS cents FROM invoices i JOIN @fees f ON f.id = i.id")
+    assert books.refreshed("mixed") == [(1, 11)]
+    loading = books.runner("mixed").deployment
+
+    # With this record, a reader of release 0.5 has reported that the first table's copy has the rows before offset 1.
+    key = pack((loading.query.plan.view.fingerprint, 2, -2))
+    books.platform.producer.send(f"{loading.application_id}-changes-repartition", pack([(0, 1, -1)]), key=key)
+    books.platform.producer.flush()
+    wait_until(lambda: books.platform.engine.services.state.catalog.materializing(books.topic("mixed")).id != loading.query.id)
+    books.commit()
+    assert books.refreshed("mixed") == [(1, 11), (1, 12)]
+    books.run("DROP MATERIALIZED VIEW @mixed; DROP TABLE @fees")
 
 
 def test_second_server_answers_reads_and_takes_over(books, tmp_path):

@@ -20,8 +20,10 @@ from odradek.sql.adhoc.run import Run
 from odradek.sql.adhoc.unreadable_records import UnreadableRecords
 from odradek.sql.catalog.model import Source
 from odradek.sql.copies import block_rows, blocks, bulk_events, table_writer
+from odradek.sql.copies.block_rows import HAS_ROW, KEY
+from odradek.sql.copies.blocks import TIMESTAMP
 from odradek.sql.copies.merging import FAN_IN
-from odradek.sql.copies.table_layout import ALL_KEYS, TableLayout, captured_names
+from odradek.sql.copies.table_layout import ALL_KEYS, PARTITION, POSITION, TAG, TableLayout, captured_names
 from odradek.sql.copies.table_snapshot import Progress, TableSnapshot
 from odradek.sql.duck.storage import storage_of
 from odradek.sql.formats.codecs import Formats
@@ -86,9 +88,15 @@ def apply(writer, records):
 def changes_of(snapshot):
     """By key, the row, the stamp without its offset, and the tag."""
     columns, found = source_columns(snapshot.source), []
-    for batch in snapshot.changes([column.name for column in columns]):
-        rows = zip(*(storage_of(column.type).values(array) for column, array in zip(columns, batch.columns, strict=True)), strict=True)
-        for row, *stamp, tag, has_row, stored_key in zip(rows, *(array.to_pylist() for array in batch[2:]), strict=True):
+    stored_names = [snapshot.layout.stored_names[column.name] for column in columns]
+    stamp_names = [TIMESTAMP, POSITION, PARTITION, TAG, HAS_ROW, KEY]
+    tags = list(snapshot._relevant_tags([column.name for column in columns]).values())
+    for block in snapshot.blocks:
+        batch = block.only_live(snapshot.layout.select(block.read(), list(dict.fromkeys(stamp_names + stored_names))), 0)
+        values = [storage_of(column.type).values(batch.column(name)) for column, name in zip(columns, stored_names, strict=True)]
+        stamps = [batch.column(name).to_pylist() for name in stamp_names]
+        for row, *stamp, tag_number, has_row, stored_key in zip(zip(*values, strict=True), *stamps, strict=True):
+            tag = tags[tag_number]
             odd_key = stored_key.startswith(b"\0") and stored_key[1:]
             found.append((odd_key or row[: len(snapshot.source.schema.keys)], (row if has_row else None, tuple(stamp), tag)))
     return found
@@ -183,7 +191,5 @@ def test_random_keys_are_rewritten_a_few_times_and_found_in_a_few_blocks(monkeyp
     apply(writer, [events.record({"id": key}, None) for key in range(2_000)])
     (batch,) = snapshot.select(["ID", "N"], ALL_KEYS)
     assert list(zip(*(array.to_pylist() for array in batch.arrays), strict=True)) == sorted(latest.items())
-    later = snapshot.changes(["ID"], after=snapshot.layout.stored_key((keys[0],)))
-    assert [key for batch in later for key in batch.columns[0].to_pylist()] == sorted(key for key in latest if key > keys[0])
     for key in rng.sample(range(4_000), 100):
         assert writer.snapshot.get((key,), ["N"], may_verify=True) == ([(latest[key],)] if key in latest and key >= 2_000 else [])

@@ -8,9 +8,11 @@ from odradek.base.java.calendar import time_zone
 from odradek.sql.dialect import DIALECT_SETTING
 from odradek.sql.functions.registry import Functions
 from odradek.sql.views import time_zones
+from odradek.sql.views.circuit import UnfinishedLoad
+from odradek.sql.views.encoding import pack
 from odradek.sql.views.problems import REREAD
 from odradek.sql.views.source_starts import note_starts, start_headers
-from odradek.sql.views.state import Section
+from odradek.sql.views.state import Section, TaskSection
 from odradek.streams.stores.backend import MemoryBackend
 from tests.sql.views.circuits import REPARTITION, RunningView
 
@@ -68,3 +70,13 @@ def test_update_of_a_zone_that_is_named_in_parsed_text(instant, dialect, warns, 
     view.restart(REPARTITION, 0)
 
     assert ["time zone rules have changed" in warning for warning in view.warnings()] == [True] * warns
+
+
+def test_state_with_an_unfinished_load_of_an_earlier_release_is_rejected():
+    view = RunningView("SELECT id, x FROM a", partitions=1)
+    task = view.tasks[REPARTITION, 0]
+    loads = task.stores["state"].section(0, TaskSection.LOADS)
+    loads.writes[loads.prefix] = pack({2: ({0: 7}, b"", 0)})
+    view._commit(task)
+    with pytest.raises(UnfinishedLoad):
+        view.restart(REPARTITION, 0)

@@ -200,7 +200,7 @@ class CommitOrder:
     def doubt(self) -> None:
         """Withdraw the cut, because a table has got records that this order has not seen. The next one follows a new fence."""
         self.cut = self._fence = None
-        self._sequencer.set_loading(is_loading=False)
+        self._sequencer.doubt_rows()
         self._sequencer.request_fence()
 
     def advance(self) -> None:

@@ -51,10 +51,7 @@ class Events(NamedTuple):
 
 
 class Skipped(NamedTuple):
-    """A reader's report that it has started at `offset`. This is part of the stored format.
-
-    In a view with whole transactions, the earlier records were written up to `history_ms`.
-    """
+    """A reader's report that it has started at `offset`. The earlier records were written up to `history_ms`."""
 
     partition: int
     offset: int

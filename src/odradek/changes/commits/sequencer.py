@@ -97,7 +97,6 @@ class Sequencer:
         self._target: int | None = None
         self._fence: Fence | None = None
         self._budget = 0
-        self._is_loading = False
         # Transactions whose events have to wait. This saves lookups.
         self._later: set[str] = set()
         self._versions: set[tuple[int, str]] = set()
@@ -122,9 +121,8 @@ class Sequencer:
         queued = {step for step, lanes in self.arrivals.lanes.items() for lane in lanes.values() if lane.queue.first is not None}
         return queued.union(step for step, key, _ in self._state.taken if key != VERSIONS_KEY)
 
-    def set_loading(self, *, is_loading: bool) -> None:
-        """There is no point during a load. Its rows can be newer than the queued events, so only a later fence proves one."""
-        self._is_loading = is_loading
+    def doubt_rows(self) -> None:
+        """A table's rows can be newer than the queued events, so only a later fence proves a point."""
         self._fence, self._fenced = None, _NO_FENCE
         self._doubt(self.arrivals.state.received)
 
@@ -224,8 +222,6 @@ class Sequencer:
 
     def _is_at_point(self) -> bool:
         state = self._state
-        if self._is_loading:
-            return False
         if state.has_doubt and self._target is not None and not (self.arrivals.has_open_snapshot() or self.arrivals.has_open_delete()):
             state.has_doubt = (oldest := self.arrivals.oldest()) is not None and oldest <= self._target
         if is_at_point := self.is_exact and not state.counts:
@@ -250,8 +246,6 @@ class Sequencer:
 
     def obstacle(self) -> str:
         """What the next point waits for."""
-        if self._is_loading:
-            return "its tables to be loaded"
         if self._fence is not None and self._fence.obstacle:
             return self._fence.obstacle
         if self._state.has_doubt and self.arrivals.has_open_snapshot():

@@ -206,22 +206,3 @@ def new_block(rows: pa.RecordBatch, level: int, store: Store) -> Block:
         level=level,
         live_count=len(rows),
     )
-
-
-def ordered_slices(blocks: Sequence[Block], start: bytes) -> Iterator[list[tuple[Block, int, int]]]:
-    """Divide the keys from `start` on into ascending ranges. Yield the rows that the blocks have in each, at most one block's worth."""
-    while blocks := [block for block in blocks if block.last >= start]:
-        start = max(start, min(block.first for block in blocks))
-        covering = [block for block in blocks if block.first <= start]
-        ends = [block.first for block in blocks if block.first > start]
-        starts = []
-        for block in covering:
-            keys = block.keys()
-            rows_max = min(BLOCK_ROWS, BLOCK_BYTES * block.row_count // block.size_bytes)
-            starts.append(keys.search(start))
-            end_row = starts[-1] + max(1, rows_max // len(covering))
-            if end_row < block.row_count:
-                ends.append(keys.at(end_row))
-        end = min(ends, default=following(max(block.last for block in covering)))
-        yield [(block, first, block.keys().search(end)) for block, first in zip(covering, starts, strict=True)]
-        start = end

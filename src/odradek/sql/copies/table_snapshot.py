@@ -8,7 +8,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from functools import cached_property
 from itertools import groupby
 from operator import attrgetter, itemgetter
-from typing import Final, NamedTuple, Protocol, final
+from typing import Protocol, final
 
 import msgspec
 import numpy as np
@@ -23,10 +23,10 @@ from odradek.sql.copies.arrays import arrow_of, concatenated, numbers_of
 from odradek.sql.copies.block_files import BlockFile
 from odradek.sql.copies.block_rows import HAS_ROW, KEY, BlockRows, Getter
 from odradek.sql.copies.block_search import BlockSearch, Entry, OpenBlocks, Unverified
-from odradek.sql.copies.blocks import BLOCK_BYTES, TIMESTAMP, Block, following, key_order, ordered_slices
+from odradek.sql.copies.blocks import BLOCK_BYTES, TIMESTAMP, Block, following, key_order
 from odradek.sql.copies.column_copy import UnstorableValue
 from odradek.sql.copies.table_index import TableIndex
-from odradek.sql.copies.table_layout import PARTITION, POSITION, TAG, TableLayout
+from odradek.sql.copies.table_layout import TAG, TableLayout
 from odradek.sql.errors import IncompleteChange, SqlError
 from odradek.sql.faults import IncompleteResult
 from odradek.sql.formats.codecs import Formats
@@ -36,8 +36,6 @@ from odradek.sql.views.indexes import IndexColumns
 
 # Ascending, disjoint ranges of stored keys, without their ends.
 KeyRanges = Sequence[tuple[bytes, bytes]]
-
-_CHANGE_COLUMNS: Final = (KEY, TIMESTAMP, POSITION, PARTITION, TAG, HAS_ROW)
 
 
 class Progress(msgspec.Struct, frozen=True, kw_only=True):
@@ -59,20 +57,6 @@ class Progress(msgspec.Struct, frozen=True, kw_only=True):
     unreadable_from: dict[int, int] | None = None
     # The partition, offset, timestamp, key and value of the last record with a value.
     last_event: tuple[int, int, int, bytes | None, bytes] | None = None
-
-
-class ChangeBatch(NamedTuple):
-    """The latest changes of some keys. One without a row has its key columns, unless they do not fit the primary key."""
-
-    row_count: int
-    columns: list[pa.Array]
-    timestamps_ms: pa.Array
-    positions: pa.Array
-    partitions: pa.Array
-    tags: pa.Array
-    has_row: pa.Array
-    # See `TableLayout.stored_key`.
-    keys: pa.Array
 
 
 class IndexRequests(Protocol):
@@ -209,19 +193,6 @@ class TableSnapshot:
             if self.layout.unstorable_values(rows, name):
                 message = f"A value does not fit its type: the column {name} of {self.source.name} is {self.layout.type_of(name)}."
                 raise UnstorableValue(message, hint="Cast the expression to a wider type.")
-
-    def changes(self, names: Sequence[str], after: bytes = b"") -> Iterator[ChangeBatch]:
-        """Yield the changes whose stored keys are larger than `after`, in the order of those keys."""
-        stored_names = [self.layout.stored_names[name] for name in names]
-        wanted = list(dict.fromkeys([*_CHANGE_COLUMNS, *stored_names]))
-        tags = pa.array(list(self._relevant_tags(names).values()), pa.string())
-        for slices in ordered_slices(self.blocks, following(after)):
-            parts = [block.only_live(self.layout.select(block.read()[start:end], wanted), start) for block, start, end in slices]
-            rows = _in_key_order(parts)
-            if len(rows):
-                keys, timestamps_ms, positions, partitions, tag_numbers, has_row = map(rows.column, _CHANGE_COLUMNS)
-                columns = list(map(rows.column, stored_names))
-                yield ChangeBatch(len(rows), columns, timestamps_ms, positions, partitions, tags.take(tag_numbers), has_row, keys)
 
     def get(self, key: Row, names: Sequence[str], *, may_verify: bool) -> list[Row] | None:
         """Return the row with this key, if any. None means that a file has to be verified first, which is too slow for the event loop."""

@@ -14,7 +14,6 @@ from functools import cached_property
 from typing import Final, final
 
 from odradek.changes.catalog import CatalogTable
-from odradek.client.history.core.completeness import Cause
 from odradek.sql.adhoc.run import Run
 from odradek.sql.adhoc.unreadable_records import Unreadable
 from odradek.sql.catalog.model import Source
@@ -47,12 +46,6 @@ class TableState:
     def is_faultless(self) -> bool:
         """Whether `report` has nothing to report, for any columns. Raises DamagedCopy."""
         return not (self.findings or self.unreadable or self.snapshot.has_faults(self.formats))
-
-    @property
-    def may_lack_records(self) -> bool:
-        """Whether it has skipped an unreadable record, or compaction may have removed an unread delete."""
-        lost_deletes = Cause.TOMBSTONES.message(self.snapshot.source.topic)
-        return self.snapshot.progress.unreadable_from is not None or any(finding.text == lost_deletes for finding in self.findings)
 
     def check_columns(self, source: Source, names: Collection[str]) -> None:
         """For a query that was planned with `source`. Raises SqlError."""

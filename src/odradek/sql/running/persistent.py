@@ -173,6 +173,7 @@ class PersistentQueries:
         if runner.view is not None:
             runner.view.inputs_complete_ms = partial(self.freshness.of_inputs, runner)
             runner.remedy = partial(self._remedy, runner)
+            runner.request_rebuild = partial(self.replanner.request, name)
             runner.output = OutputGuard(self._services, self, deployment, runner.view)
         if runner.view is not None and deployment.phase == "LIVE" and switch_start_s is not None:
             runner.view.note_complete(switch_start_s)

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import random
+from collections.abc import Mapping
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final, NamedTuple, final
 
@@ -58,6 +59,8 @@ class Replanner:
         self._writer = Writer(services)
         self._state: State | None = None
         self._due: dict[str, _Due] = {}
+        # By query id, the causes that the catalog does not show.
+        self._requested: dict[str, str] = {}
         self._failures: dict[str, _Failure] = {}
         self._is_woken = asyncio.Event()
 
@@ -66,13 +69,18 @@ class Replanner:
         """The views that need a command."""
         state = self._services.state
         if state is not self._state:
-            self._state, self._due = state, _due_views(state)
+            self._state, self._due = state, _due_views(state, self._requested)
             self._failures = {view: failure for view, failure in self._failures.items() if view in self._due}
         return self._due
 
     def wake(self) -> None:
         """Call this after each command."""
         self._is_woken.set()
+
+    def request(self, query_id: str, cause: str) -> None:
+        """Replace a query whose inputs have not changed."""
+        self._requested[query_id], self._state = cause, None
+        self.wake()
 
     def retry(self, view: str) -> None:
         """Forget a failure, because a user may have removed its cause."""
@@ -124,7 +132,7 @@ class Replanner:
                 await asyncio.sleep(_POLL_S)
 
     def _is_ready(self, view: str) -> bool:
-        """A plan starts from the copies of its tables, and has the types of the views that it reads, so those come first."""
+        """A plan needs its tables to be ready, and has the types of the views that it reads, so those come first."""
         if view not in self.due or not self._may_run(view) or not self._queries.runs(view):
             return False
         if self.failure(view) is not None and self._services.loop.time() < self._failures[view].retry_s:
@@ -206,8 +214,8 @@ class Replanner:
         return "It is planned again when it runs, and when the views that it reads have been." if view in self.due else by_hand
 
 
-def _due_views(state: State) -> dict[str, _Due]:
+def _due_views(state: State, requested: Mapping[str, str]) -> dict[str, _Due]:
     latest = {query.sink: query for query in state.catalog.queries.values() if query.kind == "VIEW"}
     latest |= {view: replacement.query for view, replacement in state.replacements.items()}
-    causes = {view: replan_cause(query, state.catalog) for view, query in latest.items()}
+    causes = {view: replan_cause(query, state.catalog) or requested.get(query.id) for view, query in latest.items()}
     return {view: _Due(latest[view], cause) for view, cause in causes.items() if view is not None and cause is not None}

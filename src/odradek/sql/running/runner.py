@@ -44,8 +44,9 @@ from odradek.sql.server.settings import (
 )
 from odradek.sql.server.state import Deployment
 from odradek.sql.sources.source_catalogs import SourceCatalogs
+from odradek.sql.sources.transaction_start import transaction_start
 from odradek.sql.sources.view_fences import ViewFences
-from odradek.sql.sources.view_starts import ViewStarts
+from odradek.sql.views.circuit import UnfinishedLoad
 from odradek.sql.views.key_change import KeyChanged, last_use_of_key_ms
 from odradek.sql.views.problems import total_counts
 from odradek.sql.views.publisher import ROWS
@@ -154,6 +155,8 @@ class QueryRunner(Runner):
         # Whether the view has stopped until a source table has its former key again.
         self.awaits_key = False
         self._key_uses_ms: dict[str, int] = {}
+        # Receives the cause if the view's state is of no use.
+        self.request_rebuild: Callable[[str], None] = lambda _: None
         plan = deployment.query.plan
         self.view = ViewProgress(services.cluster, deployment.application_id, plan) if isinstance(plan, ViewQueryPlan) else None
         self.time_account = None if self.view is None else TimeAccount(services.view_time)
@@ -253,6 +256,8 @@ class QueryRunner(Runner):
                     continue
                 self._failed_start_s = started_s
                 self._note(error)
+                if isinstance(error, UnfinishedLoad):
+                    self.request_rebuild("an earlier release has not finished loading its tables")
                 await self._sleep(delays.after_run(clock() - started_s))
 
     async def _await_key(self, error: Exception, change: KeyChanged) -> None:
@@ -358,13 +363,11 @@ class QueryRunner(Runner):
             await _prepare_staging_topic(services.cluster, deployment)
         # More threads would give one user a larger share of the interpreter.
         settings = {**query.app.settings, "num.stream.threads": 1} if self.has_thread else query.app.settings
-        starts = None
         if isinstance(query, RunnableView):
             has_local_tasks = str(settings.get("num.stream.threads", 1)) == "1"
-            starts = ViewStarts(services, self._catalogs, deployment.application_id, query.view, has_local_tasks=has_local_tasks)
-            if not await self._unless_stopped(starts.choose_offsets()):
-                return
-            environment = replace(environment, start_offsets=query.view.start.offsets)
+            if (transactions := query.view.plan.transactions) is not None:
+                start_offsets = await transaction_start(services.cluster, deployment.application_id, transactions)
+                environment = replace(environment, start_offsets=start_offsets)
             if has_local_tasks:
                 query.view.decoding.records, query.view.decoding.owner = services.decoded_records, deployment.record.owner
             # The guard cannot reach the tasks of another process.
@@ -383,7 +386,7 @@ class QueryRunner(Runner):
         self._state_path = instance.state_path
         self.running = Running(query, instance, Router(instance), codec)
         waits = [asyncio.ensure_future(one) for one in (instance.wait(), self._stopping.wait(), self._watch(instance))]
-        waits += [asyncio.ensure_future(service.run()) for service in (fences, starts, self.output) if service is not None]
+        waits += [asyncio.ensure_future(service.run()) for service in (fences, self.output) if service is not None]
         try:
             await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)
         finally:

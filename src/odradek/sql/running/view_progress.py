@@ -20,8 +20,6 @@ from odradek.sql.views.problems import (
     FAILED,
     HELD,
     LATE,
-    ROWS_LOADED,
-    ROWS_TO_LOAD,
     ROWS_WAITING,
     ROWS_WAITING_MAX,
     UNREADABLE,
@@ -170,16 +168,14 @@ class ViewProgress:
         return False
 
     async def measure(self) -> tuple[int, int]:
-        """Return the lag in offsets, rows to load and rows that wait for a step, and the progress of the backfill in percent."""
+        """Return the lag in offsets and rows that wait for a step, and the progress of the backfill in percent."""
         ends = await self._ends(*self._plan.topics, self._changes)
         starts = await self._cluster.start_offsets(ends)
         offsets = (await self._cluster.admin.committed_offsets([self._group])).single()
         committed = {partition: offset.offset for partition, offset in offsets.items()}
         counts = total_counts(offset.metadata or "" for offset in offsets.values())
-        lag = counts[ROWS_TO_LOAD]
-        share = 1 - lag / max(lag + counts[ROWS_LOADED], 1)
-        lag += counts[ROWS_WAITING]
-        share *= 1 - counts[ROWS_WAITING] / max(counts[ROWS_WAITING_MAX], 1)
+        lag = counts[ROWS_WAITING]
+        share = 1 - counts[ROWS_WAITING] / max(counts[ROWS_WAITING_MAX], 1)
         for is_internal in (False, True):
             partitions = [one for one in ends if (one.topic == self._changes) == is_internal]
             left = sum(max(0, ends[one] - max(committed.get(one, 0), starts[one])) for one in partitions)

@@ -9,14 +9,12 @@ from collections.abc import Iterator
 from functools import partial
 from typing import Final, final
 
-from odradek.changes.commits.items import SEQUENCED, Skipped
+from odradek.changes.commits.items import SEQUENCED
 from odradek.sql.rows.change_rows import declared_copy
-from odradek.sql.views.bulk_start import SKIPPED_INPUT
 from odradek.sql.views.collations import check_collation_keys
 from odradek.sql.views.doubts import DOUBT
 from odradek.sql.views.encoding import unpack
 from odradek.sql.views.exchange import Exchange, View, assembled
-from odradek.sql.views.loader import Loader
 from odradek.sql.views.operators.aggregate import Aggregate, ExpiringAggregate
 from odradek.sql.views.operators.base import OneRow, Operator, Resources
 from odradek.sql.views.operators.change_table import ChangeTable
@@ -51,7 +49,6 @@ from odradek.sql.views.time_zones import check_zone_rules
 from odradek.sql.views.transactions.gate import Gate
 from odradek.streams.errors import FatalError
 from odradek.streams.processors.node import NodeContext
-from odradek.streams.processors.punctuation import Schedule
 from odradek.streams.records import RawRecord
 
 # The steps run when this much input has arrived, and before each commit.
@@ -61,11 +58,17 @@ _BATCH_BYTES: Final = 2 << 20
 _RUNS_PER_COMMIT_MAX: Final = 4
 # The steps of a view with NOW() also run at this interval.
 TICK_MS: Final = 1_000
-# After each slice of a load, the worker polls for this long.
-_LOAD_PAUSE_MS: Final = 4
-_COPY_POLL_MS: Final = 20
-# This follows the stored format after a load or an arrival without an offset, so that an earlier release fails instead of misreading them.
+# This follows the stored format after an arrival without an offset, so that an earlier release fails instead of misreading that.
 _NEWER_STATE: Final = " of release 0.5"
+# A reader of release 0.5 addresses this input if it has skipped the rows that the server had in its copy of a table.
+_SKIPPED_INPUT: Final = -2
+
+
+class UnfinishedLoad(FatalError):
+    """Release 0.5 has started the view from the copies of its tables, and has not loaded all of their rows."""
+
+    def __init__(self) -> None:
+        super().__init__("an earlier release has not finished loading the view's tables, so the view has to be rebuilt")
 
 
 @final
@@ -89,6 +92,9 @@ class Circuit:
                 "the view has state, but its committed offsets have expired or were reset, so it would count records twice; "
                 "drop the view and create it again"
             )
+        loads = state.section(0, TaskSection.LOADS)
+        if loads.synced().get(loads.prefix) is not None:
+            raise UnfinishedLoad
         self._starts, self._pieces = state.section(0, TaskSection.SOURCE_STARTS), state.section(0, TaskSection.PIECES)
         check_collation_keys(view.plan, node.context.offset_metadata)
         check_zone_rules(view.plan, view.env.functions, node.context.offset_metadata)
@@ -111,45 +117,6 @@ class Circuit:
                 scheduler.operator.initialize()
         if view.plan.uses_clock:
             node.wall_clock_punctuations.add(node.context.now_ms(), TICK_MS, node.name, self._tick)
-        operators = {step.number: scheduler.operator for step, scheduler in self._schedulers.items()}
-        tables = {number: operator for number, operator in operators.items() if isinstance(operator, ChangeTable)}
-        self._loader = Loader(view, node.context, state, tables)
-        self._next_slice: Schedule | None = None
-        node.on_close = self._loader.close
-        if self._loader.is_pending:
-            self._set_loading(is_loading=True)
-
-    def _set_loading(self, *, is_loading: bool) -> None:
-        self._node.has_backlog = False
-        self._schedule_slice(_LOAD_PAUSE_MS)
-        if self._gate:
-            self._gate.sequencer.set_loading(is_loading=is_loading)
-
-    def _schedule_slice(self, delay_ms: int) -> None:
-        if self._next_slice is not None:
-            self._next_slice.cancel()
-        if self._loader.is_pending:
-            due_ms = self._context.now_ms() + delay_ms
-            self._next_slice = self._node.wall_clock_punctuations.add(due_ms, delay_ms, self._node.name, self._load_slice)
-
-    def _load_slice(self, now_ms: int) -> None:
-        if self._is_idle() and not self._loader.advance():
-            self._schedule_slice(_COPY_POLL_MS)
-            return
-        self._node.has_backlog = True
-        if not self._loader.is_pending:
-            self._set_loading(is_loading=False)
-        self._run()
-        self._context.commit_requested |= not self._is_idle()
-        self._schedule_slice(_LOAD_PAUSE_MS)
-
-    def _on_skipped(self, offset: int, number: int, data: bytes) -> None:
-        skipped = Skipped(*unpack(data)[0])
-        self._loader.add(number, skipped)
-        if self._gate:
-            arrivals = self._gate.sequencer.arrivals
-            arrivals.add_skipped(arrivals.number_of(offset), number, skipped)
-        self._set_loading(is_loading=True)
 
     def _tick(self, now_ms: int) -> None:
         self._is_due = True
@@ -163,9 +130,9 @@ class Circuit:
             _check_format(fingerprint, plan.fingerprint)
             if (data := assembled(self._pieces, record.value, *piece) if piece else record.value) is None:
                 continue
-            if side == SKIPPED_INPUT:
-                self._on_skipped(record.offset, number, data)
-            elif self._gate and side == SEQUENCED:
+            if side == _SKIPPED_INPUT:
+                raise UnfinishedLoad
+            if self._gate and side == SEQUENCED:
                 self._items += self._gate.receive(record.offset, number, data)
             elif items := self._schedulers[plan.steps[number - 1]].operator.decoders[side](data):
                 self._exchange.inboxes[number][side] += items
@@ -176,7 +143,7 @@ class Circuit:
                 note_starts(record.headers, self._starts, self._context.offset_metadata)
                 # Stored work is waiting, and should not wait for the commit interval too.
                 self._context.commit_requested = True
-            if not self._has_newer_format and (side == SKIPPED_INPUT or (self._gate and record.offset < 0)):
+            if not self._has_newer_format and self._gate and record.offset < 0:
                 self._header.writes[self._header.prefix], self._has_newer_format = self._newer_format, True
             if not self._has_progress:
                 self._progress.writes[self._progress.prefix], self._has_progress = b"1", True
@@ -202,9 +169,8 @@ class Circuit:
             note_clocks(clocks, self._context)
             is_held = gate is not None and gate.flush()
             has_work = not self._is_idle() or (gate is not None and gate.is_due)
-            self._loader.flush()
             self._note_backlog()
-            self._context.offset_metadata[PENDING] = int(has_work or is_held or self._loader.is_pending)
+            self._context.offset_metadata[PENDING] = int(has_work or is_held)
             if has_work:
                 self._exchange.send(self._context.partition, self._view.plan.steps[-1], 0, [])
             self._exchange.announce_errors()

@@ -16,7 +16,6 @@ from odradek.changes.commits.fence import FenceService
 from odradek.records.record import Header
 from odradek.sql.planner.environment import Environment
 from odradek.sql.planner.processing_log import ProcessingFailure
-from odradek.sql.views.bulk_start import BulkStart
 from odradek.sql.views.doubts import DOUBT, OutputControl
 from odradek.sql.views.encoding import Change, consolidator, key_getter, pack
 from odradek.sql.views.large_entries import pieces_of
@@ -47,7 +46,6 @@ class View:
     limits: RecordLimits = field(default_factory=RecordLimits)
     fences: FenceService = field(default_factory=FenceService)
     output: OutputControl = field(default_factory=OutputControl)
-    start: BulkStart = field(default_factory=BulkStart)
     decoding: Decoding = field(default_factory=Decoding)
     # By topic, a time at which its table had the declared key. Earlier changes of the key were reverted.
     key_uses_ms: dict[str, int] = field(default_factory=dict)

@@ -40,9 +40,6 @@ HELD: Final = "view:held"
 # While a compute task has stored work, the rows that wait for its steps, and their highest number since it last had none.
 ROWS_WAITING: Final = "view:backlog"
 ROWS_WAITING_MAX: Final = "view:backlog-max"
-# While a compute task loads the copies of tables, the rows that it has scanned and those that are left.
-ROWS_LOADED: Final = "view:loaded"
-ROWS_TO_LOAD: Final = "view:to-load"
 # In a view with whole transactions: the oldest and the newest queued arrival, and the start of a name that ends with a warning.
 _QUEUED_FROM: Final = "view:queued"
 _QUEUED_UNTIL: Final = "view:queued-until"
@@ -165,14 +162,6 @@ def note_waiting(context: TaskContext, queued_from: int | None, received: int, w
     for name in [name for name in values if name.startswith((_QUEUED_FROM, _WAITING)) and name not in wanted]:
         del values[name]
     values.update(wanted)
-
-
-def note_load(context: TaskContext, loaded: int, left: int) -> None:
-    values = context.offset_metadata
-    if left:
-        values[ROWS_LOADED], values[ROWS_TO_LOAD] = loaded, left
-    elif ROWS_TO_LOAD in values:
-        del values[ROWS_LOADED], values[ROWS_TO_LOAD]
 
 
 def waiting_rows(values: Mapping[str, int]) -> int:

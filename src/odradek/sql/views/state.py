@@ -34,6 +34,7 @@ class TaskSection(IntEnum):
     FINISHED_ORDER = sequencer.FINISHED_ORDER_SECTION
     GATE = 16
     HELD_ROWS = 17
+    # Only release 0.5 has written this one.
     LOADS = 18
     UNWRITABLE_ROWS = 19
     UNPUBLISHED_KEYS = 20

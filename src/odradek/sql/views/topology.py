@@ -2,20 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from functools import cache, partial
 from typing import Any, Final
 
-from odradek.changes.commits.items import Skipped
 from odradek.sql.catalog.model import WINDOW_COLUMNS, Source
 from odradek.sql.planner.environment import Environment
 from odradek.sql.planner.processing_log import ProcessingFailure
 from odradek.sql.planner.topology import TableAccess
-from odradek.sql.views.bulk_start import SKIPPED_INPUT
 from odradek.sql.views.circuit import Circuit
 from odradek.sql.views.encoding import are_plain, normalized, pack, row_decoder
-from odradek.sql.views.exchange import TOPIC, Exchange, View
+from odradek.sql.views.exchange import TOPIC, View
 from odradek.sql.views.indexes import stored_sort_key
 from odradek.sql.views.plan import ReadStep, ViewPlan
 from odradek.sql.views.publisher import ROWS, Publisher
@@ -25,7 +23,6 @@ from odradek.sql.views.transactions.readers import open_readers
 from odradek.streams import Serde, Streams
 from odradek.streams.processors.node import NodeContext, Process
 from odradek.streams.records import RawRecord
-from odradek.streams.runtime.offset_metadata import GIVEN_START
 from odradek.streams.runtime.record_writer import LONG_TRANSACTION_MS
 from odradek.streams.serdes.primitives import BYTES
 from odradek.streams.stores.indexed import IndexedSpec
@@ -133,8 +130,6 @@ def _reading(view: View, topic: str, node: NodeContext) -> Process:
     steps = [step for step in view.plan.steps if isinstance(step, ReadStep) and step.source.topic == topic]
     log = view.plan.transactions
     readers = open_readers(view, steps, node, log) if log else [open_reader(view, step, node) for step in steps]
-    if steps:
-        _report_skipped_records(view, steps, node)
 
     def process(key: None, records: Iterator[RawRecord]) -> None:
         batch = list(records)
@@ -151,16 +146,6 @@ def _reading(view: View, topic: str, node: NodeContext) -> Process:
 
     node.on_flush, node.on_close = flush, close
     return process
-
-
-def _report_skipped_records(view: View, steps: Sequence[ReadStep], node: NodeContext) -> None:
-    """The report commits together with the reader's first offset."""
-    context = node.context
-    offset = context.offset_metadata.pop(GIVEN_START, None)
-    if offset is not None:
-        exchange = Exchange(view, node, is_reader=True)
-        for step in steps:
-            exchange.broadcast(view.plan.steps[step.number], SKIPPED_INPUT, [Skipped(context.partition, offset, view.start.history_ms)])
 
 
 def _computing(view: View, sink: Source, topic: str, node: NodeContext) -> Process:

@@ -92,8 +92,6 @@ class NodeContext:
     on_close: Callable[[], object] | None = None
     # The operator of a table with a TTL sets this. It deletes a key and forwards the deletion.
     delete_key: Callable[[Any], None] | None = None
-    # An operator sets this while it has much work that does not come from input records.
-    has_backlog: bool = False
     # If an operator sets this before it opens a lookup, the lookup does not see the cached updates that are not forwarded yet.
     reads_flushed: bool = False
     # Likewise for the windows that emit-on-close has not forwarded yet.

@@ -540,8 +540,6 @@ class Worker:
     def _has_backlog(self) -> bool:
         if any(task.queues.count for task in self._tasks.running.values()):
             return True
-        if any(node.has_backlog for task in self._tasks.running.values() for node in task.core.nodes.values()):
-            return True
         running = self._tasks.running_partitions
         return any(lag > _BACKLOG_OFFSETS and partition in running for partition, lag in self._tasks.input.lag().items())
 

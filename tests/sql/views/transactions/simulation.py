@@ -9,13 +9,12 @@ from dataclasses import replace
 from odradek.client import TopicPartition
 from odradek.sql.testing.engine import MemoryEngine
 from odradek.sql.views.plan import TransactionLog
-from odradek.sql.views.problems import ROWS_TO_LOAD, has_stored_work, total_counts, warnings_of
+from odradek.sql.views.problems import has_stored_work, total_counts, warnings_of
 from odradek.streams.processors.node import TaskEnvironment
 from odradek.streams.processors.task import Task
 from odradek.streams.runtime.offset_metadata import GIVEN_START, encode_offset_metadata
 from odradek.streams.testing.driver import TopicRecord
 from tests.sql.views.circuits import JSON, REPARTITION
-from tests.sql.views.table_copies import answer
 from tests.sql.views.transactions.workload import COLUMNS, TABLES, first_rows, result
 
 LOG, PARTITIONS = "shop.transaction", 3
@@ -77,9 +76,8 @@ class Simulation:
         log = TransactionLog(LOG, JSON, {table: f"shop.{table}" for table in plan.topics}, history_ms, is_original)
         built = replace(plan, view=replace(plan.view, transactions=log)).build("v", {}, engine.environment, log=print)
         built.view.fences.request = self._request
-        built.view.start.request = self._open_copy
         self.output = built.view.output
-        self._bulk_start, self.decoding = built.view.start, built.view.decoding
+        self.decoding = built.view.decoding
         self._topology, self._sources, self._rng = built.app.topology(), built.view.plan.topics, rng
         self.logs, self._ends, self._positions = defaultdict(list), Counter(), Counter()
         self.now_ms, self.is_unsettled, self.results = 0, False, []
@@ -87,16 +85,12 @@ class Simulation:
         # The readers that have yet to commit the offsets at which they start.
         self._unstarted = []
 
-    def start_from_copies(self, history_ms, log_from_ms):
-        """Call this before the first step. Tables are read after `history_ms`, and the transaction topic from `log_from_ms`."""
-        self._bulk_start.history_ms = history_ms
-        for address, records in self.logs.items():
-            first_ms = min(log_from_ms, records[-1].timestamp_ms) if address.topic == LOG else history_ms + 1
-            self._positions[address] = sum(record.timestamp_ms < first_ms for record in records)
-        self._unstarted = [address for address in self.logs if self._positions[address] and address.topic in self._sources]
-
-    def _open_copy(self, request):
-        answer(request, [self.logs[TopicPartition(request.step.source.topic, index)] for index in range(PARTITIONS)])
+    def skip_transactions(self, until_ms):
+        """Call this before the first step. The newest record of the transaction topic is always read."""
+        address = TopicPartition(LOG, 0)
+        records = self.logs[address]
+        self._positions[address] = sum(record.timestamp_ms < min(until_ms, records[-1].timestamp_ms) for record in records)
+        self._unstarted = [address] if self._positions[address] else []
 
     def write(self, records, headers=()):
         for topic, key, value in records:
@@ -169,8 +163,7 @@ class Simulation:
         """Run until nothing has happened for a while. Return whether REFRESH would return, and the warnings."""
         idle_steps = 0
         while idle_steps < 30:
-            is_loading = COMPUTE in self._tasks and ROWS_TO_LOAD in self._tasks[COMPUTE].context.offset_metadata
-            idle_steps = 0 if self._lagging() or self._unstarted or is_loading else idle_steps + 1
+            idle_steps = 0 if self._lagging() or self._unstarted else idle_steps + 1
             self.step()
         metadata = encode_offset_metadata(-1, self._tasks[COMPUTE].context.offset_metadata)
         return not has_stored_work(metadata, refreshed_until or self._ends[COMPUTE]), warnings_of(total_counts([metadata]))

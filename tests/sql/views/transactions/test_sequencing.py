@@ -2,7 +2,6 @@
 
 import os
 import random
-from itertools import accumulate
 
 import pytest
 
@@ -10,7 +9,6 @@ from odradek.changes.channels import FILL_MARK, REPAIR_HEADER, UNSETTLED_HEADER
 from odradek.changes.commits import queues, sequencer
 from odradek.changes.transactions import unsettled_text
 from odradek.client import Header, TopicPartition
-from odradek.sql.sources import copied_rows
 from odradek.sql.views import scheduling
 from odradek.sql.views.transactions import gate
 from tests.sampling import random_seed
@@ -30,13 +28,11 @@ def play(seed, faults):
     records = snapshot + [record for batch in batches for record in batch]
     position = rng.choice([len(snapshot), rng.randrange(len(snapshot), len(records))])
     last_boundary = max((index for index in range(position) if records[index][0] == LOG), default=0)
-    view = Simulation(query, rng, history_ms=rng.randint(0, last_boundary * 2_000))
+    history_ms = rng.randint(0, last_boundary * 2_000)
+    view = Simulation(query, rng, history_ms)
     view.write(records[:position])
-    if "copies" in faults:
-        # The source reports a time only when Kafka has all of the transactions that began before it.
-        delivered = max(end for end in accumulate(map(len, [snapshot, *batches])) if end <= position)
-        history_ms = rng.choice([delivered, rng.randint(0, delivered)]) * 2_000
-        view.start_from_copies(history_ms, history_ms - rng.choice([0, 50_000]))
+    if "late" in faults:
+        view.skip_transactions(history_ms - rng.choice([5_000, 50_000]))
     stored = position
     while position < len(records):
         sent = records[position : position + rng.randint(1, 20)]
@@ -66,7 +62,6 @@ def play(seed, faults):
 
 
 def use_small_batches(monkeypatch):
-    monkeypatch.setattr(copied_rows, "SLICE_ROWS", 2)
     monkeypatch.setattr(scheduling, "ROWS_PER_RUN", 3)
     monkeypatch.setattr(sequencer, "BATCH_EVENTS", 4)
     monkeypatch.setattr(gate, "STEP_BYTES", 1)
@@ -74,7 +69,7 @@ def use_small_batches(monkeypatch):
 
 @pytest.mark.parametrize("has_small_batches", [False, True])
 @pytest.mark.parametrize("faults", ["none", "kills", "compaction", "retention", "markers compaction retention"])
-@pytest.mark.parametrize("start", ["topics", "copies"])
+@pytest.mark.parametrize("start", ["topics", "late"])
 def test_view_publishes_only_results_of_commits_in_order(start, faults, has_small_batches, monkeypatch):
     if has_small_batches:
         use_small_batches(monkeypatch)
@@ -84,7 +79,7 @@ def test_view_publishes_only_results_of_commits_in_order(start, faults, has_smal
 
 def test_tombstone_of_a_transaction_whose_end_was_deleted_is_not_shown_alone(monkeypatch):
     use_small_batches(monkeypatch)
-    play(321726749, "copies markers compaction retention")
+    play(321726749, "late markers compaction retention")
 
 
 def test_repeated_delete_of_a_row_that_was_inserted_again_is_not_shown(monkeypatch):
@@ -106,9 +101,10 @@ def test_events_whose_end_is_in_a_former_topic_do_not_wait():
 @pytest.mark.parametrize("later_count", [0, 2])
 def test_repeated_transactions_from_before_the_start_are_not_shown(later_count):
     results, (snapshot, *batches) = capture(TOTAL, [RAISE] * (6 + later_count))
-    view = Simulation(TOTAL, random.Random(0))
-    view.write(snapshot + [record for batch in batches[:5] for record in batch])
-    view.start_from_copies(view.now_ms, view.now_ms - 15_000)
+    earlier = snapshot + [record for batch in batches[:5] for record in batch]
+    view = Simulation(TOTAL, random.Random(0), history_ms=2_000 * len(earlier))
+    view.write(earlier)
+    view.skip_transactions(view.now_ms - 15_000)
     view.settle()
     view.write(record for batch in batches[5:-1] for record in batch)
     assert view.settle() == CAUGHT_UP

@@ -4,15 +4,12 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator
-from itertools import compress, repeat
-from operator import itemgetter
 from typing import Any, Final, final
 
 from odradek.changes.commits.items import VERSIONS_KEY as VERSIONS_KEY
 from odradek.changes.differences import Copy, differences, version_of
 from odradek.changes.versions import Versions
-from odradek.sql.types.sql_types import Row
-from odradek.sql.views.encoding import END, pack, pack_all, unpack
+from odradek.sql.views.encoding import END, pack, unpack
 from odradek.sql.views.operators.base import Resources
 from odradek.sql.views.operators.table import Table
 from odradek.sql.views.plan import TableStep
@@ -49,26 +46,6 @@ class ChangeTable(Table):
             self._table_versions.limit(set(map(version_of, self._counts)))
             self._report()
         self._summary.writes[self._summary.prefix] = pack((self._table_versions.text, dict(self._counts), list(self._counts_until.items())))
-
-    def load(self, keys: list[bytes], versions: list[Any], rows: list[Row | None]) -> None:
-        """Add versions of distinct keys with their decoded rows. A key that has a version from the same partition keeps that one."""
-        entries = list(map(self._versions.prefix.__add__, keys))
-        stored = self._versions.get_many(entries)
-        moved = []
-        if stored:
-            for key, entry, version in zip(keys, entries, versions, strict=True):
-                if entry in stored and version[1] not in map(itemgetter(1), unpack(stored[entry])):
-                    moved.append((key, version))
-            is_new = [entry not in stored for entry in entries]
-            entries, versions, rows = list(compress(entries, is_new)), list(compress(versions, is_new)), list(compress(rows, is_new))
-        self._versions.writes.update(zip(entries, pack_all(list(zip(versions))), strict=True))
-        self.output += zip(filter(None, rows), repeat(1))
-        if self._counts_until:
-            for version in versions:
-                self._count(None, version)
-        else:
-            self._counts.update(filter(None, map(itemgetter(4), versions)))
-        self.accept(0, moved)
 
     def _count(self, old: Any, new: Any) -> None:
         for version, weight in ((old, -1), (new, 1)):

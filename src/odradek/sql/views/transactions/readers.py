@@ -96,7 +96,7 @@ class BoundaryReader:
 
     def __init__(self, view: View, node: NodeContext, log: TransactionLog) -> None:
         self._log, self._result = log, view.plan.steps[-1]
-        self._history_ms = max(log.history_ms, view.start.history_ms)
+        self._history_ms = log.history_ms
         self._offset_metadata = node.context.offset_metadata
         self._exchange = Exchange(view, node, is_reader=True)
         decode = view.env.formats.part_reader(log.format, log.topic, False)
