@@ -11,7 +11,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Final, final
 
 from odradek.client import Consumer, TopicPartition
-from odradek.client.consumer import Assignment, PartitionAssignor, Subscriber
+from odradek.client.consumer import Assignment, GroupMembership, PartitionAssignor, Subscriber
 from odradek.sql.server.cluster import Cluster
 from odradek.streams.assignment.task_id import HostInfo, parse_host
 
@@ -28,12 +28,13 @@ def servers_among(client_ids: Collection[str]) -> set[HostInfo]:
 
 @final
 class Election(PartitionAssignor):
-    """`turn` returns the number of the publications that precede this one."""
+    """`turn` returns the number of the publications that precede this one. `on_result` is told whether this member is elected."""
 
     name = "odradek-circuit"
 
-    def __init__(self, endpoint: HostInfo | None, turn: Callable[[], int]) -> None:
+    def __init__(self, endpoint: HostInfo | None, turn: Callable[[], int], on_result: Callable[[bool], None]) -> None:
         self.endpoint = endpoint
+        self.on_result = on_result
         self._turn = turn
 
     def subscription_user_data(self, topics: frozenset[str]) -> bytes | None:
@@ -48,8 +49,12 @@ class Election(PartitionAssignor):
             elected = min(subscribers, key=lambda member: member.member_id)
         return {elected.member_id: Assignment(frozenset(TopicPartition(topic, 0) for topic in partition_counts))}
 
+    def on_assignment(self, assignment: Assignment, membership: GroupMembership) -> None:
+        """Unlike `on_assigned`, this is also called on a member that has lost the election."""
+        self.on_result(bool(assignment.partitions))
 
-async def campaign(cluster: Cluster, group: str, topic: str, election: Election, on_result: Callable[[bool], None]) -> None:
+
+async def campaign(cluster: Cluster, group: str, topic: str, election: Election) -> None:
     """Stay in the group until this is cancelled or raises ClientError. A publisher continues during a rebalance, as it can be fenced."""
     client_id = EMBEDDED_CLIENT if election.endpoint is None else f"{_SERVER_PREFIX}{election.endpoint}"
     settings = cluster.settings.validated_streams.main_consumer("", 0)
@@ -58,15 +63,12 @@ async def campaign(cluster: Cluster, group: str, topic: str, election: Election,
     # It reads no records, so a new partition does not concern it.
     settings.pop("metadata.max.age.ms", None)
     async with Consumer(None, settings, assignors=[election]) as consumer:
-
-        def on_assigned(_: Collection[TopicPartition]) -> None:
-            consumer.pause(consumer.assignment)
-            on_result(TopicPartition(topic, 0) in consumer.assignment)
-
         try:
-            await consumer.subscribe([topic], on_assigned=on_assigned, on_revoked=lambda _: None, on_lost=lambda _: on_result(False))
+            await consumer.subscribe(
+                [topic], on_assigned=consumer.pause, on_revoked=lambda _: None, on_lost=lambda _: election.on_result(False)
+            )
             while True:
                 await consumer.get_many(timeout_s=_POLL_S)
                 await asyncio.sleep(0)
         finally:
-            on_result(False)
+            election.on_result(False)

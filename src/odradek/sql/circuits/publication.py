@@ -201,8 +201,8 @@ class Publication:
         while True:
             started_s = self._services.loop.time()
             try:
-                election = Election(self._endpoint, self._turn)
-                await campaign(self._services.cluster, self.group, self._catalog_topic, election, self._on_election)
+                election = Election(self._endpoint, self._turn, self._on_election)
+                await campaign(self._services.cluster, self.group, self._catalog_topic, election)
             except (OdradekError, TimeoutError) as error:
                 self._note_failure(error)
             await asyncio.sleep(delays.after_run(self._services.loop.time() - started_s))
