@@ -216,6 +216,21 @@ def test_restart_publishes_only_the_difference_and_keeps_the_rows_of_a_paused_vi
     assert books.refreshed("balance") == [(1, 1), (3, 1), (6, 4)]
 
 
+def test_paused_view_fails_instead_of_omitting_a_row_that_its_topic_has_in_another_format(books):
+    books.run("PAUSE @itemized")
+    with books.stopped_server():
+        books.platform.producer.send(books.topic("itemized"), b"\xff", key=b'{"ID":2}')
+        books.platform.producer.flush()
+        shutil.rmtree(books.platform.folder / "state")
+
+    eventually(lambda: books.runner("itemized").has_failed, True)
+    with pytest.raises(psycopg.Error, match="unreadable records for 1 keys"):
+        books.run("SELECT * FROM @itemized")
+    books.run("RESUME @itemized")
+    assert books.refreshed("balance")[-1] == (1, 1)
+    assert books.run("SELECT * FROM @itemized") == [(1, 1)]
+
+
 def test_topic_is_repaired_after_another_writer_and_after_its_deletion(books):
     topic, admin = books.topic("billed"), books.platform.cluster.admin
     books.platform.producer.send(topic, b'{"ID":9,"CENTS":9}', key=b'{"ID":9}')
@@ -342,7 +357,10 @@ def test_two_servers_divide_the_circuits_and_each_answers_any_read(books, tmp_pa
         wait_until(lambda: runner.circuit.front.version.position.transactions == runner.view_output.own_position.progress.transactions)
         assert runner.member.work.change_count == processed_count
         assert (runner.detachment(), runner.view.lag) == (None, 0)
-        wait_until(lambda: runner.view.complete_ms[books.name.upper()] > committed_ms)
+        books.report(committed_ms)
+        table_read = f"SELECT * FROM {books.name}.lines"
+        wait_until(lambda: books.run(table_read, client) and runner.view.complete_ms == {books.name.upper(): committed_ms})
+        assert runner.member.is_resting
 
         notices = []
         client.add_notice_handler(notices.append)

@@ -3,20 +3,24 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, Iterator, Mapping
+import sqlite3
+from collections.abc import AsyncGenerator, Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import wait
-from contextlib import suppress
-from typing import Final
+from contextlib import closing
+from typing import Final, TypeAlias
 
 from odradek.client import ConsumerRecord, TopicPartition
 from odradek.sql.circuits.circuit_view import CircuitView
 from odradek.sql.circuits.threads import Cancellation
 from odradek.sql.copies.table_snapshot import TableSnapshot
-from odradek.sql.errors import FormatError
+from odradek.sql.errors import FormatError, SqlError
 from odradek.sql.rows.source_rows import key_reader
 from odradek.sql.server.cluster import Cluster
 from odradek.sql.server.services import Services
 from odradek.sql.types.sql_types import Row
+
+# A key, its values or None for a deletion, and a timestamp.
+_TopicRow: TypeAlias = tuple[Row, Row | None, int]
 
 _PAGE_RECORDS: Final = 10_000
 _POLL_S: Final = 0.1
@@ -60,13 +64,37 @@ def load_topic(services: Services, view: CircuitView) -> TableSnapshot | None:
     read_key = key_reader(sink, services.formats)
     read_value = services.formats.reader(sink.value_format, sink.schema.values, sink.topic, False)
 
-    def rows_of(records: list[ConsumerRecord]) -> list[tuple[Row, Row | None, int]]:
-        rows = []
-        for record in records:
-            # A later record has replaced one with the types of an earlier query.
-            with suppress(FormatError):
-                values = None if record.value is None else read_value(record.value, record.headers)
-                rows.append((read_key(record.key, record.headers), values, record.timestamp_ms))
-        return rows
+    def row_of(record: ConsumerRecord) -> _TopicRow:
+        values = None if record.value is None else read_value(record.value, record.headers)
+        return read_key(record.key, record.headers), values, record.timestamp_ms
 
-    return view.work.load(sink, map(rows_of, record_pages(services, ends, view.work.cancellation)))
+    return view.work.load(sink, decoded_pages(record_pages(services, ends, view.work.cancellation), row_of, sink.topic))
+
+
+def decoded_pages(
+    pages: Iterable[Sequence[ConsumerRecord]], row_of: Callable[[ConsumerRecord], _TopicRow], topic: str
+) -> Iterator[list[_TopicRow]]:
+    """A record may have the types of an earlier query. Raises SqlError at the end, unless a later record has replaced each such one."""
+    with closing(sqlite3.connect("")) as database:
+        database.executescript("PRAGMA journal_mode=OFF; CREATE TABLE unreadable (key BLOB PRIMARY KEY) WITHOUT ROWID")
+        has_skipped = False
+        for records in pages:
+            rows = []
+            for record in records:
+                is_unreadable = False
+                try:
+                    rows.append(row_of(record))
+                except FormatError:
+                    is_unreadable = record.value is not None
+                if is_unreadable:
+                    has_skipped = True
+                    database.execute("INSERT OR IGNORE INTO unreadable VALUES (?)", [record.key or b""])
+                elif has_skipped:
+                    database.execute("DELETE FROM unreadable WHERE key = ?", [record.key or b""])
+            yield rows
+        (count,) = database.execute("SELECT count(*) FROM unreadable").fetchone()
+    if count:
+        raise SqlError(
+            f"Its rows cannot be loaded from its topic {topic}, which has unreadable records for {count:,} keys.",
+            hint="The view repairs its topic when it runs again.",
+        )

@@ -135,8 +135,13 @@ class ViewWork:
         """Replace the rows with those of the view's topic."""
         writer = self._open_writer(sink)
         writer.discard()
-        for page in self.cancellation.paced(pages):
-            writer.write(page)
+        try:
+            for page in self.cancellation.paced(pages):
+                writer.write(page)
+        except BaseException:
+            # An upkeep job must not find a part of the rows.
+            writer.discard()
+            raise
         return writer.snapshot
 
     def discard(self) -> None:
