@@ -132,12 +132,9 @@ def test_estimates_are_close_to_the_average_rows_per_key(tmp_path):
     assert estimates == pytest.approx([1, 1, 50, 500, 500])
 
 
-def test_input_reads_a_renamed_column_and_rejects_another_type(tmp_path):
+def test_input_rejects_a_column_of_another_type(tmp_path):
     table = orders(tmp_path, 3)
     planned = declared(table.source)
-    renamed = replace(planned, columns=[replace(column, name=column.name.replace("NOTE", "TEXT")) for column in planned.columns])
-    relation = ViewInput(renamed, ["ID", "TEXT"], {"TEXT": "NOTE"}).relation(table.writer.snapshot)
-    assert relation.find(("ID",), [(2,)], ["TEXT"]) == [("a",)]
     table.migrate([replace(column, type=t.DOUBLE) if column.name == "CUSTOMER" else column for column in table.source.schema.columns])
     with pytest.raises(InputMismatch, match="CUSTOMER of T has changed from INTEGER to DOUBLE"):
         ViewInput(planned, NAMES).relation(table.writer.snapshot)

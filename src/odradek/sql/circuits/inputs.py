@@ -9,7 +9,7 @@ import random
 import threading
 import weakref
 from collections import Counter
-from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Sequence
 from decimal import Decimal
 from operator import itemgetter
 from typing import Any, Final, NamedTuple, final
@@ -84,22 +84,20 @@ class SharedChanges:
 
 @final
 class ViewInput:
-    """One input of one view. It keeps the indexes that the view has used, until `close`.
+    """One input of one view. It keeps the indexes that the view has used, until `close`."""
 
-    `used` are the plan's names. `renames` maps those to the current ones, where they differ.
-    """
-
-    def __init__(self, source: ViewSource, used: Collection[str], renames: Mapping[str, str] | None = None) -> None:
+    def __init__(self, source: ViewSource, used: Collection[str]) -> None:
         self.name = source.name
         self.types = {column.name: column.type for column in source.columns if column.name in used}
-        self._renames = renames or {}
-        # By layout, the current name of each used column.
-        self._bindings: weakref.WeakKeyDictionary[TableLayout, dict[str, str]] = weakref.WeakKeyDictionary()
+        self._checked_layouts: weakref.WeakSet[TableLayout] = weakref.WeakSet()
         self._leases: dict[IndexColumns, tuple[IndexRequests, object]] = {}
 
     def relation(self, snapshot: TableSnapshot) -> SnapshotRelation:
         """Raises InputMismatch."""
-        return SnapshotRelation(self, snapshot, self._names_in(snapshot.layout))
+        if snapshot.layout not in self._checked_layouts:
+            self._check(snapshot.layout)
+            self._checked_layouts.add(snapshot.layout)
+        return SnapshotRelation(self, snapshot)
 
     def change(self, before: TableSnapshot, after: TableSnapshot, shared: SharedChanges) -> SnapshotChange:
         """Raises InputMismatch."""
@@ -113,20 +111,13 @@ class ViewInput:
         if known is None or known[0] is not requests:
             self._leases[columns] = requests, requests.lease(columns)
 
-    def _names_in(self, layout: TableLayout) -> dict[str, str]:
-        names = self._bindings.get(layout)
-        if names is None:
-            names = self._bindings[layout] = {name: self._checked_name(layout, name) for name in self.types}
-        return names
-
-    def _checked_name(self, layout: TableLayout, planned_name: str) -> str:
-        name, table = self._renames.get(planned_name, planned_name), layout.source.name
-        if name not in layout.stored_names:
-            raise InputMismatch(f"The column {name} of {table} cannot be read any more.")
-        planned, stored = self.types[planned_name], layout.type_of(name)
-        if not _can_read(planned, stored) and (planned, stored) != _WIDENED:
-            raise _changed(layout, name, planned)
-        return name
+    def _check(self, layout: TableLayout) -> None:
+        for name, planned in self.types.items():
+            if name not in layout.stored_names:
+                raise InputMismatch(f"The column {name} of {layout.source.name} cannot be read any more.")
+            stored = layout.type_of(name)
+            if not _can_read(planned, stored) and (planned, stored) != _WIDENED:
+                raise _changed(layout, name, planned)
 
 
 def _changed(layout: TableLayout, name: str, planned: SqlType) -> InputMismatch:
@@ -144,11 +135,11 @@ def _can_read(planned: SqlType, stored: SqlType) -> bool:
 
 @final
 class SnapshotRelation:
-    """See `maintenance.contract.Relation`. `names` maps the plan's names to the snapshot's."""
+    """See `maintenance.contract.Relation`."""
 
-    def __init__(self, view_input: ViewInput, snapshot: TableSnapshot, names: Mapping[str, str]) -> None:
+    def __init__(self, view_input: ViewInput, snapshot: TableSnapshot) -> None:
         self.snapshot = snapshot
-        self.names = names
+        self.names = view_input.types.keys()
         self._input = view_input
         self._paths: dict[tuple[str, ...], LookupPath] = {}
 
@@ -156,15 +147,12 @@ class SnapshotRelation:
     def row_count(self) -> int:
         return self.snapshot.row_count
 
-    def current(self, names: Sequence[str]) -> tuple[str, ...]:
-        return tuple([self.names[name] for name in names])
-
     def batches(self, names: Sequence[str]) -> Iterator[ColumnBatch]:
         """A decimal column is Arrow's decimal if the snapshot has it so, even if the plan's type is stored as text."""
-        current, layout = self.current(names), self.snapshot.layout
-        types = [(self._input.types[name], layout.type_of(self.names[name])) for name in names]
+        layout = self.snapshot.layout
+        types = [(self._input.types[name], layout.type_of(name)) for name in names]
         widened = self._widened_positions(names)
-        for batch in self.snapshot.select(current, ALL_KEYS):
+        for batch in self.snapshot.select(names, ALL_KEYS):
             arrays = [_converted(array, planned, stored) for array, (planned, stored) in zip(batch.arrays, types, strict=True)]
             for position in widened:
                 self._check_range(names[position], [bound.as_py() for bound in pc.min_max(arrays[position]).values()])
@@ -179,23 +167,23 @@ class SnapshotRelation:
 
     def _widened_positions(self, names: Sequence[str]) -> list[int]:
         types, type_of = self._input.types, self.snapshot.layout.type_of
-        return [position for position, name in enumerate(names) if types[name] == INTEGER and type_of(self.names[name]) == BIGINT]
+        return [position for position, name in enumerate(names) if types[name] == INTEGER and type_of(name) == BIGINT]
 
     def _check_range(self, name: str, values: Sequence[int | None]) -> None:
         lowest, highest = INTEGER_RANGES[INTEGER.base]
         if not all(value is None or lowest <= value <= highest for value in values):
-            raise _changed(self.snapshot.layout, self.names[name], INTEGER)
+            raise _changed(self.snapshot.layout, name, INTEGER)
 
     def find(self, by: tuple[str, ...], keys: Collection[Row], names: Sequence[str], rows_max: int | None = None) -> list[Row]:
         if not keys:
             return []
-        current_by, current, path = self.current(by), self.current(names), self._path(by)
-        self._keep_index(path, current_by)
+        path = self._path(by)
+        self._keep_index(path, by)
         try:
-            found = self._find(path, current_by, keys, current, rows_max)
+            found = self._find(path, by, keys, names, rows_max)
         except UnusableIndex:
             self._paths[by] = LookupPath(())
-            found = self._find(self._paths[by], current_by, keys, current, rows_max)
+            found = self._find(self._paths[by], by, keys, names, rows_max)
         self.check_fit(names, found)
         return found
 
@@ -220,16 +208,16 @@ class SnapshotRelation:
             return 1.0
         if not by:
             return float(self.row_count)
-        estimates, current = _estimates.setdefault(self.snapshot.layout, {}), self.current(by)
-        known = estimates.get(frozenset(current))
+        estimates = _estimates.setdefault(self.snapshot.layout, {})
+        known = estimates.get(frozenset(by))
         if known is None or not 1 / _ESTIMATE_GROWTH_MAX < known.row_count / self.row_count < _ESTIMATE_GROWTH_MAX:
-            known = estimates[frozenset(current)] = _Estimate(self.row_count, _rows_per_key(self.snapshot, current))
+            known = estimates[frozenset(by)] = _Estimate(self.row_count, _rows_per_key(self.snapshot, by))
         return known.rows_per_key
 
     def _path(self, by: tuple[str, ...]) -> LookupPath:
         path = self._paths.get(by)
         if path is None:
-            path = self._paths[by] = lookup_path(self.snapshot, self.current(by))
+            path = self._paths[by] = lookup_path(self.snapshot, by)
         return path
 
     def _keep_index(self, path: LookupPath, by: Sequence[str]) -> None:
@@ -252,7 +240,7 @@ class SnapshotChange:
         self.after = after
         self._shared = shared
         old, new = before.snapshot, after.snapshot
-        if old.layout is new.layout or all(old.layout.stored_names[name] == new.layout.stored_names[name] for name in after.names.values()):
+        if old.layout is new.layout or all(old.layout.stored_names[name] == new.layout.stored_names[name] for name in after.names):
             self._difference = shared.difference(old, new)
         else:
             # A block that both snapshots share has other values for a column that has been replaced.
@@ -263,7 +251,7 @@ class SnapshotChange:
         return self._difference.count
 
     def changes(self, names: Sequence[str]) -> list[Change]:
-        changes = self._shared.changes(self._difference, self.after.current(names))
+        changes = self._shared.changes(self._difference, tuple(names))
         self.after.check_fit(names, map(itemgetter(0), changes))
         return changes
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from typing import NamedTuple, Protocol
 
 from odradek.sql.adhoc.sources import ColumnBatch
@@ -60,32 +60,3 @@ class Recomputed(NamedTuple):
     """All rows of a result, with the columns of `Changed`. Read them to the end before the next call of the maintainer."""
 
     batches: Iterator[ColumnBatch | list[Change]]
-
-
-class ViewMaintainer(Protocol):
-    """The maps are by `ReadStep.source.name`. The methods block, and one thread at a time calls them.
-
-    After an exception, only `recompute` and `close` may be called.
-    """
-
-    @property
-    def problem_counts(self) -> Mapping[str, int]:
-        """What makes the latest result wrong, under the names of `views.problems`."""
-
-    @property
-    def step_counts(self) -> Mapping[str, int]:
-        """The changes that each step has produced, by step id."""
-
-    def recompute(self, inputs: Mapping[str, Relation], now_ms: int) -> Recomputed:
-        """Forget all state, and compute the result."""
-
-    def advance(self, inputs: Mapping[str, InputChange], now_ms: int) -> Changed | Recomputed:
-        """Apply the changes, or recompute the result if that is cheaper."""
-
-    def is_due(self, now_ms: int) -> bool:
-        """Whether the clock alone may have changed the result."""
-
-    def explain(self) -> str:
-        """Return the steps as a tree, with what each stores and looks up."""
-
-    def close(self) -> None: ...

@@ -39,7 +39,9 @@ def can_maintain(plan: ViewPlan) -> bool:
 
 @final
 class Maintainer:
-    """Implements `ViewMaintainer`.
+    """The maps are by `ReadStep.source.name`. The methods block, and one thread at a time calls them.
+
+    After an exception, only `recompute` and `close` may be called.
 
     `functions` must have the view's settings and the plan's revision. Temporary files go to `directory`. The DuckDB jobs of one `user`
     share a database. Long work offers pauses to `pacer`, which can cancel it by raising an exception.
@@ -74,6 +76,7 @@ class Maintainer:
 
     @property
     def problem_counts(self) -> Mapping[str, int]:
+        """What makes the latest result wrong, under the names of `views.problems`."""
         total: Counter[str] = Counter()
         for node in self._nodes:
             if node.problems.counts:
@@ -82,9 +85,11 @@ class Maintainer:
 
     @property
     def step_counts(self) -> Mapping[str, int]:
+        """The changes that each step has produced, by step id."""
         return {step.id: self._step_counts[step.id] for step in self._plan.steps}
 
     def recompute(self, inputs: Mapping[str, Relation], now_ms: int) -> Recomputed:
+        """Forget all state, and compute the result."""
         self.close()
         scratch = Scratch(self._directory, self._limits.state_memory_bytes)
         work = self._work = Work(self._functions, self._limits, scratch, self._pacer, self._log, self._lessons)
@@ -110,6 +115,7 @@ class Maintainer:
         work.relations = {}
 
     def advance(self, inputs: Mapping[str, InputChange], now_ms: int) -> Changed | Recomputed:
+        """Apply the changes, or recompute the result if that is cheaper."""
         relations = {name: inputs[name].after for name in self._plan.sources}
         work = self._work
         if work is None or self._has_outgrown(relations):
@@ -148,9 +154,11 @@ class Maintainer:
         return changes
 
     def is_due(self, now_ms: int) -> bool:
+        """Whether the clock alone may have changed the result."""
         return self._plan.uses_clock and any(node.is_due(now_ms) for node in self._nodes)
 
     def explain(self) -> str:
+        """Return the steps as a tree, with what each stores and looks up."""
         result, nodes = self._plan.steps[-1], self._nodes
         if not nodes:
             return self._plan.explain()
