@@ -54,7 +54,7 @@ _TEXTS: Final = {
     Cause.DROPPED: ("The column {} was dropped or renamed, but older rows still have it", _SNAPSHOT),
     Cause.ADDED: ("The column {} was added or renamed, and older rows may lack its value", _SNAPSHOT),
     Cause.CHANGED: ("The column {} was retyped or replaced, and older rows may have other values", _SNAPSHOT),
-    Cause.UNFIT: ("Values of the column {} do not fit its type in this copy", "To store them, {alter}."),
+    Cause.UNFIT: ("Values of the column {} do not fit its type in this copy", "To store them, {widen}."),
     Cause.UNAVAILABLE: (
         "Updates had a placeholder instead of the unchanged, TOASTed value of {}",
         "Set REPLICA IDENTITY FULL or the source's topic.repair=true, and snapshot the table again.",
@@ -171,10 +171,14 @@ def most_serious(found: Iterable[Difference], count: int = REPORTED_MAX) -> list
     return sorted(found, key=lambda one: (list(Cause).index(one[0]), one[1]))[:count]
 
 
-def difference_texts(found: Mapping[Difference, int], *, recreate: str, alter: str) -> list[str]:
-    """`recreate` and `alter` complete the remedies: how to create this kind of copy again, and how to change one of its columns."""
+def difference_texts(found: Mapping[Difference, int], *, recreate: str, alter: str, widen: str = "") -> list[str]:
+    """`recreate` and `alter` complete the remedies: how to create this kind of copy again, and how to change one of its columns.
+
+    `widen` is how to make a column hold more values, if that differs from `alter`.
+    """
     texts = []
     for cause, subject in most_serious(found):
         what, remedy = _TEXTS[cause]
-        texts.append(f"{what.format(subject)} (rows: {found[cause, subject]:,}). {remedy.format(recreate=recreate, alter=alter)}")
+        advice = remedy.format(recreate=recreate, alter=alter, widen=widen or alter)
+        texts.append(f"{what.format(subject)} (rows: {found[cause, subject]:,}). {advice}")
     return texts

@@ -334,6 +334,16 @@ def encoded_row(connection, query, is_binary):
     return [result.get_value(0, column) for column in range(result.nfields)]
 
 
+def test_time_that_does_not_fit_names_the_remedy_of_a_source(platform):
+    script = "CREATE TABLE t (id int PRIMARY KEY, at timestamptz); INSERT INTO t VALUES (1, '0044-03-15 12:00 BC')"
+    sql, (database, url) = platform.sql, new_database(platform, "ancient", script)
+    with database:
+        sql.execute(f"CREATE SOURCE ancient FROM '{url}'")
+        wait_until(lambda: outcome(sql, "SELECT id FROM ancient.t"), accept=lambda rows: rows == [(1,)])
+        assert "list the column in the TEXT COLUMNS of its source" in outcome(sql, "SELECT at FROM ancient.t")
+        sql.execute("DROP SOURCE ancient")
+
+
 def test_an_odd_value_fails_only_the_reads_of_its_column(platform):
     script = """CREATE TABLE t (id int PRIMARY KEY, score numeric(5), tags int[], day date, at timestamp, zoned timestamptz);
         INSERT INTO t VALUES (1, 1, '[0:1]={5,6}', 'infinity', '-infinity', 'infinity')"""

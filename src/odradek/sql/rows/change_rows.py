@@ -89,8 +89,9 @@ def unfit_text(column: str) -> str:
     return f"A value of {column} does not fit"
 
 
-def copy_warnings(table: str, found: Mapping[Difference, int]) -> list[str]:
-    texts = difference_texts(found, recreate=_RECREATE, alter=f"{_RECREATE} with the source's columns")
+def copy_warnings(table: str, found: Mapping[Difference, int], *, is_followed: bool = False) -> list[str]:
+    widen = "list the column in the TEXT COLUMNS of its source" if is_followed else ""
+    texts = difference_texts(found, recreate=_RECREATE, alter=f"{_RECREATE} with the source's columns", widen=widen)
     return [f"{table} may differ from its source. {one}" for one in texts]
 
 
@@ -141,7 +142,7 @@ class ChangeRows:
         found = differences(declared_copy(self._source, self._used), self.events.versions, counts, count_until)
         if fatal := {one: count for one, count in found.items() if one[0] in (Cause.OTHER_KEY, Cause.UNAVAILABLE)}:
             raise IncompleteChange(copy_warnings(self._source.name, fatal)[0])
-        return copy_warnings(self._source.name, found)
+        return copy_warnings(self._source.name, found, is_followed=self._source.upstream is not None)
 
     def warnings_of(self, latest: Collection[tuple[Sequence[int], str, Row | None]]) -> list[str]:
         """Like `warnings`, given the latest stamp, tag and row of each key."""
