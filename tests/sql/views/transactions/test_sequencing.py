@@ -79,7 +79,7 @@ def test_view_publishes_only_results_of_commits_in_order(start, faults, has_smal
 
 def test_tombstone_of_a_transaction_whose_end_was_deleted_is_not_shown_alone(monkeypatch):
     use_small_batches(monkeypatch)
-    play(321726749, "late markers compaction retention")
+    play(176, "late markers compaction retention")
 
 
 def test_repeated_delete_of_a_row_that_was_inserted_again_is_not_shown(monkeypatch):
