@@ -18,7 +18,7 @@ from typing import Final
 import pymysql
 
 from benchmarks.brokers.processes import cpu_s
-from benchmarks.follow.follower import DEFAULT_COMMAND, Follower, running_follower, wait_for
+from benchmarks.follow.follower import DEFAULT_COMMAND, Follower, print_row, running_follower, wait_for
 from benchmarks.follow.shop import ACCOUNTS_PER_BRANCH, REPORTS, TABLES, VIEWS, Shop, empty_shop
 from tests.support.database_server import DatabaseServer
 
@@ -35,11 +35,6 @@ MYSQL_ROWS: Final = """
     INSERT INTO payments
     SELECT seq, mod(seq * 7919, 100000), concat('method ', mod(seq, 6)), mod(seq, 80021) * 0.01, from_unixtime(1.75e9 + seq), md5(seq)
     FROM seq_1_to_{count}"""
-
-
-def print_row(name: str, own: float, peer: float) -> None:
-    rounded = [float(f"{figure:.3g}") for figure in (own, peer, own / peer)]
-    print(f"| {name} |", *(f"{figure:,g} |" for figure in rounded), flush=True)
 
 
 @contextmanager

@@ -23,6 +23,11 @@ WAIT_MAX_S: Final = 3_600
 REPORT_INTERVAL_S: Final = 30
 
 
+def print_row(name: str, own: float, peer: float) -> None:
+    rounded = [float(f"{figure:.3g}") for figure in (own, peer, own / peer)]
+    print(f"| {name} |", *(f"{figure:,g} |" for figure in rounded), flush=True)
+
+
 def wait_for(subject: str, is_done: Callable[[], object], pause_s: float = 0.5) -> None:
     """A failed call is repeated, because a server rejects the reads of what is not ready."""
     started_s = reported_s = time.monotonic()

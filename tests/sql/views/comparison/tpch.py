@@ -4,27 +4,15 @@ The texts come from DuckDB's extension, which is installed on first use. At a sm
 these rows are drawn from the values that the queries select, and from a few others.
 """
 
-import json
-import os
 import random
-import subprocess
-import sys
-import tempfile
 from datetime import date, timedelta
 from decimal import Decimal
-from pathlib import Path
 
 from tests.sql.views.comparison.cases import Case, Source, View
 from tests.sql.views.comparison.histories import interleaved, placed
 from tests.sql.views.comparison.oracle import expected_rows
-from tests.support.duckdb_iceberg import VERSION
+from tests.support.duckdb_tpch import tpch_queries
 
-TEXTS = Path.home() / ".cache" / "odradek" / f"tpch-queries-{VERSION}.json"
-_PROGRAM = """
-import duckdb, json, sys
-database = duckdb.connect(config={"allow_unsigned_extensions": "true"})
-print(json.dumps(database.execute(f"LOAD '{sys.argv[1]}'; FROM tpch_queries()").fetchall()))
-"""
 TYPES = {int: "BIGINT", str: "STRING", Decimal: "DECIMAL(15, 2)", date: "DATE"}
 REGIONS = ("AMERICA", "ASIA", "EUROPE", "MIDDLE EAST")
 NATIONS = (("BRAZIL", 0), ("CANADA", 0), ("INDIA", 1), ("FRANCE", 2), ("GERMANY", 2), ("SAUDI ARABIA", 3))
@@ -34,7 +22,7 @@ SUPPLIERS, PARTS, CUSTOMERS, ORDERS = 18, 40, 60, 250
 def tpch_case(seed):
     """Rows are drawn again until DuckDB has a result for every query."""
     rng = random.Random(seed)
-    views = [View(f"q{number}", text.strip().rstrip(";"), f"PARTITIONS={rng.randint(1, 3)}") for number, text in _texts()]
+    views = [View(name, text, f"PARTITIONS={rng.randint(1, 3)}") for name, text in tpch_queries().items()]
     while True:
         sources, histories = {}, []
         for (name, key_count, rows), (_, _, earlier) in zip(_tables(rng), _tables(rng), strict=True):
@@ -48,17 +36,6 @@ def tpch_case(seed):
         case = Case(seed, sources, interleaved(rng, histories), views)
         if all(any(row[-1] for row in rows) for rows in expected_rows(case).values()):
             return case
-
-
-def _texts():
-    if not TEXTS.exists():
-        with tempfile.TemporaryDirectory() as work:
-            packages = [f"duckdb=={VERSION}", f"duckdb-extension-tpch=={VERSION}"]
-            subprocess.run([sys.executable, "-m", "pip", "install", "--quiet", "--no-deps", "--target", work, *packages], check=True)
-            command = [sys.executable, "-c", _PROGRAM, next(Path(work).rglob("tpch.duckdb_extension"))]
-            TEXTS.parent.mkdir(parents=True, exist_ok=True)
-            TEXTS.write_bytes(subprocess.check_output(command, env=os.environ | {"PYTHONPATH": work}))
-    return json.loads(TEXTS.read_text())
 
 
 def _tables(rng):
