@@ -51,11 +51,11 @@ class Comparison:
         print_row("`REFRESH` of every current view, CPU s", self._own_cpu_s(self._await_views), self._refresh_s)
         time.sleep(IDLE_S)
         idle_s = self._own_cpu_s(partial(time.sleep, IDLE_S))
-        print(f"\nThe idle platform uses {idle_s / IDLE_S:.1%} of a core.")
         self._compare()
+        self._disk()
+        print(f"\nAll {len(self._queries)} views equal PostgreSQL's. The idle platform uses {idle_s / IDLE_S:.1%} of a core.")
 
     def _create_views(self) -> None:
-        database_bytes = self._source.value("SELECT sum(pg_total_relation_size(relid))::bigint FROM pg_stat_user_tables")
         for name, query in self._queries.items():
             self._source.connection.execute(f"CREATE MATERIALIZED VIEW {name} AS {query}; ANALYZE {name}")
         self._refresh_s = min(self._refresh_source() for _ in range(3))
@@ -68,8 +68,6 @@ class Comparison:
             self._await_views()
 
         print_row(f"Create {len(self._queries)} views, CPU s", self._own_cpu_s(create), self._refresh_s)
-        view_bytes = self._source.value("SELECT sum(pg_total_relation_size(oid))::bigint FROM pg_class WHERE relkind = 'm'")
-        print_row("Disk with the tables and views, MiB", self._follower.disk_bytes() / 2**20, (database_bytes + view_bytes) / 2**20)
 
     def _changes(self, name: str, transactions: list[str], interval_s: float) -> None:
         used_s = self._own_cpu_s(partial(self._commit, transactions, interval_s))
@@ -111,7 +109,12 @@ class Comparison:
             assert len(own) == len(expected), f"{name} has {len(own)} values instead of {len(expected)}"
             differences = [pair for pair in zip(own, expected, strict=True) if not _are_equal(*pair)]
             assert not differences, f"{name} differs from PostgreSQL: {differences[:4]}"
-        print(f"All {len(self._queries)} views equal PostgreSQL's.")
+
+    def _disk(self) -> None:
+        """A stop saves the rows that were only in memory."""
+        self._follower.stop()
+        peer_bytes = self._source.value("SELECT sum(pg_total_relation_size(relid))::bigint FROM pg_stat_user_tables")
+        print_row("Disk of the tables and views at the end, MiB", self._follower.disk_bytes() / 2**20, peer_bytes / 2**20)
 
 
 def _sorted_values(connection: psycopg.Connection[Any], view: str) -> list[object]:
