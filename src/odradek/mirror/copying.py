@@ -14,9 +14,9 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from itertools import groupby
+from operator import attrgetter
 from types import TracebackType
 from typing import Final, NamedTuple, Self, final
 
@@ -43,13 +43,16 @@ from odradek.mirror.reading import topic_id_of
 from odradek.mirror.screening import Screening
 from odradek.mirror.service_guard import ServiceGuard
 from odradek.mirror.topic_keeping import SyncedTopics
-from odradek.mirror.transactions import CopyWentBack, RecordRejected, Transactions
+from odradek.mirror.transactions import CopyWentBack, RecordRejected, RecordsByPartition, Transactions
 
 log = logging.getLogger("odradek.mirror")
 
-RECORDS_MAX: Final = 10_000
+# A transaction takes several round trips to both clusters, so its size limits the throughput between regions.
+RECORDS_MAX: Final = 100_000
+_PARTITION_FETCH_BYTES: Final = str(4 << 20)
 # A transaction costs as much as several hundred records and adds a run to the offset mapping, so small batches wait for more records.
 TRANSACTION_INTERVAL_MS: Final = 100
+_SMALL_RECORDS_MAX: Final = 10_000
 _RECORD_BYTES_MAX: Final = str(20 << 20)
 # A producer has five batches in flight, so small ones would limit a distant target to less than a megabyte per second.
 _BATCH_BYTES: Final = str(512 << 10)
@@ -113,7 +116,12 @@ class Copying:
             "max.request.size": _RECORD_BYTES_MAX,
             "transactional.id": flow.transactional_id,
         }
-        reading = {"client.id": "odradek-mirror", "isolation.level": "read_committed", "allow.auto.create.topics": "false"}
+        reading = {
+            "client.id": "odradek-mirror",
+            "isolation.level": "read_committed",
+            "allow.auto.create.topics": "false",
+            "max.partition.fetch.bytes": _PARTITION_FETCH_BYTES,
+        }
         self._producer = Producer(settings=flow.target.producer(writing))
         self._consumer = Consumer(settings=flow.source.consumer(reading) | {"auto.offset.reset": "earliest", "enable.auto.commit": "false"})
         self._history = self._consumer.track_history()
@@ -194,23 +202,23 @@ class Copying:
         fetched_s, self._lags = now_s(), self.lag()
         await asyncio.sleep(max(self._next_s - now_s(), 0))
         by_partition: dict[TopicPartition, list[ConsumerRecord]] = {}
-        for record in records:
-            by_partition.setdefault(_partition_of(record), []).append(record)
+        for key, adjacent in groupby(records, attrgetter("topic", "partition")):
+            by_partition.setdefault(TopicPartition(*key), []).extend(adjacent)
         topics = {partition.topic for partition in by_partition}
         ids, _ = await asyncio.gather(self._current_ids(topics), self._target.require_same_copies(by_partition))
         await self._check_source(by_partition, ids)
         skipped_to = await self._screen(by_partition, fetched_s)
         # A rejected record is retried alone, so that it does not abort the records of other partitions again.
         for partition in by_partition.keys() & self._blocks.keys():
-            if await self._copy(by_partition[partition][:1]):
+            if await self._copy({partition: by_partition[partition][:1]}):
                 del self._blocks[partition], by_partition[partition][0]
             else:
                 del by_partition[partition]
-        await self._copy([record for several in by_partition.values() for record in several])
+        await self._copy({partition: remaining for partition, remaining in by_partition.items() if remaining})
         skipped_to = {partition: offset for partition, offset in skipped_to.items() if partition not in self._blocks}
         await self._target.store({partition: self._progress_at(partition, offset) for partition, offset in skipped_to.items()})
         self._read_to |= skipped_to
-        self._next_s = now_s() + TRANSACTION_INTERVAL_MS / 1_000
+        self._next_s = now_s() + (TRANSACTION_INTERVAL_MS / 1_000 if len(records) < _SMALL_RECORDS_MAX else 0)
 
     def last_pairs(self) -> list[tuple[TopicPartition, int, int]]:
         """The source and target offsets of the last record in each partition that was copied since the previous call."""
@@ -367,34 +375,32 @@ class Copying:
 
     # Rejected records
 
-    async def _copy(self, records: Sequence[ConsumerRecord]) -> bool:
+    async def _copy(self, by_partition: RecordsByPartition) -> bool:
         """Whether all records were copied. Each partition is copied up to its first rejected record.
 
         A rejection fails every record of the transaction with the same error, so the rejected one is found by splitting them. Aborted
         copies are visible without `read_committed`, so the splits avoid writing an accepted record more than once again.
         """
-        if not records:
+        if not by_partition:
             return True
         try:
-            await self._target.copy(records, self._progress_at)
+            await self._target.copy(by_partition, self._progress_at)
         except CopyWentBack as error:
             await self._audit.truncate(error.partition, error.end, self._copy_ids)
             raise
         except RecordRejected as rejection:
+            if len(by_partition) > 1:
+                return all([await self._copy({partition: records}) for partition, records in by_partition.items()])
+            ((partition, records),) = by_partition.items()
             if len(records) == 1:
-                if self._block(partition := _partition_of(records[0]), records[0].offset):
+                if self._block(partition, records[0].offset):
                     details = {**self._where(partition, records[0].offset), "reason": str(rejection)}
                     log.warning("the target rejects a record; its partition is blocked", extra=details)
                 return False
-            parts = [list(part) for _, part in groupby(records, _partition_of)]
-            if len(parts) == 1:
-                middle = rejection.accepted_count if 0 < rejection.accepted_count < len(records) else len(records) // 2
-                return await self._copy(records[:middle]) and await self._copy(records[middle:])
-            return all([await self._copy(part) for part in parts])
-        for topic, count in Counter(record.topic for record in records).items():
-            self._metrics.records[topic] += count
-        for topic, index in {(record.topic, record.partition) for record in records}:
-            partition = TopicPartition(topic, index)
+            middle = rejection.accepted_count if 0 < rejection.accepted_count < len(records) else len(records) // 2
+            return await self._copy({partition: records[:middle]}) and await self._copy({partition: records[middle:]})
+        for partition, records in by_partition.items():
+            self._metrics.records[partition.topic] += len(records)
             self._read_to[partition] = self._target.progress[partition].offset
         return True
 
@@ -407,7 +413,3 @@ class Copying:
         self._consumer.seek(partition, offset)
         self._consumer.pause([partition])
         return before is None or before.offset != offset or delay_s == RETRIES_S.maximum
-
-
-def _partition_of(record: ConsumerRecord) -> TopicPartition:
-    return TopicPartition(record.topic, record.partition)

@@ -40,6 +40,8 @@ _REJECTIONS: Final = frozenset(
     }
 )
 
+RecordsByPartition = Mapping[TopicPartition, Sequence[ConsumerRecord]]
+
 
 @final
 class RecordRejected(Exception):
@@ -96,13 +98,13 @@ class Transactions:
         self.progress.update(await progress_of(self._flow))
         self.offsets.update(await copied_offsets_of(self._flow))
 
-    async def copy(self, records: Sequence[ConsumerRecord], progress_at: Callable[[TopicPartition, int], Progress]) -> None:
+    async def copy(self, records: RecordsByPartition, progress_at: Callable[[TopicPartition, int], Progress]) -> None:
         """Copy all of the records or none. Raises RecordRejected or ClientError."""
-        partitions = {TopicPartition(record.topic, record.partition) for record in records}
+        partitions = set(records)
         settled = self._settled & partitions
         self._settled -= partitions
         async with self._producer.transaction():
-            delivered = await self._delivered_unless_deleted(records, partitions)
+            delivered = await self._delivered_unless_deleted(records)
             mapped = {each: runs_of((source, sent.result().offset or 0) for source, sent in pairs) for each, pairs in delivered.items()}
             states = {each: await self._state_after(each, runs, is_settled=each in settled) for each, runs in mapped.items()}
             for partition, runs in mapped.items():
@@ -127,13 +129,11 @@ class Transactions:
             if partition.topic not in ids or not self.progress[partition].applies_to_copy(ids[partition.topic]):
                 raise ClientError(f"the copy of {partition.topic} was deleted")
 
-    async def _delivered_unless_deleted(
-        self, records: Sequence[ConsumerRecord], partitions: Collection[TopicPartition]
-    ) -> Mapping[TopicPartition, Sequence[tuple[int, Delivery]]]:
+    async def _delivered_unless_deleted(self, records: RecordsByPartition) -> Mapping[TopicPartition, Sequence[tuple[int, Delivery]]]:
         delivering = asyncio.create_task(self._delivered(records))
         try:
             while not (await asyncio.wait([delivering], timeout=_DELETION_CHECK_S))[0]:
-                await self.require_same_copies(partitions)
+                await self.require_same_copies(records)
             return delivering.result()
         finally:
             delivering.cancel()
@@ -198,14 +198,16 @@ class Transactions:
             except BufferFull:
                 await self._producer.wait_for_buffer_space()
 
-    async def _delivered(self, records: Sequence[ConsumerRecord]) -> Mapping[TopicPartition, Sequence[tuple[int, Delivery]]]:
+    async def _delivered(self, records: RecordsByPartition) -> Mapping[TopicPartition, Sequence[tuple[int, Delivery]]]:
         sent: defaultdict[TopicPartition, list[tuple[int, Delivery]]] = defaultdict(list)
         failure: ClientError | None = None
         try:
-            for record in records:
-                while (delivery := self._buffered(record)) is None:
-                    await self._producer.wait_for_buffer_space()
-                sent[TopicPartition(record.topic, record.partition)].append((record.offset, delivery))
+            for partition, own_records in records.items():
+                topic = self._flow.naming.in_target(partition.topic)
+                for record in own_records:
+                    while (delivery := self._buffered(topic, record)) is None:
+                        await self._producer.wait_for_buffer_space()
+                    sent[partition].append((record.offset, delivery))
             await self._producer.flush()
         except ClientError as error:
             failure = error
@@ -224,11 +226,11 @@ class Transactions:
         """A record that fits in the source can be larger with the mirror's codec."""
         return f"; raise the topic's max.message.bytes, or set {self._flow.target.alias}.producer.compression.type to the source's codec"
 
-    def _buffered(self, record: ConsumerRecord) -> Delivery | None:
+    def _buffered(self, topic: str, record: ConsumerRecord) -> Delivery | None:
         """None if the producer's buffer is full."""
         try:
             return self._producer.send(
-                self._flow.naming.in_target(record.topic),
+                topic,
                 record.value,
                 key=record.key,
                 partition=record.partition,

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import argparse
 import asyncio
+import gc
 import signal
 from collections.abc import Callable
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from odradek.cli.mirror.file import add_flow_arguments, chosen_plan
 from odradek.cli.node.run import METRICS_HOST_DEFAULT, add_log_arguments, metrics_address, start_logging
@@ -17,6 +18,9 @@ if TYPE_CHECKING:
     from odradek.broker.metrics.address import MetricsAddress
     from odradek.mirror.core.properties import MirrorPlan
     from odradek.mirror.metrics import FlowMetrics
+
+# The GC threshold for generation 0. A large transaction holds this many objects, which Python's default of 700 would scan several times.
+YOUNG_OBJECTS: Final = 500_000
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -33,7 +37,12 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run(options: argparse.Namespace) -> int:
     plan = chosen_plan(options)
     start_logging(options)
-    asyncio.run(_mirror(plan, options.metrics_port))
+    thresholds = gc.get_threshold()
+    gc.set_threshold(YOUNG_OBJECTS, *thresholds[1:])
+    try:
+        asyncio.run(_mirror(plan, options.metrics_port))
+    finally:
+        gc.set_threshold(*thresholds)
     return ExitCode.DONE
 
 

@@ -28,12 +28,15 @@ class Run(NamedTuple):
 def runs_of(offsets: Iterable[tuple[int, int]]) -> list[Run]:
     """Build runs from the source and target offsets of the copied records."""
     runs: list[Run] = []
+    first_source = first_copy = length = 0
     for source, copy in offsets:
-        if runs and (source, copy) == (runs[-1].source + runs[-1].length, runs[-1].copy + runs[-1].length):
-            runs[-1] = runs[-1]._replace(length=runs[-1].length + 1)
-        else:
-            runs.append(Run(source, copy, 1))
-    return runs
+        if length and source - first_source == length == copy - first_copy:
+            length += 1
+            continue
+        if length:
+            runs.append(Run(first_source, first_copy, length))
+        first_source, first_copy, length = source, copy, 1
+    return [*runs, Run(first_source, first_copy, length)] if length else runs
 
 
 @final
