@@ -16,6 +16,9 @@ REPLICAS_RESOURCE: Final = "odradek.trace.replicas"
 REJECTIONS_RESOURCE: Final = "odradek.schema.rejections"
 TRACE_RESOURCES: Final = (REQUESTS_RESOURCE, REPLICAS_RESOURCE, REJECTIONS_RESOURCE)
 
+# The resource of `protocol/standby.py`, which a node without a standby never imports.
+STANDBY_RESOURCE: Final = "odradek.standby"
+
 REQUEST: Final = "request"
 CURSOR: Final = "cursor"
 REPLICA: Final = "replica"

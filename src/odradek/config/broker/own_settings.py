@@ -334,6 +334,39 @@ LOG_SCRUB_BYTES_PER_SECOND = long(
     minimum=0,
 )
 
+STANDBY_OF = string(
+    "odradek.standby.of",
+    "",
+    "The bootstrap servers of the primary. A new cluster with this setting starts as its read-only standby. Set it on every node. "
+    "It has no effect after a promotion. `odradek up --standby-of` sets it.",
+)
+
+STANDBY_CLIENT_PROPERTIES = password(
+    "odradek.standby.client.properties",
+    "The text of a client.properties with the TLS and SASL settings for the primary. Its user must be a super user there.",
+)
+
+STANDBY_POINT_INTERVAL_MS = integer(
+    "odradek.standby.point.interval.ms", 1_000, "How often a standby requests a consistent point from its primary.", minimum=50
+)
+
+STANDBY_HOLD_MAX_MS = integer(
+    "odradek.standby.hold.max.ms",
+    20,
+    "How long a broker of a primary may hold its high watermarks for a consistent point. A hold normally ends after one round trip "
+    "between the brokers. Raise it if that round trip takes longer.",
+    minimum=1,
+    maximum=1_000,
+)
+
+STANDBY_LEASE_MS = long(
+    "odradek.standby.lease.ms",
+    86_400_000,
+    "How long a primary keeps tombstones and transaction markers for a standby that is away. A standby that returns later has to "
+    "copy its compacted topics again.",
+    minimum=1_000,
+)
+
 OWN_SETTINGS: Mapping[str, Setting[object]] = {
     row.name: row for row in sorted((row for row in list(vars().values()) if isinstance(row, Setting)), key=lambda row: row.name)
 }

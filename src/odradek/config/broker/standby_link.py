@@ -1,0 +1,76 @@
+"""How a standby reaches its primary: the addresses, and a client's security settings converted to those of a node's connections."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from typing import Final, NamedTuple
+
+from odradek.base.errors import SettingError
+from odradek.config.broker.own_settings import STANDBY_CLIENT_PROPERTIES, STANDBY_OF
+from odradek.config.broker.table import BROKER_SETTINGS
+from odradek.config.properties import parse_properties
+from odradek.config.settings import Settings
+
+LISTENER: Final = "PRIMARY"
+# The link is one string in a metadata record.
+LINK_LENGTH_MAX: Final = 30_000
+_PROTOCOLS: Final = ("PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL")
+
+
+class StandbyLink(NamedTuple):
+    """`servers` is a list such as `bootstrap.servers`, and `settings` has the names of a client.properties."""
+
+    servers: str
+    settings: Mapping[str, str]
+
+    def to_text(self) -> str:
+        """Raises SettingError if the link is invalid or too large."""
+        addresses_in(self.servers)
+        self.node_settings()
+        text = json.dumps({"servers": self.servers, "settings": dict(sorted(self.settings.items()))})
+        if len(text) > LINK_LENGTH_MAX:
+            raise SettingError(f"The settings for the primary exceed {LINK_LENGTH_MAX:,} bytes; trust only the primary's own CA")
+        return text
+
+    @classmethod
+    def from_text(cls, text: str) -> StandbyLink:
+        data = json.loads(text)
+        return cls(data["servers"], data["settings"])
+
+    @property
+    def mechanism(self) -> str:
+        return self.settings.get("sasl.mechanism", "GSSAPI").upper()
+
+    def node_settings(self) -> Settings:
+        """The settings of a node whose peers listen as the primary does, on `LISTENER`. Raises SettingError if a value is invalid."""
+        protocol = self.settings.get("security.protocol", "PLAINTEXT").upper()
+        if protocol not in _PROTOCOLS:
+            raise SettingError(f"Invalid value {protocol} for the primary's security.protocol: use one of {', '.join(_PROTOCOLS)}")
+        given = {name: text for name, text in self.settings.items() if name.startswith(("ssl.", "sasl.")) and name in BROKER_SETTINGS}
+        given["listener.security.protocol.map"] = f"{LISTENER}:{protocol}"
+        user, password = self.settings.get("sasl.username"), self.settings.get("sasl.password")
+        if user is not None and password is not None:
+            given["sasl.jaas.config"] = f"PlainLoginModule required username={_quoted(user)} password={_quoted(password)};"
+        return Settings.of(BROKER_SETTINGS, given)
+
+
+def configured_link(settings: Settings) -> StandbyLink | None:
+    """The link in a node's settings, if it has one."""
+    servers = settings[STANDBY_OF]
+    return StandbyLink(servers, parse_properties(settings[STANDBY_CLIENT_PROPERTIES] or "")) if servers else None
+
+
+def addresses_in(servers: str) -> list[tuple[str, int]]:
+    """The hosts and ports of a comma-separated list. Raises SettingError if an entry is not HOST:PORT."""
+    addresses = []
+    for entry in servers.split(","):
+        host, _, port = entry.strip().rpartition("://")[2].rpartition(":")
+        if not host or not port.isascii() or not port.isdecimal() or not 0 < int(port) < 1 << 16:
+            raise SettingError(f"The primary's address {entry.strip()!r} is not HOST:PORT")
+        addresses.append((host.strip("[]"), int(port)))
+    return addresses
+
+
+def _quoted(text: str) -> str:
+    return '"' + text.replace("\\", "\\\\").replace('"', '\\"') + '"'

@@ -1,0 +1,197 @@
+"""How clusters and tools talk about a standby: through the broker config resource `odradek.standby`, as `odradek trace` does.
+
+A query is DescribeConfigs, and a command for the controller is IncrementalAlterConfigs. Both carry one JSON object with an `op`, split
+into protocol strings. So a cluster advertises no further API, and Apache Kafka rejects the resource with INVALID_REQUEST.
+
+Any broker answers a query and forwards a command. A command only stores a request, and is idempotent; STATUS shows its progress.
+A command that does not fit the cluster's role fails with POLICY_VIOLATION. The operations of tools:
+
+- STATUS returns a `StandbyStatus`.
+- SAVED returns `saved`, a list of this broker's `SavedRecords`.
+- FOLLOW makes the cluster a standby, or changes a standby's link. It has `servers` and `settings` (a client.properties as an object), and
+  the `cluster_id` and `generation` from the primary's status.
+- PROMOTE starts a planned switch. With `force`, it promotes without the primary, or resumes the writes of a stopped cluster. `detach`
+  implies `force`, and never contacts the primary, as for a restored backup. `allow_inconsistent` accepts a standby that has no point.
+- CANCEL ends a planned switch that has not finished, and resumes the primary's writes.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable, Mapping
+from dataclasses import asdict, dataclass, fields
+from typing import Any, Final
+
+from odradek.base.error_codes import ErrorCode
+from odradek.base.errors import RequestRefused
+from odradek.config.resource_type import ResourceType
+from odradek.protocol.messages.describe_configs import (
+    DescribeConfigsRequest,
+    DescribeConfigsResource,
+    DescribeConfigsResourceResult,
+    DescribeConfigsResponse,
+    DescribeConfigsResult,
+)
+from odradek.protocol.messages.incremental_alter_configs import (
+    AlterableConfig,
+    AlterConfigsResource,
+    AlterConfigsResourceResponse,
+    IncrementalAlterConfigsRequest,
+    IncrementalAlterConfigsResponse,
+)
+from odradek.protocol.tracing import STANDBY_RESOURCE
+
+Json = dict[str, Any]
+
+# A protocol string holds 32,767 bytes.
+PART_LENGTH_MAX: Final = 30_000
+
+# Queries of tools.
+STATUS: Final = "status"
+SAVED: Final = "saved"
+# Queries of a standby to its primary.
+SNAPSHOT: Final = "snapshot"
+FORK: Final = "fork"
+# Queries between the brokers of a primary.
+PREPARE: Final = "prepare"
+HOLD: Final = "hold"
+RELEASE: Final = "release"
+# The query of a standby's controller to its brokers.
+PROGRESS: Final = "progress"
+
+# Commands of an operator.
+FOLLOW: Final = "follow"
+PROMOTE: Final = "promote"
+CANCEL: Final = "cancel"
+# Commands of a standby to its primary.
+ATTACH: Final = "attach"
+RENEW: Final = "renew"
+STOP: Final = "stop"
+RESUME: Final = "resume"
+SYNC: Final = "sync"
+OPERATOR_COMMANDS: Final = (FOLLOW, PROMOTE, CANCEL)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class StandbyStatus:
+    """A cluster's role, and its consistent point. Times are Unix milliseconds.
+
+    `role` is `primary`, `standby`, `promoting` or `stopped`. The peer is a standby's primary, a stopped cluster's successor, or a promoted
+    cluster's predecessor. `point_ms` stays set after a promotion, which returned to that point.
+    """
+
+    cluster_id: str
+    role: str
+    # Increases with every promotion and restore.
+    generation: int = 0
+    peer_id: str = ""
+    peer_servers: str = ""
+    point_ms: int | None = None
+    point_age_ms: int | None = None
+    # The primary's records that were not replicated on the standby at its last check.
+    lag_records: int = 0
+    # An operator's request that is in progress: `planned`, `forced` or `cancel`.
+    request: str = ""
+    # Why the point does not advance. With `is_halted`, it will not until an operator acts.
+    problem: str = ""
+    is_halted: bool = False
+    is_rejoining: bool = False
+    warnings: tuple[str, ...] = ()
+    promoted_ms: int | None = None
+    was_planned: bool = False
+    is_predecessor_stopped: bool = False
+    # When each standby of this cluster last renewed its lease, by cluster id.
+    standbys: Mapping[str, int] | None = None
+
+    @property
+    def accepts_writes(self) -> bool:
+        return self.role == "primary"
+
+    def to_json(self) -> Json:
+        return asdict(self)
+
+    @classmethod
+    def from_json(cls, data: Json) -> StandbyStatus:
+        """Ignores the keys of later releases."""
+        known = {field.name: data[field.name] for field in fields(cls) if field.name in data}
+        known["warnings"] = tuple(known.get("warnings", ()))
+        return cls(**known)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SavedRecords:
+    """Records that a rejoin has removed from a partition. `path` is a segment file on the broker, which `odradek log dump` reads."""
+
+    topic: str
+    partition: int
+    first_offset: int
+    path: str
+    size_bytes: int
+
+
+def query_request(query: Json) -> DescribeConfigsRequest:
+    resource = DescribeConfigsResource(resource_type=ResourceType.BROKER, resource_name=STANDBY_RESOURCE, configuration_keys=_split(query))
+    return DescribeConfigsRequest(resources=[resource])
+
+
+def query_of(request: DescribeConfigsRequest) -> Json:
+    """Raises RequestRefused if the request is malformed."""
+    return _joined(request.resources[0].configuration_keys or ())
+
+
+def query_response(result: Json) -> DescribeConfigsResponse:
+    entries = [DescribeConfigsResourceResult(name=str(number), value=part, read_only=True) for number, part in enumerate(_split(result))]
+    described = DescribeConfigsResult(resource_type=ResourceType.BROKER, resource_name=STANDBY_RESOURCE, configs=entries)
+    return DescribeConfigsResponse(results=[described])
+
+
+def query_result(response: DescribeConfigsResponse) -> Json:
+    """Raises RequestRefused with the broker's error."""
+    described = response.results[0]
+    _check(described.error_code, described.error_message)
+    return _joined(entry.value or "" for entry in described.configs)
+
+
+def command_request(command: Json) -> IncrementalAlterConfigsRequest:
+    parts = [AlterableConfig(name=str(number), config_operation=0, value=part) for number, part in enumerate(_split(command))]
+    return IncrementalAlterConfigsRequest(resources=[AlterConfigsResource(ResourceType.BROKER, STANDBY_RESOURCE, parts)])
+
+
+def command_of(request: IncrementalAlterConfigsRequest) -> Json:
+    """Raises RequestRefused if the request is malformed."""
+    return _joined(config.value or "" for config in request.resources[0].configs)
+
+
+def command_response(offset: int) -> IncrementalAlterConfigsResponse:
+    """The response to a command. The metadata at `offset` includes its effect."""
+    result = AlterConfigsResourceResponse(error_message=str(offset), resource_type=ResourceType.BROKER, resource_name=STANDBY_RESOURCE)
+    return IncrementalAlterConfigsResponse(responses=[result])
+
+
+def command_offset(response: IncrementalAlterConfigsResponse) -> int:
+    """Raises RequestRefused with the controller's error."""
+    result = response.responses[0]
+    _check(result.error_code, result.error_message)
+    return int(result.error_message or 0)
+
+
+def _check(error_code: int, message: str | None) -> None:
+    if error_code == ErrorCode.INVALID_REQUEST:
+        raise RequestRefused(ErrorCode.UNSUPPORTED_VERSION, "a node runs Apache Kafka, or a release of Odradek without standby clusters")
+    if error_code != ErrorCode.NONE:
+        raise RequestRefused(ErrorCode(error_code), message)
+
+
+def _split(data: Json) -> list[str]:
+    text = json.dumps(data, separators=(",", ":"))
+    return [text[start : start + PART_LENGTH_MAX] for start in range(0, len(text), PART_LENGTH_MAX)]
+
+
+def _joined(parts: Iterable[str]) -> Json:
+    try:
+        data = json.loads("".join(parts))
+    except (ValueError, RecursionError):
+        data = None
+    if not isinstance(data, dict):
+        raise RequestRefused(ErrorCode.INVALID_CONFIG, f"The resource {STANDBY_RESOURCE} takes a JSON object.")
+    return data
