@@ -36,6 +36,8 @@ AT_THE_START = {
     "obstore.store",
     "odradek.broker.access.audit",
     "odradek.broker.authentication.entrance",
+    # A standby imports it when it connects to a secured primary.
+    "odradek.broker.authentication.node_network",
     "odradek.broker.authentication.token_keys",
     "odradek.security.self_signed",
     "odradek.security.signing_keys",

@@ -28,6 +28,7 @@ from tests.simulator.handler_simulation import simulate_handlers
 from tests.simulator.lasting.simulation import simulate_lasting_fault
 from tests.simulator.record_simulation import SECONDS_DEFAULT, Outcome, SimulationPlan, simulate
 from tests.simulator.share_simulation import simulate_share_group
+from tests.simulator.standby.simulation import drawn_plan, simulate_standby
 from tests.simulator.streams_group_simulation import simulate_streams_group
 from tests.simulator.streams_simulation import simulate_streams
 
@@ -57,6 +58,7 @@ SCENARIOS: Mapping[str, Callable[[int, int, int | None], Outcome]] = {
     "compaction": lambda seed, seconds, lines_max: simulate_compaction(seed, seconds, lines_max=lines_max),
     "lasting-faults": lambda seed, _, lines_max: simulate_lasting_fault(seed, lines_max=lines_max),
     "elasticity": lambda seed, _, lines_max: simulate_elasticity(seed, lines_max=lines_max),
+    "standby": lambda seed, seconds, lines_max: simulate_standby(seed, drawn_plan(seed, seconds), lines_max=lines_max),
     "client": lambda seed, seconds, lines_max: simulate_client(seed, plan_of(seed, seconds), lines_max=lines_max),
     "share": lambda seed, seconds, lines_max: simulate_share_group(seed, seconds, lines_max=lines_max),
     "streams-group": lambda seed, seconds, lines_max: simulate_streams_group(seed, seconds, lines_max=lines_max),

@@ -58,6 +58,7 @@ from odradek.broker.requests.slices import Slices
 from odradek.broker.server import Server
 from odradek.broker.share_state.coordinator import ShareCoordinator
 from odradek.broker.spare_memory import FrozenGarbage, SpareMemory
+from odradek.broker.standby_switch import StandbySwitch
 from odradek.broker.tables.keeper_process import KeeperProcess
 from odradek.broker.tiering.missing_store import MissingStoreReporter, require_no_tiered_topics
 from odradek.broker.tracing.points import TracePoints
@@ -159,6 +160,7 @@ class NodeRun:
         self._store = store
         self._store_pool = store_pool or pool
         network = network or SystemServerNetwork()
+        self._network = network
         self._readiness: Readiness = network.readiness(self._loop, self._turn)
         self._load = LoopLoad(self._readiness.busy_s if isinstance(self._readiness, EpollReadiness) else time.thread_time)
         # Real time must not influence a node whose caller controls the order of events.
@@ -277,6 +279,7 @@ class NodeRun:
         try:
             async with asyncio.TaskGroup() as group:
                 tasks = Background(group)
+                standby = StandbySwitch(foundation, self._brokers, self._network, self._readiness, tasks)
                 # The other controllers must be able to reach this one before a leader can be elected.
                 self._server.open(self._behind_logins(self._dispatcher(foundation.node, {}, tasks)), for_controllers=True)
                 await self._probes.open(foundation.node, stop, tasks)
@@ -285,10 +288,13 @@ class NodeRun:
                     self._entrance.credentials.start(tasks)
                 space_watch = tasks.keep(foundation.space.run, name="disk space") if foundation.space.is_enabled else None
                 try:
+                    standby.configure()
                     is_opened = await self._open_node(foundation, tasks, stop, on_recovery)
                 except Exception as error:  # raised outside the group, which would wrap it
                     refusal = error
                 if is_opened:
+                    # This precedes the partition registry, whose partitions must know their role before they are used.
+                    self._publisher.add(standby, reads_delta=False)
                     run = self._run_broker if is_broker(self._settings) else self._run_controller
                     await run(foundation, tasks, stop, ready)
                 else:
@@ -296,6 +302,7 @@ class NodeRun:
                     self._server.close()
                     foundation.controller.raft.abandon()
                     self._control.cancel()
+                standby.close()
                 if space_watch is not None:
                     space_watch.cancel()
                 if self._entrance is not None:

@@ -45,6 +45,7 @@ if TYPE_CHECKING:
     from odradek.broker.share.leaders import SharePartitionLeaders
     from odradek.broker.share_state.coordinator import ShareCoordinator
     from odradek.broker.share_state.persister import StatePersister
+    from odradek.broker.standby.service import StandbyService
     from odradek.broker.tables.keeper_process import KeeperProcess
     from odradek.broker.tiering.tiered_storage import TieredStorage
     from odradek.broker.tracing.points import TracePoints
@@ -100,6 +101,9 @@ class Node:
     # None without `remote.log.storage.system.enable`.
     tiered: TieredStorage | None = field(init=False, default=None)
     tables: KeeperProcess | None = field(init=False, default=None)
+    # None until the cluster has or is a standby, or a request needs it. `open_standby` creates it.
+    standby: StandbyService | None = field(init=False, default=None)
+    open_standby: Callable[[], StandbyService] = field(init=False)
     pool: Executor
     endpoints: ClientEndpoints
     auto_topics: AutoTopicCreation

@@ -190,13 +190,18 @@ class _Change:
             raise too_many_records()
         if is_validation:
             return []
-        cleared: list[ClearElrRecord] = []
-        if self._is_elr_enabled:
-            for record in self._records:
-                if record.name == MIN_INSYNC_REPLICAS.name:
-                    is_topic = record.resource_type == ResourceType.TOPIC
-                    cleared.append(ClearElrRecord(topic_name=record.resource_name) if is_topic else ClearElrRecord())
-        return [*self._records, *cleared, *_restore_only_replicas(self._image, {record.topic_name for record in cleared})]
+        return with_cleared_elr(self._image, self._records)
+
+
+def with_cleared_elr(image: MetadataImage, records: Sequence[ConfigRecord]) -> list[MetadataRecord]:
+    """`records`, followed by those that clear the ELR of the topics whose `min.insync.replicas` they change."""
+    cleared: list[ClearElrRecord] = []
+    if image.features.level(ELIGIBLE_LEADER_REPLICAS) > 0:
+        for record in records:
+            if record.name == MIN_INSYNC_REPLICAS.name:
+                is_topic = record.resource_type == ResourceType.TOPIC
+                cleared.append(ClearElrRecord(topic_name=record.resource_name) if is_topic else ClearElrRecord())
+    return [*records, *cleared, *_restore_only_replicas(image, {record.topic_name for record in cleared})]
 
 
 def _restore_only_replicas(image: MetadataImage, cleared_topics: set[str]) -> list[PartitionChangeRecord]:

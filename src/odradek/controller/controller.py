@@ -50,9 +50,11 @@ from odradek.controller.unclean_recovery import TIMEOUT_MS_DEFAULT, UncleanRecov
 from odradek.metadata.delta import MetadataDelta
 from odradek.metadata.image import EMPTY_IMAGE, MetadataImage
 from odradek.metadata.record_codec import MetadataRecord
+from odradek.metadata.standby_presence import has_standby_state
 from odradek.metadata.transactions import MetadataTransactions
 from odradek.protocol.internal_records.metadata import RegisterBrokerRecord
 from odradek.protocol.message import AnyMessage, Message
+from odradek.protocol.tracing import is_standby_resource
 from odradek.security.client_identity import ANONYMOUS
 
 if TYPE_CHECKING:
@@ -181,6 +183,10 @@ class Controller:
         return self._image
 
     @property
+    def settings(self) -> ControllerSettings:
+        return self._settings
+
+    @property
     def leadership(self) -> Leadership:
         """Decides partition changes against the current image."""
         return Leadership(self._image, self._settings.topic_defaults)
@@ -205,6 +211,10 @@ class Controller:
         decide = self._decide_by_name.get(request.NAME)
         if decide is None:
             raise Misuse(f"the controller does not handle {request.NAME}")
+        if has_standby_state(self._image):
+            from odradek.controller.read_only import require_writable
+
+            require_writable(self._image, request)
         return decide(request, situation)
 
     def activate(self, bootstrap: Sequence[MetadataRecord], now_ms: int, *, is_starting: bool = True) -> list[MetadataRecord]:
@@ -352,6 +362,11 @@ class Controller:
 
     def _incremental_alter_configs(self, request: Message, situation: Situation) -> ControllerDecision:
         asked = cast("IncrementalAlterConfigsRequest", request)
+        if is_standby_resource(asked.resources):
+            from odradek.controller.standby_commands import StandbyCommands
+
+            commands = StandbyCommands(image=self._image, cluster_id=self._settings.cluster_id, now_ms=situation.wall_ms)
+            return _widened(commands.decide_request(asked, situation.next_offset))
         return _widened(configs.decide_incremental_alter_configs(self._image, asked, self._configs))
 
     def _alter_user_scram_credentials(self, request: Message, situation: Situation) -> ControllerDecision:

@@ -6,6 +6,7 @@ from odradek.base.restored_history import EPOCH_JUMP_MIN, first_producer_id, gen
 from odradek.metadata.image import MetadataImage
 from odradek.metadata.record_codec import MetadataRecord
 from odradek.metadata.restore_generation import generation_of, generation_record
+from odradek.metadata.topics import TopicImage
 from odradek.protocol.internal_records.metadata import ProducerIdsRecord
 from odradek.raft.restores import is_later_history
 
@@ -31,12 +32,26 @@ def new_history_records(image: MetadataImage, generation: int) -> list[MetadataR
     """
     if (image.producer_ids.next_producer_id or 0) >= first_producer_id(generation):
         return []
-    records: list[MetadataRecord] = [generation_record(generation)]
-    for topic in image.topics.by_id.values():
-        for index, partition in topic.partitions.items():
-            if partition.leader_epoch < generation:
-                # A PartitionChangeRecord can raise an epoch only by one.
-                record = partition.to_record(topic.id, index)
-                record.leader_epoch, record.partition_epoch = generation, partition.partition_epoch + 1
-                records.append(record)
-    return [*records, ProducerIdsRecord(broker_id=-1, broker_epoch=-1, next_producer_id=first_producer_id(generation))]
+    return [generation_record(generation), *raised_epoch_records(image, generation), producer_ids_record(generation)]
+
+
+def raised_epoch_records(image: MetadataImage, generation: int) -> list[MetadataRecord]:
+    """Raise every lower leader epoch to `generation`."""
+    return [
+        leader_epoch_record(topic, index, generation)
+        for topic in image.topics.by_id.values()
+        for index, partition in topic.partitions.items()
+        if partition.leader_epoch < generation
+    ]
+
+
+def leader_epoch_record(topic: TopicImage, index: int, leader_epoch: int) -> MetadataRecord:
+    """Set a partition's leader epoch. A PartitionChangeRecord can raise it only by one."""
+    partition = topic.partitions[index]
+    record = partition.to_record(topic.id, index)
+    record.leader_epoch, record.partition_epoch = leader_epoch, partition.partition_epoch + 1
+    return record
+
+
+def producer_ids_record(generation: int) -> MetadataRecord:
+    return ProducerIdsRecord(broker_id=-1, broker_epoch=-1, next_producer_id=first_producer_id(generation))

@@ -8,11 +8,11 @@ A command that does not fit the cluster's role fails with POLICY_VIOLATION. The 
 
 - STATUS returns a `StandbyStatus`.
 - SAVED returns `saved`, a list of this broker's `SavedRecords`.
-- FOLLOW makes the cluster a standby, or changes a standby's link. It has `servers` and `settings` (a client.properties as an object), and
-  the `cluster_id` and `generation` from the primary's status.
+- FOLLOW makes the cluster a standby, or changes a standby's link. It has `servers` and `settings` (a client.properties as an object).
+  The broker connects with them first. A cluster with topics can follow only one that was promoted from its own history.
 - PROMOTE starts a planned switch. With `force`, it promotes without the primary, or resumes the writes of a stopped cluster. `detach`
   implies `force`, and never contacts the primary, as for a restored backup. `allow_inconsistent` accepts a standby that has no point.
-- CANCEL ends a planned switch that has not finished, and resumes the primary's writes.
+- CANCEL ends a promotion that has not started to change the logs, and resumes the primary's writes.
 """
 
 from __future__ import annotations
@@ -125,6 +125,7 @@ class SavedRecords:
     topic: str
     partition: int
     first_offset: int
+    end_offset: int
     path: str
     size_bytes: int
 
@@ -152,9 +153,16 @@ def query_result(response: DescribeConfigsResponse) -> Json:
     return _joined(entry.value or "" for entry in described.configs)
 
 
-def command_request(command: Json) -> IncrementalAlterConfigsRequest:
+def query_error(error: RequestRefused) -> DescribeConfigsResponse:
+    result = DescribeConfigsResult(error.code, error.message, ResourceType.BROKER, STANDBY_RESOURCE)
+    return DescribeConfigsResponse(results=[result])
+
+
+def command_request(command: Json, *, validate_only: bool = False) -> IncrementalAlterConfigsRequest:
     parts = [AlterableConfig(name=str(number), config_operation=0, value=part) for number, part in enumerate(_split(command))]
-    return IncrementalAlterConfigsRequest(resources=[AlterConfigsResource(ResourceType.BROKER, STANDBY_RESOURCE, parts)])
+    return IncrementalAlterConfigsRequest(
+        resources=[AlterConfigsResource(ResourceType.BROKER, STANDBY_RESOURCE, parts)], validate_only=validate_only
+    )
 
 
 def command_of(request: IncrementalAlterConfigsRequest) -> Json:

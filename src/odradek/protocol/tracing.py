@@ -6,7 +6,10 @@ rejects the name with INVALID_REQUEST and changes nothing. Odradek never returns
 The configuration keys are the arguments, each as `name=value`. Every returned entry has a kind as its name and JSON as its value.
 """
 
-from typing import Final
+from collections.abc import Sequence
+from typing import Final, Protocol
+
+from odradek.config.resource_type import ResourceType
 
 # Arguments: `topic`, and `cursor` from the previous response. Entries: any number of REQUEST, then one CURSOR.
 REQUESTS_RESOURCE: Final = "odradek.trace.requests"
@@ -43,3 +46,13 @@ CORRUPT_SEGMENTS_KEY: Final = "odradek.log.corrupt.segments"
 # Another such key, on a broker with TLS or SASL. Its value is a JSON object: `certificates` lists those that expire first, and `uses` and
 # `accepts` have ids of cluster secrets.
 CREDENTIALS_KEY: Final = "odradek.credentials"
+
+
+class _Resource(Protocol):
+    resource_type: int
+    resource_name: str
+
+
+def is_standby_resource(resources: Sequence[_Resource]) -> bool:
+    """Whether a config request with these resources is a query or a command of `protocol/standby.py`."""
+    return len(resources) == 1 and resources[0].resource_name == STANDBY_RESOURCE and resources[0].resource_type == ResourceType.BROKER

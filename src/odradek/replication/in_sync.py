@@ -136,6 +136,11 @@ class InSyncReplicas:
             if follower.caught_up_at_ms != UNKNOWN:
                 follower.caught_up_at_ms = min(follower.caught_up_at_ms + deaf_ms, now_ms)
 
+    def on_leader_truncation(self, log_end_offset: int) -> None:
+        """Stop counting the followers' records past the leader's new log end offset. Other records will get those offsets."""
+        for follower in self._followers.values():
+            follower.end_offset = min(follower.end_offset, log_end_offset)
+
     def require_log_start(self, offset: int) -> None:
         """Let a follower join the ISR only after it has deleted the records below `offset`, which it would otherwise serve as a leader."""
         self._start_offset_min = max(self._start_offset_min, offset)

@@ -69,7 +69,7 @@ class TransactionalReader:
             raise NoResponse(f"{place} cannot be fetched: {ErrorCode(response.error_code).name}")
         partition_response = response.responses[0].partitions[0]
         code = ErrorCode(partition_response.error_code)
-        found = _found(partition_response, place, position) if code is ErrorCode.NONE else Found((), position)
+        found = found_in(partition_response, place, position) if code is ErrorCode.NONE else Found((), position)
         details = {
             "error": code.name,
             "to": found.next_position,
@@ -178,7 +178,7 @@ class WanderingReader:
         self._reader.client.close()
 
 
-def _found(partition_response: PartitionData, place: Place, position: int) -> Found:
+def found_in(partition_response: PartitionData, place: Place, position: int) -> Found:
     data = partition_response.records or b""
     coming = sorted((it.first_offset, it.producer_id) for it in partition_response.aborted_transactions or ())
     aborting: set[int] = set()

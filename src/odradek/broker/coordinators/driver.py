@@ -189,7 +189,7 @@ class CoordinatorDriver(Generic[AnyShard]):
         topic = self._image.topics.by_name.get(self.topic)
         for index in topic.partitions if topic is not None else ():
             partition = self._partitions.get(self.topic, index)
-            if partition is not None and partition.is_leader and not partition.log.is_offline:
+            if partition is not None and partition.is_leader and not partition.is_read_only and not partition.log.is_offline:
                 yield partition
 
     def _start(self, index: int, partition: Partition) -> None:

@@ -301,8 +301,11 @@ def read_one(
     elif parameters.replica_id >= 0:
         partition.on_follower_fetch(parameters.replica_id, offset, parameters.replica_epoch, fetch.log_start_offset)
     high_watermark = log.high_watermark
-    result.high_watermark = high_watermark
     result.last_stable_offset = log.last_stable_offset
+    if partition.is_copy and parameters.replica_id < 0:
+        high_watermark = partition.consumer_end(False)
+        result.last_stable_offset = partition.consumer_end(True)
+    result.high_watermark = high_watermark
     result.log_start_offset = log_start_offset
     if parameters.replica_id >= 0:
         upper_bound = log.log_end_offset

@@ -62,8 +62,8 @@ class ReadReplicas(FetchGate):
                 continue
             result = PartitionResult(fetch, partition, NO_ERROR)
             result.preferred_replica = replica
-            result.high_watermark = partition.high_watermark
-            result.last_stable_offset = partition.log.last_stable_offset
+            result.high_watermark = partition.consumer_end(False)
+            result.last_stable_offset = partition.consumer_end(True)
             result.log_start_offset = partition.log.log_start_offset
             # Force the partition into the response, even if its offsets have not changed in this session.
             fetch.sent_high_watermark = UNKNOWN_OFFSET

@@ -151,4 +151,4 @@ def _refusal(partition: Partition) -> ErrorCode:
         return refusal
     configuration = partition.log.configuration
     is_only_compacted = configuration.is_compacted and not configuration.is_deleted_by_retention
-    return ErrorCode.POLICY_VIOLATION if is_only_compacted else ErrorCode.NONE
+    return ErrorCode.POLICY_VIOLATION if is_only_compacted or partition.is_read_only else ErrorCode.NONE

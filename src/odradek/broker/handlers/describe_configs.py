@@ -2,7 +2,7 @@
 
 Each resource has its own result or error. As in Kafka, only an unknown resource type fails the whole request.
 
-The broker resources named in `protocol/tracing.py` carry `odradek trace`.
+The broker resources named in `protocol/tracing.py` carry `odradek trace`, and the queries about standby clusters.
 
 Version 3: the response has the type of each config and, if requested, its documentation.
 Version 4: flexible (KIP-482).
@@ -35,7 +35,7 @@ from odradek.protocol.messages.describe_configs import (
     DescribeConfigsResult,
 )
 from odradek.protocol.node_problems import PROBLEMS_KEY, encode_problems
-from odradek.protocol.tracing import CORRUPT_SEGMENTS_KEY, CREDENTIALS_KEY, STALLED_TABLES_KEY, TRACE_RESOURCES
+from odradek.protocol.tracing import CORRUPT_SEGMENTS_KEY, CREDENTIALS_KEY, STALLED_TABLES_KEY, TRACE_RESOURCES, is_standby_resource
 from odradek.security.acl import AclOperation, ResourceKind
 
 # In a request with more resources, topics with the same overrides share their encoded entries. A topic takes about a millisecond.
@@ -54,6 +54,10 @@ def handle(
         if resource.resource_type not in RESOURCE_TYPES:
             message = f"Unexpected resource type UNKNOWN for resource {resource.resource_name}"
             raise RequestRefused(ErrorCode.INVALID_REQUEST, message)
+    if is_standby_resource(request.resources):
+        from odradek.broker.handlers.standby import answer_query
+
+        return answer_query(node, request, context)
     probed_ids = brokers_to_probe(node, request)
     if probed_ids:
         return probe_brokers(node, probed_ids)

@@ -49,6 +49,9 @@ def handle(node: Node, request: FindCoordinatorRequest, context: RequestContext)
     topic = TOPIC_BY_KEY_TYPE[request.key_type]
     keys = request.coordinator_keys if context.api_version >= FIND_COORDINATOR_COORDINATOR_KEYS_SINCE else [request.key]
     rejected = _rejected(node, request.key_type, keys, context)
+    if node.standby is not None and (reason := node.standby.write_rejection) is not None and not rejected:
+        # A read-only cluster loads no coordinators. Clients retry, and continue after a promotion.
+        return refusals.refusal(request, context, ErrorCode.COORDINATOR_NOT_AVAILABLE, reason)
     if topic not in node.image.topics.by_name and any(key not in rejected for key in keys):
         return _make_topic(node, topic, request, context, rejected)
     return _found(node, topic, request, context, rejected)

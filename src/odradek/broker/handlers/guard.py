@@ -11,7 +11,7 @@ import logging
 from collections.abc import Mapping
 from contextlib import suppress
 from inspect import isawaitable
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
 
 from odradek.base.error_codes import ErrorCode, error_entry
 from odradek.base.errors import RequestRefused, SettingError
@@ -23,6 +23,7 @@ from odradek.broker.quorum.controller_listeners import is_for_controller
 from odradek.config.group.settings import ERRORS_DEADLETTERQUEUE_COPY_RECORD_ENABLE, ERRORS_DEADLETTERQUEUE_TOPIC_NAME
 from odradek.config.resource_type import ResourceType
 from odradek.protocol import api_keys, apis
+from odradek.protocol.tracing import is_standby_resource
 from odradek.security.acl import CLUSTER_NAME, AclOperation, ResourceKind
 
 if TYPE_CHECKING:
@@ -32,6 +33,7 @@ if TYPE_CHECKING:
     from odradek.broker.requests.context import RequestContext
     from odradek.config.setting import Setting
     from odradek.protocol.message import Message
+    from odradek.protocol.messages.describe_configs import DescribeConfigsRequest
 
 log = logging.getLogger("odradek.broker.guard")
 
@@ -70,6 +72,9 @@ def guarded(access: Access, api_key: int, handler: Handler) -> Handler:
 
     def authorize(node: Node, request: Message, context: RequestContext) -> Steps[Any]:
         applied = on_controller if is_for_controller(node.settings, context) else rule
+        if api_key == api_keys.DESCRIBE_CONFIGS and is_standby_resource(cast("DescribeConfigsRequest", request).resources):
+            # Its handler authorizes each kind of query.
+            applied = Rule()
         refused: list[Message] = []
         if applied.instead is None or not access.suffices(context, applied.instead.operation, ResourceKind.CLUSTER):
             for need in applied.whole:

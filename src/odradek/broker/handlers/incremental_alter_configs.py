@@ -15,6 +15,7 @@ from odradek.protocol.messages.incremental_alter_configs import (
     IncrementalAlterConfigsRequest,
     IncrementalAlterConfigsResponse,
 )
+from odradek.protocol.tracing import is_standby_resource
 
 if TYPE_CHECKING:
     from odradek.broker.node import Node
@@ -23,6 +24,10 @@ if TYPE_CHECKING:
 
 async def handle(node: Node, request: IncrementalAlterConfigsRequest, context: RequestContext) -> IncrementalAlterConfigsResponse:
     """Return a result for each resource. Only resources that this broker has not rejected or handled go to the controller."""
+    if is_standby_resource(request.resources):
+        from odradek.broker.handlers.standby import run_command
+
+        return await run_command(node, request, context)
     outcomes = preprocessing_of(node, context).of_incremental(request)
     remaining = [resource for position, resource in enumerate(request.resources) if position not in outcomes]
     decided: list[AlterConfigsResourceResponse] = []

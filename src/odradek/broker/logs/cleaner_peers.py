@@ -4,6 +4,8 @@
 only if all are from one partition epoch, and the leader is queried first: whatever a follower copies after its own report is then at least
 as clean as the leader's report.
 
+A standby cluster holds back what it has not copied, until its lease ends (`metadata.standby_offsets`).
+
 A replica that cannot report its progress, such as one on Apache Kafka, holds nothing back while it is in the ISR.
 """
 
@@ -22,6 +24,7 @@ from odradek.broker.quorum.metadata_publisher import MetadataPublisher
 from odradek.broker.replicas.partition import Partition
 from odradek.broker.replicas.registry import PartitionRegistry
 from odradek.config.topic.log_configuration import LONG_MAX
+from odradek.metadata.standby_presence import has_standby_state
 from odradek.protocol.node_problems import Problem
 from odradek.storage.cleaner.cleanable import clean_offset_of
 from odradek.storage.cleaner.removal_bounds import KEEP_ALL, UNBOUNDED, RemovalBounds, removal_bounds
@@ -152,9 +155,17 @@ class CleanerPeers:
                 is_working = is_working and report.can_compact
             if not is_working:
                 state.stalled_replicas.append(replica)
-        if not clean_offsets:
-            return UNBOUNDED
-        return removal_bounds(clean_offset_of(held), clean_offsets, state.superseding_offset)
+        bounds = removal_bounds(clean_offset_of(held), clean_offsets, state.superseding_offset) if clean_offsets else UNBOUNDED
+        return self._for_standbys(partition, bounds)
+
+    def _for_standbys(self, partition: Partition, bounds: RemovalBounds) -> RemovalBounds:
+        image = self._metadata.image
+        if not has_standby_state(image):
+            return bounds
+        from odradek.metadata.standby_offsets import copied_by_standbys
+
+        copied_offset = copied_by_standbys(image, partition.topic_id, partition.index)
+        return bounds if copied_offset is None else bounds.below(copied_offset)
 
     def _furthest_offset(self, partition: Partition, reports: _Reports) -> int:
         """How far any cleaner has read whose output this log may hold."""

@@ -258,6 +258,9 @@ class ProducePath(ProduceStages):
         if partition.log.is_offline:
             part.error_code = KAFKA_STORAGE_ERROR
             return
+        if partition.is_read_only:
+            self._slow_path.reject_read_only(part)
+            return
         if partition.is_internal and frame.client_id(data) != ADMIN_CLIENT_ID:
             part.error_code = INVALID_TOPIC_EXCEPTION
             return

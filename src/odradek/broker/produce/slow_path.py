@@ -68,6 +68,13 @@ class ProduceSlowPath:
             return ErrorCode.UNKNOWN_TOPIC_ID
         return self._partitions.why_absent(topic.name, part.index, image)
 
+    def reject_read_only(self, part: ProducedPart) -> None:
+        """Reject a write to a standby, or to a primary that has been stopped."""
+        from odradek.metadata.standby_state import write_rejection
+
+        part.error_code = ErrorCode.POLICY_VIOLATION
+        part.error_message = write_rejection(self._metadata.image)
+
     def explain(self, partition: Partition, data: bytes, part: ProducedPart) -> None:
         """Add the details that Kafka returns for a batch that failed the header or CRC check.
 

@@ -124,6 +124,8 @@ class ControllerDriver:
         # discarding decisions. The second is awaited before an operator's unclean election.
         self.on_active: Callable[[], None] | None = None
         self.before_unclean_election: Callable[[], Awaitable[None]] | None = None
+        # Returns records that are committed with those of an activation, before any broker can register.
+        self.after_activation: Callable[[], Sequence[MetadataRecord]] | None = None
 
     @property
     def controller(self) -> Controller:
@@ -234,6 +236,17 @@ class ControllerDriver:
         assert self.is_active
         self._stage(records)
 
+    async def commit(self, records: Sequence[MetadataRecord], *, is_atomic: bool = True) -> None:
+        """Like `write`, but return once the records are committed and published.
+
+        Raises:
+            RequestRefused: the records are too large, or may not have been committed.
+        """
+        assert self.is_active
+        staged = self._stage(records, is_atomic=is_atomic)
+        if staged is not None:
+            await staged.outcome()
+
     def _describe_quorum(self, request: DescribeQuorumRequest, api_version: int) -> Message:
         now_ms = self._clock.monotonic_ms()
         ahead_ms = self._clock.now_ms() - now_ms
@@ -312,6 +325,10 @@ class ControllerDriver:
         records += restoring
         self._active_epoch = node.epoch
         self._stage(records, is_atomic=not restoring)
+        if self.after_activation is not None and not restoring:
+            configured = self.after_activation()
+            self._stage(configured)
+            records = [*records, *configured]
         await self._commit_staged()
         if records and self.is_active and not self._has_room:
             # Nothing may precede these records: it would become part of the open transaction, and be aborted with it.

@@ -16,7 +16,7 @@ from odradek.protocol.messages.allocate_producer_ids import AllocateProducerIdsR
 class ProducerIdSource:
     """Assigns unique producer ids."""
 
-    __slots__ = ("_broker_epoch", "_controller", "_end", "_fetching", "_next", "_node_id")
+    __slots__ = ("_broker_epoch", "_controller", "_end", "_fetching", "_next", "_node_id", "_substitute")
 
     def __init__(self, controller: ControllerDoor, node_id: int, broker_epoch: Callable[[], int]) -> None:
         self._controller = controller
@@ -25,6 +25,15 @@ class ProducerIdSource:
         self._next = 0
         self._end = 0
         self._fetching: asyncio.Lock | None = None
+        self._substitute: Callable[[], int] | None = None
+
+    def substitute(self, source: Callable[[], int] | None) -> None:
+        """Take the ids from `source` while the cluster is read-only, or from a new block again if it is None.
+
+        A standby's own blocks would overlap its primary's, and a block from before a promotion belongs to the earlier history.
+        """
+        self._substitute = source
+        self._next = self._end
 
     async def next_id(self) -> int:
         """Return a producer id that is unique in the cluster.
@@ -32,6 +41,8 @@ class ProducerIdSource:
         Raises:
             RequestRefused: the controller cannot allocate a block now.
         """
+        if self._substitute is not None:
+            return self._substitute()
         while self._next == self._end:
             if self._fetching is None:
                 self._fetching = asyncio.Lock()

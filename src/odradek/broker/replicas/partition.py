@@ -7,6 +7,8 @@ fences requests by leader epoch, rejects `acks=all` while the ISR is too small, 
 The purgatory is notified of every change with the partition as the key. Changes that can make records durable or committed are also
 reported with the log as the key: many requests may wait for those, and most appends complete none of them.
 
+In a standby cluster, a partition `is_copy` of the primary's: its leader appends the primary's batches, and adds no epoch of its own.
+
 Invariants: `is_leader` implies that `leader_id` is this node; the leader epoch never decreases; log start offset <= high watermark <= log
 end offset (enforced by the log).
 """
@@ -69,9 +71,12 @@ class Partition:
         "has_moved",
         "index",
         "is_being_replaced",
+        "is_copy",
         "is_flush_refused",
+        "is_held",
         "is_internal",
         "is_leader",
+        "is_read_only",
         "is_stopped",
         "is_withdrawn",
         "last_truncation",
@@ -80,6 +85,7 @@ class Partition:
         "leader_id",
         "log",
         "node_id",
+        "point_end_offset",
         "produce_rules",
         "registration",
         "replicated_bytes",
@@ -112,6 +118,12 @@ class Partition:
         self.synced_start_offset = log.log_start_offset
         self.is_leader = False
         self.is_stopped = False
+        # Set by `broker.standby.roles`. Consumers read a copy only up to the consistent point.
+        self.is_read_only = False
+        self.is_copy = False
+        self.point_end_offset = 0
+        # Whether the high watermark waits for a standby's snapshot (`broker.standby.holds`).
+        self.is_held = False
         # Whether this replica has left the partition to the others because it cannot write (`withdrawals`).
         self.is_withdrawn = False
         # Set to withdraw a corrupt replica (`healing.replica_replacement`), and cleared if it has to return early.
@@ -182,6 +194,8 @@ class Partition:
         # Until the controller learns of a restart, this node may still be the leader from its previous incarnation.
         is_chosen_anew = is_new_epoch and self.registration is not None
         if is_new_epoch:
+            # The new epoch invalidates the snapshot.
+            self.is_held = False
             self._finish_epoch()
         self.registration = registration
         self.is_withdrawn = self.node_id in registration.withdrawn_replicas
@@ -200,7 +214,8 @@ class Partition:
             # A re-elected leader also adds its epoch to the log. A follower with the tail of the old leadership can find the truncation
             # point only if the epochs differ (KIP-101).
             self.leader_epoch_start_offset = self.log.log_end_offset
-            self.log.leader_epochs.assign(self.leader_epoch, self.log.log_end_offset)
+            if not self.is_copy:
+                self.log.leader_epochs.assign(self.leader_epoch, self.log.log_end_offset)
         if self.is_leader:
             self.advance_high_watermark()
         # Waiting requests may now have the wrong leader or leader epoch.
@@ -210,10 +225,10 @@ class Partition:
         """Handle a gap that a power loss left in the log. A follower truncates to it and refetches from the leader.
 
         Otherwise the gap would be permanent, and visible to clients once this node leads. If this replica is elected after the power loss,
-        no other replica has the missing records.
+        no other replica has the missing records, unless the log is a copy.
         """
         hole_offset = self.log.hole_offset
-        if not self.is_leader and hole_offset is not None:
+        if (self.is_copy or not self.is_leader) and hole_offset is not None:
             self.log.truncate_to(hole_offset)
         self.log.hole_offset = None
         if self.is_leader and self.registration is not None and len(self.registration.replicas) > 1:
@@ -303,7 +318,11 @@ class Partition:
 
     def consumer_end(self, is_read_committed: bool) -> int:
         """The end offset for a consumer: the last stable offset with read_committed, otherwise the high watermark."""
-        return self.log.last_stable_offset if is_read_committed else self.log.high_watermark
+        log = self.log
+        if self.is_copy:
+            end_offset = log.final_offset if is_read_committed else log.high_watermark
+            return max(log.log_start_offset, min(end_offset, self.point_end_offset))
+        return log.last_stable_offset if is_read_committed else log.high_watermark
 
     @property
     def low_watermark(self) -> int:
@@ -337,6 +356,8 @@ class Partition:
         """Advance the high watermark as far as the ISR allows, and return whether it moved. Only for the leader or the sole replica."""
         assert self.registration is not None
         assert self.is_leader or self._is_between_own_leaderships
+        if self.is_held:
+            return False
         log = self.log
         before = log.high_watermark
         log_ends = [int(log.tail.promised_end())]
@@ -349,6 +370,19 @@ class Partition:
             return False
         log.advance_high_watermark(after)
         return True
+
+    def release_high_watermark(self) -> None:
+        """End a hold, and complete the requests that it has delayed."""
+        self.is_held = False
+        if self.can_commit and not self.log.is_offline and self.advance_high_watermark():
+            self._wake_waiting()
+
+    def after_leader_truncation(self) -> None:
+        """The leader of a copy has truncated its log to match the primary's. Its followers do the same after their next fetch."""
+        self.leader_epoch_start_offset = min(self.leader_epoch_start_offset, self.log.log_end_offset)
+        if self.followers is not None:
+            self.followers.in_sync.on_leader_truncation(self.log.log_end_offset)
+        self._wake_waiting()
 
     def on_follower_fetch(self, replica: int, end_offset: int, broker_epoch: int, log_start_offset: int) -> None:
         """Record that a follower has all records below `end_offset`, and wake waiting requests if that commits any."""
@@ -454,4 +488,8 @@ class Partition:
 
     def end_of_epoch(self, leader_epoch: int) -> tuple[int, int]:
         """Return the log's largest epoch not above `leader_epoch` and its end offset, or (-1, -1) if there is none (KIP-320)."""
-        return self.log.leader_epochs.end_offset_for(leader_epoch, self.log.log_end_offset)
+        epochs = self.log.leader_epochs
+        if self.is_copy and leader_epoch > epochs.latest_epoch:
+            # Another replica can have copied a later epoch than the leader.
+            return leader_epoch if epochs.latest_epoch == NO_LEADER_EPOCH else epochs.latest_epoch, self.log.log_end_offset
+        return epochs.end_offset_for(leader_epoch, self.log.log_end_offset)

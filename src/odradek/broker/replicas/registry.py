@@ -90,6 +90,7 @@ class PartitionRegistry:
         "_on_placement",
         "_purgatory",
         "_waiting",
+        "before_apply",
         "chosen_directories",
         "configurations_count",
         "has_new_withdrawal",
@@ -128,6 +129,8 @@ class PartitionRegistry:
         self._missing_directories: set[Uuid] = set()
         # Directories that an operator has chosen for replicas that this node does not host yet.
         self.chosen_directories: dict[tuple[str, int], Uuid] = {}
+        # Called before a partition gets a registration, in a cluster that is or was a standby. It may raise StorageFailure.
+        self.before_apply: Callable[[Partition, PartitionRegistration], None] | None = None
         # Called with the topic id and index of a partition whose log directory has failed.
         self.on_offline: Callable[[bytes, int], None] | None = None
         # New partitions whose logs `create_deferred` will create, and how many it has handled so far. An entry may have become obsolete.
@@ -457,6 +460,8 @@ class PartitionRegistry:
     def _apply(self, partition: Partition, registration: PartitionRegistration) -> None:
         was_leader, epoch_before = partition.is_leader, partition.leader_epoch
         try:
+            if self.before_apply is not None:
+                self.before_apply(partition, registration)
             partition.apply(registration)
         except StorageFailure as error:
             self._remove(partition.topic, partition.index)

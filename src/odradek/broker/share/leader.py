@@ -250,7 +250,8 @@ class SharePartitionLeader:
     def check_leadership(self) -> None:
         """Close if this node has stopped leading the partition, or if another node may have led it in between."""
         partition = self.partition
-        if partition.refusal(-1, is_leader_required=True) != NO_ERROR or partition.leader_epoch > self.leader_epoch + 1:
+        is_serving = partition.refusal(-1, is_leader_required=True) == NO_ERROR and not partition.is_read_only
+        if not is_serving or partition.leader_epoch > self.leader_epoch + 1:
             self.close()
         elif partition.leader_epoch != self.leader_epoch and self._truncation_since(self._loaded_epoch) is not None:
             # A later leader would mistake this step for a truncation. The next load stores the new epoch.

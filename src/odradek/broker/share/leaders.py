@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Hashable, Iterator
 from typing import final
 
-from odradek.base.error_codes import NO_ERROR
+from odradek.base.error_codes import NO_ERROR, ErrorCode
 from odradek.base.errors import RequestRefused
 from odradek.broker.requests.purgatory import Parking
 from odradek.broker.share.in_flight import Run
@@ -100,6 +100,8 @@ class SharePartitionLeaders:
             raise RequestRefused(node.partitions.why_absent(topic, name[1], node.metadata.image))
         if (error := partition.refusal(-1, is_leader_required=True)) != NO_ERROR:
             raise RequestRefused(error)
+        if partition.is_read_only:
+            raise RequestRefused(ErrorCode.NOT_LEADER_OR_FOLLOWER)
         key = ShareKey(group_id, *name)
         kept = self._kept_backoffs.pop(key, None)
         if kept is not None and kept.timer is not None:

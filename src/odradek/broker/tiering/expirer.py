@@ -111,7 +111,7 @@ class SegmentExpirer:
 
 def _state_of(held: Log, parts: TieringParts) -> LogState:
     configuration = held.configuration
-    is_limited = configuration.is_deleted_by_retention
+    is_limited = configuration.is_deleted_by_retention and not held.is_retention_paused
     return LogState(
         node_id=parts.node_id,
         epochs=held.leader_epochs.entries,

@@ -145,7 +145,7 @@ class TransactionMarkers:
     ) -> None:
         """Stage one marker. `done` is called when it is committed or has failed, possibly before this returns."""
         partition = self._parts.partitions.get(*name)
-        if partition is None or not partition.is_leader:
+        if partition is None or not partition.is_leader or partition.is_read_only:
             done(ErrorCode.NOT_LEADER_OR_FOLLOWER)
             return
         is_of_groups = name[0] == GROUP_METADATA_TOPIC

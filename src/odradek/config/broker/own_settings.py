@@ -352,9 +352,9 @@ STANDBY_POINT_INTERVAL_MS = integer(
 
 STANDBY_HOLD_MAX_MS = integer(
     "odradek.standby.hold.max.ms",
-    20,
-    "How long a broker of a primary may hold its high watermarks for a consistent point. A hold normally ends after one round trip "
-    "between the brokers. Raise it if that round trip takes longer.",
+    100,
+    "The longest time for which the brokers of a primary hold their high watermarks for a consistent point. A hold ends after one round "
+    "trip between them, or is abandoned after 10 ms. That limit doubles up to this value while holds keep being abandoned.",
     minimum=1,
     maximum=1_000,
 )
@@ -362,8 +362,8 @@ STANDBY_HOLD_MAX_MS = integer(
 STANDBY_LEASE_MS = long(
     "odradek.standby.lease.ms",
     86_400_000,
-    "How long a primary keeps tombstones and transaction markers for a standby that is away. A standby that returns later has to "
-    "copy its compacted topics again.",
+    "How long a primary keeps tombstones and transaction markers for a standby that is away. A standby that returns later stops "
+    "following, and `odradek standby rejoin` copies its compacted topics again.",
     minimum=1_000,
 )
 

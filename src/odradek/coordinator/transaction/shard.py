@@ -41,7 +41,7 @@ from odradek.coordinator.transaction.transaction import (
 from odradek.metadata.delta import MetadataDelta
 from odradek.metadata.feature_levels import TRANSACTION_VERSION
 from odradek.metadata.image import MetadataImage
-from odradek.metadata.restore_generation import generation_of
+from odradek.metadata.standby_state import history_generation
 from odradek.protocol.internal_records.transaction import TransactionLogKey, TransactionLogValue
 from odradek.protocol.messages.init_producer_id import InitProducerIdRequest, InitProducerIdResponse
 
@@ -320,7 +320,7 @@ class TransactionShard:
 
     def _follow(self, image: MetadataImage) -> None:
         self._version = _version_of(image)
-        self._first_producer_id = first_producer_id(generation_of(image))
+        self._first_producer_id = first_producer_id(history_generation(image))
 
     # Timers
 

@@ -48,7 +48,7 @@ def dirty_log(log: Log, now_ms: int) -> DirtyLog:
         CorruptIndex, CorruptRecords: a segment is damaged.
     """
     first_dirty_offset = first_dirty_offset_of(log)
-    bound = min(log.last_stable_offset, log.segments.active.base_offset)
+    bound = min(log.final_offset, log.segments.active.base_offset)
     dirty = [segment for segment in log.segments.between(first_dirty_offset, bound) if segment is not log.segments.active]
     lag_ms = log.configuration.min_compaction_lag_ms
     if lag_ms > 0:

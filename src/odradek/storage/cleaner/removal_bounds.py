@@ -30,6 +30,10 @@ class RemovalBounds:
         """Whether these bounds allow a removal that `other` does not."""
         return self.tombstones_offset > other.tombstones_offset or self.markers_offset > other.markers_offset
 
+    def below(self, offset: int) -> RemovalBounds:
+        """These bounds, but no removal from `offset` on."""
+        return RemovalBounds(tombstones_offset=min(self.tombstones_offset, offset), markers_offset=min(self.markers_offset, offset))
+
 
 UNBOUNDED: Final = RemovalBounds(tombstones_offset=LONG_MAX, markers_offset=LONG_MAX)
 KEEP_ALL: Final = RemovalBounds(tombstones_offset=0, markers_offset=0)

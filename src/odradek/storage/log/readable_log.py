@@ -25,7 +25,18 @@ from odradek.storage.segment.transaction_index import AbortedTransaction
 class ReadableLog:
     """The state of one log and the queries on it. The log owns `location` and the contents of `loaded` from now on."""
 
-    __slots__ = ("_writer", "damage", "highest_remote_offset", "leader_epochs", "location", "producers", "segments", "tail")
+    __slots__ = (
+        "_writer",
+        "damage",
+        "highest_remote_offset",
+        "is_retention_paused",
+        "leader_epochs",
+        "location",
+        "point_stable_offset",
+        "producers",
+        "segments",
+        "tail",
+    )
 
     def __init__(self, location: LogLocation, configuration: LogConfiguration, loaded: LoadedLog) -> None:
         self.location = location
@@ -34,6 +45,10 @@ class ReadableLog:
         self.producers = loaded.producers
         # The last offset in the remote store, or -1 while unknown. Tiered storage sets it, and local retention never passes it.
         self.highest_remote_offset = -1
+        # On a standby: the last stable offset of the consistent point. A promotion can remove what follows. Otherwise None.
+        self.point_stable_offset: int | None = None
+        # In a read-only cluster, records do not expire by time or size.
+        self.is_retention_paused = False
         # The corrupt ranges in offset order. `known_damage` omits those that have been deleted.
         self.damage: tuple[Damage, ...] = ()
         self._writer = LogWriter(location, configuration, loaded)
@@ -98,6 +113,12 @@ class ReadableLog:
         if first_unstable is None or first_unstable >= high_watermark:
             return high_watermark
         return max(first_unstable, self.log_start_offset)
+
+    @property
+    def final_offset(self) -> int:
+        """The records below this offset, and the outcomes of their transactions, are final. Only they may be compacted or tiered."""
+        limit = self.point_stable_offset
+        return self.last_stable_offset if limit is None else min(self.last_stable_offset, limit)
 
     @property
     def size(self) -> int:

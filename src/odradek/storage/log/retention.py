@@ -54,7 +54,7 @@ def old_segments(log: Log, now_ms: int, segments_max: int | None = None) -> OldS
         return OldSegments(_oldest_while(log, lambda _: True, segments_max), Reason.LOG_START)
     is_copied = log.configuration.is_copied_to_remote
     # Without a cleanup policy a log is kept forever, but local retention still applies.
-    if log.configuration.is_deleted_by_retention or is_copied:
+    if (log.configuration.is_deleted_by_retention and not log.is_retention_paused) or is_copied:
         beyond_size = segments_beyond_size(log, segments_max)
         if len(beyond_size) > len(found.segments):
             found = OldSegments(beyond_size, Reason.LOCAL_SIZE if is_copied else Reason.SIZE)

@@ -155,6 +155,17 @@ class ProducerStates:
         if transactions is not None and transactions.unreplicated:
             transactions.unreplicated = {first: last for first, last in transactions.unreplicated.items() if last >= high_watermark}
 
+    def forget_transactions_below(self, offset: int) -> None:
+        """Drop the open transactions whose records are all below `offset`. A standby misses the markers that its primary has deleted."""
+        transactions = self._transactions
+        if transactions is None:
+            return
+        for first_offset, producer_id in list(transactions.ongoing.items()):
+            entry = self.entries[producer_id]
+            if first_offset < offset and entry.last_data_offset() < offset:
+                entry.transaction_first_offset = -1
+                del transactions.ongoing[first_offset]
+
     def take_back(self, before: Mapping[int, ProducerEntry | None], written_end_offset: int) -> None:
         """Roll back everything that was staged at or after `written_end_offset`.
 

@@ -34,14 +34,14 @@ class Candidate(NamedTuple):
 def candidates(log: Log, now_ms: int) -> list[Candidate]:
     """The segments that are not copied yet and are eligible now, oldest first."""
     first_offset = max(log.highest_remote_offset + 1, log.log_start_offset)
-    last_stable_offset = log.last_stable_offset
+    final_offset = log.final_offset
     corrupt = [damage.segment for damage in log.known_damage()]
     found = []
     newer_bytes = log.size
     for segment in log.segments:
         newer_bytes -= segment.size
         following = log.segments.higher(segment.base_offset)
-        if following is None or following.base_offset > last_stable_offset:
+        if following is None or following.base_offset > final_offset:
             break
         if following.base_offset > first_offset:
             if segment in corrupt:

@@ -1,0 +1,149 @@
+"""The queries and commands of standby clusters (`protocol/standby.py`), which arrive as DescribeConfigs and IncrementalAlterConfigs.
+
+Any client may query the status, because services poll it; its details require DESCRIBE_CONFIGS on the cluster. An operator's command
+requires ALTER. What clusters and brokers send each other requires CLUSTER_ACTION, because a snapshot has all users' SCRAM credentials.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import asdict, replace
+from typing import Final, cast
+
+from odradek.base.error_codes import ErrorCode
+from odradek.base.errors import RequestRefused, SettingError
+from odradek.broker.node import Node
+from odradek.broker.requests.context import RequestContext
+from odradek.config.broker.own_settings import SUPER_USERS
+from odradek.config.broker.standby_link import StandbyLink
+from odradek.metadata import standby_state as stored
+from odradek.metadata.standby_offsets import point_texts
+from odradek.protocol import standby
+from odradek.protocol.messages.describe_configs import DescribeConfigsRequest, DescribeConfigsResponse
+from odradek.protocol.messages.incremental_alter_configs import IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse
+from odradek.protocol.standby import Json
+from odradek.security.acl import AclOperation, ResourceKind
+from odradek.security.authorizer import super_users_of
+from odradek.standby.status import standby_status
+
+# FOLLOW tries this many of the primary's servers.
+FOLLOW_ATTEMPTS_MAX: Final = 5
+
+
+async def answer_query(node: Node, request: DescribeConfigsRequest, context: RequestContext) -> DescribeConfigsResponse:
+    try:
+        return standby.query_response(await _answer(node, standby.query_of(request), context))
+    except RequestRefused as error:
+        return standby.query_error(error)
+    except (KeyError, TypeError, ValueError) as error:
+        return standby.query_error(RequestRefused(ErrorCode.INVALID_CONFIG, f"The standby query is malformed: {error!r}"))
+
+
+async def _answer(node: Node, query: Json, context: RequestContext) -> Json:
+    operation = query["op"]
+    if operation == standby.STATUS:
+        return _status(node, context)
+    _require(node, context, AclOperation.DESCRIBE_CONFIGS if operation == standby.SAVED else AclOperation.CLUSTER_ACTION)
+    match operation:
+        case standby.SAVED:
+            return await _saved(node)
+        case standby.FORK:
+            return _fork(node)
+        case standby.SNAPSHOT:
+            # The dispatcher drives a handler without a task until it first suspends.
+            await asyncio.sleep(0)
+            return await node.open_standby().snapshots.take(query) | {"servers": _servers(node, context)}
+        case standby.PREPARE:
+            return node.open_standby().snapshots.prepare()
+        case standby.HOLD:
+            return node.open_standby().snapshots.hold(query)
+        case standby.RELEASE:
+            return await node.open_standby().snapshots.release(query)
+        case standby.PROGRESS:
+            return node.open_standby().copies.report()
+    raise ValueError(operation)
+
+
+def _status(node: Node, context: RequestContext) -> Json:
+    status = standby_status(node.image, node.cluster_id, node.clock.now_ms())
+    if node.access is not None and not node.access.can(context, AclOperation.DESCRIBE_CONFIGS, ResourceKind.CLUSTER):
+        status = replace(status, peer_servers="", problem="", warnings=())
+    return status.to_json()
+
+
+async def _saved(node: Node) -> Json:
+    from odradek.broker.standby.saved_records import list_saved
+
+    paths = [directory.path for directory in node.logs.directories]
+    try:
+        found = await asyncio.get_running_loop().run_in_executor(node.pool, list_saved, node.logs.filesystem, paths)
+    except OSError as error:
+        raise RequestRefused(ErrorCode.KAFKA_STORAGE_ERROR, f"A log directory could not be read: {error}") from error
+    return {"saved": [asdict(saved) for saved in found]}
+
+
+def _fork(node: Node) -> Json:
+    """This cluster's history, the one that it was promoted from, and the offsets at which they fork."""
+    state = stored.standby_state(node.image)
+    if state.role != stored.PRIMARY:
+        raise RequestRefused(ErrorCode.POLICY_VIOLATION, f"Its role is {state.role}, not {stored.PRIMARY}.")
+    return {
+        "cluster_id": node.cluster_id,
+        "generation": stored.history_generation(node.image),
+        "predecessor_id": state.predecessor_id,
+        "predecessor_generation": state.predecessor_generation,
+        "point": dict(point_texts(node.image)),
+    }
+
+
+def _servers(node: Node, context: RequestContext) -> str:
+    endpoints = [node.endpoints.of(broker, context) for _, broker in sorted(node.image.cluster.brokers.items())]
+    return ",".join(f"{host}:{port}" for host, port in filter(None, endpoints) if host)
+
+
+async def run_command(node: Node, request: IncrementalAlterConfigsRequest, context: RequestContext) -> IncrementalAlterConfigsResponse:
+    """Forward a command to the controller, and respond once this node's status shows its effect.
+
+    Raises:
+        RequestRefused: the command is denied, is malformed, or does not fit the cluster's role.
+    """
+    command = standby.command_of(request)
+    is_of_operator = command.get("op") in standby.OPERATOR_COMMANDS
+    _require(node, context, AclOperation.ALTER if is_of_operator else AclOperation.CLUSTER_ACTION)
+    if command.get("op") == standby.FOLLOW and not context.is_forwarded:
+        command["primary"] = await _fork_of_primary(node, command)
+        command["administrators"] = sorted({*super_users_of(node.settings[SUPER_USERS]), context.principal})
+        request = standby.command_request(command, validate_only=request.validate_only)
+    response = cast(IncrementalAlterConfigsResponse, await node.controller.request(request, context))
+    if is_of_operator:
+        await node.open_standby().parts.wait_for_metadata(standby.command_offset(response))
+    return response
+
+
+async def _fork_of_primary(node: Node, command: Json) -> Json:
+    """Query the primary with the command's link, which shows that this cluster's brokers can use it."""
+    from odradek.broker.standby.parts import CALL_ERRORS, reason_of
+    from odradek.broker.standby.primary_client import QUICK_TIMEOUT_S
+
+    try:
+        link = StandbyLink(str(command["servers"]), {str(name): str(text) for name, text in command["settings"].items()})
+        client = node.open_standby().connect(link)
+    except (KeyError, AttributeError, SettingError) as error:
+        raise RequestRefused(ErrorCode.INVALID_CONFIG, f"The settings for the primary are invalid: {error}") from error
+    # The dispatcher drives a handler without a task until it first suspends.
+    await asyncio.sleep(0)
+    reason = ""
+    try:
+        for _ in client.servers[:FOLLOW_ATTEMPTS_MAX]:
+            try:
+                return await client.query({"op": standby.FORK}, QUICK_TIMEOUT_S)
+            except CALL_ERRORS as error:
+                reason = reason_of(error)
+    finally:
+        client.close()
+    raise RequestRefused(ErrorCode.POLICY_VIOLATION, f"Broker {node.node_id} cannot follow the cluster at {link.servers}: {reason}.")
+
+
+def _require(node: Node, context: RequestContext, operation: AclOperation) -> None:
+    if node.access is not None and not node.access.may(context, operation, ResourceKind.CLUSTER):
+        raise RequestRefused(ErrorCode.CLUSTER_AUTHORIZATION_FAILED, f"{context.principal} lacks {operation.name} on the cluster.")

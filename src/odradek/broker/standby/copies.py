@@ -1,0 +1,231 @@
+"""The partitions that this broker leads in a standby: finds their leaders in the primary, runs the fetchers, and reports the progress."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Final, final
+
+from odradek.base.error_codes import ErrorCode
+from odradek.base.errors import RequestRefused
+from odradek.broker.replicas.partition import Partition
+from odradek.broker.standby.fetcher import PrimaryFetcher
+from odradek.broker.standby.partition_copy import LOG_ERRORS, PartitionCopy
+from odradek.broker.standby.parts import CALL_ERRORS, StandbyParts, reason_of, wait_for_event
+from odradek.broker.standby.primary_client import QUICK_TIMEOUT_S, PrimaryClient
+from odradek.broker.standby.roles import ReplicaRoles
+from odradek.broker.standby.saved_records import save_from
+from odradek.config.broker.standby_link import StandbyLink
+from odradek.metadata import standby_state as stored
+from odradek.metadata.partition_registration import PartitionRegistration
+from odradek.metadata.standby_offsets import EMPTY_POINT, point_of
+from odradek.metadata.standby_state import is_restored_standby, standby_state, standby_values
+from odradek.net.peer_client import Address
+from odradek.protocol.messages.metadata import MetadataRequest, MetadataResponse
+from odradek.protocol.standby import Json
+from odradek.standby.progress import CLEARED, NOT_COMPACTED, SAVED, UNVERIFIED, ReplicaProgress
+from odradek.standby.snapshot import PartitionKey
+
+REPORTED_EPOCHS_MAX: Final = 16
+CHECK_INTERVAL_S: Final = 1.0
+# The primary's leaders are looked up after a failure, but not more often than this.
+LOOKUP_MS_MIN: Final = 200
+# A leader that has vanished causes no failure until its fetch times out.
+LOOKUP_MS_MAX: Final = 5_000
+
+
+@final
+class Copies:
+    """Runs while the cluster is a standby."""
+
+    def __init__(self, parts: StandbyParts) -> None:
+        self._parts = parts
+        self.roles = ReplicaRoles(parts, self._on_registration)
+        self._copies: dict[Partition, PartitionCopy] = {}
+        self._wake = asyncio.Event()
+        self._token = ""
+        self._change_token()
+        # The link and the lease with which the copies were started, or None while nothing is fetched.
+        self._terms: tuple[str, str] | None = None
+        self._client: PrimaryClient | None = None
+        self._fetchers: dict[Address, tuple[PrimaryFetcher, asyncio.Task[None]]] = {}
+        # The address and epoch of each partition's leader in the primary.
+        self._leaders: dict[PartitionKey, tuple[Address, int]] = {}
+        self._looked_up_ms = -LOOKUP_MS_MAX
+        self._is_outdated = False
+        # The log end offset up to which each leader has saved its records, or why it could not.
+        self._saved: dict[Partition, int | str] = {}
+
+    def on_metadata_update(self) -> None:
+        """Called before the partition registry gets the update. From here on, no response changes a log that is no longer copied."""
+        self.roles.on_metadata_update()
+        if self._current_terms() != self._terms:
+            self.stop()
+        if not standby_state(self._parts.image).is_saving:
+            self._saved.clear()
+        self._wake.set()
+
+    def _on_registration(self, partition: Partition, registration: PartitionRegistration) -> None:
+        is_leader = registration.leader == partition.node_id
+        if is_leader and not partition.is_leader and partition.log.log_end_offset > 0:
+            # The previous leader may have appended across a gap.
+            self._change_token()
+        if partition in self._copies and (not is_leader or self.roles.is_being_cleared(partition)):
+            self._copies.pop(partition).is_stopped = True
+        self._wake.set()
+
+    def _change_token(self) -> None:
+        self._token = f"{self._parts.rng.getrandbits(64):x}"
+
+    def _current_terms(self) -> tuple[str, str] | None:
+        image = self._parts.image
+        state = standby_state(image)
+        is_following = state.role == stored.STANDBY and not state.is_halted and not is_restored_standby(image)
+        return (standby_values(image)[stored.LINK], state.lease_id) if is_following and state.lease_id and not state.is_saving else None
+
+    def stop(self) -> None:
+        """Stop fetching."""
+        for copy in self._copies.values():
+            copy.is_stopped = True
+        for _, task in self._fetchers.values():
+            task.cancel()
+        if self._client is not None:
+            self._client.close()
+        self._copies, self._fetchers, self._leaders, self._client, self._terms = {}, {}, {}, None, None
+
+    async def run(self) -> None:
+        """Keep the copies and fetchers in line with both clusters' leaders, until cancelled."""
+        while True:
+            if standby_state(self._parts.image).is_saving:
+                await self._save_divergent_records()
+            elif (terms := self._current_terms()) is not None:
+                self._terms = terms
+                await self._follow(terms[0])
+            await wait_for_event(self._wake, LOOKUP_MS_MIN / 1000 if self._is_outdated else CHECK_INTERVAL_S)
+
+    # Fetching
+
+    async def _follow(self, link_text: str) -> None:
+        self._find_copies()
+        elapsed_ms = self._parts.clock.monotonic_ms() - self._looked_up_ms
+        if self._copies and elapsed_ms >= (LOOKUP_MS_MIN if self._is_outdated else LOOKUP_MS_MAX):
+            self._is_outdated = False
+            try:
+                await self._look_up_leaders(link_text)
+            except CALL_ERRORS as error:
+                self._is_outdated = True
+                for copy in self._copies.values():
+                    if copy.key not in self._leaders:
+                        copy.error = f"broker {self._parts.node_id} cannot reach the primary: {reason_of(error)}"
+            self._looked_up_ms = self._parts.clock.monotonic_ms()
+        self._assign()
+
+    def _find_copies(self) -> None:
+        before, self._copies = self._copies, {}
+        for partition in self._parts.partitions:
+            if partition.is_copy and partition.is_leader and not self.roles.is_being_cleared(partition):
+                copy = self._copies[partition] = before.pop(partition) if partition in before else self._new_copy(partition)
+                self._is_outdated |= copy.key not in self._leaders
+        for copy in before.values():
+            copy.is_stopped = True
+
+    def _new_copy(self, partition: Partition) -> PartitionCopy:
+        return PartitionCopy(self._parts, self.roles, partition, self._change_token)
+
+    async def _look_up_leaders(self, link_text: str) -> None:
+        if self._client is None:
+            self._client = PrimaryClient(
+                self._parts, StandbyLink.from_text(link_text), lambda: standby_state(self._parts.image).peer_servers
+            )
+        client = self._client
+        request = MetadataRequest(topics=None, allow_auto_topic_creation=False)
+        response = await client.request_any(request, MetadataResponse, self._of_primary, QUICK_TIMEOUT_S)
+        if client is not self._client:
+            return
+        # One broker's metadata can be out of date.
+        client.try_next_server()
+        addresses = {broker.node_id: Address(broker.host, broker.port) for broker in response.brokers}
+        before, self._leaders = self._leaders, {}
+        for topic in response.topics:
+            for partition in topic.partitions:
+                key = (topic.topic_id, partition.partition_index)
+                if key in before and before[key][1] > partition.leader_epoch:
+                    self._leaders[key] = before[key]
+                elif partition.leader_id in addresses:
+                    self._leaders[key] = (addresses[partition.leader_id], partition.leader_epoch)
+
+    def _of_primary(self, response: MetadataResponse) -> MetadataResponse:
+        if response.cluster_id != standby_state(self._parts.image).peer_id:
+            raise RequestRefused(ErrorCode.INCONSISTENT_CLUSTER_ID, f"its address now leads to cluster {response.cluster_id}")
+        return response
+
+    def _assign(self) -> None:
+        client = self._client
+        if client is None:
+            return
+        assigned: dict[Address, dict[PartitionKey, tuple[PartitionCopy, int]]] = {}
+        for copy in self._copies.values():
+            leader = self._leaders.get(copy.key)
+            # A deposed leader lacks the later epochs, and would make this log appear to have diverged.
+            if leader is None or leader[1] < copy.partition.log.leader_epochs.latest_epoch:
+                copy.error = copy.error or "it has no leader in the primary"
+                self._is_outdated = True
+            else:
+                assigned.setdefault(leader[0], {})[copy.key] = (copy, leader[1])
+        for address in [address for address in self._fetchers if address not in assigned]:
+            self._fetchers.pop(address)[1].cancel()
+        for address, copies in assigned.items():
+            if address not in self._fetchers:
+                fetcher = PrimaryFetcher(self._parts, client, address, self._on_fetch_failure)
+                self._fetchers[address] = (fetcher, self._parts.tasks.keep(fetcher.run, name="standby copies"))
+            self._fetchers[address][0].assign(copies)
+
+    def _on_fetch_failure(self) -> None:
+        self._is_outdated = True
+        self._wake.set()
+
+    # Rejoining
+
+    async def _save_divergent_records(self) -> None:
+        for partition in self._parts.partitions:
+            image, end_offset = self._parts.image, partition.log.staged_end_offset
+            if standby_state(image).is_saving and partition.is_copy and partition.is_leader and self._saved.get(partition) != end_offset:
+                fork = point_of(image, partition.topic_id, partition.index) or EMPTY_POINT
+                try:
+                    await save_from(self._parts, partition, fork.end)
+                    self._saved[partition] = end_offset
+                except LOG_ERRORS as error:
+                    self._saved[partition] = f"its divergent records were not saved: {reason_of(error)}"
+
+    # Progress
+
+    def report(self) -> Json:
+        """The answer to PROGRESS (`standby.progress`)."""
+        is_saving = standby_state(self._parts.image).is_saving
+        rows = []
+        for partition in self._parts.partitions:
+            if not partition.is_copy or partition.log.is_offline:
+                continue
+            is_cleared = self.roles.is_being_cleared(partition)
+            if partition.is_leader or is_saving or is_cleared:
+                progress = self._progress_of(partition, is_cleared=is_cleared)
+                rows.append([partition.topic_id.hex(), partition.index, partition.leader_epoch, *progress])
+        return {"token": self._token, "partitions": rows}
+
+    def _progress_of(self, partition: Partition, *, is_cleared: bool) -> ReplicaProgress:
+        held, copy, saved = partition.log, self._copies.get(partition), self._saved.get(partition)
+        condition, error = (UNVERIFIED, "") if copy is None else (copy.condition, copy.error)
+        if is_cleared and held.staged_end_offset == 0:
+            condition = CLEARED
+        elif saved == held.staged_end_offset:
+            condition = SAVED
+        elif isinstance(saved, str):
+            error = saved
+        return ReplicaProgress(
+            condition=condition,
+            start_offset=held.log_start_offset,
+            replicated_offset=held.high_watermark,
+            end_offset=held.log_end_offset if held.hole_offset is None else held.hole_offset,
+            active_segment_offset=held.segments.active.base_offset if held.configuration.is_compacted else NOT_COMPACTED,
+            epochs=[list(entry) for entry in held.leader_epochs.entries[-REPORTED_EPOCHS_MAX:]],
+            error=error,
+        )

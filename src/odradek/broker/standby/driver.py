@@ -1,0 +1,296 @@
+"""Runs a cluster's role on its active controller: follows the primary, carries out a promotion, and looks after the other cluster.
+
+Each combination of controller epoch, role, request and link is one *term*, with its own task. A change cancels the task, so a forced
+promotion never waits for a request to the lost primary. All progress is in the metadata, and a new term continues from there.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from typing import Final, NamedTuple, final
+
+from odradek.base.error_codes import ErrorCode
+from odradek.base.errors import RequestRefused
+from odradek.broker.standby.parts import CALL_ERRORS, StandbyParts, reason_of
+from odradek.broker.standby.primary_client import PrimaryClient
+from odradek.config.broker.own_settings import STANDBY_LEASE_MS, STANDBY_POINT_INTERVAL_MS
+from odradek.config.broker.remote_settings import REMOTE_LOG_STORAGE_SYSTEM_ENABLE
+from odradek.config.broker.standby_link import StandbyLink
+from odradek.config.topic.followed_defaults import followed_defaults
+from odradek.controller.standby_commands import expired_leases
+from odradek.metadata import standby_state as stored
+from odradek.metadata.image import MetadataImage
+from odradek.metadata.record_codec import MetadataRecord
+from odradek.metadata.standby_state import StandbyState, is_restored_standby, standby_state, standby_values
+from odradek.protocol import standby
+from odradek.protocol.standby import Json
+from odradek.standby import promotion
+from odradek.standby.candidates import Candidate
+from odradek.standby.followed_metadata import CannotPlace, OwnCluster
+from odradek.standby.follower import Follower, halting_records, problem_records
+from odradek.standby.progress import Progress
+from odradek.standby.snapshot import Snapshot
+
+log = logging.getLogger("odradek.broker.standby")
+
+# How often the brokers are queried while a snapshot waits for its records, and how soon a failed snapshot is repeated at first.
+POLL_MS: Final = 100
+RETRY_S: Final = 1.0
+# A problem is stored once the point has not advanced for this long, in addition to the interval.
+PATIENCE_MS: Final = 3_000
+RENEWAL_MS_MAX: Final = 10_000
+LEASE_CHECK_MS_MAX: Final = 60_000
+
+
+class Term(NamedTuple):
+    """What the active controller has to do."""
+
+    controller_epoch: int
+    role: str
+    request: str
+    switch_number: int
+    is_halted: bool
+    link: str | None
+
+    @classmethod
+    def of(cls, image: MetadataImage, controller_epoch: int) -> Term:
+        state = standby_state(image)
+        is_halted = state.is_halted or is_restored_standby(image)
+        return cls(controller_epoch, state.role, state.request, state.switch_number, is_halted, standby_values(image).get(stored.LINK))
+
+
+class TermEnded(Exception):
+    """The records of a decision were not committed, or the decision belongs to an earlier term."""
+
+
+@final
+class RoleDriver:
+    """One term. `run` returns or raises TermEnded when it is over."""
+
+    def __init__(self, parts: StandbyParts, term: Term) -> None:
+        self._parts = parts
+        self.term = term
+        self._client: PrimaryClient | None = None
+        controller_settings, settings = parts.controller.controller.settings, parts.configuration.static
+        own = OwnCluster(
+            topic_defaults=controller_settings.topic_defaults,
+            log_defaults=followed_defaults(settings),
+            has_remote_storage=settings[REMOTE_LOG_STORAGE_SYSTEM_ENABLE],
+            has_authorizer=controller_settings.has_authorizer,
+        )
+        self._follower = Follower(own, parts.rng)
+        self._advanced_ms = parts.clock.monotonic_ms()
+        self._renewed_ms: int | None = None
+        self._has_stopped_primary = False
+
+    async def run(self) -> None:
+        term = self.term
+        try:
+            if term.role == stored.PROMOTING:
+                await self._finish_promotion()
+            elif term.role == stored.PRIMARY:
+                await self._serve_as_primary()
+            elif term.request == stored.FORCED:
+                await self._force_promotion()
+            elif term.request == stored.CANCEL:
+                await self._cancel_switch()
+            elif term.role == stored.STANDBY and not term.is_halted:
+                await self._follow()
+        finally:
+            if self._client is not None:
+                self._client.close()
+
+    @property
+    def _state(self) -> StandbyState:
+        return standby_state(self._parts.image)
+
+    async def _commit(self, decide: Callable[[MetadataImage], Sequence[MetadataRecord]], *, is_atomic: bool = True) -> bool:
+        """Commit what `decide` returns for the controller's image. Return whether there were any records."""
+        driver = self._parts.controller
+        if not await driver.wait_until_writable() or Term.of(driver.controller.image, driver.raft.node.epoch) != self.term:
+            raise TermEnded
+        records = decide(driver.controller.image)
+        if records:
+            try:
+                await driver.commit(records, is_atomic=is_atomic)
+            except RequestRefused as error:
+                if error.code is not ErrorCode.NOT_CONTROLLER:
+                    log.error("standby could not store its metadata", extra={"reason": reason_of(error)})
+                raise TermEnded from error
+        return bool(records)
+
+    def _primary(self) -> PrimaryClient:
+        if self._client is None:
+            assert self.term.link is not None
+            self._client = PrimaryClient(self._parts, StandbyLink.from_text(self.term.link), lambda: self._state.peer_servers)
+        return self._client
+
+    async def _command(self, operation: str, primary_id: str, **arguments: object) -> None:
+        await self._primary().command({"op": operation, "cluster_id": self._parts.cluster_id, "primary_id": primary_id, **arguments})
+
+    async def _note_problem(self, problem: str) -> None:
+        if await self._commit(lambda image: problem_records(image, problem)) and problem:
+            log.warning("standby is not making progress", extra={"reason": problem})
+
+    async def _reports(self) -> dict[int, Json]:
+        """The progress of every broker that responds, by broker id."""
+        reports: dict[int, Json] = {}
+
+        async def query(broker_id: int) -> None:
+            try:
+                reports[broker_id] = await self._parts.query_broker(broker_id, {"op": standby.PROGRESS})
+            except CALL_ERRORS as error:
+                log.debug("broker did not report its progress", extra={"broker": broker_id, "reason": reason_of(error)})
+
+        brokers = self._parts.image.cluster.brokers
+        await asyncio.gather(*(query(broker_id) for broker_id in sorted(brokers) if not brokers[broker_id].is_fenced))
+        return reports
+
+    # Following
+
+    async def _follow(self) -> None:
+        clock, follower = self._parts.clock, self._follower
+        interval_ms = POLL_MS if self.term.request == stored.PLANNED else self._parts.configuration[STANDBY_POINT_INTERVAL_MS]
+        due_ms, pause_ms, failure = 0, 0, ""
+        while True:
+            progress = await self._take_progress()
+            if clock.monotonic_ms() >= due_ms:
+                started_ms = clock.monotonic_ms()
+                failure = await self._try_snapshot(progress)
+                pause_ms = min(max(2 * pause_ms, POLL_MS), interval_ms) if failure or not follower.is_waiting else 0
+                due_ms = started_ms + (pause_ms or interval_ms)
+            if clock.monotonic_ms() - self._advanced_ms > interval_ms + PATIENCE_MS:
+                await self._note_problem(failure or follower.obstacle(self._parts.image, progress))
+            remaining_ms = max(0, due_ms - clock.monotonic_ms())
+            is_fresh = follower.is_waiting and clock.monotonic_ms() - self._advanced_ms <= interval_ms + PATIENCE_MS
+            await asyncio.sleep((min(remaining_ms, POLL_MS) if is_fresh else remaining_ms) / 1000)
+
+    async def _take_progress(self) -> Progress:
+        """Record a new point if there is one, and start the promotion if that point ends a planned switch."""
+        follower, reports = self._follower, await self._reports()
+        before = follower.recorded
+
+        def decide(image: MetadataImage) -> list[MetadataRecord]:
+            progress = Progress.from_json(reports, image)
+            return follower.on_progress(image, progress) + follower.lag_records(image, progress)
+
+        await self._commit(decide)
+        self._log_halt()
+        progress = Progress.from_json(reports, self._parts.image)
+        if follower.recorded is not None and follower.recorded is not before:
+            self._advanced_ms = self._parts.clock.monotonic_ms()
+            if self.term.request == stored.PLANNED and follower.recorded.snapshot.final_switch == self.term.switch_number:
+                await self._commit(lambda image: promotion.begin(image, progress, self._parts.clock.now_ms(), is_planned=True))
+        return progress
+
+    async def _try_snapshot(self, progress: Progress) -> str:
+        """Return why no snapshot was taken, or "" on success."""
+        try:
+            if self.term.request == stored.PLANNED and not self._has_stopped_primary:
+                await self._command(standby.STOP, self._state.peer_id, switch=self.term.switch_number)
+                self._has_stopped_primary = True
+            await self._take_snapshot(progress)
+        except CALL_ERRORS as error:
+            return f"a request to the primary failed: {reason_of(error)}"
+        except CannotPlace as error:
+            return str(error)
+        return ""
+
+    async def _take_snapshot(self, progress: Progress) -> None:
+        follower, clock = self._follower, self._parts.clock
+        requested_ms, digest = clock.now_ms(), "" if follower.latest is None else follower.latest.digest
+        query = {"op": standby.SNAPSHOT, "cluster_id": self._parts.cluster_id, "primary_id": self._state.peer_id, "digest": digest}
+        snapshot = Snapshot.from_json(await self._primary().query(query), follower.latest)
+        reason = follower.halting_reason(self._parts.image, snapshot)
+        if reason is not None:
+            await self._commit(lambda image: halting_records(image, reason))
+            self._log_halt()
+            return
+        lease_id = follower.lease_to_request(self._parts.image, snapshot, requested_ms)
+        if lease_id is not None:
+            await self._command(standby.ATTACH, snapshot.cluster_id, lease=lease_id)
+            await self._commit(lambda image: follower.on_lease(image, snapshot, lease_id))
+            log.info("following the primary", extra={"primary": snapshot.cluster_id})
+            return
+        await self._commit(lambda image: follower.on_snapshot(image, Candidate(snapshot, requested_ms, progress.tokens)))
+        while await self._commit(follower.creation_records):
+            pass
+        await self._commit(follower.provisional_records)
+        if snapshot.final_switch == 0:
+            await self._renew_lease(snapshot)
+
+    async def _renew_lease(self, snapshot: Snapshot) -> None:
+        now_ms, state = self._parts.clock.monotonic_ms(), self._state
+        if self._renewed_ms is None or now_ms - self._renewed_ms >= min(snapshot.lease_ms // 4, RENEWAL_MS_MAX):
+            await self._command(standby.RENEW, state.peer_id, lease=state.lease_id, ends=self._follower.renewal(self._parts.image))
+            # The first point is reported immediately.
+            self._renewed_ms = now_ms if state.has_point else None
+
+    def _log_halt(self) -> None:
+        if self._state.is_halted:
+            log.error("standby has stopped following its primary", extra={"reason": self._state.problem})
+            raise TermEnded
+
+    # Promotion
+
+    async def _cancel_switch(self) -> None:
+        while True:
+            try:
+                await self._command(standby.RESUME, self._state.peer_id, switch=self.term.switch_number)
+                break
+            except CALL_ERRORS as error:
+                await self._note_problem(f"the primary has not confirmed that it accepts writes again: {reason_of(error)}")
+            await asyncio.sleep(RETRY_S)
+        await self._commit(lambda image: [replace(standby_state(image), request="").record()])
+
+    async def _force_promotion(self) -> None:
+        while True:
+            reports = await self._reports()
+
+            def decide(image: MetadataImage, reports: dict[int, Json] = reports) -> list[MetadataRecord]:
+                progress = Progress.from_json(reports, image)
+                if problem := promotion.obstacle(image, progress):
+                    return _changed_problem(image, f"the promotion is waiting: {problem}")
+                return promotion.begin(image, progress, self._parts.clock.now_ms(), is_planned=False)
+
+            await self._commit(decide)
+            await asyncio.sleep(POLL_MS / 1000)
+
+    async def _finish_promotion(self) -> None:
+        await self._commit(promotion.new_history, is_atomic=False)
+        log.info("promoted this cluster", extra={"leader_epoch": self._state.generation, "planned": self._state.was_planned})
+        await self._commit(lambda image: promotion.finish(image, self._parts.clock.now_ms()))
+
+    # A primary
+
+    async def _serve_as_primary(self) -> None:
+        """Tell the predecessor of the promotion as soon as it can be reached, and end the leases of standbys that stay away."""
+        lease_ms = self._parts.configuration[STANDBY_LEASE_MS]
+        # After this cluster was down, its standbys get time to renew.
+        check_ms = self._parts.clock.monotonic_ms() + min(lease_ms, LEASE_CHECK_MS_MAX)
+        while True:
+            if self.term.link is not None and await self._stop_predecessor():
+                await self._commit(promotion.predecessor_stopped)
+                return
+            if self._parts.clock.monotonic_ms() >= check_ms:
+                check_ms += min(lease_ms // 2, LEASE_CHECK_MS_MAX)
+                if await self._commit(lambda image: expired_leases(image, self._parts.clock.now_ms(), lease_ms)):
+                    log.warning("a standby was away for longer than odradek.standby.lease.ms; tombstones are no longer kept for it")
+            await asyncio.sleep(RETRY_S)
+
+    async def _stop_predecessor(self) -> bool:
+        try:
+            await self._command(standby.STOP, self._state.predecessor_id, generation=self._state.generation)
+        except CALL_ERRORS as error:
+            log.debug("the former primary has not learned of the promotion", extra={"reason": reason_of(error)})
+            return False
+        return True
+
+
+def _changed_problem(image: MetadataImage, problem: str) -> list[MetadataRecord]:
+    """Unlike `problem_records`, this also replaces the reason for a halt."""
+    state = standby_state(image)
+    return [] if state.problem == problem else [replace(state, problem=problem).record()]

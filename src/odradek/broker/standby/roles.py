@@ -1,0 +1,132 @@
+"""Applies the cluster's role and its consistent point to this broker's replicas.
+
+Each replica acts on the metadata alone, so one that was down does the same when it returns: it empties a log that is to be copied again,
+and after a promotion it returns to the point.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+from contextlib import suppress
+from typing import final
+
+from odradek.base.errors import StorageFailure
+from odradek.base.identifiers import NO_LEADER_EPOCH, REMOTE_LOG_METADATA_TOPIC
+from odradek.broker.replicas.partition import Partition
+from odradek.broker.standby.parts import StandbyParts
+from odradek.metadata import standby_state as stored
+from odradek.metadata.partition_registration import PartitionRegistration
+from odradek.metadata.standby_offsets import EMPTY_POINT, PartitionPoint, point_of, point_texts
+from odradek.metadata.standby_state import StandbyState, clearing_key, standby_state, standby_values
+from odradek.storage.log.log import Log
+
+log = logging.getLogger("odradek.broker.standby")
+
+
+@final
+class ReplicaRoles:
+    """`on_registration` is called before a copy gets a registration."""
+
+    def __init__(self, parts: StandbyParts, on_registration: Callable[[Partition, PartitionRegistration], None]) -> None:
+        self._parts = parts
+        self._on_registration = on_registration
+        self._applied: object = None
+        parts.partitions.before_apply = self._before_apply
+
+    def on_metadata_update(self) -> None:
+        """Called before the partition registry gets the update."""
+        image = self._parts.image
+        state = standby_state(image)
+        current = (state, point_texts(image))
+        if current == self._applied:
+            return
+        self._applied = current
+        for partition in self._parts.partitions:
+            topic = image.topics.by_id.get(partition.topic_id)
+            registration = None if topic is None else topic.partitions.get(partition.index)
+            if registration is None or partition.topic == REMOTE_LOG_METADATA_TOPIC:
+                continue
+            self._set_role(partition, registration, state)
+            if partition.is_copy and registration.leader_epoch == partition.leader_epoch and not partition.log.is_offline:
+                # The failure is reported for the log directory, and the next point repeats this.
+                with suppress(StorageFailure):
+                    self._follow_log_start(partition, state)
+
+    def is_being_cleared(self, partition: Partition) -> bool:
+        return clearing_key(partition.topic_id, partition.index) in standby_values(self._parts.image)
+
+    def point_of(self, partition: Partition) -> PartitionPoint | None:
+        """The partition's part of the consistent point. None if the cluster has no point, or the partition is newer."""
+        image = self._parts.image
+        return point_of(image, partition.topic_id, partition.index) if standby_state(image).has_point else None
+
+    def _before_apply(self, partition: Partition, registration: PartitionRegistration) -> None:
+        if partition.topic == REMOTE_LOG_METADATA_TOPIC:
+            return
+        state = standby_state(self._parts.image)
+        self._set_role(partition, registration, state)
+        if partition.is_copy:
+            self._on_registration(partition, registration)
+        if registration.leader_epoch == partition.leader_epoch:
+            return
+        held = partition.log
+        if partition.is_copy and self.is_being_cleared(partition):
+            if held.staged_end_offset > 0 or held.leader_epochs.latest_epoch != NO_LEADER_EPOCH:
+                log.info("log is emptied, and copied again from the primary", extra={"partition": str(partition.topic_partition)})
+                held.truncate_fully_and_start_at(0)
+            return
+        point = self.point_of(partition)
+        if point is None:
+            return
+        if not partition.is_copy:
+            _discard_after(partition, point, state.generation)
+        if registration.leader == partition.node_id and (partition.is_copy or held.leader_epochs.latest_epoch < state.generation):
+            _settle_on(held, point)
+        held.producers.forget_transactions_below(point.start)
+
+    def _set_role(self, partition: Partition, registration: PartitionRegistration, state: StandbyState) -> None:
+        held = partition.log
+        is_before_promotion = state.role == stored.PROMOTING and registration.leader_epoch < state.generation
+        partition.is_read_only = held.is_retention_paused = state.role != stored.PRIMARY
+        partition.is_copy = state.role == stored.STANDBY or is_before_promotion
+        if not partition.is_copy:
+            held.point_stable_offset = None
+            return
+        offsets = point_of(self._parts.image, partition.topic_id, partition.index) or EMPTY_POINT
+        # Without a point, only tiering proceeds, so that the first copy of a tiered topic fits on the disks.
+        may_tier = not state.is_saving and not held.configuration.is_compacted
+        held.point_stable_offset = offsets.stable if state.has_point or may_tier else 0
+        partition.point_end_offset = offsets.end if state.has_point else 0
+
+    def _follow_log_start(self, partition: Partition, state: StandbyState) -> None:
+        """Delete what the primary had deleted at the point, and wake the consumers. Followers get the log start from their leader."""
+        offsets = point_of(self._parts.image, partition.topic_id, partition.index)
+        held = partition.log
+        if offsets is not None and not state.is_saving and not self.is_being_cleared(partition):
+            if partition.is_leader and state.has_point:
+                _settle_on(held, offsets)
+            elif partition.is_leader and offsets.start <= held.high_watermark:
+                held.delete_records_before(offsets.start)
+            held.producers.forget_transactions_below(offsets.start)
+        partition.log_start_moved()
+
+
+def _discard_after(partition: Partition, point: PartitionPoint, generation: int) -> None:
+    """After a promotion, truncate a log to the point unless it already has the new history."""
+    held = partition.log
+    end_offset = held.staged_end_offset
+    if NO_LEADER_EPOCH < held.leader_epochs.latest_epoch < generation and end_offset > point.end:
+        held.truncate_to(point.end)
+        partition.last_truncation = (end_offset, point.end)
+        extra = {"partition": str(partition.topic_partition), "from": end_offset, "to": point.end}
+        log.info("truncated the log to the consistent point", extra=extra)
+
+
+def _settle_on(held: Log, point: PartitionPoint) -> None:
+    """Give a leader's log the point's log start. Its high watermark can pass the point's records, because the ISR had them all."""
+    if point.is_empty and held.log_end_offset < point.start:
+        held.truncate_fully_and_start_at(point.start)
+    elif held.log_end_offset >= point.end:
+        held.advance_high_watermark(point.end)
+        held.delete_records_before(point.start)

@@ -1,0 +1,109 @@
+"""Saves the records that a cluster is about to truncate because its primary does not have them.
+
+Each range is one segment file, `divergent/TOPIC-PARTITION/END.EPOCH.TOPIC_ID/FIRST.log` in the replica's log directory. Nothing deletes it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from typing import Final
+
+from odradek.base.errors import StorageFailure
+from odradek.base.identifiers import uuid_to_text
+from odradek.broker.replicas.partition import Partition
+from odradek.broker.standby.parts import StandbyParts
+from odradek.protocol.standby import SavedRecords
+from odradek.storage.errors import NoRoom, OffsetOutOfRange
+from odradek.storage.files.filesystem import File, FileSystem
+from odradek.storage.files.names import log_directory_name, offset_name, parse_log_directory_name
+from odradek.storage.segment.log_slice import LogSlice
+
+log = logging.getLogger("odradek.broker.standby")
+
+DIRECTORY: Final = "divergent"
+SUFFIX: Final = ".log"
+UNFINISHED_SUFFIX: Final = ".tmp"
+READ_BYTES_MAX: Final = 4 << 20
+
+
+async def save_from(parts: StandbyParts, partition: Partition, first_offset: int) -> None:
+    """Durably copy the log's local records from `first_offset` on, unless that was done before.
+
+    Raises:
+        OSError, StorageFailure or CorruptRecords: the records were not saved.
+    """
+    held, filesystem = partition.log, parts.logs.filesystem
+    held.write_staged()
+    first_offset, end_offset = max(first_offset, held.local_log_start_offset), held.log_end_offset
+    if first_offset >= end_offset:
+        return
+    name = f"{end_offset}.{held.leader_epochs.epoch_for_offset(end_offset - 1)}.{uuid_to_text(partition.topic_id)}"
+    directory = f"{held.directory.rpartition('/')[0]}/{DIRECTORY}/{log_directory_name(partition.topic_partition)}/{name}"
+    path = f"{directory}/{offset_name(first_offset)}{SUFFIX}"
+    loop = asyncio.get_running_loop()
+    file = await loop.run_in_executor(parts.pool, _start, filesystem, path)
+    if file is None:
+        return
+    offset = first_offset
+    while offset < end_offset:
+        try:
+            piece = held.read(offset, READ_BYTES_MAX, upper_bound=end_offset)
+        except OffsetOutOfRange as error:
+            raise StorageFailure("the log has changed") from error
+        if piece.size == 0:
+            break
+        if not partition.admit_write(piece.size):
+            raise NoRoom("the disk has no space for the divergent records")
+        await loop.run_in_executor(parts.pool, _append, file, piece)
+        offset = piece.next_offset
+    await loop.run_in_executor(parts.pool, _finish, filesystem, file, path)
+    extra = {"partition": str(partition.topic_partition), "first_offset": first_offset, "end_offset": end_offset, "path": path}
+    log.warning("saved records that the primary does not have; they are removed from the log", extra=extra)
+
+
+def _start(filesystem: FileSystem, path: str) -> File | None:
+    if filesystem.exists(path):
+        return None
+    filesystem.make_directories(path.rpartition("/")[0])
+    file = filesystem.open(path + UNFINISHED_SUFFIX, create=True)
+    file.truncate(0)
+    return file
+
+
+def _append(file: File, piece: LogSlice) -> None:
+    file.append(piece.read())
+
+
+def _finish(filesystem: FileSystem, file: File, path: str) -> None:
+    file.fsync()
+    filesystem.rename(path + UNFINISHED_SUFFIX, path)
+    # The file's directory, the partition's, `divergent` and the log directory.
+    for _ in range(4):
+        path = path.rpartition("/")[0]
+        filesystem.fsync_directory(path)
+
+
+def list_saved(filesystem: FileSystem, log_directories: list[str]) -> list[SavedRecords]:
+    """Find the saved files. Blocks on the disk, and raises OSError if it fails."""
+    found = []
+    for root in (f"{directory}/{DIRECTORY}" for directory in log_directories):
+        for name in filesystem.list_directories(root) if filesystem.exists(root) else ():
+            partition = parse_log_directory_name(name)
+            if partition is not None:
+                found += _list_partition(filesystem, f"{root}/{name}", partition.topic, partition.partition)
+    return sorted(found, key=lambda saved: (saved.topic, saved.partition, saved.first_offset))
+
+
+def _list_partition(filesystem: FileSystem, directory: str, topic: str, index: int) -> list[SavedRecords]:
+    found = []
+    for range_name in filesystem.list_directories(directory):
+        end_text = range_name.partition(".")[0]
+        for file_name in filesystem.list_names(f"{directory}/{range_name}"):
+            path, first_text = f"{directory}/{range_name}/{file_name}", file_name.removesuffix(SUFFIX)
+            if first_text.isdecimal() and end_text.isdecimal():
+                first_offset, end_offset, size = int(first_text), int(end_text), filesystem.size(path)
+                found.append(
+                    SavedRecords(topic=topic, partition=index, first_offset=first_offset, end_offset=end_offset, path=path, size_bytes=size)
+                )
+    return found

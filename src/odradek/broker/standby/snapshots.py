@@ -1,0 +1,143 @@
+"""Takes a snapshot of a primary, on the broker that its standby has queried.
+
+The other leaders hold their high watermarks, this broker reads its own, and the holds are released. Then a round trip to the controller
+shows whether those brokers were still the leaders. Any failure only fails the query, which the standby repeats.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from typing import Final, cast, final
+
+from odradek.base.error_codes import ErrorCode
+from odradek.base.errors import RequestRefused
+from odradek.broker.standby.holds import Holds
+from odradek.broker.standby.parts import CALL_ERRORS, StandbyParts, reason_of
+from odradek.config.broker.own_settings import STANDBY_HOLD_MAX_MS, STANDBY_LEASE_MS
+from odradek.config.topic.followed_defaults import followed_defaults
+from odradek.metadata import standby_state as stored
+from odradek.metadata.image import MetadataImage
+from odradek.metadata.standby_offsets import leases_of
+from odradek.metadata.standby_state import history_generation, standby_state
+from odradek.protocol import standby
+from odradek.protocol.messages.incremental_alter_configs import IncrementalAlterConfigsResponse
+from odradek.protocol.standby import Json
+from odradek.standby.readings import Reading, topics_of
+from odradek.standby.snapshot import EncodedMetadata, copied_partitions, encode_metadata, partition_names
+
+FIRST_HOLD_MS: Final = 10
+
+
+@final
+class Snapshots:
+    """Answers SNAPSHOT, and the queries that it sends to the other brokers."""
+
+    def __init__(self, parts: StandbyParts) -> None:
+        self._parts = parts
+        self._holds = Holds(parts.partitions)
+        self._limit_ms = FIRST_HOLD_MS
+        self._encoded: tuple[Sequence[object], EncodedMetadata] | None = None
+
+    def prepare(self) -> Json:
+        self._holds.check_ready()
+        return {}
+
+    def hold(self, query: Json) -> Json:
+        self._holds.hold(str(query["id"]), min(int(query["limit_ms"]), self._parts.configuration[STANDBY_HOLD_MAX_MS]))
+        return {}
+
+    async def release(self, query: Json) -> Json:
+        readings = self._holds.release(str(query["id"]))
+        # The responses that the hold has delayed leave first.
+        await asyncio.sleep(0)
+        return {"readings": None if readings is None else [reading.to_json() for reading in readings], "switch": self._switch_number}
+
+    async def take(self, query: Json) -> Json:
+        """Raises RequestRefused with the reason why there is no snapshot now."""
+        self._require_primary(query)
+        readings, switch_numbers = await self._read_all()
+        await self._sync()
+        self._require_primary(query)
+        image = self._parts.image
+        topics = topics_of(image, readings)
+        is_final = switch_numbers == {self._switch_number} and all(reading.is_final for reading in readings)
+        lease = leases_of(image).get(query["cluster_id"])
+        encoded = self._encode(image)
+        return {
+            "cluster_id": self._parts.cluster_id,
+            "generation": history_generation(image),
+            "lease_id": "" if lease is None else lease.id,
+            "lease_ms": self._parts.configuration[STANDBY_LEASE_MS],
+            "final_switch": self._switch_number if is_final and standby_state(image).peer_id == query["cluster_id"] else 0,
+            "topics": {topic_id.hex(): topic for topic_id, topic in topics.items()},
+            "digest": encoded.digest,
+            "records": [] if encoded.digest == query["digest"] else encoded.records,
+        }
+
+    @property
+    def _switch_number(self) -> int:
+        """The planned switch for which this broker has stopped its writes, or 0."""
+        state = standby_state(self._parts.image)
+        return state.switch_number if state.role == stored.STOPPED else 0
+
+    def _require_primary(self, query: Json) -> None:
+        if query["primary_id"] not in ("", self._parts.cluster_id):
+            raise RequestRefused(ErrorCode.INCONSISTENT_CLUSTER_ID, f"Its address now leads to cluster {self._parts.cluster_id}.")
+        if standby_state(self._parts.image).role not in (stored.PRIMARY, stored.STOPPED):
+            raise RequestRefused(ErrorCode.POLICY_VIOLATION, "It is a standby itself.")
+
+    async def _read_all(self) -> tuple[list[Reading], set[int]]:
+        """Return the readings of one instant, and each broker's `_switch_number`."""
+        image = self._parts.image
+        registrations = copied_partitions(image)
+        if offline := [key for key, registration in registrations.items() if not registration.has_leader]:
+            raise RequestRefused(ErrorCode.LEADER_NOT_AVAILABLE, f"No broker leads {partition_names(image, offline)}.")
+        others = sorted({registration.leader for registration in registrations.values()} - {self._parts.node_id})
+        if not others:
+            return self._holds.read(), {self._switch_number}
+        # This opens the connections, and keeps a broker that is down from causing a hold on the others.
+        self._holds.check_ready()
+        await self._query_all(others, {"op": standby.PREPARE})
+        hold_id = f"{self._parts.node_id}.{self._parts.rng.getrandbits(64)}"
+        try:
+            await self._query_all(others, {"op": standby.HOLD, "id": hold_id, "limit_ms": self._limit_ms})
+            readings, switch_numbers = self._holds.read(), {self._switch_number}
+        finally:
+            reports = await self._query_all(others, {"op": standby.RELEASE, "id": hold_id})
+        if any(report["readings"] is None for report in reports):
+            expired_ms = self._limit_ms
+            self._limit_ms = min(2 * expired_ms, self._parts.configuration[STANDBY_HOLD_MAX_MS])
+            reason = f"Its brokers did not all respond within {expired_ms} ms (odradek.standby.hold.max.ms)."
+            raise RequestRefused(ErrorCode.LEADER_NOT_AVAILABLE, reason)
+        self._limit_ms = max(FIRST_HOLD_MS, self._limit_ms * 3 // 4)
+        readings += [Reading.from_json(row) for report in reports for row in report["readings"]]
+        return readings, switch_numbers | {report["switch"] for report in reports}
+
+    async def _query_all(self, broker_ids: list[int], query: Json) -> list[Json]:
+        results = await asyncio.gather(*(self._parts.query_broker(broker_id, query) for broker_id in broker_ids), return_exceptions=True)
+        reports = []
+        for broker_id, result in zip(broker_ids, results, strict=True):
+            if isinstance(result, CALL_ERRORS):
+                raise RequestRefused(ErrorCode.BROKER_NOT_AVAILABLE, f"Broker {broker_id}: {reason_of(result)}.")
+            if isinstance(result, BaseException):
+                raise result
+            reports.append(result)
+        return reports
+
+    async def _sync(self) -> None:
+        """Return once this broker has applied all metadata that was committed before the call."""
+        controller = self._parts.controller
+        if controller.is_active and controller.raft.node.is_whole_quorum:
+            return
+        request = standby.command_request({"op": standby.SYNC})
+        response = await self._parts.link.decide(request, request.VERSION_MAX)
+        await self._parts.wait_for_metadata(standby.command_offset(cast(IncrementalAlterConfigsResponse, response)))
+
+    def _encode(self, image: MetadataImage) -> EncodedMetadata:
+        settings = self._parts.configuration.current
+        configs = [values for resource, values in image.configs.by_resource.items() if not stored.is_state_resource(resource)]
+        sources = [settings, image.topics, image.features, image.acls, image.scram, image.client_quotas, image.delegation_tokens, *configs]
+        if self._encoded is None or list(map(id, self._encoded[0])) != list(map(id, sources)):
+            self._encoded = (sources, encode_metadata(image, followed_defaults(settings)))
+        return self._encoded[1]

@@ -1,0 +1,272 @@
+"""The commands that change a cluster's role (`protocol/standby.py`).
+
+An operator's command only stores a request. The standby's driver carries it out, so a command can be interrupted and repeated. A standby's
+commands to its primary are idempotent, and a late one changes nothing.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Mapping
+from dataclasses import dataclass, replace
+from hashlib import sha256
+from typing import Final
+
+from odradek.base.decision import Decision
+from odradek.base.error_codes import ErrorCode
+from odradek.base.errors import RequestRefused, SettingError
+from odradek.base.identifiers import REMOTE_LOG_METADATA_TOPIC, Uuid
+from odradek.config.broker.standby_link import StandbyLink
+from odradek.metadata import standby_state as stored
+from odradek.metadata.image import MetadataImage
+from odradek.metadata.record_codec import MetadataRecord
+from odradek.metadata.restore_generation import generation_of
+from odradek.metadata.standby_offsets import Lease, lease_offset_records, lease_removal_records, leases_of, point_text_records
+from odradek.metadata.standby_state import NO_STATE, StandbyState, history_generation, is_restored_standby, standby_state, value_record
+from odradek.protocol import standby
+from odradek.protocol.internal_records.metadata import NoOpRecord
+from odradek.protocol.messages.incremental_alter_configs import IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse
+from odradek.protocol.standby import Json
+
+STANDBYS_MAX: Final = 8
+CLUSTER_ID_LENGTH_MAX: Final = 255
+
+
+def expired_leases(image: MetadataImage, now_ms: int, lease_ms: int) -> list[MetadataRecord]:
+    """The records that end the leases of standbys that have been away for too long."""
+    expired = [cluster_id for cluster_id, lease in leases_of(image).items() if now_ms - lease.renewed_ms > lease_ms]
+    return [record for cluster_id in expired for record in lease_removal_records(image, cluster_id)]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class StandbyCommands:
+    """Decides one command. `now_ms` is the wall-clock time."""
+
+    image: MetadataImage
+    cluster_id: str
+    now_ms: int
+
+    def decide_request(
+        self, request: IncrementalAlterConfigsRequest, next_offset: int
+    ) -> Decision[MetadataRecord, IncrementalAlterConfigsResponse]:
+        """Like `decide`. The first record gets `next_offset`."""
+        records = self.decide(standby.command_of(request))
+        if not records or request.validate_only:
+            return Decision(records=[], response=standby.command_response(self.image.offset))
+        return Decision(records=records, response=standby.command_response(next_offset + len(records) - 1))
+
+    def decide(self, command: Json) -> list[MetadataRecord]:
+        """Raises RequestRefused if the command is malformed or does not fit the cluster's role."""
+        deciders: Mapping[str, Callable[[Json], list[MetadataRecord]]] = {
+            standby.FOLLOW: self._follow,
+            standby.PROMOTE: self._promote,
+            standby.CANCEL: self._cancel,
+            standby.ATTACH: self._attach,
+            standby.RENEW: self._renew,
+            standby.STOP: self._stop,
+            standby.RESUME: self._resume,
+            # Its commit proves that this controller was still active when the command arrived.
+            standby.SYNC: lambda _: [NoOpRecord()],
+        }
+        try:
+            return deciders[command["op"]](command)
+        except SettingError as error:
+            raise RequestRefused(ErrorCode.INVALID_CONFIG, str(error)) from error
+        except (KeyError, TypeError, ValueError, AttributeError) as error:
+            raise RequestRefused(ErrorCode.INVALID_CONFIG, f"The standby command is malformed: {error!r}") from error
+
+    def on_activation(self, link: StandbyLink) -> list[MetadataRecord]:
+        """The records for a link in the controller's settings. It remains there after a promotion, and then has no effect."""
+        state = self._state
+        digest = sha256(link.to_text().encode()).hexdigest()
+        if self._is_new:
+            return self._start_following(link, StandbyState(configured_link=digest), {}, ())
+        if state.role == stored.STANDBY and digest != state.configured_link:
+            return [value_record(stored.LINK, link.to_text()), replace(state, configured_link=digest).record()]
+        return []
+
+    @property
+    def _state(self) -> StandbyState:
+        return standby_state(self.image)
+
+    @property
+    def _is_new(self) -> bool:
+        return self._state is NO_STATE and not self._has_topics
+
+    @property
+    def _has_topics(self) -> bool:
+        return any(name != REMOTE_LOG_METADATA_TOPIC for name in self.image.topics.by_name)
+
+    # An operator's commands
+
+    def _follow(self, command: Json) -> list[MetadataRecord]:
+        """The broker has added the primary's answer to FORK, and its own super users."""
+        link = StandbyLink(str(command["servers"]), {str(name): str(text) for name, text in command["settings"].items()})
+        primary, state = command["primary"], self._state
+        primary_history = (_cluster_id(primary), int(primary["generation"]))
+        if primary["cluster_id"] == self.cluster_id:
+            raise _rejected("A cluster cannot be its own standby.")
+        if state.role == stored.PROMOTING:
+            raise _rejected("A promotion of this cluster is in progress.")
+        is_standby = state.role == stored.STANDBY
+        own_history = (state.peer_id, state.peer_generation) if is_standby else (self.cluster_id, history_generation(self.image))
+        is_same_history = is_standby and (own_history == primary_history or not state.peer_id)
+        if is_same_history and not state.is_halted and not is_restored_standby(self.image):
+            return [value_record(stored.LINK, link.to_text())]
+        if state.request:
+            raise _rejected("A promotion of this cluster was requested. Cancel it first.")
+        is_forked = own_history == (primary["predecessor_id"], primary["predecessor_generation"])
+        if self._has_topics and not is_same_history and not is_forked:
+            raise _rejected(
+                f"Cluster {primary['cluster_id']} was not promoted from the history that this cluster has, so nothing was changed. "
+                "Check its address, or start a new standby with empty log directories."
+            )
+        following = replace(
+            state,
+            peer_id=primary_history[0],
+            peer_generation=primary_history[1],
+            is_rejoining=self._has_topics,
+            is_saving=self._has_topics and is_forked,
+            # Only a former primary has a lease that started where its log diverges.
+            must_clear=is_standby,
+        )
+        return self._start_following(link, following, primary["point"] if following.is_saving else {}, command["administrators"])
+
+    def _start_following(
+        self, link: StandbyLink, wanted: StandbyState, fork: Mapping[str, str], administrators: Collection[str]
+    ) -> list[MetadataRecord]:
+        """The users and ACLs of a new cluster stay its own. A cluster that rejoins keeps the credentials of its `administrators`."""
+        image = self.image
+        records: list[MetadataRecord] = [value_record(stored.LINK, link.to_text())]
+        records += stored.removal_records(image, (stored.POINT_MS, stored.LAG_RECORDS))
+        records += point_text_records(image, fork)
+        users = sorted({key.user for key in image.scram.credentials})
+        if self._is_new:
+            records += [value_record(f"{stored.LOCAL_ACL}{acl_id.hex()}", "") for acl_id in image.acls.entries]
+        else:
+            users = [user for user in users if f"User:{user}" in administrators and wanted.role != stored.STANDBY]
+        records += [value_record(f"{stored.LOCAL_USER}{user}", "") for user in users]
+        state = StandbyState(
+            role=stored.STANDBY,
+            peer_id=wanted.peer_id,
+            peer_generation=wanted.peer_generation,
+            configured_link=wanted.configured_link,
+            restore_generation=generation_of(image),
+            is_rejoining=wanted.is_rejoining,
+            is_saving=wanted.is_saving,
+            must_clear=wanted.must_clear,
+            switch_number=wanted.switch_number,
+            generation=wanted.generation,
+        )
+        return [*records, state.record()]
+
+    def _promote(self, command: Json) -> list[MetadataRecord]:
+        state = self._state
+        is_detaching, allows_inconsistent = bool(command.get("detach")), bool(command.get("allow_inconsistent"))
+        is_forced = bool(command.get("force")) or is_detaching
+        is_restored = is_restored_standby(self.image)
+        if state.role == stored.STOPPED:
+            if not is_forced:
+                raise _rejected(f"This cluster was stopped for its standby {state.peer_id}, which may be accepting writes.")
+            return self._resumed(state.peer_id, state.switch_number)
+        if state.role != stored.STANDBY:
+            return []
+        if is_forced:
+            if not state.has_point and not allows_inconsistent:
+                raise _rejected("This standby has no consistent point yet, so a promotion could split transactions.")
+            is_detaching = is_detaching or is_restored
+            return [replace(state, request=stored.FORCED, is_detaching=is_detaching, allows_inconsistent=allows_inconsistent).record()]
+        if is_restored:
+            raise _rejected("This cluster was restored from a standby's backup, so only a forced promotion is possible.")
+        if state.is_halted:
+            raise _rejected(f"This standby has stopped following its primary: {state.problem}")
+        if state.request == stored.CANCEL:
+            raise _rejected("The previous switch is still being cancelled.")
+        if state.request:
+            return []
+        if not state.has_point:
+            raise _rejected("This standby has no consistent point yet. Wait for one, so that the primary's writes stop only briefly.")
+        # With the time, the number also exceeds those of a backup of this cluster.
+        return [replace(state, request=stored.PLANNED, switch_number=max(state.switch_number + 1, self.now_ms)).record()]
+
+    def _cancel(self, command: Json) -> list[MetadataRecord]:
+        state = self._state
+        if state.role != stored.STANDBY:
+            raise _rejected("This cluster is not a standby. A promotion that has started cannot be cancelled.")
+        if not state.request:
+            return []
+        # A forced request may have replaced a planned one, which has stopped the primary.
+        may_have_stopped = state.switch_number > 0 and not is_restored_standby(self.image)
+        cancelled = replace(state, request=stored.CANCEL if may_have_stopped else "", is_detaching=False, allows_inconsistent=False)
+        return [cancelled.record()]
+
+    # A standby's commands
+
+    def _attach(self, command: Json) -> list[MetadataRecord]:
+        """Give a standby a lease under which no tombstone is removed, until it reports its offsets."""
+        standby_id = self._sender(command)
+        leases = leases_of(self.image)
+        if standby_id not in leases and len(leases) >= STANDBYS_MAX:
+            raise _rejected(f"The primary already has {STANDBYS_MAX} standbys. A lease ends after odradek.standby.lease.ms.")
+        lease = leases.get(standby_id, Lease("", 0))._replace(id=str(command["lease"])[:CLUSTER_ID_LENGTH_MAX], renewed_ms=self.now_ms)
+        return [lease.record(standby_id), *lease_offset_records(self.image, standby_id, {})]
+
+    def _renew(self, command: Json) -> list[MetadataRecord]:
+        standby_id = self._sender(command)
+        lease = leases_of(self.image).get(standby_id)
+        if lease is None or lease.id != command["lease"]:
+            return []
+        ends = {Uuid(bytes.fromhex(topic)): [int(end) for end in offsets] for topic, offsets in command["ends"].items()}
+        return [lease._replace(renewed_ms=self.now_ms).record(standby_id), *lease_offset_records(self.image, standby_id, ends)]
+
+    def _stop(self, command: Json) -> list[MetadataRecord]:
+        """Stop the writes for a planned switch, or, if the command has a generation, because the standby was promoted."""
+        standby_id, state = self._sender(command, may_be_standby=True), self._state
+        generation, switch_number = int(command.get("generation", 0)), int(command.get("switch", 0))
+        stopped = replace(state, role=stored.STOPPED, peer_id=standby_id, peer_generation=generation, switch_number=switch_number)
+        if generation:
+            # This cluster may have rejoined, and been promoted again, since the command was sent.
+            is_superseded = state.role in (stored.PRIMARY, stored.STOPPED) and generation > history_generation(self.image)
+            return [stopped.record()] if is_superseded else []
+        lease = leases_of(self.image).get(standby_id)
+        if lease is None or switch_number <= lease.cancelled_switch:
+            raise _rejected("The primary has resumed its writes since this switch began. Cancel the switch, and start it again.")
+        if state.role != stored.PRIMARY and (state.role, state.peer_id, state.peer_generation) != (stored.STOPPED, standby_id, 0):
+            raise _rejected(f"Cluster {state.peer_id} has already taken over from the primary.")
+        return [] if stopped == state else [stopped.record()]
+
+    def _resume(self, command: Json) -> list[MetadataRecord]:
+        standby_id, state = self._sender(command, may_be_standby=True), self._state
+        switch_number = int(command["switch"])
+        is_stopped_by_it = (state.role, state.peer_id, state.peer_generation) == (stored.STOPPED, standby_id, 0)
+        if is_stopped_by_it and state.switch_number <= switch_number:
+            return self._resumed(standby_id, switch_number)
+        return self._cancelled(standby_id, switch_number)
+
+    def _resumed(self, standby_id: str, switch_number: int) -> list[MetadataRecord]:
+        resumed = replace(self._state, role=stored.PRIMARY, peer_id="", peer_generation=0)
+        return [*self._cancelled(standby_id, switch_number), resumed.record()]
+
+    def _cancelled(self, standby_id: str, switch_number: int) -> list[MetadataRecord]:
+        lease = leases_of(self.image).get(standby_id)
+        if lease is None or lease.cancelled_switch >= switch_number:
+            return []
+        return [lease._replace(cancelled_switch=switch_number).record(standby_id)]
+
+    def _sender(self, command: Json, *, may_be_standby: bool = False) -> str:
+        """The cluster id of the standby. The command names its primary too, because an address can lead to another cluster."""
+        if command["primary_id"] != self.cluster_id:
+            raise RequestRefused(ErrorCode.INCONSISTENT_CLUSTER_ID, f"The primary's address now leads to cluster {self.cluster_id}.")
+        if not may_be_standby and self._state.role not in (stored.PRIMARY, stored.STOPPED):
+            raise _rejected("The primary is a standby itself.")
+        return _cluster_id(command)
+
+
+def _cluster_id(command: Json) -> str:
+    cluster_id = command["cluster_id"]
+    if not isinstance(cluster_id, str) or not 0 < len(cluster_id) <= CLUSTER_ID_LENGTH_MAX:
+        raise ValueError("cluster_id")
+    return cluster_id
+
+
+def _rejected(message: str) -> RequestRefused:
+    return RequestRefused(ErrorCode.POLICY_VIOLATION, message)

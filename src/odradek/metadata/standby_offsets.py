@@ -1,0 +1,159 @@
+"""The offsets that standby clusters store in the metadata: a standby's consistent point, and the leases of a primary's standbys.
+
+A key holds up to `PARTITIONS_PER_KEY` partitions of one topic, so that a new point rewrites only the parts that have changed.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator, Mapping, Sequence
+from functools import lru_cache
+from typing import Final, NamedTuple
+from zlib import crc32
+
+from odradek.base.identifiers import Uuid
+from odradek.metadata.image import MetadataImage
+from odradek.metadata.partition_registration import PartitionRegistration
+from odradek.metadata.standby_state import standby_state, standby_values, value_record
+from odradek.protocol.internal_records.metadata import ConfigRecord
+
+POINT_BROKER: Final = -3
+LEASE_BROKER: Final = -4
+# With offsets of 19 digits, a value has at most 15 kB.
+PARTITIONS_PER_KEY: Final = 200
+VALUE_LENGTH_MAX: Final = 16_000
+LEASE: Final = "lease."
+# The id of the lease that a promoted cluster gives its predecessor.
+PROMOTION_LEASE: Final = "promotion"
+
+
+class PartitionPoint(NamedTuple):
+    """The log start offset, last stable offset and high watermark of a partition at one instant, and the epoch of its last record."""
+
+    start: int
+    stable: int
+    end: int
+    epoch: int
+
+    @property
+    def is_empty(self) -> bool:
+        return self.start >= self.end
+
+
+EMPTY_POINT: Final = PartitionPoint(0, 0, 0, -1)
+# By topic id, in the order of the partitions.
+PointOffsets = Mapping[Uuid, Sequence[PartitionPoint]]
+
+
+class Lease(NamedTuple):
+    """A primary's promise to keep the tombstones and markers that a standby has not copied. Switches up to `cancelled_switch` are void."""
+
+    id: str
+    renewed_ms: int
+    cancelled_switch: int = 0
+
+    def record(self, cluster_id: str) -> ConfigRecord:
+        return value_record(f"{LEASE}{cluster_id}", json.dumps(self._asdict()))
+
+
+def point_of(image: MetadataImage, topic_id: Uuid, index: int) -> PartitionPoint | None:
+    """None for a partition that is newer than the point."""
+    row = _row(image.configs.of_broker(POINT_BROKER), topic_id.hex(), index)
+    return None if row is None else PartitionPoint(*row)
+
+
+def stored_point(image: MetadataImage) -> dict[Uuid, list[PartitionPoint]]:
+    """The point's offsets of the topics that still exist."""
+    found = {}
+    for topic in image.topics.by_id.values():
+        points = [point for index in range(len(topic.partitions)) if (point := point_of(image, topic.id, index)) is not None]
+        if points:
+            found[topic.id] = points
+    return found
+
+
+def recorded_point(image: MetadataImage) -> dict[tuple[Uuid, int], PartitionPoint]:
+    """The consistent point by topic id and partition index. Empty if the cluster has none."""
+    offsets = stored_point(image) if standby_state(image).has_point else {}
+    return {(topic_id, index): point for topic_id, points in offsets.items() for index, point in enumerate(points)}
+
+
+def point_records(image: MetadataImage, offsets: PointOffsets) -> list[ConfigRecord]:
+    """The records that replace the stored point."""
+    wanted = {key: text for topic_id, points in offsets.items() for key, text in _texts(topic_id.hex(), points)}
+    return _replacing(image, POINT_BROKER, "", wanted)
+
+
+def point_texts(image: MetadataImage) -> Mapping[str, str]:
+    """The stored point as it is encoded, including the topics that have since been deleted."""
+    return image.configs.of_broker(POINT_BROKER)
+
+
+def point_text_records(image: MetadataImage, texts: Mapping[str, str]) -> list[ConfigRecord]:
+    """The records that replace the stored point with another cluster's `point_texts`. Raises ValueError if those are malformed."""
+    for text in texts.values():
+        if len(text) > VALUE_LENGTH_MAX or any(len(row) != len(EMPTY_POINT) for row in _rows(text)):
+            raise ValueError("the offsets of a point")
+    return _replacing(image, POINT_BROKER, "", texts)
+
+
+def leases_of(image: MetadataImage) -> dict[str, Lease]:
+    """By the cluster id of the standby."""
+    values = standby_values(image)
+    return {name.removeprefix(LEASE): Lease(**json.loads(text)) for name, text in values.items() if name.startswith(LEASE)}
+
+
+def lease_offset_records(image: MetadataImage, cluster_id: str, ends: Mapping[Uuid, Sequence[int]]) -> list[ConfigRecord]:
+    """The records that store how far a standby has copied each compacted partition, and where its replicas are now."""
+    prefix = f"{cluster_id}/"
+    wanted: dict[str, str] = {}
+    for topic_id, offsets in ends.items():
+        topic = image.topics.by_id.get(topic_id)
+        if topic is not None:
+            rows = [(end, _placement(topic.partitions[index])) for index, end in enumerate(offsets[: len(topic.partitions)])]
+            wanted.update(_texts(prefix + topic_id.hex(), rows))
+    return _replacing(image, LEASE_BROKER, prefix, wanted)
+
+
+def has_same_replicas(image: MetadataImage, cluster_id: str, topic_id: Uuid, index: int) -> bool:
+    """Whether a compacted partition is in the same log directories as when that standby last renewed its lease."""
+    row = _row(image.configs.of_broker(LEASE_BROKER), f"{cluster_id}/{topic_id.hex()}", index)
+    return row is not None and row[1] == _placement(image.topics.by_id[topic_id].partitions[index])
+
+
+def _placement(registration: PartitionRegistration) -> int:
+    return crc32(repr(sorted(zip(registration.replicas, registration.directories, strict=True))).encode())
+
+
+def lease_removal_records(image: MetadataImage, cluster_id: str) -> list[ConfigRecord]:
+    return [value_record(f"{LEASE}{cluster_id}", None), *lease_offset_records(image, cluster_id, {})]
+
+
+def copied_by_standbys(image: MetadataImage, topic_id: Uuid, index: int) -> int | None:
+    """The offset below which every standby has a compacted partition, or None if the cluster has no standby."""
+    stored = image.configs.of_broker(LEASE_BROKER)
+    rows = [_row(stored, f"{cluster_id}/{topic_id.hex()}", index) for cluster_id in leases_of(image)]
+    return min((0 if row is None else row[0] for row in rows), default=None)
+
+
+def _row(stored: Mapping[str, str], name: str, index: int) -> tuple[int, ...] | None:
+    part, position = divmod(index, PARTITIONS_PER_KEY)
+    text = stored.get(f"{name}.{part}")
+    rows = () if text is None else _rows(text)
+    return rows[position] if position < len(rows) else None
+
+
+@lru_cache(maxsize=64)
+def _rows(text: str) -> tuple[tuple[int, ...], ...]:
+    return tuple(tuple(map(int, row.split(","))) for row in text.split())
+
+
+def _texts(name: str, rows: Sequence[Sequence[int]]) -> Iterator[tuple[str, str]]:
+    for part, first in enumerate(range(0, len(rows), PARTITIONS_PER_KEY)):
+        yield f"{name}.{part}", " ".join(",".join(map(str, row)) for row in rows[first : first + PARTITIONS_PER_KEY])
+
+
+def _replacing(image: MetadataImage, broker: int, prefix: str, wanted: Mapping[str, str]) -> list[ConfigRecord]:
+    stored = image.configs.of_broker(broker)
+    removed = [value_record(key, None, broker) for key in stored if key.startswith(prefix) and key not in wanted]
+    return removed + [value_record(key, text, broker) for key, text in wanted.items() if stored.get(key) != text]

@@ -1,0 +1,153 @@
+"""A cluster's role as a primary or a standby, stored in its metadata (docs/internals/standby.md).
+
+Like the restore generation, the values are configs of a broker that cannot exist: ordinary records, which survive snapshots and which no
+config request can read or change. A cluster that has never been a standby, or had one, stores nothing.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable, Mapping
+from dataclasses import asdict, dataclass, fields
+from functools import lru_cache
+from typing import Final
+
+from odradek.base.identifiers import Uuid
+from odradek.config.resource_type import ResourceType
+from odradek.metadata.configs import ConfigResource
+from odradek.metadata.image import MetadataImage
+from odradek.metadata.restore_generation import generation_of
+from odradek.metadata.standby_presence import STATE_BROKER
+from odradek.protocol.internal_records.metadata import ConfigRecord
+
+PRIMARY: Final = "primary"
+STANDBY: Final = "standby"
+PROMOTING: Final = "promoting"
+# A former primary, which rejects writes because a standby has taken over or is about to.
+STOPPED: Final = "stopped"
+
+# What an operator has requested of a standby.
+PLANNED: Final = "planned"
+FORCED: Final = "forced"
+CANCEL: Final = "cancel"
+
+_STATE: Final = "state"
+# How to reach the peer, as JSON with `servers` and the client's `settings`.
+LINK: Final = "link"
+POINT_MS: Final = "point.ms"
+LAG_RECORDS: Final = "lag.records"
+# Prefixes of keys with an empty value: the SCRAM users and ACLs that the primary's do not replace, and the partitions to copy again.
+LOCAL_USER: Final = "local.user."
+LOCAL_ACL: Final = "local.acl."
+CLEARING: Final = "clearing."
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class StandbyState:
+    """The peer is a standby's primary, or a stopped cluster's successor."""
+
+    role: str = PRIMARY
+    peer_id: str = ""
+    peer_generation: int = 0
+    # The peer's brokers, in case the servers of the link are gone.
+    peer_servers: str = ""
+    # A digest of the link in the nodes' settings, so that a link that a command has set lasts until those settings change.
+    configured_link: str = ""
+
+    # This cluster's restore generation when it started to follow. A restored backup has another, and must not act as the original.
+    restore_generation: int = 0
+    # The id of the lease under which the primary keeps tombstones for this standby. Nothing is copied without one.
+    lease_id: str = ""
+    # Whether the stored offsets are a consistent point. Otherwise they only bound what readers see.
+    has_point: bool = False
+    # The logs may have records that the primary lacks. This lasts until the first point.
+    is_rejoining: bool = False
+    # The first step of a rejoin. The stored offsets are those at which the primary was promoted, and the records after them are saved.
+    is_saving: bool = False
+    # The compacted logs may have missed tombstones, and are copied again.
+    must_clear: bool = False
+    # Topics of the point that the primary has since deleted and created again. A promotion finds them empty.
+    emptied_topics: tuple[str, ...] = ()
+    problem: str = ""
+    is_halted: bool = False
+    warnings: tuple[str, ...] = ()
+
+    request: str = ""
+    # Numbers the planned switches, so that a late request to stop cannot follow its cancellation.
+    switch_number: int = 0
+    is_detaching: bool = False
+    allows_inconsistent: bool = False
+
+    # The lowest leader epoch after this cluster's latest promotion, or 0.
+    generation: int = 0
+    promoted_ms: int = 0
+    was_planned: bool = False
+    # The cluster that was the primary before, and its generation.
+    predecessor_id: str = ""
+    predecessor_generation: int = 0
+    is_predecessor_stopped: bool = False
+
+    def record(self) -> ConfigRecord:
+        return value_record(_STATE, json.dumps(asdict(self), separators=(",", ":")))
+
+
+NO_STATE: Final = StandbyState()
+
+
+def standby_state(image: MetadataImage) -> StandbyState:
+    """`NO_STATE` itself for a cluster that has always been a primary."""
+    text = standby_values(image).get(_STATE)
+    return NO_STATE if text is None else _parsed(text)
+
+
+@lru_cache(maxsize=8)
+def _parsed(text: str) -> StandbyState:
+    data = json.loads(text)
+    known = {field.name: data[field.name] for field in fields(StandbyState) if field.name in data}
+    for name in ("emptied_topics", "warnings"):
+        known[name] = tuple(known.get(name, ()))
+    return StandbyState(**known)
+
+
+def standby_values(image: MetadataImage) -> Mapping[str, str]:
+    return image.configs.of_broker(STATE_BROKER)
+
+
+def is_state_resource(resource: ConfigResource) -> bool:
+    """Whether a config resource is a broker that cannot exist."""
+    return resource.type == ResourceType.BROKER and resource.name.startswith("-")
+
+
+def value_record(name: str, value: str | None, broker: int = STATE_BROKER) -> ConfigRecord:
+    return ConfigRecord(resource_type=ResourceType.BROKER, resource_name=str(broker), name=name, value=value)
+
+
+def removal_records(image: MetadataImage, prefixes: Iterable[str], broker: int = STATE_BROKER) -> list[ConfigRecord]:
+    """The records that remove every key with one of these prefixes."""
+    wanted = tuple(prefixes)
+    return [value_record(name, None, broker) for name in image.configs.of_broker(broker) if name.startswith(wanted)]
+
+
+def clearing_key(topic_id: Uuid, index: int) -> str:
+    return f"{CLEARING}{topic_id.hex()}.{index}"
+
+
+def history_generation(image: MetadataImage) -> int:
+    """The generation of the latest restore or promotion, or 0. Lower producer ids belong to an earlier history."""
+    return max(generation_of(image), standby_state(image).generation)
+
+
+def is_restored_standby(image: MetadataImage) -> bool:
+    """Whether the cluster is a restored backup, or a fork, of a standby. It never contacts that standby's primary."""
+    state = standby_state(image)
+    return state.role == STANDBY and state.restore_generation != generation_of(image)
+
+
+def write_rejection(image: MetadataImage) -> str | None:
+    """Why the cluster rejects writes and metadata changes, or None if it accepts them."""
+    state = standby_state(image)
+    if state.role == PRIMARY:
+        return None
+    if state.role == STOPPED:
+        return f"This cluster is read-only, because its standby {state.peer_id} takes over. Connect to that cluster."
+    return "This cluster is a read-only standby. Connect to its primary, or promote it with `odradek standby promote`."

@@ -1,0 +1,67 @@
+"""Decides which snapshot of the primary the standby has completely and unchanged, from the reports of its partition leaders.
+
+Having the offsets is not enough. Compaction or a deletion on the primary can remove records of a snapshot, on account of later ones,
+before the standby fetches them. So a broker changes its *token* whenever it appends across a gap, truncates a log, or becomes the leader
+of a log whose history it has not seen. A snapshot counts only if no token has changed since before it was taken.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final, NamedTuple, final
+
+from odradek.metadata.standby_offsets import PartitionPoint
+from odradek.standby.progress import Progress
+from odradek.standby.snapshot import PartitionKey, Snapshot
+
+# A standby that lags by more snapshots gets its points at longer intervals.
+CANDIDATES_MAX: Final = 16
+
+
+class Candidate(NamedTuple):
+    """A snapshot that was requested at `requested_ms`, after the brokers had reported `tokens`."""
+
+    snapshot: Snapshot
+    requested_ms: int
+    tokens: Mapping[int, str]
+
+    def missing(self, progress: Progress, recorded: Mapping[PartitionKey, PartitionPoint]) -> PartitionKey | None:
+        """The first partition that the standby does not have as it was in the snapshot."""
+        for topic_id, topic in self.snapshot.topics.items():
+            for index, point in enumerate(topic.partitions):
+                reported = progress.leaders.get((topic_id, index))
+                if reported is None or not reported.covers(point, recorded.get((topic_id, index))):
+                    return topic_id, index
+        return None
+
+
+@final
+class Candidates:
+    """The snapshots after the present point, oldest first."""
+
+    def __init__(self) -> None:
+        self._waiting: list[Candidate] = []
+
+    @property
+    def oldest(self) -> Candidate | None:
+        return self._waiting[0] if self._waiting else None
+
+    def add(self, candidate: Candidate) -> None:
+        """If there are too many, the newest is replaced, so that a standby that lags far still reaches the older ones."""
+        del self._waiting[CANDIDATES_MAX - 1 :]
+        self._waiting.append(candidate)
+
+    def clear(self) -> None:
+        self._waiting.clear()
+
+    def drop_disrupted(self, progress: Progress) -> None:
+        self._waiting = [candidate for candidate in self._waiting if progress.tokens.items() <= candidate.tokens.items()]
+
+    def take_complete(self, progress: Progress, recorded: Mapping[PartitionKey, PartitionPoint]) -> Candidate | None:
+        """Remove and return the newest snapshot that the standby has, and drop the older ones."""
+        for position in reversed(range(len(self._waiting))):
+            candidate = self._waiting[position]
+            if candidate.missing(progress, recorded) is None:
+                del self._waiting[: position + 1]
+                return candidate
+        return None

@@ -1,0 +1,241 @@
+"""The decisions of a standby's active controller while it follows the primary. Each returns metadata records for one commit.
+
+The driver alternates between `on_progress`, with the reports of its brokers, and `on_snapshot`, with a new snapshot of the primary. It
+commits the records of each call before the next. A new active controller starts with a new `Follower`, and loses only its candidates.
+
+Invariant: a consistent point is only replaced by a later one, unless an operator rejoins or a partition has to be copied again.
+"""
+
+from __future__ import annotations
+
+import random
+from dataclasses import replace
+from typing import Final, final
+
+from odradek.base.identifiers import Uuid
+from odradek.metadata import standby_state as stored
+from odradek.metadata.image import MetadataImage
+from odradek.metadata.record_codec import MetadataRecord
+from odradek.metadata.standby_offsets import PROMOTION_LEASE, lease_removal_records, leases_of, point_records, recorded_point, stored_point
+from odradek.metadata.standby_state import StandbyState, standby_state, standby_values, value_record
+from odradek.standby import followed_metadata, rejoin
+from odradek.standby.candidates import Candidate, Candidates
+from odradek.standby.followed_metadata import OwnCluster
+from odradek.standby.progress import AHEAD, COPYING, LOST, Progress
+from odradek.standby.snapshot import PartitionKey, Snapshot, copied_partitions, copied_topics, partition_names
+
+# The state is one string in a metadata record.
+EMPTIED_TOPICS_MAX: Final = 20
+SERVERS_MAX: Final = 10
+PROBLEM_LENGTH_MAX: Final = 2_000
+KEEP_POINT: Final = "`odradek standby promote --force` keeps this cluster's point"
+REMEDY: Final = f"`odradek standby rejoin` follows the primary again, and {KEEP_POINT}"
+
+
+@final
+class Follower:
+    """`latest` is the newest snapshot, and `recorded` the candidate that this controller has made the point."""
+
+    def __init__(self, own: OwnCluster, rng: random.Random) -> None:
+        self._own = own
+        self._rng = rng
+        self._candidates = Candidates()
+        self._applied_digest = ""
+        # The topics that the snapshots after the point have. The others are deleted when one of those becomes the point.
+        self._newest_use_ms: dict[Uuid, int] = {}
+        self.latest: Snapshot | None = None
+        self.recorded: Candidate | None = None
+
+    @property
+    def is_waiting(self) -> bool:
+        """Whether a snapshot is waiting for its records."""
+        return self._candidates.oldest is not None
+
+    # Snapshots
+
+    def halting_reason(self, image: MetadataImage, snapshot: Snapshot) -> str | None:
+        """Why following this snapshot would destroy the point, or data that the primary never had."""
+        state = standby_state(image)
+        if state.peer_id and snapshot.generation != state.peer_generation:
+            return f"the primary has started a new history, as after a restore; only a new standby can follow it, and {KEEP_POINT}"
+        if state.has_point and snapshot.lease_id != state.lease_id:
+            return f"this standby was away for longer than odradek.standby.lease.ms, and may have missed tombstones; {REMEDY}"
+        shrunk = [key for key, point in recorded_point(image).items() if (now := snapshot.point_of(key)) and now.end < point.end]
+        return _lost_by_primary(image, shrunk) if shrunk else None
+
+    def lease_to_request(self, image: MetadataImage, snapshot: Snapshot, now_ms: int) -> str | None:
+        """The id of the lease that the primary has to grant before the next snapshot counts, or None if the lease is valid."""
+        lease_id = standby_state(image).lease_id
+        if lease_id and snapshot.lease_id == lease_id:
+            return None
+        # A new id voids the renewals that are still in flight.
+        is_inherited = snapshot.lease_id.startswith(PROMOTION_LEASE) and not standby_state(image).must_clear
+        return f"{PROMOTION_LEASE if is_inherited else 'copy'}.{now_ms}.{self._rng.getrandbits(32)}"
+
+    def on_lease(self, image: MetadataImage, snapshot: Snapshot, lease_id: str) -> list[MetadataRecord]:
+        self._candidates.clear()
+        state = standby_state(image)
+        has_missed_tombstones = bool(copied_topics(image)) and not lease_id.startswith(PROMOTION_LEASE)
+        leased = replace(
+            state, lease_id=lease_id, peer_id=snapshot.cluster_id, peer_generation=snapshot.generation, must_clear=has_missed_tombstones
+        )
+        return [leased.record()]
+
+    def on_snapshot(self, image: MetadataImage, candidate: Candidate) -> list[MetadataRecord]:
+        """Accept a new snapshot, and remove the topics that are in its way. `creation_records` comes next."""
+        state, snapshot = standby_state(image), candidate.snapshot
+        self.latest = snapshot
+        if state.is_saving:
+            return []
+        if untiered := followed_metadata.tiered_but_compacted(image, snapshot):
+            keys = [(topic.id, index) for topic in untiered for index in topic.partitions]
+            changes = [record for topic in untiered for record in followed_metadata.untiering_records(image, topic)]
+            return [*changes, *self._starting_again(image, keys)]
+        self._newest_use_ms.update(dict.fromkeys(snapshot.topics, candidate.requested_ms))
+        removed = followed_metadata.conflicting_topics(image, snapshot)
+        if not state.has_point:
+            removed += [topic for topic in copied_topics(image) if topic.id not in snapshot.topics and topic not in removed]
+        if removed:
+            self._candidates.clear()
+        self._candidates.add(candidate)
+        in_point = stored_point(image) if removed and state.has_point else {}
+        emptied = sorted({*state.emptied_topics, *(topic.name for topic in removed if topic.id in in_point)})
+        after = replace(
+            state,
+            emptied_topics=tuple(emptied[:EMPTIED_TOPICS_MAX]),
+            peer_servers=",".join(snapshot.servers.split(",")[:SERVERS_MAX]),
+            warnings=followed_metadata.warnings_about(image, snapshot, self._own),
+        )
+        return followed_metadata.removal_records([topic.id for topic in removed]) + _changed(state, after)
+
+    def creation_records(self, image: MetadataImage) -> list[MetadataRecord]:
+        """The next topics and partitions to create, until this returns nothing. Raises CannotPlace."""
+        assert self.latest is not None
+        return [] if standby_state(image).is_saving else followed_metadata.creation_records(image, self.latest, self._own, self._rng)
+
+    def provisional_records(self, image: MetadataImage) -> list[MetadataRecord]:
+        """Without a point, apply the settings and log starts of the oldest candidate, and let tiering go as far as it."""
+        oldest = self._candidates.oldest
+        if standby_state(image).has_point or oldest is None:
+            return []
+        return self._snapshot_records(image, oldest.snapshot)
+
+    def renewal(self, image: MetadataImage) -> dict[str, list[int]]:
+        """The point's end offsets of the compacted topics, by topic id. The primary may remove tombstones below them."""
+        if self.latest is None or not standby_state(image).has_point:
+            return {}
+        compacted = {topic_id for topic_id, topic in self.latest.topics.items() if topic.is_compacted}
+        return {
+            topic_id.hex(): [point.end for point in points] for topic_id, points in stored_point(image).items() if topic_id in compacted
+        }
+
+    # Progress
+
+    def on_progress(self, image: MetadataImage, progress: Progress) -> list[MetadataRecord]:
+        """Record a new point, or the next step of a repair."""
+        state = standby_state(image)
+        self._candidates.drop_disrupted(progress)
+        if ahead := progress.keys_in(AHEAD):
+            return halting_records(image, _lost_by_primary(image, ahead))
+        if state.is_saving:
+            return self._records_after_saving(image, state, progress)
+        if state.has_point and (lost := progress.keys_in(LOST)):
+            return self._starting_again(image, lost)
+        if state.must_clear:
+            self._candidates.clear()
+            return self._records_after_lost_lease(image, state, progress)
+        finished = rejoin.finished_clearing_records(image, progress)
+        if finished or rejoin.being_cleared(image):
+            self._candidates.clear()
+            return finished
+        complete = self._candidates.take_complete(progress, recorded_point(image))
+        return [] if complete is None else self._point_records(image, state, complete)
+
+    def _starting_again(self, image: MetadataImage, keys: list[PartitionKey]) -> list[MetadataRecord]:
+        """Give up the point, and copy these partitions again."""
+        self._candidates.clear()
+        without_point = replace(standby_state(image), has_point=False, emptied_topics=())
+        return [*rejoin.clearing_records(image, keys), value_record(stored.POINT_MS, None), without_point.record()]
+
+    def _records_after_saving(self, image: MetadataImage, state: StandbyState, progress: Progress) -> list[MetadataRecord]:
+        if self.latest is None or rejoin.unsaved(image, progress) or rejoin.undecided(image, progress, self.latest):
+            return []
+        records = rejoin.records_after_saving(image, progress, self.latest)
+        for cluster_id in leases_of(image):
+            records += lease_removal_records(image, cluster_id)
+        return [*records, *point_records(image, {}), replace(state, is_saving=False).record()]
+
+    def _records_after_lost_lease(self, image: MetadataImage, state: StandbyState, progress: Progress) -> list[MetadataRecord]:
+        """Clear the compacted logs, once a fetch has found and saved the divergent records of each."""
+        if self.latest is None or not state.lease_id:
+            return []
+        compacted = {topic_id for topic_id, topic in self.latest.topics.items() if topic.is_compacted}
+        keys = [key for key in copied_partitions(image) if key[0] in compacted]
+        settled = {*progress.keys_in(COPYING), *rejoin.being_cleared(image)}
+        if not settled.issuperset(keys):
+            return []
+        return [*rejoin.clearing_records(image, keys), replace(state, must_clear=False).record()]
+
+    def _point_records(self, image: MetadataImage, state: StandbyState, candidate: Candidate) -> list[MetadataRecord]:
+        snapshot = candidate.snapshot
+        self.recorded = candidate
+        self._newest_use_ms = {topic_id: ms for topic_id, ms in self._newest_use_ms.items() if ms >= candidate.requested_ms}
+        deleted = [topic.id for topic in copied_topics(image) if topic.id not in snapshot.topics and topic.id not in self._newest_use_ms]
+        after = replace(state, has_point=True, is_rejoining=False, emptied_topics=(), problem="")
+        records = self._snapshot_records(image, snapshot) + followed_metadata.removal_records(deleted)
+        return [*records, value_record(stored.POINT_MS, str(candidate.requested_ms)), *_changed(state, after)]
+
+    def _snapshot_records(self, image: MetadataImage, snapshot: Snapshot) -> list[MetadataRecord]:
+        # The settings come last, because they can change the partitions that the epoch records replace.
+        records = [*point_records(image, snapshot.offsets), *followed_metadata.epoch_records(image, snapshot.offsets)]
+        if snapshot.digest != self._applied_digest:
+            self._applied_digest = snapshot.digest
+            records += followed_metadata.settings_records(image, snapshot, self._own)
+        return records
+
+    # Status
+
+    def lag_records(self, image: MetadataImage, progress: Progress) -> list[MetadataRecord]:
+        """Store how many records of the latest snapshot are not replicated yet."""
+        lag = 0
+        for topic_id, topic in () if self.latest is None else self.latest.topics.items():
+            for index, point in enumerate(topic.partitions):
+                reported = progress.leaders.get((topic_id, index))
+                lag += max(0, point.end - max(point.start, 0 if reported is None else reported.replicated_offset))
+        return [] if standby_values(image).get(stored.LAG_RECORDS) == str(lag) else [value_record(stored.LAG_RECORDS, str(lag))]
+
+    def obstacle(self, image: MetadataImage, progress: Progress) -> str:
+        """Why the oldest snapshot is not the point yet, if there is more to it than lag."""
+        for key, reported in progress.leaders.items():
+            if reported.error:
+                return f"{partition_names(image, [key])} cannot be copied: {reported.error}"
+        if silent := progress.silent(image):
+            return f"no leader of {partition_names(image, silent)} responds in this cluster"
+        if standby_state(image).is_saving and self.latest is not None:
+            if unsaved := rejoin.unsaved(image, progress):
+                return f"saving the divergent records of {partition_names(image, unsaved)}"
+            return f"waiting for all replicas of {partition_names(image, rejoin.undecided(image, progress, self.latest))} to report"
+        if clearing := rejoin.being_cleared(image):
+            return f"waiting for all replicas of {partition_names(image, clearing)}, which are copied again"
+        if short := progress.short_of(recorded_point(image)):
+            return f"this cluster has lost records of {partition_names(image, short)}, and is fetching them again"
+        oldest = self._candidates.oldest
+        missing = None if oldest is None else oldest.missing(progress, recorded_point(image))
+        return "" if missing is None else f"waiting for the replicas of {partition_names(image, [missing])} to catch up"
+
+
+def halting_records(image: MetadataImage, reason: str) -> list[MetadataRecord]:
+    return [replace(standby_state(image), is_halted=True, problem=reason[:PROBLEM_LENGTH_MAX]).record()]
+
+
+def problem_records(image: MetadataImage, problem: str) -> list[MetadataRecord]:
+    state = standby_state(image)
+    return [] if state.is_halted else _changed(state, replace(state, problem=problem[:PROBLEM_LENGTH_MAX]))
+
+
+def _changed(before: StandbyState, after: StandbyState) -> list[MetadataRecord]:
+    return [] if before == after else [after.record()]
+
+
+def _lost_by_primary(image: MetadataImage, keys: list[PartitionKey]) -> str:
+    return f"the primary has lost committed records of {partition_names(image, keys)}; {REMEDY}"

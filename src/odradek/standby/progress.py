@@ -1,0 +1,101 @@
+"""What the brokers of a standby report about their replicas to its controller."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Final, NamedTuple
+
+from odradek.base.identifiers import Uuid
+from odradek.metadata.image import MetadataImage
+from odradek.metadata.standby_offsets import PartitionPoint
+from odradek.protocol.standby import Json
+from odradek.standby.snapshot import PartitionKey, copied_partitions
+
+# The conditions of a replica. Nothing is known yet about whether the log is a prefix of the primary's.
+UNVERIFIED: Final = "unverified"
+COPYING: Final = "copying"
+# The primary lacks records of the point.
+AHEAD: Final = "ahead"
+# This cluster has lost records of the point, and the primary has since compacted or deleted them.
+LOST: Final = "lost"
+# The records after the fork are in a file, or there are none.
+SAVED: Final = "saved"
+# The log was emptied, and waits for the other replicas to do the same.
+CLEARED: Final = "cleared"
+
+NOT_COMPACTED: Final = -1
+
+
+class ReplicaProgress(NamedTuple):
+    """One replica. On a leader, the ISR has all records below `replicated_offset`.
+
+    Compaction has read nothing from `active_segment_offset` on. `epochs` are the last leader epochs with their start offsets.
+    """
+
+    condition: str
+    start_offset: int
+    replicated_offset: int
+    end_offset: int
+    active_segment_offset: int
+    epochs: list[list[int]]
+    error: str = ""
+
+    def has_history_of(self, point: PartitionPoint) -> bool:
+        """Whether the last record before the point has the point's epoch. After an unclean election, an offset can have another record."""
+        earlier_epochs = [epoch for epoch, start_offset in self.epochs if start_offset < point.end]
+        return point.epoch < 0 or earlier_epochs[-1:] == [point.epoch]
+
+    def lacks(self, point: PartitionPoint) -> bool:
+        return not point.is_empty and self.end_offset < point.end
+
+    def covers(self, point: PartitionPoint, recorded: PartitionPoint | None) -> bool:
+        """Whether the ISR has the partition as it was at `point`. `recorded` is its part of the present consistent point."""
+        if self.condition not in (UNVERIFIED, COPYING) or self.lacks(point):
+            return False
+        if point.is_empty or (recorded is not None and (recorded.end, recorded.epoch) == (point.end, point.epoch)):
+            return True
+        return self.replicated_offset >= point.end and self.has_history_of(point)
+
+
+@dataclass(frozen=True, slots=True)
+class Progress:
+    """The reports of the brokers that have responded. Followers report only while a cluster saves or clears logs."""
+
+    tokens: Mapping[int, str]
+    leaders: Mapping[PartitionKey, ReplicaProgress]
+    replicas: Mapping[PartitionKey, Mapping[int, ReplicaProgress]]
+
+    @classmethod
+    def from_json(cls, reports: Mapping[int, Json], image: MetadataImage) -> Progress:
+        """`reports` are by broker id. Those about another leader epoch than the image's are dropped."""
+        registrations = copied_partitions(image)
+        leaders = {}
+        replicas: dict[PartitionKey, dict[int, ReplicaProgress]] = {}
+        for broker_id, report in reports.items():
+            for topic_id, index, leader_epoch, *values in report["partitions"]:
+                key = (Uuid(bytes.fromhex(topic_id)), index)
+                registration = registrations.get(key)
+                if registration is None or registration.leader_epoch != leader_epoch:
+                    continue
+                progress = replicas.setdefault(key, {})[broker_id] = ReplicaProgress(*values)
+                if registration.leader == broker_id:
+                    leaders[key] = progress
+        return cls({broker_id: report["token"] for broker_id, report in reports.items()}, leaders, replicas)
+
+    def keys_in(self, condition: str) -> list[PartitionKey]:
+        return [key for key, progress in self.leaders.items() if progress.condition == condition]
+
+    def silent(self, image: MetadataImage) -> list[PartitionKey]:
+        """The partitions without a report from their leader."""
+        return [key for key in copied_partitions(image) if key not in self.leaders]
+
+    def of_all_replicas(self, image: MetadataImage, key: PartitionKey) -> list[ReplicaProgress] | None:
+        """None unless every replica has reported."""
+        reported = self.replicas.get(key, {})
+        assigned = image.topics.by_id[key[0]].partitions[key[1]].replicas
+        return [reported[broker_id] for broker_id in assigned] if all(broker_id in reported for broker_id in assigned) else None
+
+    def short_of(self, point: Mapping[PartitionKey, PartitionPoint]) -> list[PartitionKey]:
+        """The partitions whose leaders lack records of the point, as after a power loss on all their replicas."""
+        return [key for key, progress in self.leaders.items() if key in point and progress.lacks(point[key])]

@@ -1,0 +1,136 @@
+"""A snapshot of a primary: the offsets of all its partitions at one instant, and the metadata that a standby copies.
+
+That metadata rarely changes and can be large. So it travels as encoded records, and only if the standby lacks those with its digest.
+"""
+
+from __future__ import annotations
+
+from base64 import b64decode, b64encode
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass
+from hashlib import sha256
+from typing import Final, NamedTuple
+
+from odradek.base.identifiers import REMOTE_LOG_METADATA_TOPIC, Uuid
+from odradek.base.name_lists import abbreviated
+from odradek.config.resource_type import CLUSTER_DEFAULT, ResourceType
+from odradek.config.topic.followed_defaults import LOCAL_TOPIC_SETTINGS
+from odradek.metadata.delta import MetadataDelta
+from odradek.metadata.image import EMPTY_IMAGE, MetadataImage
+from odradek.metadata.partition_registration import PartitionRegistration
+from odradek.metadata.record_codec import MetadataRecord, decode_metadata_record, encode_metadata_record
+from odradek.metadata.standby_offsets import PartitionPoint, PointOffsets
+from odradek.metadata.topics import TopicImage
+from odradek.protocol.internal_records.metadata import ConfigRecord
+from odradek.protocol.standby import Json
+
+PartitionKey = tuple[Uuid, int]
+
+NAMED_MAX: Final = 5
+
+
+def copied_topics(image: MetadataImage) -> list[TopicImage]:
+    """Each cluster has its own remote store, and lists its own segments."""
+    return [topic for topic in image.topics.by_id.values() if topic.name != REMOTE_LOG_METADATA_TOPIC]
+
+
+def copied_partitions(image: MetadataImage) -> dict[PartitionKey, PartitionRegistration]:
+    return {(topic.id, index): registration for topic in copied_topics(image) for index, registration in topic.partitions.items()}
+
+
+def partition_names(image: MetadataImage, keys: Iterable[PartitionKey]) -> str:
+    """The first few of these partitions, for a message."""
+    topics = image.topics.by_id
+    return abbreviated(sorted(f"{topics[topic_id].name}-{index}" for topic_id, index in keys if topic_id in topics), NAMED_MAX)
+
+
+class EncodedMetadata(NamedTuple):
+    """The copied metadata other than topics and partitions. The digest also covers the names and ids of the topics."""
+
+    digest: str
+    records: list[str]
+
+
+def encode_metadata(image: MetadataImage, defaults: Mapping[str, str]) -> EncodedMetadata:
+    """`defaults` are the broker settings that the standby takes as its cluster-wide defaults."""
+    version = image.features.metadata_version_or_minimum
+    # Sorted, because brokers that have replayed different snapshots must compute the same digest.
+    records = sorted(b64encode(encode_metadata_record(record, version)).decode() for record in _copied_records(image, defaults))
+    topics = sorted(f"{topic.name}:{topic.id.hex()}" for topic in copied_topics(image))
+    return EncodedMetadata(sha256(" ".join(records + topics).encode()).hexdigest(), records)
+
+
+def decode_metadata(records: list[str]) -> MetadataImage:
+    delta = MetadataDelta(EMPTY_IMAGE)
+    for text in records:
+        delta.replay(decode_metadata_record(b64decode(text)))
+    return delta.apply(0, 0)
+
+
+def _copied_records(image: MetadataImage, defaults: Mapping[str, str]) -> Iterator[MetadataRecord]:
+    yield from image.features.records()
+    for name, value in defaults.items():
+        yield ConfigRecord(resource_type=ResourceType.BROKER, resource_name=CLUSTER_DEFAULT, name=name, value=value)
+    for record in image.configs.records():
+        if record.resource_type == ResourceType.BROKER:
+            continue
+        is_topic = record.resource_type == ResourceType.TOPIC
+        if not is_topic or (record.name not in LOCAL_TOPIC_SETTINGS and record.resource_name != REMOTE_LOG_METADATA_TOPIC):
+            yield record
+    yield from image.client_quotas.records()
+    yield from image.acls.records()
+    yield from image.scram.records()
+    yield from image.delegation_tokens.records()
+
+
+class TopicSnapshot(NamedTuple):
+    """One topic of the primary."""
+
+    name: str
+    replication_factor: int
+    is_compacted: bool
+    partitions: list[PartitionPoint]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Snapshot:
+    """`metadata` has no topics, and `lease_id` is empty if the standby has no lease."""
+
+    cluster_id: str
+    generation: int
+    lease_id: str
+    lease_ms: int
+    # The number of the planned switch for which the primary has stopped, if its logs have their final end offsets. Otherwise 0.
+    final_switch: int
+    servers: str
+    topics: Mapping[Uuid, TopicSnapshot]
+    digest: str
+    metadata: MetadataImage
+
+    @property
+    def offsets(self) -> PointOffsets:
+        return {topic_id: topic.partitions for topic_id, topic in self.topics.items()}
+
+    def point_of(self, key: PartitionKey) -> PartitionPoint | None:
+        topic = self.topics.get(key[0])
+        return topic.partitions[key[1]] if topic is not None and key[1] < len(topic.partitions) else None
+
+    @classmethod
+    def from_json(cls, data: Json, previous: Snapshot | None) -> Snapshot:
+        """`previous` is the snapshot whose digest the query had."""
+        is_known = previous is not None and previous.digest == data["digest"]
+        topics = {
+            Uuid(bytes.fromhex(topic_id)): TopicSnapshot(name, factor, is_compacted, [PartitionPoint(*point) for point in points])
+            for topic_id, (name, factor, is_compacted, points) in data["topics"].items()
+        }
+        return cls(
+            cluster_id=data["cluster_id"],
+            generation=data["generation"],
+            lease_id=data["lease_id"],
+            lease_ms=data["lease_ms"],
+            final_switch=data["final_switch"],
+            servers=data["servers"],
+            topics=topics,
+            digest=data["digest"],
+            metadata=previous.metadata if previous is not None and is_known else decode_metadata(data["records"]),
+        )

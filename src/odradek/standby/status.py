@@ -1,0 +1,44 @@
+"""A cluster's standby status, which every node derives from its metadata."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from odradek.config.broker.standby_link import StandbyLink
+from odradek.metadata import standby_state as stored
+from odradek.metadata.image import MetadataImage
+from odradek.metadata.standby_offsets import leases_of
+from odradek.protocol.standby import StandbyStatus
+
+RESTORED: Final = "this cluster was restored from a standby's backup; `odradek standby promote --force` makes it accept writes"
+
+
+def standby_status(image: MetadataImage, cluster_id: str, now_ms: int) -> StandbyStatus:
+    """The point's age is measured until `now_ms` on a standby, and until the promotion on a promoted cluster."""
+    state, values = stored.standby_state(image), stored.standby_values(image)
+    point_ms = int(values[stored.POINT_MS]) if state.has_point and state.role != stored.STOPPED else None
+    measured_ms = now_ms if state.role == stored.STANDBY else state.promoted_ms
+    warnings = state.warnings
+    if state.emptied_topics and state.has_point:
+        warnings += (f"the primary recreated these topics after the point, which has them empty: {', '.join(state.emptied_topics)}",)
+    is_primary = state.role == stored.PRIMARY
+    is_restored = stored.is_restored_standby(image)
+    return StandbyStatus(
+        cluster_id=cluster_id,
+        role=state.role,
+        generation=stored.history_generation(image),
+        peer_id=state.predecessor_id if is_primary else state.peer_id,
+        peer_servers=StandbyLink.from_text(values[stored.LINK]).servers if stored.LINK in values else "",
+        point_ms=point_ms,
+        point_age_ms=None if point_ms is None else max(0, measured_ms - point_ms),
+        lag_records=int(values.get(stored.LAG_RECORDS, 0)),
+        request=state.request,
+        problem=RESTORED if is_restored and not state.request else state.problem,
+        is_halted=state.is_halted or is_restored,
+        is_rejoining=state.is_rejoining,
+        warnings=warnings,
+        promoted_ms=state.promoted_ms or None,
+        was_planned=state.was_planned,
+        is_predecessor_stopped=state.is_predecessor_stopped,
+        standbys={standby_id: lease.renewed_ms for standby_id, lease in leases_of(image).items()},
+    )
