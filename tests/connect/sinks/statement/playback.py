@@ -248,7 +248,7 @@ class Round:
             is_last = not deadline.is_ahead
             for copy in list(pending):
                 status = statuses[copy.sink]
-                claims = status.get("phase") == "streaming" and not status["problem"] and (status["complete_ms"] or 0) > written_ms
+                claims = status.get("phase") == "streaming" and not _has_problem(status) and (status["complete_ms"] or 0) > written_ms
                 problem = _problem_of(copy, status)
                 if has_limits and problem:
                     verdict, difference = REPORTED, ""
@@ -271,6 +271,12 @@ class Round:
                     self._note(fault)
         self._has_dropped_copies = False
         self._note(f"checked {occasion}")
+
+
+def _has_problem(status):
+    """A table that is recreated and then renamed can leave a copy under its first name. That excuses no other copy."""
+    reports = {f"{table['relation']}: {table['problem']}." for table in status["tables"] if table["phase"] == "dropped"}
+    return status["problem"] not in ("", *reports)
 
 
 def _problem_of(copy, status):
