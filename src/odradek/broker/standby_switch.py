@@ -68,6 +68,7 @@ class StandbySwitch:
                 network=self._network,
                 readiness=self._readiness,
                 tasks=self._tasks,
+                tiered=lambda: node.tiered,
             )
             node.standby = StandbyService(parts)
         return node.standby

@@ -6,22 +6,21 @@ from typing import TYPE_CHECKING, Final, cast
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused
-from odradek.base.identifiers import REMOTE_LOG_METADATA_TOPIC
 from odradek.config.resource_type import CLUSTER_DEFAULT, ResourceType
 from odradek.config.topic.followed_defaults import FOLLOWED_DEFAULTS, LOCAL_TOPIC_SETTINGS
 from odradek.metadata.image import MetadataImage
-from odradek.metadata.standby_state import LOCAL_USER, standby_values, write_rejection
+from odradek.metadata.standby_state import LOCAL_USER, is_local_topic, standby_values, write_rejection
 from odradek.protocol import api_keys
 from odradek.protocol.message import Message
 
 if TYPE_CHECKING:
     from odradek.protocol.messages.alter_user_scram_credentials import AlterUserScramCredentialsRequest
     from odradek.protocol.messages.create_topics import CreateTopicsRequest
+    from odradek.protocol.messages.delete_topics import DeleteTopicsRequest
     from odradek.protocol.messages.incremental_alter_configs import IncrementalAlterConfigsRequest
 
 _ALWAYS_COPIED: Final = frozenset(
     {
-        api_keys.DELETE_TOPICS,
         api_keys.CREATE_PARTITIONS,
         api_keys.CREATE_ACLS,
         api_keys.DELETE_ACLS,
@@ -42,7 +41,10 @@ def require_writable(image: MetadataImage, request: Message) -> None:
 
 def _changes_copied_metadata(image: MetadataImage, request: Message) -> bool:
     if request.API_KEY == api_keys.CREATE_TOPICS:
-        return any(topic.name != REMOTE_LOG_METADATA_TOPIC for topic in cast("CreateTopicsRequest", request).topics)
+        return any(not is_local_topic(topic.name) for topic in cast("CreateTopicsRequest", request).topics)
+    if request.API_KEY == api_keys.DELETE_TOPICS:
+        deletion = cast("DeleteTopicsRequest", request)
+        return not all(is_local_topic(name or "") for name in [*deletion.topic_names, *(topic.name for topic in deletion.topics)])
     if request.API_KEY == api_keys.ALTER_USER_SCRAM_CREDENTIALS:
         changes = cast("AlterUserScramCredentialsRequest", request)
         users = [change.name for change in changes.deletions] + [change.name for change in changes.upsertions]
@@ -61,7 +63,7 @@ def _changes_copied_configs(request: IncrementalAlterConfigsRequest) -> bool:
             is_local = resource.resource_name != CLUSTER_DEFAULT or (is_incremental and FOLLOWED_DEFAULTS.keys().isdisjoint(names))
         elif resource.resource_type == ResourceType.TOPIC:
             is_throttle = is_incremental and all(name in LOCAL_TOPIC_SETTINGS for name in names)
-            is_local = is_throttle or resource.resource_name == REMOTE_LOG_METADATA_TOPIC
+            is_local = is_throttle or is_local_topic(resource.resource_name)
         else:
             is_local = False
         if not is_local:

@@ -14,14 +14,22 @@ from typing import Final
 from odradek.base.decision import Decision
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused, SettingError
-from odradek.base.identifiers import REMOTE_LOG_METADATA_TOPIC, Uuid
+from odradek.base.identifiers import Uuid
 from odradek.config.broker.standby_link import StandbyLink
 from odradek.metadata import standby_state as stored
 from odradek.metadata.image import MetadataImage
 from odradek.metadata.record_codec import MetadataRecord
 from odradek.metadata.restore_generation import generation_of
 from odradek.metadata.standby_offsets import Lease, lease_offset_records, lease_removal_records, leases_of, point_text_records
-from odradek.metadata.standby_state import NO_STATE, StandbyState, history_generation, is_restored_standby, standby_state, value_record
+from odradek.metadata.standby_state import (
+    NO_STATE,
+    StandbyState,
+    history_generation,
+    is_local_topic,
+    is_restored_standby,
+    standby_state,
+    value_record,
+)
 from odradek.protocol import standby
 from odradek.protocol.internal_records.metadata import NoOpRecord
 from odradek.protocol.messages.incremental_alter_configs import IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse
@@ -94,7 +102,7 @@ class StandbyCommands:
 
     @property
     def _has_topics(self) -> bool:
-        return any(name != REMOTE_LOG_METADATA_TOPIC for name in self.image.topics.by_name)
+        return any(not is_local_topic(name) for name in self.image.topics.by_name)
 
     # An operator's commands
 
@@ -156,6 +164,7 @@ class StandbyCommands:
             must_clear=wanted.must_clear,
             switch_number=wanted.switch_number,
             generation=wanted.generation,
+            loss_generation=wanted.loss_generation,
         )
         return [*records, state.record()]
 

@@ -66,6 +66,12 @@ class Deadlines(Generic[Action]):
             self._heap = [(deadline.at_ms, deadline.number, name) for name, deadline in self._by_name.items()]
             heapify(self._heap)
 
+    def bring_forward(self, at_ms: int) -> None:
+        """Make every later deadline due at `at_ms`."""
+        for name, deadline in list(self._by_name.items()):
+            if deadline.at_ms > at_ms:
+                self.set(name, at_ms, deadline.action)
+
     def cancel(self, name: Hashable) -> None:
         self._by_name.pop(name, None)
 

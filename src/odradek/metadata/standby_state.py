@@ -12,7 +12,7 @@ from dataclasses import asdict, dataclass, fields
 from functools import lru_cache
 from typing import Final
 
-from odradek.base.identifiers import Uuid
+from odradek.base.identifiers import REMOTE_LOG_METADATA_TOPIC, Uuid
 from odradek.config.resource_type import ResourceType
 from odradek.metadata.configs import ConfigResource
 from odradek.metadata.image import MetadataImage
@@ -40,6 +40,8 @@ LAG_RECORDS: Final = "lag.records"
 LOCAL_USER: Final = "local.user."
 LOCAL_ACL: Final = "local.acl."
 CLEARING: Final = "clearing."
+# `odradek up --join` reserves a node id with such a topic.
+_NODE_ID_CLAIM: Final = "__odradek_joining_node_"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -80,6 +82,8 @@ class StandbyState:
 
     # The lowest leader epoch after this cluster's latest promotion, or 0.
     generation: int = 0
+    # The generation of the latest forced promotion or restore that this cluster's records have been through in any cluster, or 0.
+    loss_generation: int = 0
     promoted_ms: int = 0
     was_planned: bool = False
     # The cluster that was the primary before, and its generation.
@@ -113,6 +117,11 @@ def standby_values(image: MetadataImage) -> Mapping[str, str]:
     return image.configs.of_broker(STATE_BROKER)
 
 
+def is_local_topic(name: str) -> bool:
+    """Whether a topic describes one cluster's own remote store or nodes. It is never copied, and never read-only."""
+    return name == REMOTE_LOG_METADATA_TOPIC or name.startswith(_NODE_ID_CLAIM)
+
+
 def is_state_resource(resource: ConfigResource) -> bool:
     """Whether a config resource is a broker that cannot exist."""
     return resource.type == ResourceType.BROKER and resource.name.startswith("-")
@@ -135,6 +144,11 @@ def clearing_key(topic_id: Uuid, index: int) -> str:
 def history_generation(image: MetadataImage) -> int:
     """The generation of the latest restore or promotion, or 0. Lower producer ids belong to an earlier history."""
     return max(generation_of(image), standby_state(image).generation)
+
+
+def loss_generation(image: MetadataImage) -> int:
+    """Like `history_generation`, but a planned switch does not count, because it loses nothing."""
+    return max(generation_of(image), standby_state(image).loss_generation)
 
 
 def is_restored_standby(image: MetadataImage) -> bool:

@@ -84,6 +84,8 @@ class StandbyStatus:
     role: str
     # Increases with every promotion and restore.
     generation: int = 0
+    # The generation of the latest restore or forced promotion, or 0. After a planned switch, it is the former primary's.
+    loss_generation: int = 0
     peer_id: str = ""
     peer_servers: str = ""
     point_ms: int | None = None

@@ -11,7 +11,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 from typing import Final
 
-from odradek.base.identifiers import REMOTE_LOG_METADATA_TOPIC, Uuid
+from odradek.base.identifiers import Uuid
 from odradek.base.name_lists import abbreviated
 from odradek.config.broker.automatic_replication import replication_factor_for
 from odradek.config.resource_type import CLUSTER_DEFAULT, ResourceType
@@ -27,7 +27,7 @@ from odradek.metadata.configs import ConfigResource
 from odradek.metadata.image import MetadataImage
 from odradek.metadata.record_codec import MetadataRecord
 from odradek.metadata.standby_offsets import PointOffsets
-from odradek.metadata.standby_state import LOCAL_ACL, LOCAL_USER, standby_values
+from odradek.metadata.standby_state import LOCAL_ACL, LOCAL_USER, is_local_topic, standby_values
 from odradek.metadata.topics import TopicImage
 from odradek.protocol.internal_records.metadata import (
     ClientQuotaRecord,
@@ -173,7 +173,7 @@ def _configs(image: MetadataImage, snapshot: Snapshot, own: OwnCluster) -> Itera
         elif resource.type == ResourceType.TOPIC:
             topic = image.topics.by_name.get(resource.name)
             # A topic that is newer than the snapshot keeps the configs that it was created with.
-            if topic is None or topic.id not in snapshot.topics or topic.name == REMOTE_LOG_METADATA_TOPIC:
+            if topic is None or topic.id not in snapshot.topics or is_local_topic(topic.name):
                 continue
             present = {name: value for name, value in present.items() if name not in LOCAL_TOPIC_SETTINGS}
         wanted = _wanted_configs(snapshot, resource, own)

@@ -102,6 +102,7 @@ class Follower:
         emptied = sorted({*state.emptied_topics, *(topic.name for topic in removed if topic.id in in_point)})
         after = replace(
             state,
+            loss_generation=snapshot.loss_generation,
             emptied_topics=tuple(emptied[:EMPTIED_TOPICS_MAX]),
             peer_servers=",".join(snapshot.servers.split(",")[:SERVERS_MAX]),
             warnings=followed_metadata.warnings_about(image, snapshot, self._own),
@@ -214,7 +215,8 @@ class Follower:
         if standby_state(image).is_saving and self.latest is not None:
             if unsaved := rejoin.unsaved(image, progress):
                 return f"saving the divergent records of {partition_names(image, unsaved)}"
-            return f"waiting for all replicas of {partition_names(image, rejoin.undecided(image, progress, self.latest))} to report"
+            undecided = rejoin.undecided(image, progress, self.latest)
+            return f"waiting for all replicas of {partition_names(image, undecided)} to report" if undecided else ""
         if clearing := rejoin.being_cleared(image):
             return f"waiting for all replicas of {partition_names(image, clearing)}, which are copied again"
         if short := progress.short_of(recorded_point(image)):

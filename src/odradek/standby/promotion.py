@@ -54,10 +54,12 @@ def begin(image: MetadataImage, progress: Progress, now_ms: int, *, is_planned: 
             records += removal_records([topic.id])
     records += point_records(image, offsets)
     records += stored.removal_records(image, (stored.CLEARING, stored.LAG_RECORDS))
+    generation = _generation(image, progress, now_ms)
     promoting = replace(
         state,
         role=stored.PROMOTING,
-        generation=_generation(image, progress, now_ms),
+        generation=generation,
+        loss_generation=state.loss_generation if is_planned else generation,
         predecessor_id=state.peer_id,
         predecessor_generation=state.peer_generation,
         promoted_ms=now_ms,

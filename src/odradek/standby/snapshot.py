@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from hashlib import sha256
 from typing import Final, NamedTuple
 
-from odradek.base.identifiers import REMOTE_LOG_METADATA_TOPIC, Uuid
+from odradek.base.identifiers import Uuid
 from odradek.base.name_lists import abbreviated
 from odradek.config.resource_type import CLUSTER_DEFAULT, ResourceType
 from odradek.config.topic.followed_defaults import LOCAL_TOPIC_SETTINGS
@@ -20,6 +20,7 @@ from odradek.metadata.image import EMPTY_IMAGE, MetadataImage
 from odradek.metadata.partition_registration import PartitionRegistration
 from odradek.metadata.record_codec import MetadataRecord, decode_metadata_record, encode_metadata_record
 from odradek.metadata.standby_offsets import PartitionPoint, PointOffsets
+from odradek.metadata.standby_state import is_local_topic
 from odradek.metadata.topics import TopicImage
 from odradek.protocol.internal_records.metadata import ConfigRecord
 from odradek.protocol.standby import Json
@@ -30,8 +31,7 @@ NAMED_MAX: Final = 5
 
 
 def copied_topics(image: MetadataImage) -> list[TopicImage]:
-    """Each cluster has its own remote store, and lists its own segments."""
-    return [topic for topic in image.topics.by_id.values() if topic.name != REMOTE_LOG_METADATA_TOPIC]
+    return [topic for topic in image.topics.by_id.values() if not is_local_topic(topic.name)]
 
 
 def copied_partitions(image: MetadataImage) -> dict[PartitionKey, PartitionRegistration]:
@@ -75,7 +75,7 @@ def _copied_records(image: MetadataImage, defaults: Mapping[str, str]) -> Iterat
         if record.resource_type == ResourceType.BROKER:
             continue
         is_topic = record.resource_type == ResourceType.TOPIC
-        if not is_topic or (record.name not in LOCAL_TOPIC_SETTINGS and record.resource_name != REMOTE_LOG_METADATA_TOPIC):
+        if not is_topic or (record.name not in LOCAL_TOPIC_SETTINGS and not is_local_topic(record.resource_name)):
             yield record
     yield from image.client_quotas.records()
     yield from image.acls.records()
@@ -98,6 +98,7 @@ class Snapshot:
 
     cluster_id: str
     generation: int
+    loss_generation: int
     lease_id: str
     lease_ms: int
     # The number of the planned switch for which the primary has stopped, if its logs have their final end offsets. Otherwise 0.
@@ -126,6 +127,7 @@ class Snapshot:
         return cls(
             cluster_id=data["cluster_id"],
             generation=data["generation"],
+            loss_generation=data["loss_generation"],
             lease_id=data["lease_id"],
             lease_ms=data["lease_ms"],
             final_switch=data["final_switch"],

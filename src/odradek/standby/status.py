@@ -27,6 +27,7 @@ def standby_status(image: MetadataImage, cluster_id: str, now_ms: int) -> Standb
         cluster_id=cluster_id,
         role=state.role,
         generation=stored.history_generation(image),
+        loss_generation=stored.loss_generation(image),
         peer_id=state.predecessor_id if is_primary else state.peer_id,
         peer_servers=StandbyLink.from_text(values[stored.LINK]).servers if stored.LINK in values else "",
         point_ms=point_ms,

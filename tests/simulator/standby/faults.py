@@ -11,8 +11,8 @@ from tests.simulator.machine.links import both_ways
 from tests.simulator.machine.world import World
 from tests.simulator.standby.region import PATIENCE_S, PAUSE_S, Region
 
-CALM_MS_MAX: Final = 5_000
-TROUBLE_MS: Final = (100, 1_000, 4_000)
+FAULT_RATIO: Final = 0.45
+TROUBLE_MS: Final = (100, 1_000, 2_500)
 
 
 class Faults:
@@ -28,7 +28,6 @@ class Faults:
         self._rng = world.rng_for("faults")
         self._is_separated = False
         self._tasks: dict[Region | None, asyncio.Task[None]] = {}
-        self._ending: set[Region | None] = set()
         self.connect()
 
     def separate(self) -> None:
@@ -41,25 +40,29 @@ class Faults:
         self._links.mend(self._between)
         self._links.slow_down(self._between, self._delay_ms)
 
-    def start(self, *targets: Region | None) -> None:
-        """Start the faults of these regions. None stands for the network between them."""
+    def cause_some(self, within_s: float, *targets: Region | None) -> None:
+        """Maybe start a fault soon in each of these regions that has none. None stands for the network between them."""
         for target in targets:
-            self._tasks[target] = asyncio.create_task(self._run(target))
+            task = self._tasks.get(target)
+            if task is not None and task.done():
+                self._tasks.pop(target).result()
+            if target not in self._tasks and self._rng.random() < FAULT_RATIO:
+                self._tasks[target] = asyncio.create_task(self._run(target, self._rng.random() * within_s))
 
     async def end(self, *targets: Region | None) -> None:
-        """Return once the present fault of each target is over."""
-        self._ending.update(targets)
+        """Return once the faults of these targets are over."""
         await asyncio.gather(*(self._tasks.pop(target) for target in targets if target in self._tasks))
-        self._ending.difference_update(targets)
 
-    async def _run(self, target: Region | None) -> None:
-        while True:
-            for _ in range(self._rng.randint(1, CALM_MS_MAX // 100)):
-                await asyncio.sleep(0.1)
-                if target in self._ending:
-                    return
-            duration_s = self._rng.choice(TROUBLE_MS) / 1000
-            await (self._disturb_network(duration_s) if target is None else self._disturb_node(target, duration_s))
+    def abandon(self, region: Region) -> None:
+        """Leave the region's fault as it is, because the whole region is about to be lost."""
+        if region in self._tasks:
+            self._tasks.pop(region).cancel()
+        self._links.mend(both_ways(region.hosts, region.hosts))
+
+    async def _run(self, target: Region | None, delay_s: float) -> None:
+        await asyncio.sleep(delay_s)
+        duration_s = self._rng.choice(TROUBLE_MS) / 1000
+        await (self._disturb_network(duration_s) if target is None else self._disturb_node(target, duration_s))
 
     async def _disturb_network(self, duration_s: float) -> None:
         kind = self._rng.choice(("cut between regions", "partial cut between regions", "delay between regions"))

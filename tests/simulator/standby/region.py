@@ -14,6 +14,7 @@ from odradek.broker.formatting import FormatRequest, InitialQuorum, format_direc
 from odradek.client.admin.admin import Admin
 from odradek.client.consumer.consumer import Consumer
 from odradek.client.producer.producer import Producer
+from odradek.client.share.consumer import ShareConsumer
 from odradek.metadata.image import MetadataImage
 from odradek.protocol import standby
 from odradek.protocol.messages.describe_configs import DescribeConfigsResponse
@@ -27,7 +28,7 @@ from tests.simulator.clients.client import NoResponse
 from tests.simulator.clients.cluster_client import ClusterClient, ClusterView
 from tests.simulator.clients.group_witness import NoWitness
 from tests.simulator.clients.transactional_readers import found_in
-from tests.simulator.machine.node import CLIENT_PORT, CONTROLLER_PORT
+from tests.simulator.machine.node import CLIENT_PORT, CONTROLLER_PORT, SimulatedNode
 from tests.simulator.machine.remote_store import MachineBucket
 from tests.simulator.machine.stream import connector_of
 from tests.simulator.machine.virtual_loop import Life
@@ -39,15 +40,17 @@ Result = TypeVar("Result")
 PATIENCE_S: Final = 90
 PAUSE_S: Final = 0.1
 SETTINGS: Final[Mapping[str, str]] = {
-    "broker.session.timeout.ms": "2500",
+    "broker.session.timeout.ms": "1800",
     "broker.heartbeat.interval.ms": "600",
     "replica.lag.time.max.ms": "3000",
+    "replica.fetch.wait.max.ms": "1000",
+    "metadata.max.idle.interval.ms": "2000",
     "offsets.topic.num.partitions": "1",
     "transaction.state.log.num.partitions": "1",
     "share.coordinator.state.topic.num.partitions": "1",
     "transaction.abort.timed.out.transaction.cleanup.interval.ms": "1000",
     "log.cleaner.backoff.ms": "700",
-    "odradek.standby.point.interval.ms": "500",
+    "odradek.standby.point.interval.ms": "700",
 }
 CLIENT_SETTINGS: Final[Mapping[str, object]] = {"request.timeout.ms": 2_000, "socket.connection.setup.timeout.ms": 1_000}
 
@@ -61,7 +64,16 @@ class StoredRecord(NamedTuple):
 class Region:
     """Nodes `NAME-1`, `NAME-2` and so on, formatted and not started yet. A tiered region has its own remote store."""
 
-    def __init__(self, world: World, name: str, size: int, settings: Mapping[str, str] | None = None, *, is_tiered: bool = False) -> None:
+    def __init__(
+        self,
+        world: World,
+        name: str,
+        size: int,
+        settings: Mapping[str, str] | None = None,
+        *,
+        is_tiered: bool = False,
+        has_dedicated_controller: bool = False,
+    ) -> None:
         self.name = name
         self.size = size
         self._world = world
@@ -84,8 +96,9 @@ class Region:
             common |= {**NODE_SETTINGS, "rlmm.config.remote.log.metadata.topic.replication.factor": factor}
         common |= settings or {}
         self.nodes = [world.node(f"{name}-{number}", common | {"node.id": str(number)}) for number in range(1, size + 1)]
+        self._controllers = [self._dedicated_controller(common)] if has_dedicated_controller else []
         self.store: dict[str, bytes] = {}
-        for node in self.nodes:
+        for node in self.nodes + self._controllers:
             request = FormatRequest(cluster_id=self.cluster_id, quorum=InitialQuorum.STATIC)
             format_directories(node.settings, request, filesystem=node.disk.mount(), clock=world.around.clock, rng=self._rng)
             node.disk.settle()
@@ -94,8 +107,16 @@ class Region:
         self.hosts = [node.name for node in self.nodes]
         self.servers = ",".join(f"{host}:{CLIENT_PORT}" for host in self.hosts)
 
+    def _dedicated_controller(self, common: Mapping[str, str]) -> SimulatedNode:
+        name = f"{self.name}-controller"
+        quorum = {"controller.quorum.voters": f"100@{name}:{CONTROLLER_PORT}"}
+        for node in self.nodes:
+            node.configure(quorum | {"process.roles": "broker", "listeners": f"PLAINTEXT://{node.name}:{CLIENT_PORT}"})
+        own = {"node.id": "100", "process.roles": "controller", "listeners": f"CONTROLLER://{name}:{CONTROLLER_PORT}"}
+        return self._world.node(name, {**common, **quorum, **own})
+
     async def start(self) -> None:
-        await asyncio.gather(*(node.start() for node in self.nodes if not node.is_running))
+        await asyncio.gather(*(node.start() for node in self.nodes + self._controllers if not node.is_running))
 
     async def stop(self) -> None:
         await asyncio.gather(*(node.stop() for node in self.nodes))
@@ -119,6 +140,11 @@ class Region:
 
     def consumer(self, settings: Mapping[str, object] | None = None) -> Consumer:
         return Consumer(self.servers, {**CLIENT_SETTINGS, **(settings or {})}, time_ns=self._time_ns, **self._wiring())
+
+    def share_consumer(self, group_id: str) -> ShareConsumer:
+        return ShareConsumer(
+            self.servers, {**CLIENT_SETTINGS, "share.acknowledgement.mode": "explicit"}, group_id=group_id, **self._wiring()
+        )
 
     def admin(self) -> Admin:
         return Admin(self.servers, CLIENT_SETTINGS, **self._wiring())
@@ -220,6 +246,9 @@ class Region:
 
         return await self.retried(f"the offsets of {partition}", attempt)
 
+    def _is_compacted(self, partition: TopicPartition) -> bool:
+        return self.image.configs.of_topic(partition.topic).get("cleanup.policy") == "compact"
+
     async def read(self, partition: TopicPartition, first_offset: int | None = None) -> list[StoredRecord]:
         """The committed records."""
 
@@ -236,6 +265,9 @@ class Region:
                 committed = {record_offset for record_offset, _ in found.records}
                 records += [record for record in _records_in(result.records or b"") if record.offset in committed]
                 if found.next_position >= result.last_stable_offset:
+                    return records
+                if found.next_position == offset and self._is_compacted(partition):
+                    # Its last records are gone, which the checks will notice.
                     return records
                 if found.next_position == offset:
                     raise NoResponse(f"nothing at offset {offset}, before the end {result.last_stable_offset}")

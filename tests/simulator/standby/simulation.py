@@ -1,6 +1,6 @@
 """Two clusters that take turns as primary and standby, with faults in both and between them, all from one seed.
 
-    python -m tests.simulator.simulate --scenario standby --seconds 10
+    python -m tests.simulator.simulate --scenario standby --seconds 4
 
 Each era runs the applications, then switches: as planned, or after a disaster at a random moment. The promoted region is checked, and the
 other one returns and rejoins. In the end, both must have the same records, and the bank must have processed every order exactly once.
@@ -22,6 +22,7 @@ from odradek.metadata.standby_state import PRIMARY, STOPPED
 from odradek.protocol import standby
 from tests.simulator.checkers.history import BrokenPromise
 from tests.simulator.machine.disk import CrashKind
+from tests.simulator.machine.links import both_ways
 from tests.simulator.machine.trace import LINES_KEPT_DEFAULT
 from tests.simulator.machine.world import World
 from tests.simulator.record_simulation import Outcome, run_scenario
@@ -30,7 +31,7 @@ from tests.simulator.standby.faults import Faults
 from tests.simulator.standby.region import PATIENCE_S, PAUSE_S, Region, StoredRecord
 from tests.simulator.standby.workload import DEBITS, ORDERS, Workload, create_topics
 
-SECONDS_DEFAULT: Final = 10
+SECONDS_DEFAULT: Final = 4
 ENDING_S_MAX: Final = 900
 
 
@@ -44,13 +45,15 @@ class Switch(Enum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StandbyPlan:
-    """`seconds` is the longest total time for which the applications run before the switches."""
+    """`seconds` is the longest total time for which the applications are busy before the switches."""
 
     seconds: int = SECONDS_DEFAULT
     sizes: tuple[int, int] = (1, 1)
     switches: tuple[Switch, ...] = (Switch.OUTAGE,)
     tiered: tuple[bool, bool] = (False, False)
+    # One way, between the regions and between the nodes of the first primary.
     delay_ms: int = 35
+    inner_delay_ms: int = 0
     pause_ms_max: int = 150
     has_faults: bool = False
     has_churn: bool = False
@@ -61,11 +64,12 @@ def drawn_plan(seed: int, seconds: int) -> StandbyPlan:
     rng = random.Random(f"{seed}/plan")
     return StandbyPlan(
         seconds=seconds,
-        sizes=rng.choice(((3, 3), (3, 1), (1, 3), (3, 1), (1, 3), (1, 1))),
-        switches=tuple(rng.choice(list(Switch)) for _ in range(rng.choice((1, 1, 2)))),
+        sizes=rng.choice(((3, 3), (3, 1), (1, 3), (3, 1), (1, 3), (1, 1), (1, 1))),
+        switches=tuple(rng.choice(list(Switch)) for _ in range(rng.choice((1, 1, 1, 2)))),
         tiered=rng.choice(((False, False),) * 6 + ((True, True), (True, False))),
         delay_ms=rng.choice((0, 35, 35, 150)),
-        pause_ms_max=rng.choice((60, 150, 400)),
+        pause_ms_max=rng.choice((40, 100, 250)),
+        inner_delay_ms=rng.choice((0, 0, 0, 10)),
         has_faults=True,
         has_churn=rng.random() < 0.5,
     )
@@ -91,6 +95,7 @@ class _Run:
         for node in world.nodes:
             node.metadata_subscriber = self._witness
         self._faults = Faults(world, (self._primary, self._standby), plan.delay_ms, self.counts)
+        world.around.network.links.slow_down(both_ways(self._primary.hosts, self._primary.hosts), plan.inner_delay_ms)
         self._steps_count = 0
         self._lost_power = False
 
@@ -100,9 +105,9 @@ class _Run:
             await create_topics(self._primary, is_tiered=self._plan.tiered[0])
             workload = self._start_workload(0)
             # The standby has a backlog to copy.
-            await asyncio.sleep(self._rng.random() * self._plan.seconds / 4)
+            await asyncio.sleep(self._rng.random() * self._plan.seconds / 2)
             await self._standby.start()
-            self._start_faults(self._primary, self._standby, None)
+            self._cause_faults(1)
             for era, switch in enumerate(self._plan.switches, 1):
                 workload = await self._switch(workload, switch, era)
             await self._finish(workload)
@@ -112,22 +117,26 @@ class _Run:
         workload.start(has_churn=self._plan.has_churn)
         return workload
 
-    def _start_faults(self, *targets: Region | None) -> None:
+    def _cause_faults(self, within_s: float, *targets: Region) -> None:
         if self._plan.has_faults:
-            self._faults.start(*targets)
+            self._faults.cause_some(within_s, *(targets or (self._primary, self._standby, None)))
 
     async def _switch(self, workload: Workload, switch: Switch, era: int) -> Workload:
         """Promote the standby, check it, and make the other region follow it. Return the new era's applications."""
         former, promoted, rng = self._primary, self._standby, self._rng
         await promoted.until("have all topics in its point", lambda status: status.point_ms and self._has_topics(promoted))
         await promoted.until_applied()
-        await asyncio.sleep(rng.uniform(0.2, 1) * self._plan.seconds / len(self._plan.switches))
+        busy_s = rng.uniform(0.3, 1) * self._plan.seconds / len(self._plan.switches)
+        workload.is_busy = True
+        self._cause_faults(busy_s)
+        await asyncio.sleep(busy_s)
         if switch is Switch.PLANNED:
             await self._switch_as_planned()
         else:
             await self._lose_primary(switch)
         seen = {} if switch is Switch.PLANNED else await self._read_standby()
         if switch is not Switch.PLANNED:
+            self._cause_faults(0.05, promoted)
             await promoted.command(standby.PROMOTE, force=True)
         status = await promoted.until("become the primary", lambda status: status.role == PRIMARY and status.peer_id == former.cluster_id)
         await promoted.until_applied()
@@ -145,7 +154,8 @@ class _Run:
         self._primary, self._standby = promoted, former
         continued = self._start_workload(era)
         await self._rejoin(switch)
-        if not self._plan.tiered[former.name == "west"] and not (switch is Switch.OUTAGE and self._lost_power):
+        # A power loss takes the records that were not flushed.
+        if not (switch is Switch.OUTAGE and self._lost_power):
             self.counts["saved records"] += await checks.check_saved(former, workload.steps, self._steps_count)
         return continued
 
@@ -153,6 +163,7 @@ class _Run:
         return {"orders", "state", "debits", "credits", "purged"} <= region.image.topics.by_name.keys()
 
     async def _switch_as_planned(self) -> None:
+        self._cause_faults(0.5)
         await self._standby.command(standby.PROMOTE)
         if self._rng.random() < 0.25:
             await asyncio.sleep(self._rng.random() * 0.3)
@@ -172,8 +183,9 @@ class _Run:
         if switch is Switch.SEPARATION:
             await asyncio.sleep(self._rng.random() * 3)
             return
-        await self._faults.end(self._primary)
-        await asyncio.gather(*(node.crash(CrashKind.POWER if self._lost_power else CrashKind.PROCESS) for node in self._primary.nodes))
+        self._faults.abandon(self._primary)
+        kind = CrashKind.POWER if self._lost_power else CrashKind.PROCESS
+        await asyncio.gather(*(node.crash(kind) for node in self._primary.nodes if node.is_running))
 
     async def _read_standby(self) -> dict[TopicPartition, list[StoredRecord]]:
         return {partition: await self._standby.read(partition) for partition in (*ORDERS, DEBITS)}
@@ -182,10 +194,10 @@ class _Run:
         former = self._standby
         if switch is Switch.OUTAGE:
             await former.start()
-            self._start_faults(former)
         self._faults.connect()
         if self._rng.random() < 0.5:
             await former.until("stop its writes", lambda status: status.role == STOPPED)
+        self._cause_faults(1.5)
         async with asyncio.timeout(PATIENCE_S):
             while not await self._try_to_follow():
                 await asyncio.sleep(PAUSE_S)

@@ -38,6 +38,7 @@ COMPACTED: Final = {
     "delete.retention.ms": "300",
 }
 ABORT_RATIO: Final = 0.15
+SLOWDOWN: Final = 5
 
 
 class Step(NamedTuple):
@@ -99,6 +100,8 @@ class Workload:
         self.steps: list[Acknowledged] = []
         self.transfers: set[int] = set()
         self.is_chain_over = False
+        # The applications are slow while the scenario waits for something else, which keeps a seed cheap.
+        self.is_busy = False
         self._tasks: list[asyncio.Task[None]] = []
 
     def start(self, *, has_churn: bool) -> None:
@@ -117,6 +120,13 @@ class Workload:
             if isinstance(result, Exception):
                 raise result
 
+    async def _pause(self, rng: random.Random, busy_ms_max: int) -> None:
+        pause_s = rng.randint(0, busy_ms_max) / 1000
+        await asyncio.sleep(pause_s)
+        for _ in range(SLOWDOWN):
+            if not self.is_busy and not self.is_chain_over:
+                await asyncio.sleep(pause_s + 0.05)
+
     async def _chain(self, rng: random.Random) -> None:
         producer = self._region.producer()
         # After an error, the outcome of the last step is unknown, so no step may follow.
@@ -130,7 +140,7 @@ class Workload:
                     written = await producer.send(step.partition.topic, value, key=key, partition=step.partition.partition)
                     self.steps.append(Acknowledged(step, value, written.offset, self._world.around.clock.now_ms()))
                     step = Step(step.number + 1)
-                    await asyncio.sleep(rng.randint(0, self._pause_ms_max) / 1000)
+                    await self._pause(rng, self._pause_ms_max)
             finally:
                 await _abandon(producer)
 
@@ -170,11 +180,11 @@ class Workload:
         except Aborted:
             for order in reversed(orders):
                 consumer.seek(TopicPartition(order.topic, order.partition), order.offset)
-        await asyncio.sleep(rng.randint(0, 400) / 1000)
+        await self._pause(rng, 400)
 
     async def _purge(self, rng: random.Random) -> None:
         while not self.is_chain_over:
-            await asyncio.sleep(rng.randint(100, 2_000) / 1000)
+            await self._pause(rng, 1_500)
             with suppress(ClientError):
                 async with self._region.admin() as admin:
                     await admin.delete_records({PURGED: -1})
@@ -182,7 +192,7 @@ class Workload:
     async def _churn(self, rng: random.Random) -> None:
         """Create, grow, configure and delete two more topics, and write to them."""
         while not self.is_chain_over:
-            await asyncio.sleep(rng.randint(100, 1_500) / 1000)
+            await self._pause(rng, 600)
             with suppress(ClientError):
                 async with self._region.admin() as admin:
                     await self._change_topic(admin, rng)

@@ -38,6 +38,7 @@ from tests.system.simulation.planted_moments import (
     connections_with_room_send_before_the_turn_ends,
 )
 from tests.system.simulation.planted_share_bugs import PLANTED_SHARE_BUGS
+from tests.system.simulation.planted_standby_bugs import PLANTED_STANDBY_BUGS
 from tests.system.simulation.planted_streams_group_bugs import PLANTED_STREAMS_GROUP_BUGS
 from tests.system.simulation.planted_tiering_bugs import PLANTED_TIERING_BUGS
 
@@ -73,6 +74,7 @@ SCENARIO_OF: Final[Mapping[Plant, Scenario]] = {
     **PLANTED_SHARE_BUGS,
     **PLANTED_LASTING_BUGS,
     **PLANTED_COMPACTION_BUGS,
+    **PLANTED_STANDBY_BUGS,
 }
 
 

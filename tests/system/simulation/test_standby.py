@@ -1,12 +1,38 @@
-"""A standby keeps its guarantees under faults. More seeds: `python -m tests.simulator.simulate --scenario standby --seconds 10`."""
+"""A standby keeps its guarantees under faults. More seeds: `python -m tests.simulator.simulate --scenario standby --seconds 4`."""
 
 import pytest
 
+from tests.sampling import random_seed
 from tests.simulator.standby.simulation import StandbyPlan, Switch, simulate_standby
+from tests.system.simulation.planted_standby_bugs import BROKEN_BY
+
+PLANTED_SEEDS_MAX = 12
 
 
 @pytest.mark.parametrize("switch", list(Switch))
 def test_promoted_standby_is_consistent_and_its_primary_rejoins(switch):
-    outcome = simulate_standby(1, StandbyPlan(seconds=4, switches=(switch,)))
+    outcome = simulate_standby(1, StandbyPlan(switches=(switch,)))
 
     assert outcome.failure is None, outcome.scenario()
+
+
+@pytest.mark.parametrize("number", range(2))
+def test_standby_keeps_its_guarantees_for_any_seed(number):
+    outcome = simulate_standby(random_seed() + number)
+
+    assert outcome.failure is None, outcome.scenario()
+
+
+@pytest.mark.sampled(one_in=3)
+@pytest.mark.parametrize("plant", BROKEN_BY, ids=lambda plant: plant.__name__)
+def test_each_checker_finds_its_planted_bug(plant):
+    guarantee, plan = BROKEN_BY[plant]
+    failures = []
+    for seed in range(PLANTED_SEEDS_MAX):
+        with plant():
+            failures.append(simulate_standby(seed, plan).failure or "")
+        if failures[-1].startswith(guarantee):
+            break
+
+    assert failures[-1].startswith(guarantee), failures
+    assert simulate_standby(len(failures) - 1, plan).failure is None

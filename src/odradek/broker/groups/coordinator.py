@@ -17,6 +17,7 @@ from odradek.config.broker.log_settings import MESSAGE_MAX_BYTES
 from odradek.config.broker.own_settings import GROUPS_PER_PARTITION_MAX, SETTLING_HEARTBEAT_INTERVAL_MS
 from odradek.config.resource_type import ResourceType
 from odradek.controller.topic_names import GROUP_METADATA_TOPIC
+from odradek.metadata.standby_presence import has_standby_state
 from odradek.records.compression import Codec
 
 if TYPE_CHECKING:
@@ -65,6 +66,16 @@ class GroupCoordinator(LazyCoordinator["GroupShard"]):
                     extra = {"group": resource.name, "setting": name, "value": overrides[name], "used": used}
                     log.warning("group setting is out of range", extra=extra)
 
+    def _is_inherited(self, index: int) -> bool:
+        """Whether the partition has no record from after this cluster's promotion."""
+        if not has_standby_state(self._parts.metadata.image):
+            return False
+        from odradek.metadata.standby_offsets import point_of
+
+        partition = self._parts.partitions.get(self._topic, index)
+        point = None if partition is None else point_of(self._parts.metadata.image, partition.topic_id, index)
+        return partition is not None and point is not None and partition.log.log_end_offset <= point.end
+
     def _make_driver(self) -> CoordinatorDriver[GroupShard]:
         from odradek.broker.coordinators.driver import CoordinatorDriver
         from odradek.broker.coordinators.shard_runner import RunnerParts
@@ -87,7 +98,9 @@ class GroupCoordinator(LazyCoordinator["GroupShard"]):
         )
         return CoordinatorDriver(
             self._topic,
-            lambda index: GroupShard(settings, random.Random(parts.rng.getrandbits(64)), parts.metadata.image),
+            lambda index: GroupShard(
+                settings, random.Random(parts.rng.getrandbits(64)), parts.metadata.image, is_inherited=self._is_inherited(index)
+            ),
             parts.partitions,
             runner_parts,
             parts.tasks,

@@ -38,9 +38,12 @@ log = logging.getLogger("odradek.broker.standby")
 
 # How often the brokers are queried while a snapshot waits for its records, and how soon a failed snapshot is repeated at first.
 POLL_MS: Final = 100
+# Reports take time for each partition, so a large cluster is queried less often.
+PARTITIONS_PER_POLL_MS: Final = 10
 RETRY_S: Final = 1.0
 # A problem is stored once the point has not advanced for this long, in addition to the interval.
 PATIENCE_MS: Final = 3_000
+WARNING_INTERVAL_MS: Final = 60_000
 RENEWAL_MS_MAX: Final = 10_000
 LEASE_CHECK_MS_MAX: Final = 60_000
 
@@ -66,6 +69,10 @@ class TermEnded(Exception):
     """The records of a decision were not committed, or the decision belongs to an earlier term."""
 
 
+class NotFinal(Exception):
+    """In a planned switch, the primary's logs can still grow."""
+
+
 @final
 class RoleDriver:
     """One term. `run` returns or raises TermEnded when it is over."""
@@ -83,6 +90,7 @@ class RoleDriver:
         )
         self._follower = Follower(own, parts.rng)
         self._advanced_ms = parts.clock.monotonic_ms()
+        self._quiet_until_ms = 0
         self._renewed_ms: int | None = None
         self._has_stopped_primary = False
 
@@ -132,7 +140,10 @@ class RoleDriver:
         await self._primary().command({"op": operation, "cluster_id": self._parts.cluster_id, "primary_id": primary_id, **arguments})
 
     async def _note_problem(self, problem: str) -> None:
-        if await self._commit(lambda image: problem_records(image, problem)) and problem:
+        await self._commit(lambda image: problem_records(image, problem))
+        now_ms = self._parts.clock.monotonic_ms()
+        if problem and now_ms >= self._quiet_until_ms:
+            self._quiet_until_ms = now_ms + WARNING_INTERVAL_MS
             log.warning("standby is not making progress", extra={"reason": problem})
 
     async def _reports(self) -> dict[int, Json]:
@@ -165,8 +176,9 @@ class RoleDriver:
             if clock.monotonic_ms() - self._advanced_ms > interval_ms + PATIENCE_MS:
                 await self._note_problem(failure or follower.obstacle(self._parts.image, progress))
             remaining_ms = max(0, due_ms - clock.monotonic_ms())
+            poll_ms = max(POLL_MS, len(progress.leaders) // PARTITIONS_PER_POLL_MS)
             is_fresh = follower.is_waiting and clock.monotonic_ms() - self._advanced_ms <= interval_ms + PATIENCE_MS
-            await asyncio.sleep((min(remaining_ms, POLL_MS) if is_fresh else remaining_ms) / 1000)
+            await asyncio.sleep((min(remaining_ms, poll_ms) if is_fresh else remaining_ms) / 1000)
 
     async def _take_progress(self) -> Progress:
         """Record a new point if there is one, and start the promotion if that point ends a planned switch."""
@@ -182,7 +194,7 @@ class RoleDriver:
         progress = Progress.from_json(reports, self._parts.image)
         if follower.recorded is not None and follower.recorded is not before:
             self._advanced_ms = self._parts.clock.monotonic_ms()
-            if self.term.request == stored.PLANNED and follower.recorded.snapshot.final_switch == self.term.switch_number:
+            if self.term.request == stored.PLANNED:
                 await self._commit(lambda image: promotion.begin(image, progress, self._parts.clock.now_ms(), is_planned=True))
         return progress
 
@@ -195,7 +207,7 @@ class RoleDriver:
             await self._take_snapshot(progress)
         except CALL_ERRORS as error:
             return f"a request to the primary failed: {reason_of(error)}"
-        except CannotPlace as error:
+        except (CannotPlace, NotFinal) as error:
             return str(error)
         return ""
 
@@ -215,11 +227,13 @@ class RoleDriver:
             await self._commit(lambda image: follower.on_lease(image, snapshot, lease_id))
             log.info("following the primary", extra={"primary": snapshot.cluster_id})
             return
+        if self.term.request == stored.PLANNED and snapshot.final_switch != self.term.switch_number:
+            raise NotFinal("the primary has not stopped, or has records that it cannot commit until its ISRs recover")
         await self._commit(lambda image: follower.on_snapshot(image, Candidate(snapshot, requested_ms, progress.tokens)))
         while await self._commit(follower.creation_records):
             pass
         await self._commit(follower.provisional_records)
-        if snapshot.final_switch == 0:
+        if self.term.request != stored.PLANNED:
             await self._renew_lease(snapshot)
 
     async def _renew_lease(self, snapshot: Snapshot) -> None:

@@ -11,10 +11,10 @@ from typing import final
 
 from odradek.base.error_codes import NO_ERROR, ErrorCode
 from odradek.base.errors import RequestRefused
-from odradek.base.identifiers import REMOTE_LOG_METADATA_TOPIC
 from odradek.broker.replicas.partition import Partition
 from odradek.broker.replicas.registry import PartitionRegistry
 from odradek.metadata.standby_offsets import PartitionPoint
+from odradek.metadata.standby_state import is_local_topic
 from odradek.standby.readings import Reading
 
 
@@ -69,7 +69,7 @@ class Holds:
         return [
             partition
             for partition in self._partitions
-            if partition.refusal(-1, is_leader_required=True) is NO_ERROR and partition.topic != REMOTE_LOG_METADATA_TOPIC
+            if partition.refusal(-1, is_leader_required=True) is NO_ERROR and not is_local_topic(partition.topic)
         ]
 
 

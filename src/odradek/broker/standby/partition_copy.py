@@ -20,11 +20,12 @@ from odradek.records.header import batch_size_at, parse_header
 from odradek.standby.progress import AHEAD, COPYING, LOST, UNVERIFIED
 from odradek.standby.snapshot import PartitionKey
 from odradek.storage.errors import NoRoom, UnexpectedOffset
+from odradek.storage.tiered.store import StoreError
 
 log = logging.getLogger("odradek.broker.standby")
 
 # What the methods that change the log can raise.
-LOG_ERRORS: Final = (OSError, StorageFailure, CorruptRecords, UnexpectedOffset)
+LOG_ERRORS: Final = (OSError, StorageFailure, StoreError, CorruptRecords, UnexpectedOffset)
 
 
 @final

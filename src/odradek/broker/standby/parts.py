@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import random
+from collections.abc import Callable
 from concurrent.futures import Executor
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from odradek.base.clock import Clock
 from odradek.base.error_codes import ErrorCode
@@ -26,6 +27,9 @@ from odradek.net.readiness import Readiness
 from odradek.protocol.messages.describe_configs import DescribeConfigsResponse
 from odradek.protocol.standby import Json, query_request, query_result
 from odradek.storage.directories.log_directories import LogDirectories
+
+if TYPE_CHECKING:
+    from odradek.broker.tiering.tiered_storage import TieredStorage
 
 # What a request to another node or cluster can raise.
 CALL_ERRORS: Final = (OSError, ProtocolViolation, RequestRefused, SettingError)
@@ -54,6 +58,8 @@ class StandbyParts:
     network: Network
     readiness: Readiness
     tasks: Background
+    # Returns None on a node without tiered storage.
+    tiered: Callable[[], TieredStorage | None]
 
     @property
     def image(self) -> MetadataImage:

@@ -12,13 +12,13 @@ from contextlib import suppress
 from typing import final
 
 from odradek.base.errors import StorageFailure
-from odradek.base.identifiers import NO_LEADER_EPOCH, REMOTE_LOG_METADATA_TOPIC
+from odradek.base.identifiers import NO_LEADER_EPOCH
 from odradek.broker.replicas.partition import Partition
 from odradek.broker.standby.parts import StandbyParts
 from odradek.metadata import standby_state as stored
 from odradek.metadata.partition_registration import PartitionRegistration
 from odradek.metadata.standby_offsets import EMPTY_POINT, PartitionPoint, point_of, point_texts
-from odradek.metadata.standby_state import StandbyState, clearing_key, standby_state, standby_values
+from odradek.metadata.standby_state import StandbyState, clearing_key, is_local_topic, standby_state, standby_values
 from odradek.storage.log.log import Log
 
 log = logging.getLogger("odradek.broker.standby")
@@ -45,7 +45,7 @@ class ReplicaRoles:
         for partition in self._parts.partitions:
             topic = image.topics.by_id.get(partition.topic_id)
             registration = None if topic is None else topic.partitions.get(partition.index)
-            if registration is None or partition.topic == REMOTE_LOG_METADATA_TOPIC:
+            if registration is None or is_local_topic(partition.topic):
                 continue
             self._set_role(partition, registration, state)
             if partition.is_copy and registration.leader_epoch == partition.leader_epoch and not partition.log.is_offline:
@@ -62,7 +62,7 @@ class ReplicaRoles:
         return point_of(image, partition.topic_id, partition.index) if standby_state(image).has_point else None
 
     def _before_apply(self, partition: Partition, registration: PartitionRegistration) -> None:
-        if partition.topic == REMOTE_LOG_METADATA_TOPIC:
+        if is_local_topic(partition.topic):
             return
         state = standby_state(self._parts.image)
         self._set_role(partition, registration, state)

@@ -1,12 +1,14 @@
 """Saves the records that a cluster is about to truncate because its primary does not have them.
 
 Each range is one segment file, `divergent/TOPIC-PARTITION/END.EPOCH.TOPIC_ID/FIRST.log` in the replica's log directory. Nothing deletes it.
+A segment that is only in the remote store is saved whole, so its first records can be common to both clusters.
 """
 
 from __future__ import annotations
 
 import asyncio
 import logging
+from collections.abc import AsyncIterator
 from typing import Final
 
 from odradek.base.errors import StorageFailure
@@ -14,10 +16,11 @@ from odradek.base.identifiers import uuid_to_text
 from odradek.broker.replicas.partition import Partition
 from odradek.broker.standby.parts import StandbyParts
 from odradek.protocol.standby import SavedRecords
-from odradek.storage.errors import NoRoom, OffsetOutOfRange
+from odradek.storage.errors import MovedToRemote, NoRoom, OffsetOutOfRange
 from odradek.storage.files.filesystem import File, FileSystem
 from odradek.storage.files.names import log_directory_name, offset_name, parse_log_directory_name
-from odradek.storage.segment.log_slice import LogSlice
+from odradek.storage.log.log import Log
+from odradek.storage.tiered.store import StoreUnavailable
 
 log = logging.getLogger("odradek.broker.standby")
 
@@ -28,35 +31,61 @@ READ_BYTES_MAX: Final = 4 << 20
 
 
 async def save_from(parts: StandbyParts, partition: Partition, first_offset: int) -> None:
-    """Durably copy the log's local records from `first_offset` on, unless that was done before.
+    """Durably copy the log's records from `first_offset` on, unless that was done before.
 
     Raises:
-        OSError, StorageFailure or CorruptRecords: the records were not saved.
+        OSError, StorageFailure, StoreError or CorruptRecords: the records were not saved.
     """
-    held, filesystem = partition.log, parts.logs.filesystem
+    held = partition.log
     held.write_staged()
-    first_offset, end_offset = max(first_offset, held.local_log_start_offset), held.log_end_offset
-    if first_offset >= end_offset:
-        return
-    name = f"{end_offset}.{held.leader_epochs.epoch_for_offset(end_offset - 1)}.{uuid_to_text(partition.topic_id)}"
-    directory = f"{held.directory.rpartition('/')[0]}/{DIRECTORY}/{log_directory_name(partition.topic_partition)}/{name}"
-    path = f"{directory}/{offset_name(first_offset)}{SUFFIX}"
-    loop = asyncio.get_running_loop()
-    file = await loop.run_in_executor(parts.pool, _start, filesystem, path)
-    if file is None:
-        return
-    offset = first_offset
+    first_offset = max(first_offset, held.log_start_offset)
+    while first_offset < held.local_log_start_offset:
+        first_offset = await _save_remote_segment(parts, partition, first_offset)
+    end_offset = held.log_end_offset
+    if first_offset < end_offset:
+        await _save(parts, partition, first_offset, end_offset, _local_pieces(parts, held, first_offset, end_offset))
+
+
+async def _save_remote_segment(parts: StandbyParts, partition: Partition, offset: int) -> int:
+    """Save the whole remote segment that has `offset`, and return the offset after it."""
+    tiered = parts.tiered()
+    remote_log = None if tiered is None else tiered.remote_log(partition.topic_id, partition.index)
+    segment = None if remote_log is None else remote_log.segment_at(partition.log.leader_epochs.epoch_for_offset(offset), offset)
+    if tiered is None or segment is None:
+        raise StoreUnavailable(f"no remote segment with offset {offset} is known yet")
+
+    def read(start: int) -> bytes:
+        return b"".join(tiered.store.stream(segment, start, start + READ_BYTES_MAX))
+
+    pieces = (await tiered.parts.in_thread(read, start) for start in range(0, segment.size, READ_BYTES_MAX))
+    await _save(parts, partition, segment.start_offset, segment.end_offset + 1, pieces)
+    return segment.end_offset + 1
+
+
+async def _local_pieces(parts: StandbyParts, held: Log, offset: int, end_offset: int) -> AsyncIterator[bytes]:
     while offset < end_offset:
         try:
             piece = held.read(offset, READ_BYTES_MAX, upper_bound=end_offset)
-        except OffsetOutOfRange as error:
+        except (OffsetOutOfRange, MovedToRemote) as error:
             raise StorageFailure("the log has changed") from error
         if piece.size == 0:
-            break
-        if not partition.admit_write(piece.size):
-            raise NoRoom("the disk has no space for the divergent records")
-        await loop.run_in_executor(parts.pool, _append, file, piece)
+            return
+        yield await asyncio.get_running_loop().run_in_executor(parts.pool, piece.read)
         offset = piece.next_offset
+
+
+async def _save(parts: StandbyParts, partition: Partition, first_offset: int, end_offset: int, pieces: AsyncIterator[bytes]) -> None:
+    held, filesystem, loop = partition.log, parts.logs.filesystem, asyncio.get_running_loop()
+    name = f"{end_offset}.{held.leader_epochs.epoch_for_offset(end_offset - 1)}.{uuid_to_text(partition.topic_id)}"
+    directory = f"{held.directory.rpartition('/')[0]}/{DIRECTORY}/{log_directory_name(partition.topic_partition)}/{name}"
+    path = f"{directory}/{offset_name(first_offset)}{SUFFIX}"
+    file = await loop.run_in_executor(parts.pool, _start, filesystem, path)
+    if file is None:
+        return
+    async for piece in pieces:
+        if not partition.admit_write(len(piece)):
+            raise NoRoom("the disk has no space for the divergent records")
+        await loop.run_in_executor(parts.pool, file.append, piece)
     await loop.run_in_executor(parts.pool, _finish, filesystem, file, path)
     extra = {"partition": str(partition.topic_partition), "first_offset": first_offset, "end_offset": end_offset, "path": path}
     log.warning("saved records that the primary does not have; they are removed from the log", extra=extra)
@@ -69,10 +98,6 @@ def _start(filesystem: FileSystem, path: str) -> File | None:
     file = filesystem.open(path + UNFINISHED_SUFFIX, create=True)
     file.truncate(0)
     return file
-
-
-def _append(file: File, piece: LogSlice) -> None:
-    file.append(piece.read())
 
 
 def _finish(filesystem: FileSystem, file: File, path: str) -> None:

@@ -45,13 +45,13 @@ class Snapshots:
 
     def hold(self, query: Json) -> Json:
         self._holds.hold(str(query["id"]), min(int(query["limit_ms"]), self._parts.configuration[STANDBY_HOLD_MAX_MS]))
-        return {}
+        return {"switch": self._switch_number}
 
     async def release(self, query: Json) -> Json:
         readings = self._holds.release(str(query["id"]))
         # The responses that the hold has delayed leave first.
         await asyncio.sleep(0)
-        return {"readings": None if readings is None else [reading.to_json() for reading in readings], "switch": self._switch_number}
+        return {"readings": None if readings is None else [reading.to_json() for reading in readings]}
 
     async def take(self, query: Json) -> Json:
         """Raises RequestRefused with the reason why there is no snapshot now."""
@@ -67,6 +67,7 @@ class Snapshots:
         return {
             "cluster_id": self._parts.cluster_id,
             "generation": history_generation(image),
+            "loss_generation": stored.loss_generation(image),
             "lease_id": "" if lease is None else lease.id,
             "lease_ms": self._parts.configuration[STANDBY_LEASE_MS],
             "final_switch": self._switch_number if is_final and standby_state(image).peer_id == query["cluster_id"] else 0,
@@ -86,6 +87,8 @@ class Snapshots:
             raise RequestRefused(ErrorCode.INCONSISTENT_CLUSTER_ID, f"Its address now leads to cluster {self._parts.cluster_id}.")
         if standby_state(self._parts.image).role not in (stored.PRIMARY, stored.STOPPED):
             raise RequestRefused(ErrorCode.POLICY_VIOLATION, "It is a standby itself.")
+        if query["cluster_id"] == self._parts.cluster_id:
+            raise RequestRefused(ErrorCode.POLICY_VIOLATION, "It has the standby's cluster id. Format the standby with another one.")
 
     async def _read_all(self) -> tuple[list[Reading], set[int]]:
         """Return the readings of one instant, and each broker's `_switch_number`."""
@@ -101,7 +104,7 @@ class Snapshots:
         await self._query_all(others, {"op": standby.PREPARE})
         hold_id = f"{self._parts.node_id}.{self._parts.rng.getrandbits(64)}"
         try:
-            await self._query_all(others, {"op": standby.HOLD, "id": hold_id, "limit_ms": self._limit_ms})
+            holders = await self._query_all(others, {"op": standby.HOLD, "id": hold_id, "limit_ms": self._limit_ms})
             readings, switch_numbers = self._holds.read(), {self._switch_number}
         finally:
             reports = await self._query_all(others, {"op": standby.RELEASE, "id": hold_id})
@@ -110,9 +113,9 @@ class Snapshots:
             self._limit_ms = min(2 * expired_ms, self._parts.configuration[STANDBY_HOLD_MAX_MS])
             reason = f"Its brokers did not all respond within {expired_ms} ms (odradek.standby.hold.max.ms)."
             raise RequestRefused(ErrorCode.LEADER_NOT_AVAILABLE, reason)
-        self._limit_ms = max(FIRST_HOLD_MS, self._limit_ms * 3 // 4)
+        self._limit_ms = max(FIRST_HOLD_MS, self._limit_ms * 9 // 10)
         readings += [Reading.from_json(row) for report in reports for row in report["readings"]]
-        return readings, switch_numbers | {report["switch"] for report in reports}
+        return readings, switch_numbers | {holder["switch"] for holder in holders}
 
     async def _query_all(self, broker_ids: list[int], query: Json) -> list[Json]:
         results = await asyncio.gather(*(self._parts.query_broker(broker_id, query) for broker_id in broker_ids), return_exceptions=True)

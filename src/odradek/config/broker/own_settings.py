@@ -352,11 +352,11 @@ STANDBY_POINT_INTERVAL_MS = integer(
 
 STANDBY_HOLD_MAX_MS = integer(
     "odradek.standby.hold.max.ms",
-    100,
+    500,
     "The longest time for which the brokers of a primary hold their high watermarks for a consistent point. A hold ends after one round "
     "trip between them, or is abandoned after 10 ms. That limit doubles up to this value while holds keep being abandoned.",
     minimum=1,
-    maximum=1_000,
+    maximum=2_000,
 )
 
 STANDBY_LEASE_MS = long(

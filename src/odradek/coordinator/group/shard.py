@@ -69,8 +69,14 @@ AnyGroupType = TypeVar("AnyGroupType", bound=GroupType)
 class GroupShard:
     """A group coordinator shard. `settings` is called for every decision, and `rng` generates member ids."""
 
-    def __init__(self, settings: Callable[[], GroupSettings], rng: random.Random, image: MetadataImage = EMPTY_IMAGE) -> None:
-        """`image` is the metadata at the start of loading. It is used to detect topics that are deleted during loading."""
+    def __init__(
+        self, settings: Callable[[], GroupSettings], rng: random.Random, image: MetadataImage = EMPTY_IMAGE, *, is_inherited: bool = False
+    ) -> None:
+        """`image` is the metadata at the start of loading. It is used to detect topics that are deleted during loading.
+
+        With `is_inherited`, another cluster wrote all records, so every member is connected to that one.
+        """
+        self._is_inherited = is_inherited
         self._settings = settings
         self._groups = Groups()
         self._offsets = OffsetStore()
@@ -340,7 +346,7 @@ class GroupShard:
         self._offsets.end_transaction(producer_id, is_committed=is_committed)
 
     def on_loaded(self, image: MetadataImage, now: Moment) -> Outcome:
-        """Start coordinating. Every member gets a full session timeout to contact this coordinator."""
+        """Start coordinating. Every member gets a full session timeout to contact this coordinator, unless it is inherited."""
         deleted = {topic.name: topic.id for topic in self._image.topics.by_name.values() if topic.id not in image.topics.by_id}
         self._loading = None
         self._image = image
@@ -358,6 +364,8 @@ class GroupShard:
                 self._rebalance.prepare(group, now, outcome)
         for group_type in self._types.values():
             group_type.on_loaded(now)
+        if self._is_inherited:
+            self._deadlines.bring_forward(now.monotonic_ms)
         self._cleaning.begin(now)
         return outcome
 

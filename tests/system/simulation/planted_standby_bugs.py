@@ -1,0 +1,159 @@
+"""Bugs of a standby cluster, one for each guarantee of `tests/simulator/standby/checks.py`. They patch only interpreted modules."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from contextlib import AbstractContextManager, contextmanager
+from dataclasses import replace
+from functools import partial
+from unittest.mock import patch
+
+from odradek.broker.standby import copies, partition_copy, snapshots
+from odradek.broker.standby.driver import RoleDriver
+from odradek.broker.standby.holds import Holds
+from odradek.broker.standby.roles import ReplicaRoles
+from odradek.metadata.standby_offsets import EMPTY_POINT
+from odradek.standby import rejoin
+from odradek.standby.candidates import Candidate
+from odradek.standby.follower import Follower
+from tests.simulator.standby import checks
+from tests.simulator.standby.simulation import StandbyPlan, Switch, simulate_standby
+from tests.system.simulation.planted_moments import Plant, Scenario
+
+OUTAGE = StandbyPlan(pause_ms_max=40)
+SEPARATION = StandbyPlan(pause_ms_max=40, switches=(Switch.SEPARATION,))
+OLD_POINT = replace(OUTAGE, settings={"odradek.standby.point.interval.ms": "3000"})
+# A client commits several records while a request travels between two brokers.
+FAST_CLIENTS = StandbyPlan(
+    sizes=(3, 1),
+    seconds=1,
+    pause_ms_max=0,
+    delay_ms=0,
+    inner_delay_ms=15,
+    settings={"default.replication.factor": "1", "odradek.standby.point.interval.ms": "100"},
+)
+
+
+@contextmanager
+def high_watermarks_are_not_held() -> Iterator[None]:
+    hold = Holds.hold
+
+    def only_read(self, hold_id, limit_ms):
+        hold(self, hold_id, limit_ms)
+        for partition in self._held:
+            partition.is_held = False
+
+    with patch.object(Holds, "hold", only_read):
+        yield
+
+
+def _read_one_snapshot_earlier(*names: str) -> AbstractContextManager[object]:
+    """The offsets of these topics are those of the previous snapshot."""
+    topics_of, previous = snapshots.topics_of, {}
+
+    def with_stale_topics(image, readings):
+        topics = topics_of(image, readings)
+        for topic_id, topic in topics.items():
+            if topic.name in names:
+                topics[topic_id] = previous.get(topic_id, topic._replace(partitions=[EMPTY_POINT] * len(topic.partitions)))
+                previous[topic_id] = topic
+        return topics
+
+    return patch.object(snapshots, "topics_of", with_stale_topics)
+
+
+def one_side_of_the_transfers_is_read_earlier() -> AbstractContextManager[object]:
+    return _read_one_snapshot_earlier("credits")
+
+
+def results_are_read_earlier_than_their_offsets() -> AbstractContextManager[object]:
+    return _read_one_snapshot_earlier("credits", "debits")
+
+
+@contextmanager
+def planned_switch_does_not_stop_the_writes() -> Iterator[None]:
+    command, take = RoleDriver._command, snapshots.Snapshots.take
+    switch_numbers = [0]
+
+    async def only_note(self, operation, primary_id, **arguments):
+        if "switch" in arguments:
+            switch_numbers.append(arguments["switch"])
+        else:
+            await command(self, operation, primary_id, **arguments)
+
+    async def claim_to_be_final(self, query):
+        return await take(self, query) | {"final_switch": switch_numbers[-1]}
+
+    with patch.object(RoleDriver, "_command", only_note), patch.object(snapshots.Snapshots, "take", claim_to_be_final):
+        yield
+
+
+@contextmanager
+def point_is_dated_when_it_is_recorded() -> Iterator[None]:
+    on_snapshot = Follower.on_snapshot
+
+    def dated_later(self, image, candidate: Candidate):
+        return on_snapshot(self, image, candidate._replace(requested_ms=candidate.requested_ms + 300))
+
+    with patch.object(Follower, "on_snapshot", dated_later):
+        yield
+
+
+def _with_copies(change) -> AbstractContextManager[object]:
+    set_role = ReplicaRoles._set_role
+
+    def changed(self, partition, registration, state):
+        set_role(self, partition, registration, state)
+        change(partition)
+
+    return patch.object(ReplicaRoles, "_set_role", changed)
+
+
+def standby_serves_records_beyond_its_point() -> AbstractContextManager[object]:
+    def unbounded(partition):
+        partition.point_end_offset = 1 << 60
+        if not partition.log.configuration.is_compacted:
+            partition.log.point_stable_offset = None
+
+    return _with_copies(unbounded)
+
+
+def standby_compacts_beyond_its_point() -> AbstractContextManager[object]:
+    def unbounded(partition):
+        if partition.log.configuration.is_compacted:
+            partition.log.point_stable_offset = None
+
+    return _with_copies(unbounded)
+
+
+def rejoin_only_truncates_compacted_logs() -> AbstractContextManager[object]:
+    needs_clearing = rejoin.needs_clearing
+
+    def unless_compacted(image, progress, snapshot, key):
+        return progress.leaders[key].active_segment_offset < 0 and needs_clearing(image, progress, snapshot, key)
+
+    return patch.object(rejoin, "needs_clearing", unless_compacted)
+
+
+@contextmanager
+def rejoin_saves_nothing() -> Iterator[None]:
+    async def save_nothing(*_):
+        return
+
+    with patch.object(copies, "save_from", save_nothing), patch.object(partition_copy, "save_from", save_nothing):
+        yield
+
+
+# The guarantee that each bug breaks, and a plan in which that shows soon.
+BROKEN_BY: Mapping[Plant, tuple[str, StandbyPlan]] = {
+    high_watermarks_are_not_held: (checks.CAUSALITY, FAST_CLIENTS),
+    one_side_of_the_transfers_is_read_earlier: (checks.WHOLE_TRANSACTIONS, OUTAGE),
+    results_are_read_earlier_than_their_offsets: (checks.OFFSETS_MATCH, OUTAGE),
+    planned_switch_does_not_stop_the_writes: (checks.NO_LOSS, replace(OUTAGE, switches=(Switch.PLANNED,))),
+    point_is_dated_when_it_is_recorded: (checks.POINT_AGE, OUTAGE),
+    standby_serves_records_beyond_its_point: (checks.NOTHING_BEYOND, OUTAGE),
+    standby_compacts_beyond_its_point: (checks.WHOLE_STATE, OLD_POINT),
+    rejoin_only_truncates_compacted_logs: (checks.SAME_CONTENTS, SEPARATION),
+    rejoin_saves_nothing: (checks.DIVERGENT_SAVED, SEPARATION),
+}
+PLANTED_STANDBY_BUGS: Mapping[Plant, Scenario] = {plant: partial(simulate_standby, plan=plan) for plant, (_, plan) in BROKEN_BY.items()}
