@@ -26,6 +26,7 @@ from odradek.client.admin.admin import Admin
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.other_groups import ShareGroups, StreamsGroups
 from odradek.client.admin.resources import ClusterFeatures, ClusterSettings, LogDirectories
+from odradek.client.admin.standby import Standby
 from odradek.client.consumer.consumer import Consumer
 from odradek.client.producer.producer import Producer
 from odradek.client.share.consumer import ShareConsumer
@@ -34,7 +35,7 @@ ADDRESS: Final = "127.0.0.1:9092"
 ORDERS: Final = TopicPartition("orders", 0)
 CONSTRUCTED: Final = (Producer, Consumer, Admin, ShareConsumer, blocking.Producer, blocking.Consumer, blocking.ShareConsumer)
 ACCESS: Final = (Acls, ScramUsers, DelegationTokens, ClientQuotas)
-PARTS: Final = (*ACCESS, ClusterSettings, ClusterFeatures, LogDirectories, ShareGroups, StreamsGroups)
+PARTS: Final = (*ACCESS, ClusterSettings, ClusterFeatures, LogDirectories, ShareGroups, StreamsGroups, Standby)
 READING: Final = {"group.id": "readers", "auto.offset.reset": "earliest", "enable.auto.commit": "false"}
 
 # What one node of ours cannot show: these are only read.
@@ -44,6 +45,7 @@ NOT_RUN: Final = {
     "AdminClient.unregister_controller": "it needs a second controller",
     "AdminClient.unregister_broker": "it needs a second broker",
     **dict.fromkeys((f"DelegationTokens.{name}" for name in ("create", "list", "renew", "expire")), "tokens need a login"),
+    **dict.fromkeys(("Standby.cancel_promotion", "Standby.follow"), "it needs a second cluster"),
     "StreamsGroups.describe": "nodes have no groups of Kafka Streams",
 }
 

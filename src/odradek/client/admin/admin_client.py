@@ -29,6 +29,7 @@ if TYPE_CHECKING:
     from odradek.client.admin.access import Acls, ClientQuotas, DelegationTokens, ScramUsers
     from odradek.client.admin.other_groups import ShareGroups, StreamsGroups
     from odradek.client.admin.resources import ClusterFeatures, ClusterSettings, LogDirectories
+    from odradek.client.admin.standby import Standby
 
 
 def wall_clock_ms() -> int:
@@ -118,6 +119,13 @@ class AdminClient(GroupOperations, ClusterOperations, ReplicaOperations, Transac
         from odradek.client.admin.resources import LogDirectories
 
         return LogDirectories(self._questions)
+
+    @cached_property
+    def standby(self) -> Standby:
+        """The cluster's role as a primary or a standby."""
+        from odradek.client.admin.standby import Standby
+
+        return Standby(self._questions)
 
     @cached_property
     def share_groups(self) -> ShareGroups:

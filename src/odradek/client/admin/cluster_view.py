@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from odradek.client.admin.core.topic_calls import TopicSetting
     from odradek.client.admin.other_groups import ShareGroups, StreamsGroups
     from odradek.protocol.node_problems import Problem
+    from odradek.protocol.standby import StandbyStatus
 
 
 class Describing(Protocol):
@@ -87,6 +88,12 @@ class ClusterView:
         from odradek.client.admin.broker_problems import broker_problems
 
         return await broker_problems(self._questions, listing, quorum)
+
+    async def standby_status(self, broker_id: int) -> StandbyStatus | None:
+        """The cluster's role, or None if it is unknown. `broker_id` is any live broker."""
+        from odradek.client.admin.standby import optional_status
+
+        return await optional_status(self._questions, broker_id)
 
     async def describe_settings(
         self, resources: Collection[Resource], names: Sequence[str] | None = None
