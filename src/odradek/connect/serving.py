@@ -96,6 +96,7 @@ class WorkerPlan:
     access: AccessSettings = field(default_factory=AccessSettings)
     # Verifies the other workers. None trusts the system's CAs.
     peer_tls: ssl.SSLContext | None = None
+    has_standby: Callable[[], bool] = bool
 
 
 @final
@@ -115,6 +116,7 @@ class ServingWorker:
     """`ended` completes with an exception when the worker fails. `connectors` is for use at startup."""
 
     url: str
+    port: int
     group: str
     connectors: Connectors
     ended: asyncio.Task[None]
@@ -185,7 +187,7 @@ async def serving_worker(plan: WorkerPlan, catalog: Catalog) -> AsyncIterator[Se
         starting.application = first.application
         running = asyncio.create_task(_supervise(first, current, assemble, starting), name="supervisor")
         try:
-            yield ServingWorker(url, settings.group_id, first.connectors, running)
+            yield ServingWorker(url, served.port, settings.group_id, first.connectors, running)
         finally:
             running.cancel()
             await asyncio.wait([running])
@@ -250,9 +252,8 @@ async def _assembled(
             Admission(rights, state),
         )
         fencing = Fencing(connectors, settings, client)
-        worker = Worker(
-            settings, config, providers, catalog, store, membership, statuses, Publisher(connectors).publish, fencing.fence, rights
-        )
+        publish = Publisher(connectors).publish
+        worker = Worker(settings, config, providers, catalog, store, membership, statuses, publish, fencing.fence, rights, plan.has_standby)
         offsets = ConnectorOffsets(connectors, client, settings)
         topics = store if isinstance(store, TopicStore) else None
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, Protocol, final
 
@@ -40,6 +40,8 @@ class TaskPlan:
     has_offsets_in_kafka: bool = True
     has_former_defaults: bool = False
     providers: ConfigProviders = field(default_factory=ConfigProviders)
+    # Whether a standby follows the cluster now. Its promotion can rewind the stored offsets.
+    has_standby: Callable[[], bool] = bool
 
     def resolved(self) -> TaskPlan:
         """Return the plan with its former defaults, and with provider references resolved. Raises SettingError if one cannot be."""

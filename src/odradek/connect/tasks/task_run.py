@@ -125,6 +125,7 @@ async def _run_source(
     try:
         if isinstance(instance, CdcSource):
             instance.confirm_offsets = partial(handover.confirm_offsets, plan, host)
+            instance.has_standby = plan.has_standby
             async with Admin(settings=plan.client.admin()) as admin:
                 groups = GroupWriter(admin, str(plan.id), partial(host.topic_problem, AclOperation.WRITE))
                 await _run_cdc_source(plan, instance, source, outlet, creation, writing, host, signals, groups)

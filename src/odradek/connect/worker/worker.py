@@ -63,6 +63,7 @@ class Worker:
         publish: Publish,
         fence: Callable[[str], Awaitable[None]],
         rights: Rights,
+        has_standby: Callable[[], bool] = bool,
     ) -> None:
         """`fence` returns when a connector's previous tasks can no longer write."""
         self.membership = membership
@@ -74,6 +75,7 @@ class Worker:
         self._store = store
         self._statuses = statuses
         self._fence = fence
+        self._has_standby = has_standby
         self._changed = asyncio.Event()
         self._tasks: dict[TaskId, TaskThread] = {}
         # A task stays in `_tasks` until it has stopped, so the group does not reassign it earlier.
@@ -226,6 +228,7 @@ class Worker:
             has_offsets_in_kafka=not isinstance(self._store, MemoryStore),
             has_former_defaults=task.connector in configs.has_former_defaults,
             providers=self._providers,
+            has_standby=self._has_standby,
         )
         is_paused = configs.target(task.connector) is TargetState.PAUSED
         self._tasks[task] = TaskThread(plan, self, rights, is_paused=is_paused)

@@ -42,6 +42,8 @@ class CdcSource(SourceConnector[S]):
     capture: Capture
     # The worker sets it. A source awaits it as soon as it has excluded its previous task. It raises PreviousTaskActive.
     confirm_offsets: Callable[[], Awaitable[None]] | None = None
+    # The worker sets it. It returns whether a standby follows the Kafka cluster, whose promotion can rewind the stored offsets.
+    has_standby: Callable[[], bool] = bool
 
     @classmethod
     def producer_defaults(cls, settings: S) -> Mapping[str, str]:

@@ -52,6 +52,7 @@ from odradek.connect.connectors.postgres_changes.rewrites import Rewrites
 from odradek.connect.connectors.postgres_changes.settings import IGNORED, UNSUPPORTED, ChangesSettings
 from odradek.connect.connectors.postgres_changes.slot_status import slot_status
 from odradek.connect.connectors.postgres_changes.snapshot import is_in_snapshot, snapshot_batches
+from odradek.connect.connectors.postgres_changes.stored_positions import StoredPositions
 from odradek.connect.connectors.postgres_changes.tables import CapturedTable, Tables
 from odradek.connect.connectors.postgres_changes.wal_records import WalRecords
 from odradek.connect.data.record import ConnectRecord
@@ -179,6 +180,7 @@ class PostgresChanges(CdcSource[ChangesSettings]):
         self._partitions = Partitions(self._replication)
         self._rewrites = Rewrites(self._replication)
         self._omitted_fields: set[str] = set()
+        self._stored = StoredPositions()
         chunks = PostgresChunks(self.settings, self._tables, self._replication)
         self._incremental = IncrementalSnapshot(self.settings, self._tables.selection, chunks)
         self._incremental.restore(stored)
@@ -308,6 +310,7 @@ class PostgresChanges(CdcSource[ChangesSettings]):
         self.capture.visibility.streamed.clear()
         self._marks = self._marks | {_EPOCH: self._marks[_EPOCH] + 1}
         self._incremental.restore({})
+        self._stored = StoredPositions()
         self._start_at_slot(is_new=True, is_pending=True)
 
     async def close(self) -> None:
@@ -379,9 +382,13 @@ class PostgresChanges(CdcSource[ChangesSettings]):
         if self._replication.is_pending:
             self._release_slot()
             self._replication.confirm_slot()
+        self._stored.add(lsn, time.monotonic())
+        self._confirm_stored()
+
+    def _confirm_stored(self) -> None:
         # A confirmation would move the slot of a restored server past the transactions that reveal the restore.
         if self._stream is not None and self._wal.replay.has_ended:
-            self._stream.confirm(lsn)
+            self._stream.confirm(self._stored.confirmable(time.monotonic(), has_standby=self.has_standby()))
 
     async def _in_thread(self, call: Callable[[], T]) -> T:
         def locked() -> T:
@@ -451,6 +458,7 @@ class PostgresChanges(CdcSource[ChangesSettings]):
         replication = self._replication
         self._check_due_s, self._check_count = time.monotonic() + self._interval_s, self._check_count + 1
         stream.reports_flush = not replication.accepts_any_standby()
+        self._confirm_stored()
         if not stream.reports_flush and stream.confirmed_lsn > replication.confirmed_lsn():
             self._checks_since_confirmation += 1
         # With a catalog, each check of the tables does this.
