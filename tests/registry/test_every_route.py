@@ -268,6 +268,7 @@ ELSEWHERE: Final = {
     Code.TIMED_OUT,
     Code.FORWARDING_FAILED,
     Code.LEADER_UNKNOWN,
+    Code.PASSIVE,
 }
 
 

@@ -5,6 +5,7 @@ As a program, it reads the arguments of `apply_when_ready` from standard input, 
 
 from __future__ import annotations
 
+import asyncio
 import json
 import sys
 import time
@@ -21,6 +22,7 @@ from odradek.apply.options import Options, Target
 from odradek.apply.results import PlanResult
 from odradek.base.child_process import exit_immediately, on_parent_exit
 from odradek.base.errors import ExplainedError, OdradekError, described
+from odradek.client.services.cluster_role import ClusterRole
 from odradek.config.client.context_settings import BOOTSTRAP_SERVERS
 from odradek.net.http_client import HttpClient
 from odradek.web.clients.context import ServiceContext
@@ -52,6 +54,11 @@ def apply_when_ready(
     print(f"applied {folder}", flush=True)
 
 
+async def _is_read_only(context: Mapping[str, str]) -> bool:
+    async with ClusterRole(context) as role:
+        return role.is_passive
+
+
 def _print_plan(plan: PlanResult) -> None:
     print(plan, flush=True)
     _print_notes(plan.notes)
@@ -81,6 +88,9 @@ def main() -> None:
     request = json.loads(sys.stdin.readline())
     on_parent_exit(exit_immediately)
     try:
+        if asyncio.run(_is_read_only({**request["login"], BOOTSTRAP_SERVERS: request["bootstrap"]})):
+            _print_notes([f"{request['folder']} was not applied, because this cluster is not a primary"])
+            return
         apply_when_ready(**request)
     except (OdradekError, OSError) as error:
         print(error.described() if isinstance(error, ExplainedError) else described(str(error)), file=sys.stderr)

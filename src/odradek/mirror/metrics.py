@@ -9,6 +9,7 @@ from typing import Final, final
 
 from odradek.base.identifiers import TopicPartition
 from odradek.base.prometheus import COUNTER, Family, Metric, escaped
+from odradek.client.services.cluster_role import PASSIVE
 from odradek.client.services.health import ServiceHealth, health_families
 
 _BY_TOPIC: Final = ("flow", "topic")
@@ -46,6 +47,8 @@ class FlowMetrics:
     blocked: Collection[TopicPartition] = ()
     shared: Collection[TopicPartition] = ()
     is_failed_over: bool = False
+    # Why the flow waits for a promotion, if it does.
+    passive_reason: str = ""
     # Returns the lag in seconds, which grows even if the flow is stalled.
     lag_s: Callable[[], float] = float
     # The target topic of each source topic, and the IDs of the source and target clusters, which are empty if unknown.
@@ -65,11 +68,13 @@ def families(by_flow: Mapping[str, FlowMetrics]) -> Iterator[Family]:
     yield LAG, [((flow, each.topic, str(each.partition)), lag) for flow, one in flows for each, lag in one.lag.items()]
     yield BLOCKED, [((flow, each.topic, str(each.partition)), 1) for flow, one in flows for each in one.blocked]
     yield SHARED, [((flow, each.topic, str(each.partition)), 1) for flow, metrics in flows for each in metrics.shared]
-    yield LAG_SECONDS, [((flow,), metrics.lag_s()) for flow, metrics in flows if not metrics.is_failed_over]
+    yield LAG_SECONDS, [((flow,), metrics.lag_s()) for flow, metrics in flows if not metrics.is_failed_over and not metrics.passive_reason]
     yield FAILED_OVER, [((flow,), int(metrics.is_failed_over)) for flow, metrics in flows]
+    yield PASSIVE, [((f"mirror {flow}",), 1) for flow, metrics in flows if metrics.passive_reason]
     yield from health_families([health for _, one in flows for health in one.health])
 
 
 def problems(by_flow: Mapping[str, FlowMetrics]) -> list[str]:
     """The reasons why the mirror is not ready."""
-    return [f"{health.service}: {problem}" for one in by_flow.values() for health in one.health for problem in health.problems()]
+    passive = [f"mirror {flow} is passive, because {metrics.passive_reason}" for flow, metrics in by_flow.items() if metrics.passive_reason]
+    return passive + [f"{health.service}: {problem}" for one in by_flow.values() for health in one.health for problem in health.problems()]

@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import random
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import Final, final
 
@@ -19,6 +20,7 @@ from odradek.client.errors import ClientError
 from odradek.client.history.fencing import is_fenced_by_restore
 from odradek.client.producer.transactions import Fenced
 from odradek.client.runtime.loop_time import monotonic_ms
+from odradek.client.services.cluster_role import ClusterRole
 from odradek.client.services.core.progress import STALL_S, PartPositions
 from odradek.client.services.health import ServiceHealth
 from odradek.mirror.access_keeping import AccessKeeping
@@ -97,12 +99,40 @@ class FlowRun:
             ServiceHealth(f"mirror {flow} target", target.requester, _no_parts) as writing,
         ):
             self.metrics.health = reading, writing
-            await self._run_with_restarts()
+            async with ClusterRole(flow.source.admin()) as source_role, ClusterRole(flow.target.admin()) as target_role:
+                while True:
+                    await self._wait_while_passive({"source": source_role, "target": target_role})
+                    await self._run_until_passive([source_role, target_role])
+
+    async def _wait_while_passive(self, roles: Mapping[str, ClusterRole]) -> None:
+        """A mirror of a standby would fence the mirror of its primary, and a read-only target rejects everything."""
+        while passive := [(side, role) for side, role in roles.items() if role.is_passive]:
+            side, role = passive[0]
+            self.metrics.passive_reason = f"the {side} cluster is a standby, or a standby has taken over from it"
+            log.warning("the service is passive", extra={"service": f"mirror {self.flow}", "reason": self.metrics.passive_reason})
+            self.metrics.is_up, self.metrics.lag, self.metrics.blocked, self._positions = False, {}, (), {}
+            await role.until(is_passive=False)
+            self._stepped_ms, self._lag_age = monotonic_ms(), LagAge(monotonic_ms())
+        self.metrics.passive_reason = ""
+
+    async def _run_until_passive(self, roles: Sequence[ClusterRole]) -> None:
+        copying = asyncio.create_task(self._run_with_restarts(), name=f"copy {self.flow}")
+        tasks = [copying, *(asyncio.create_task(role.until(is_passive=True)) for role in roles)]
+        try:
+            await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+            if copying.done():
+                copying.result()
+        finally:
+            for task in tasks:
+                task.cancel()
+            await asyncio.gather(*tasks, return_exceptions=True)
 
     async def _parts(self) -> PartPositions:
         return {f"the copy of {partition}": {partition: offset} for partition, offset in self._positions.items()}
 
     def _problems(self) -> list[str]:
+        if self.metrics.passive_reason:
+            return []
         idle_s = (monotonic_ms() - self._stepped_ms) / 1_000
         return [f"the flow has been starting or waiting for a cluster for {idle_s:.0f} s"] if idle_s >= STALL_S else []
 

@@ -94,7 +94,10 @@ class Leadership:
         *,
         read_to_end: Callable[[], Awaitable[None]],
         catch_up: Callable[[], Awaitable[None]],
+        passive_notice: Callable[[], str] | None = None,
     ) -> None:
+        """A registry with a `passive_notice` joins no group, and rejects writes with that text."""
+        self._passive_notice = passive_notice
         self._settings = settings
         # Set by `run`, because the server has an address to advertise only once it listens.
         self._membership: ServiceMember | None = None
@@ -141,6 +144,8 @@ class Leadership:
             LedElsewhere: another registry is the leader.
             Refusal: no leader was elected in time.
         """
+        if self._passive_notice is not None:
+            raise Refusal(Code.PASSIVE, self._passive_notice())
         try:
             async with asyncio.timeout(self._settings.wait_s):
                 await self._known.wait()

@@ -67,7 +67,9 @@ class TopicSettings:
 class SchemasTopic:
     """An async context manager. On entry, the state has caught up with the topic."""
 
-    def __init__(self, settings: TopicSettings, state: State) -> None:
+    def __init__(self, settings: TopicSettings, state: State, *, is_passive: bool = False) -> None:
+        """A passive registry only reads. Its topic may not exist yet."""
+        self._is_passive = is_passive
         self._settings = settings
         self._state = state
         # Records are replayed into a separate state during a reload, so that requests never see a partial one.
@@ -82,8 +84,9 @@ class SchemasTopic:
             self._topics = await self._load()
             self.health = ServiceHealth("registry", self._admin.requester, self._positions, other_problems=self._problems)
             await stack.enter_async_context(self.health)
-            replicas = StateReplicas(self._admin, {self._settings.topic: REPLICAS_WANTED})
-            await stack.enter_async_context(repeating(replicas.complete, REPLICAS_CHECK_S))
+            if not self._is_passive:
+                replicas = StateReplicas(self._admin, {self._settings.topic: REPLICAS_WANTED})
+                await stack.enter_async_context(repeating(replicas.complete, REPLICAS_CHECK_S))
             self._stack = stack.pop_all()
         return self
 
@@ -97,7 +100,8 @@ class SchemasTopic:
     async def _load(self) -> StateTopics:
         """Replay the whole topic with new clients."""
         settings = self._settings
-        await prepared(self._admin, TopicPlan(name=settings.topic, partitions=1), holds="schemas", log=log)
+        if not self._is_passive:
+            await prepared(self._admin, TopicPlan(name=settings.topic, partitions=1), holds="schemas", log=log)
         topics = StateTopics(
             Producer(settings.bootstrap, {**self._given(PRODUCER_SETTINGS), **WRITING}),
             Consumer(settings.bootstrap, {**self._given(CONSUMER_SETTINGS), **READING}),
@@ -109,7 +113,7 @@ class SchemasTopic:
         try:
             # Reading a long topic can take longer than the write timeout.
             async with asyncio.timeout(settings.start_timeout_s):
-                await self._append(topics, [_END])
+                await (self._read_copy(topics) if self._is_passive else self._append(topics, [_END]))
         except TimeoutError as error:
             raise StartRefused(f"the topic {settings.topic} was not read within {settings.start_timeout_s:g} s") from error
         # An empty topic may have been created after a restore, which then shows only in the epochs of other topics.
@@ -117,6 +121,11 @@ class SchemasTopic:
         epochs = (one.leader_epoch for topic in described.values() for one in topic.partitions.values())
         self._replayed.first_new_id = max(map(first_schema_id, epochs), default=1)
         return topics
+
+    async def _read_copy(self, topics: StateTopics) -> None:
+        """The reader continues in the background if the standby has not copied the topic yet."""
+        with suppress(BrokerError):
+            await topics.catch_up()
 
     # Restores
 
@@ -127,7 +136,7 @@ class SchemasTopic:
             log.warning("the schemas topic was rewound or replaced; reloading it", extra={"reason": str(divergence)})
             for delay_s in _RELOADS_S.delays():
                 try:
-                    await self._reload(decided, keeps_ids=not divergence.is_replaced)
+                    await self._reload(decided, keeps_ids=not divergence.is_replaced and not self._is_passive)
                     break
                 except (ClientError, StartRefused) as error:
                     self._warn(error)

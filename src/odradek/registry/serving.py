@@ -13,6 +13,7 @@ from typing import Final, final
 from starlette.requests import Request
 from starlette.routing import Route
 
+from odradek.client.services.cluster_role import PASSIVE
 from odradek.client.services.core.usage import USAGE_PATH
 from odradek.registry.context_prefix import without_context_prefix
 from odradek.registry.core.election import Identity
@@ -41,6 +42,7 @@ from odradek.web.application import JsonApplication, json_route
 from odradek.web.host import HostSettings, caller_of, hosting
 from odradek.web.metrics import HttpMetrics
 from odradek.web.negotiation import JSON_TYPE, MediaTypes
+from odradek.web.passive import without_audit_topic
 from odradek.web.serving import Served
 from odradek.web.timed_work import TimedWork
 from odradek.web.usage import member_use, state_use, usage_response
@@ -63,8 +65,10 @@ class RegistrySettings:
 
 
 @asynccontextmanager
-async def serving_registry(settings: RegistrySettings, parse: Parse) -> AsyncIterator[Served]:
-    """Serve a registry for the duration of the `async with` block.
+async def serving_registry(
+    settings: RegistrySettings, parse: Parse, passive_notice: Callable[[], str] | None = None
+) -> AsyncIterator[Served]:
+    """Serve a registry for the duration of the `async with` block. With `passive_notice`, it rejects writes with that text.
 
     Raises:
         StartRefused: the address or the topic is unusable.
@@ -72,25 +76,35 @@ async def serving_registry(settings: RegistrySettings, parse: Parse) -> AsyncIte
     state = State()
     work = TimedWork(settings.check_timeout_s)
     client = {**settings.topic.client, "bootstrap.servers": settings.topic.bootstrap}
+    is_passive = passive_notice is not None
+    access_settings = without_audit_topic(settings.access) if is_passive else settings.access
     try:
-        async with open_access("registry", settings.access, client) as callers, SchemasTopic(settings.topic, state) as topic:
+        async with (
+            open_access("registry", access_settings, client) as callers,
+            SchemasTopic(settings.topic, state, is_passive=is_passive) as topic,
+        ):
             leader_topic = LeaderTopic(settings.topic.topic, topic.write, settings.election.leader_tls)
-            leadership = Leadership(settings.election, leader_topic, read_to_end=topic.read_to_end, catch_up=topic.catch_up)
+            leadership = Leadership(
+                settings.election, leader_topic, read_to_end=topic.read_to_end, catch_up=topic.catch_up, passive_notice=passive_notice
+            )
             registry = Registry(state, topic, SchemaReader(parse, work), settings.rules, leadership)
-            metrics = HttpMetrics(PREFIX, lambda: chain(families(state, leadership), topic.health.families()))
+            passive = [(PASSIVE, [(("registry",), 1)])]
+            metrics = HttpMetrics(PREFIX, lambda: chain(families(state, leadership), passive if is_passive else topic.health.families()))
+            problems = topic.health.problems if passive_notice is None else lambda: [passive_notice()]
             sharing = Sharing(state, SchemaUsage(topic.admin))
-            answering = application(registry, sharing, settings, topic.cluster_id, metrics, topic.health.problems, callers)
+            answering = application(registry, sharing, settings, topic.cluster_id, metrics, problems, callers)
             async with hosting(answering, settings.host, callers, fast_path=answering.at_once) as served:
                 identity = _identity(served, settings.election, settings.topic.topic)
                 async with topic.group_access(settings.election.group, identity.url) as access:
-                    member = asyncio.create_task(leadership.run(access, identity, registry.settled), name="election")
-                    reloading = asyncio.create_task(topic.run(registry.settled), name="reload schemas")
+                    tasks = [asyncio.create_task(topic.run(registry.settled), name="reload schemas")]
+                    if not is_passive:
+                        tasks.append(asyncio.create_task(leadership.run(access, identity, registry.settled), name="election"))
                     try:
                         yield served
                     finally:
-                        member.cancel()
-                        reloading.cancel()
-                        await asyncio.wait([member, reloading])
+                        for task in tasks:
+                            task.cancel()
+                        await asyncio.wait(tasks)
     finally:
         work.close()
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from types import SimpleNamespace
 
 import pytest
 
@@ -18,6 +19,7 @@ from odradek.config.resource_type import ResourceType
 from odradek.config.topic.settings import ODRADEK_ICEBERG_TABLE
 from odradek.metadata.delta import MetadataDelta
 from odradek.metadata.image import EMPTY_IMAGE, MetadataImage
+from odradek.metadata.standby_state import StandbyState
 from odradek.protocol.internal_records.metadata import ConfigRecord, PartitionRecord, TopicRecord
 from tests.support.node_in_process import SETTINGS
 
@@ -96,3 +98,18 @@ def test_topic_can_name_its_table():
 def test_table_name_that_is_not_a_plain_directory_is_rejected(name):
     with pytest.raises(SettingError, match="ASCII letters"):
         ODRADEK_ICEBERG_TABLE.parse(name)
+
+
+def test_tables_are_written_only_while_the_cluster_is_a_primary():
+    started, image = [], image_of({"orders": "true"}, leaders=(1,))
+    tasks = SimpleNamespace(keep=lambda _, name: started.append(name) or object())
+    process = KeeperProcess(load_broker_settings(SETTINGS), 1, "127.0.0.1:9092", tasks)
+    seen = []
+    for role in ("standby", "promoting", "primary", "stopped"):
+        delta = MetadataDelta(image)
+        delta.replay(StandbyState(role=role).record())
+        image = delta.apply(0, 0)
+        process.on_metadata_update(delta if seen else MetadataDelta.of_everything(image), image)
+        seen.append((list(process._wanted), len(started)))
+
+    assert seen == [([], 0), ([], 0), (["orders"], 1), ([], 1)]

@@ -8,6 +8,7 @@ from typing import NamedTuple
 from odradek.config.topic.settings import ODRADEK_ICEBERG_ENABLE, ODRADEK_ICEBERG_MODE, ODRADEK_ICEBERG_PLACEHOLDER, ODRADEK_ICEBERG_TABLE
 from odradek.metadata.delta import MetadataDelta
 from odradek.metadata.image import MetadataImage
+from odradek.metadata.standby_presence import has_standby_state
 
 
 class AssignedTable(NamedTuple):
@@ -20,6 +21,14 @@ class AssignedTable(NamedTuple):
 
 
 TablesByTopic = Mapping[str, AssignedTable]
+
+
+def is_primary(image: MetadataImage) -> bool:
+    if not has_standby_state(image):
+        return True
+    from odradek.metadata.standby_state import PRIMARY, standby_state
+
+    return standby_state(image).role == PRIMARY
 
 
 def tables_after(before: TablesByTopic, delta: MetadataDelta, image: MetadataImage, node_id: int) -> TablesByTopic:

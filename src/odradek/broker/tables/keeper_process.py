@@ -25,7 +25,7 @@ from odradek.base.errors import SettingError
 from odradek.base.install_hint import install_command
 from odradek.base.own_program import own_program
 from odradek.broker.background import Background
-from odradek.broker.tables.assignment import TablesByTopic, tables_after
+from odradek.broker.tables.assignment import TablesByTopic, is_primary, tables_after
 from odradek.broker.tables.progress import TableProgress
 from odradek.config.broker.own_settings import (
     ICEBERG_CATALOG,
@@ -72,6 +72,7 @@ class KeeperProcess:
         self._node_id = node_id
         self._bootstrap = bootstrap
         self._login = login
+        self._led: TablesByTopic = {}
         self._wanted: TablesByTopic = {}
         self._progress = TableProgress()
         self._stalled: set[str] = set()
@@ -83,7 +84,9 @@ class KeeperProcess:
     def on_metadata_update(self, delta: MetadataDelta, image: MetadataImage) -> None:
         """Recompute the assignment when topic configs or leaders may have changed."""
         if delta.configs.changed or delta.topics.changed_topics or delta.topics.deleted_topics:
-            self._wanted = tables_after(self._wanted, delta, image, self._node_id)
+            self._led = tables_after(self._led, delta, image, self._node_id)
+            # Only a primary writes the tables, which its standby may share.
+            self._wanted = self._led if is_primary(image) else {}
             if self._wanted or self._task is not None:
                 self._progress.on_assignment(self._wanted, time.monotonic())
             if self._wanted and self._task is None:

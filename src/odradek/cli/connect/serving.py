@@ -10,6 +10,7 @@ import ssl
 import sys
 import threading
 from collections.abc import Callable
+from dataclasses import replace
 from typing import Final
 
 from odradek.cli.common.cluster_registry import PREFIX, URL, registry_settings
@@ -19,8 +20,10 @@ from odradek.cli.connect.connector_file import ConnectorFile, read_configuration
 from odradek.cli.connect.dependencies import dependencies_of
 from odradek.cli.connect.listener import listener_of
 from odradek.cli.problems import CommandFailed, ExitCode
+from odradek.client.services.cluster_role import ClusterRole
 from odradek.config.client.context_settings import is_of_registry
 from odradek.config.properties import parse_properties
+from odradek.connect.client_settings import ClientSettings
 from odradek.connect.config_providers import ConfigProviders
 from odradek.connect.core.worker_settings import WorkerSettings
 from odradek.connect.plugin.catalog import Catalog
@@ -28,8 +31,8 @@ from odradek.connect.plugin.settings import settings_from
 from odradek.connect.serving import ServingWorker, WorkerPlan, serving_worker
 from odradek.connect.worker.recent_logs import THREAD_PREFIX
 from odradek.supervisor.ready_output import print_line
+from odradek.web.passive import Wait, on_port, serve_by_role, serving_passive
 from odradek.web.refusal import HttpRefusal
-from odradek.web.serving import stopped_by_signal
 
 OFFSETS_FILE: Final = "offset.storage.file.filename"
 OFFSETS_FILE_DEFAULT: Final = "connect.offsets"
@@ -111,24 +114,44 @@ def _with_context_registry(options: argparse.Namespace, config: dict[str, str]) 
 
 
 async def _serve(plan: WorkerPlan, files: list[ConnectorFile], on_serving: Callable[[str], None] | None) -> None:
-    # As in the registry: objects created at startup are long-lived, so the garbage collector need not scan them.
-    gc.disable()
-    async with serving_worker(plan, Catalog.installed()) as worker:
-        gc.freeze()
-        gc.set_threshold(YOUNG_OBJECTS, *gc.get_threshold()[1:])
-        gc.enable()
-        for one in files:
-            await _create(worker, one)
+    providers = ConfigProviders.of(plan.config)
+    config = providers.resolved(plan.config)
+    is_announced = False
+
+    def announce(url: str, port: int, detail: str) -> None:
+        nonlocal plan, is_announced
+        if is_announced:
+            return
+        plan, is_announced = replace(plan, host=on_port(plan.host, port)), True
         if on_serving is None:
-            kept = "connectors are not persisted" if plan.is_alone else f"group: {worker.group}"
-            print_line(f"Odradek moves data at {worker.url}   cluster: {plan.config['bootstrap.servers']}   {kept}   stop: Ctrl-C")
+            print_line(f"Odradek moves data at {url}   cluster: {plan.config['bootstrap.servers']}   {detail}   stop: Ctrl-C")
         else:
-            on_serving(worker.url)
-        stopped = asyncio.create_task(stopped_by_signal())
-        await asyncio.wait([stopped, worker.ended], return_when=asyncio.FIRST_COMPLETED)
-        stopped.cancel()
-        if worker.ended.done():
-            worker.ended.result()
+            on_serving(url)
+
+    async def active(wait: Wait) -> None:
+        # As in the registry: objects created at startup are long-lived, so the garbage collector need not scan them.
+        gc.disable()
+        async with serving_worker(replace(plan, has_standby=lambda: role.has_standby), Catalog.installed()) as worker:
+            gc.freeze()
+            gc.set_threshold(YOUNG_OBJECTS, *gc.get_threshold()[1:])
+            gc.enable()
+            for file in files:
+                await _create(worker, file)
+            announce(worker.url, worker.port, "connectors are not persisted" if plan.is_alone else f"group: {worker.group}")
+            stopped = asyncio.ensure_future(wait())
+            await asyncio.wait([stopped, worker.ended], return_when=asyncio.FIRST_COMPLETED)
+            stopped.cancel()
+            if worker.ended.done():
+                worker.ended.result()
+
+    async def passive(wait: Wait) -> None:
+        gc.enable()
+        async with serving_passive("connect", lambda: role.notice("Connect worker"), plan.host, plan.access, config) as served:
+            announce(served.url, served.port, "passive")
+            await wait()
+
+    async with ClusterRole(ClientSettings(config, providers=providers).admin()) as role:
+        await serve_by_role("connect", role, active=active, passive=passive)
 
 
 async def _create(worker: ServingWorker, file: ConnectorFile) -> None:

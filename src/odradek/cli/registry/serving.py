@@ -6,11 +6,14 @@ import argparse
 import asyncio
 import gc
 from collections.abc import Callable
+from dataclasses import replace
+from functools import partial
 from typing import Final
 
 from odradek.cli.common.cluster_registry import PREFIX
 from odradek.cli.common.service_options import access_settings, peer_tls, tls_files
 from odradek.cli.problems import ExitCode
+from odradek.client.services.cluster_role import ClusterRole
 from odradek.registry.leadership import GROUP_DEFAULT, ElectionSettings
 from odradek.registry.registry import Rules
 from odradek.registry.schemas_topic import TopicSettings
@@ -20,8 +23,9 @@ from odradek.schema.formats import parse
 from odradek.supervisor.ready_output import print_line
 from odradek.web.access.audit import connection_settings
 from odradek.web.host import HostSettings
+from odradek.web.passive import Wait, on_port, serve_by_role
 from odradek.web.security_settings import reject_unenforced
-from odradek.web.serving import ServerAddress, stopped_by_signal
+from odradek.web.serving import Served, ServerAddress
 
 GROUP_SETTING: Final = "schema.registry.group.id"
 # A context also has the settings with which commands call a registry.
@@ -60,14 +64,26 @@ def run_registry(options: argparse.Namespace, on_serving: Callable[[str], None] 
 
 
 async def _serve(settings: RegistrySettings, on_serving: Callable[[str], None] | None) -> None:
-    # Most objects created at startup are long-lived, so the garbage collector would only rescan them, now and later.
-    gc.disable()
-    async with serving_registry(settings, parse) as served:
-        gc.freeze()
-        gc.enable()
+    topic, is_announced = settings.topic, False
+
+    def announce(served: Served) -> None:
+        nonlocal settings, is_announced
+        if is_announced:
+            return
+        settings, is_announced = replace(settings, host=on_port(settings.host, served.port)), True
         if on_serving is None:
-            topic = settings.topic
             print_line(f"Odradek serves schemas at {served.url}   topic: {topic.topic} at {topic.bootstrap}   stop: Ctrl-C")
         else:
             on_serving(served.url)
-        await stopped_by_signal()
+
+    async def serve(passive_notice: Callable[[], str] | None, wait: Wait) -> None:
+        # Most objects created at startup are long-lived, so the garbage collector would only rescan them, now and later.
+        gc.disable()
+        async with serving_registry(settings, parse, passive_notice) as served:
+            gc.freeze()
+            gc.enable()
+            announce(served)
+            await wait()
+
+    async with ClusterRole({**topic.client, "bootstrap.servers": topic.bootstrap}) as role:
+        await serve_by_role("registry", role, active=partial(serve, None), passive=partial(serve, lambda: role.notice("schema registry")))

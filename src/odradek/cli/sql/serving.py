@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import asyncio
 from collections.abc import Callable
+from dataclasses import replace
 from typing import Final
 from urllib.parse import urlsplit
 
@@ -15,7 +16,8 @@ from odradek.cli.common.service_options import access_settings, context_certific
 from odradek.cli.problems import ExitCode
 from odradek.cli.sql.dependencies import dependencies_of
 from odradek.cli.sql.engine_options import PORT_DEFAULT, context_connect, context_registry, engine_settings, read_settings
-from odradek.sql.rest.serving import ServerOptions, access_client, serving_sql
+from odradek.client.services.cluster_role import ClusterRole
+from odradek.sql.rest.serving import ServerOptions, access_client, serving_passive_sql, serving_sql
 from odradek.sql.running.garbage_collection import tuned_garbage_collector
 from odradek.sql.server.settings import ADVERTISED_LISTENER, LISTENERS, SERVICE_ID, SqlSettings
 from odradek.storage.files.descriptors import raise_descriptor_limit
@@ -25,7 +27,8 @@ from odradek.supervisor.address_table import psql_url
 from odradek.supervisor.announcement import ServerReport
 from odradek.supervisor.client_listener import HOST_DEFAULT
 from odradek.supervisor.ready_output import print_line
-from odradek.web.serving import ServerAddress, TlsFiles, stopped_by_signal
+from odradek.web.passive import Wait, serve_by_role
+from odradek.web.serving import ServerAddress, TlsFiles
 
 # ksqlDB applies these to its listener too.
 _LISTENER_TLS: Final = ("ssl.enabled.protocols", "ssl.cipher.suites")
@@ -87,16 +90,35 @@ def _listener(name: str, text: str) -> tuple[bool, HostInfo]:
 
 
 async def _serve(settings: SqlSettings, options: ServerOptions, on_serving: Callable[[str, str | None], None] | None) -> None:
-    async with serving_sql(settings, options) as server:
-        stopped = asyncio.ensure_future(stopped_by_signal())
-        await asyncio.sleep(0)
+    is_announced = False
+
+    def announce(url: str, postgres_port: int | None) -> None:
+        nonlocal options, is_announced
+        if is_announced:
+            return
+        # The next server keeps the free ports that this one chose.
+        address = replace(options.address, port=urlsplit(url).port or 0)
+        options, is_announced = replace(options, address=address, postgres_port=postgres_port), True
         postgres_url = None
-        if server.postgres_port is not None:
-            host = options.postgres_host or urlsplit(server.url).hostname or HOST_DEFAULT
-            postgres_url = psql_url(host, server.postgres_port)
+        if postgres_port is not None:
+            postgres_url = psql_url(options.postgres_host or urlsplit(url).hostname or HOST_DEFAULT, postgres_port)
         if on_serving is not None:
-            on_serving(server.url, postgres_url)
+            on_serving(url, postgres_url)
         else:
-            print_line(f"Odradek serves SQL at {ServerReport(server.url, postgres_url)}   service: {settings[SERVICE_ID]}   stop: Ctrl-C")
-        with tuned_garbage_collector(), quick_thread_switches():
-            await stopped
+            print_line(f"Odradek serves SQL at {ServerReport(url, postgres_url)}   service: {settings[SERVICE_ID]}   stop: Ctrl-C")
+
+    async def active(wait: Wait) -> None:
+        async with serving_sql(settings, options) as server:
+            stopped = asyncio.ensure_future(wait())
+            await asyncio.sleep(0)
+            announce(server.url, server.postgres_port)
+            with tuned_garbage_collector(), quick_thread_switches():
+                await stopped
+
+    async def passive(wait: Wait) -> None:
+        async with serving_passive_sql(settings, options, lambda: role.notice("SQL server")) as (url, postgres_port):
+            announce(url, postgres_port)
+            await wait()
+
+    async with ClusterRole(access_client(settings)) as role:
+        await serve_by_role("sql", role, active=active, passive=passive)

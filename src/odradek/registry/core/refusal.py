@@ -44,6 +44,7 @@ class Code(IntEnum):
     TIMED_OUT = 50002
     FORWARDING_FAILED = 50003
     LEADER_UNKNOWN = 50004
+    PASSIVE = 50301
 
 
 @final

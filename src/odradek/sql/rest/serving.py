@@ -7,8 +7,8 @@ import hmac
 import logging
 import socket
 import ssl
-from collections.abc import AsyncIterator, Sequence
-from contextlib import AsyncExitStack, asynccontextmanager
+from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
@@ -21,6 +21,7 @@ from odradek.net.loopback import is_loopback
 from odradek.net.renewing_tls import RenewingContext
 from odradek.sql.engine.engine import Engine
 from odradek.sql.rest.application import Application
+from odradek.sql.rest.exchange import DELIMITED, KSQL_JSON, PROTOBUF
 from odradek.sql.running.peers import Peers
 from odradek.sql.server.settings import (
     ACCESS_VALIDATOR,
@@ -40,6 +41,8 @@ from odradek.web.access.settings import AccessSettings, open_access
 from odradek.web.host import ORIGIN_HEADERS, Host, HostSettings
 from odradek.web.http2_serving import serving_http2
 from odradek.web.login import read_users_file
+from odradek.web.negotiation import JSON_TYPE, MediaTypes
+from odradek.web.passive import serving_passive
 from odradek.web.periodic import repeating
 from odradek.web.security_settings import reject_unenforced
 from odradek.web.serving import ServerAddress, TlsFiles, bound_sockets
@@ -114,19 +117,46 @@ async def serving_sql(settings: SqlSettings, options: ServerOptions) -> AsyncIte
                 connections_max=settings[CONNECTIONS_MAX],
                 user_percent_max=settings[USER_PERCENT_MAX],
             )
-            postgres_host = options.postgres_host or options.address.host
-            try:
-                postgres_port = await stack.enter_async_context(serving_at(ServerAddress(postgres_host, options.postgres_port)))
-            except StartRefused as error:
-                if not options.may_move_postgres_port:
-                    raise
-                postgres_port = await stack.enter_async_context(serving_at(ServerAddress(postgres_host, 0)))
-                log.warning(
-                    "the PostgreSQL listener uses another port; give its clients the address printed below", extra={"reason": str(error)}
-                )
+            postgres_port = await _open_postgres_port(stack, serving_at, options)
         served = await stack.enter_async_context(serving_http2(host, hosting, sockets, logging.getLogger("odradek.sql.http")))
         stack.callback(engine.services.activity.stop_all)
         yield SqlServer(engine, served.url, postgres_port)
+
+
+@asynccontextmanager
+async def serving_passive_sql(
+    settings: SqlSettings, options: ServerOptions, message: Callable[[], str]
+) -> AsyncIterator[tuple[str, int | None]]:
+    """Reject all clients with `message` during the block. Yields the URL and the PostgreSQL port, and raises as `serving_sql` does."""
+    _check_security_settings(settings, options)
+    _check_authentication(settings, options)
+    names = [*options.allowed_hosts, *([] if options.advertised is None else [options.advertised.host])]
+    host = HostSettings(address=options.address, tls=options.tls, allowed_hosts=names)
+    media_types = MediaTypes((JSON_TYPE, KSQL_JSON, DELIMITED, PROTOBUF))
+    async with AsyncExitStack() as stack:
+        served = await stack.enter_async_context(
+            serving_passive("sql", message, host, options.access, access_client(settings), media_types)
+        )
+        postgres_port = None
+        if options.postgres_port is not None:
+            from odradek.sql.postgres.passive_server import rejecting_postgres
+
+            postgres_port = await _open_postgres_port(stack, partial(rejecting_postgres, tls=options.tls, message=message), options)
+        yield served.url, postgres_port
+
+
+async def _open_postgres_port(
+    stack: AsyncExitStack, serving_at: Callable[[ServerAddress], AbstractAsyncContextManager[int]], options: ServerOptions
+) -> int:
+    host = options.postgres_host or options.address.host
+    try:
+        return await stack.enter_async_context(serving_at(ServerAddress(host, options.postgres_port or 0)))
+    except StartRefused as error:
+        if not options.may_move_postgres_port:
+            raise
+        port = await stack.enter_async_context(serving_at(ServerAddress(host, 0)))
+        log.warning("the PostgreSQL listener uses another port; give its clients the address printed below", extra={"reason": str(error)})
+        return port
 
 
 def _state_replicas(engine: Engine) -> StateReplicas:
