@@ -27,6 +27,7 @@ NOT_ASKED = {
     "doctor": "it says more",
     "rest": "it starts, and its log and /readyz report the outage",
     "schema breaks": "it asks a registry first",
+    "standby rejoin": "it reads the context of the primary first",
     "streams check": "it loads its program first",
     "streams rebuild": "it loads its program first",
     "streams run": "it waits for the cluster",
@@ -38,6 +39,7 @@ LINES = {
     "generate": "odradek generate clicks --to clicks -n 1",
     "connect run": "odradek connect run --port 0",
     "registry": "odradek registry --port 0",
+    "standby promote": "odradek standby promote",
     "streams reset": "odradek streams reset word-count",
 }
 

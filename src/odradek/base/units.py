@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 import re
+import time
 from typing import Final
 
 _KIBI = 1024
@@ -25,6 +26,16 @@ def duration_text(duration_ms: int) -> str:
     """Format a duration in seconds or minutes and seconds, rounding up so that 0 means done."""
     seconds = -(-duration_ms // 1000)
     return f"{seconds} s" if seconds < 60 else f"{seconds // 60} min {seconds % 60} s"
+
+
+def age_text(age_ms: int) -> str:
+    """Like `duration_text`, with a decimal below ten seconds."""
+    return f"{age_ms / 1_000:.1f} s" if age_ms < 10_000 else duration_text(age_ms)
+
+
+def time_text(time_ms: int) -> str:
+    """Format Unix milliseconds in UTC."""
+    return time.strftime("%Y-%m-%d %H:%M:%S UTC", time.gmtime(time_ms // 1_000))
 
 
 def parse_byte_rate(text: str) -> int:

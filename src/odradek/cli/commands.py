@@ -50,6 +50,7 @@ GROUPS: Final = {
     },
     "operations": {
         "cluster": ("cluster", "COMMAND"),
+        "standby": ("standby", "COMMAND"),
         "broker": ("broker", "COMMAND"),
         "config": ("config", "COMMAND"),
         "transaction": ("transaction", "COMMAND"),

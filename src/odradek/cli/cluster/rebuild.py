@@ -12,6 +12,7 @@ from collections.abc import Collection, Iterator, Sequence
 from contextlib import ExitStack
 from pathlib import Path
 
+from odradek.base.units import time_text
 from odradek.cli.cluster.rebuild_steps import (
     check_clock,
     install,
@@ -21,7 +22,6 @@ from odradek.cli.cluster.rebuild_steps import (
     partition_lines,
     read_adopted,
     settings_of,
-    time_text,
     voter_ids_of,
 )
 from odradek.cli.cluster.survivors import Survivor, check_others_stopped, new_voter, open_survivors

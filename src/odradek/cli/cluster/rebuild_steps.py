@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import os
-import time
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from pathlib import Path
 
 from odradek.base.errors import CorruptRecords
 from odradek.base.restored_history import EPOCH_JUMP_MIN, GENERATION_MAX, generation_at
+from odradek.base.units import time_text
 from odradek.broker.quorum.stopped_node import StoredMetadata, image_of, install_image
 from odradek.cli.cluster.survivors import Survivor
 from odradek.cli.node.properties import read_properties_file
@@ -124,7 +124,3 @@ def install(directory: Path, image: MetadataImage, voters: VoterSet) -> Path:
 
 def listed(numbers: Iterable[int]) -> str:
     return ",".join(map(str, sorted(numbers))) or "none"
-
-
-def time_text(time_ms: int) -> str:
-    return time.strftime("%Y-%m-%d %H:%M:%S UTC", time.gmtime(time_ms // 1_000))

@@ -7,8 +7,9 @@ from __future__ import annotations
 
 import argparse
 import json
+import time
 from collections.abc import Sequence
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from odradek.base.identifiers import TopicPartition
 from odradek.base.quick_dataclass import dataclass
@@ -24,6 +25,9 @@ from odradek.client.admin.core.cluster_calls import BrokerListing, ClusterListin
 from odradek.client.connection.core.cluster import NO_LEADER, Cluster, PartitionDescription
 from odradek.client.errors import UnsupportedByBroker
 from odradek.protocol.node_problems import SILENT_QUORUM, Problem
+
+if TYPE_CHECKING:
+    from odradek.protocol.standby import StandbyStatus
 
 # Keeps the status on one screen. `-o json` lists every partition.
 PARTITIONS_SHOWN_MAX: Final = 10
@@ -43,6 +47,8 @@ class ClusterStatus:
     incomplete: Sequence[tuple[TopicPartition, PartitionDescription]]
     warnings: Sequence[str] = ()
     problems: Sequence[Problem] = ()
+    # None unless the cluster has a standby, or is not a primary.
+    standby: StandbyStatus | None = None
 
     @property
     def leaderless_count(self) -> int:
@@ -78,7 +84,10 @@ async def _status(cluster: ClusterView) -> ClusterStatus:
     partitions_count = sum(len(topic.partitions) for topic in found.topics.values())
     warnings = await redundancy_warnings(cluster, listing, quorum, found)
     problems += await cluster.broker_problems(listing, quorum)
-    return ClusterStatus(listing, quorum, partitions_count, incomplete_partitions(found), warnings, problems)
+    standby = await cluster.standby_status(min(found.brokers)) if found.brokers else None
+    if standby is not None and standby.accepts_writes and not standby.standbys and not standby.peer_servers:
+        standby = None
+    return ClusterStatus(listing, quorum, partitions_count, incomplete_partitions(found), warnings, problems, standby)
 
 
 def incomplete_partitions(cluster: Cluster) -> list[tuple[TopicPartition, PartitionDescription]]:
@@ -131,6 +140,11 @@ def status_lines(status: ClusterStatus) -> list[str]:
         *([f"quorum led by node {quorum.leader_id} in epoch {quorum.leader_epoch}"] if quorum is not None else []),
     ]
     lines = [*flowing_lines(facts, width=width), *table_lines(_NODE_COLUMNS, node_rows(status.listing, quorum), width=width)]
+    if status.standby is not None:
+        # `topic describe` imports this module too, and must start fast.
+        from odradek.cli.standby.status_text import role_lines
+
+        lines += role_lines(status.standby, time.time_ns() // 1_000_000)
     for problem in status.problems:
         label = "warning" if problem.is_early_warning else "problem"
         lines.append(f"{label}: {problem.what}; {problem.remedy}")
@@ -169,6 +183,7 @@ def status_data(status: ClusterStatus) -> dict[str, object]:
         "quorum_leader": None if quorum is None else quorum.leader_id,
         "quorum_epoch": None if quorum is None else quorum.leader_epoch,
         "nodes": [row | {"roles": str(row["roles"]).split(",")} for row in node_rows(status.listing, quorum)],
+        **({"standby": status.standby.to_json()} if status.standby is not None else {}),
         "warnings": list(status.warnings),
         "problems": [
             {"what": problem.what, "remedy": problem.remedy, "is_early_warning": problem.is_early_warning} for problem in status.problems

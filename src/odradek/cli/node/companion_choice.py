@@ -24,7 +24,7 @@ FALLBACK_PORT_STEPS: Final = range(100, 1_000, 100)
 
 
 def add_companion_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--all", action="store_true", help=f"also run all five servers below, and port {POSTGRES_PORT_DEFAULT} for psql")
+    parser.add_argument("--all", action="store_true", help=f"also run the five servers below, and psql port {POSTGRES_PORT_DEFAULT}")
     for kind in KINDS:
         parser.add_argument(f"--{kind.name}", action="store_true", help=f"also run `odradek {kind.command}`")
         parser.add_argument(

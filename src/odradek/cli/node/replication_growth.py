@@ -2,6 +2,8 @@
 
 New topics get it through `odradek.automatic.replication.settings`. This module changes what already exists: the replicas of the internal
 topics, and the minimum ISR that is stored in the metadata. A value that the user set replaces the default, and none is lowered.
+
+A standby starts to copy with its first node, so all its topics are expanded. Its minimum ISR is that of its primary.
 """
 
 from __future__ import annotations
@@ -71,7 +73,7 @@ async def prepare_for_third_node(admin: AdminClient, settings: Settings) -> None
         ClientError: a request failed.
     """
     serving = await _serving_brokers(admin)
-    if len(serving) != FULL_REPLICATION_FACTOR - 1:
+    if len(serving) != FULL_REPLICATION_FACTOR - 1 or await _is_standby(admin):
         return
     is_small = len((await admin.describe_quorum()).voters) < FULL_REPLICATION_FACTOR
     if is_small and _EXPANDED_TOPICS.keys().isdisjoint((await admin.describe_topics(None)).topics):
@@ -102,6 +104,11 @@ async def _raise(admin: AdminClient, settings: Settings) -> None:
     await _await_brokers(admin)
     targets = await _targets(admin, settings)
     described = (await admin.describe_topics(None)).topics
+    if await _is_standby(admin):
+        for name, topic in described.items():
+            factor_name, _ = _EXPANDED_TOPICS.get(name, ("default.replication.factor", None))
+            await _replicate(admin, topic, targets[factor_name])
+        return
     min_isr = {Resource(ResourceType.BROKER, CLUSTER_DEFAULT): targets[MIN_ISR_NAME]}
     for name, (factor_name, min_isr_name) in _EXPANDED_TOPICS.items():
         if name in described:
@@ -110,6 +117,11 @@ async def _raise(admin: AdminClient, settings: Settings) -> None:
                 min_isr[Resource(ResourceType.TOPIC, name)] = targets[min_isr_name]
     # Only now, because a partition rejects acks=all writes while its new replicas are needed for the minimum ISR.
     await _raise_min_isr(admin, min_isr)
+
+
+async def _is_standby(admin: AdminClient) -> bool:
+    status = await admin.standby.status()
+    return status is not None and status.role == "standby"
 
 
 async def _targets(admin: AdminClient, settings: Settings) -> dict[str, int]:

@@ -63,6 +63,7 @@ _CONTROLLER_SETTINGS: Final = frozenset({CONTROLLER_QUORUM_VOTERS.name, CONTROLL
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--nodes", type=node_count, default=1, metavar="N", help="start N nodes on consecutive ports; default: 1")
     parser.add_argument("--join", type=cluster_addresses, metavar="HOST:PORT,...", help="join the cluster of these machines")
+    parser.add_argument("--standby-of", metavar="CONTEXT", help="run as a read-only standby of this cluster")
     parser.add_argument("--accept-data-loss", action="store_true", help="rejoin although unreplicated partitions are lost")
     parser.add_argument("--data", type=Path, metavar="DIR", help="data directory; default: ~/.local/share/odradek")
     parser.add_argument("--host", help=f"address to listen on, or 0.0.0.0; default: {HOST_DEFAULT}")
@@ -81,7 +82,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         metavar="HOST",
         help="with --secure: a further name for the certificate, such as a load balancer's; can be repeated",
     )
-    parser.add_argument("--secret", type=Path, metavar="FILE", help="with --join: the cluster.secret of a secured cluster")
+    parser.add_argument("--secret", type=Path, metavar="FILE", help="the cluster.secret of the cluster to join or follow")
     parser.add_argument("--apply", type=Path, metavar="DIR", help="apply this folder, and run the servers that it needs")
     add_variable_arguments(parser)
     add_companion_arguments(parser)
@@ -93,8 +94,8 @@ def run(options: argparse.Namespace) -> int:
     start_logging(options)
     file = read_properties_file(options.config) if options.config is not None else PropertiesFile()
     assignments = parse_assignments(options.set, option="--set")
-    if options.secret is not None and options.join is None:
-        raise CommandFailed("--secret applies only to --join", code=ExitCode.WRONG_USAGE)
+    if options.secret is not None and options.join is None and options.standby_of is None:
+        raise CommandFailed("--secret applies only to --join and --standby-of", code=ExitCode.WRONG_USAGE)
     if options.join is not None:
         choose_host(options, has_own_listeners="listeners" in file.properties or "listeners" in assignments)
     check_advertise(options, {**file.properties, **assignments})
@@ -104,8 +105,13 @@ def run(options: argparse.Namespace) -> int:
         from odradek.cli.node.up_folder import prepare_folder
 
         prepare_folder(options)
-    wait_for_orphans(_data_directories(options, file, assignments))
+    directories = _data_directories(options, file, assignments)
+    wait_for_orphans(directories)
     check_companions(options)
+    if options.standby_of is not None:
+        from odradek.cli.node.up_standby import standby_properties
+
+        assignments = {**assignments, **standby_properties(options, {**file.properties, **assignments}, directories)}
     if options.nodes > 1:
         # This imports the broker before the checks, so that every forked node starts with it loaded.
         from odradek.cli.node.up_cluster import run_cluster
@@ -131,6 +137,10 @@ def run(options: argparse.Namespace) -> int:
             properties = registry_properties(options, properties, logins) | properties
         metrics = take_metrics_setting(properties)
         settings = load_broker_settings(properties, file)
+        if options.standby_of is not None:
+            from odradek.cli.node.up_standby import check_standby_security
+
+            check_standby_security(settings)
         check_start(settings, chosen=SINGLE_NODE_PROPERTIES.keys() - file.properties.keys() - assignments.keys())
         make_new_files_private(settings)
         notice = exposure_notice(settings)

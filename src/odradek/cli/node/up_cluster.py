@@ -144,6 +144,10 @@ def _checked_settings(
         properties[node_id] = with_advertised(own, options.advertise, options.host, position)
     registry = registry_properties(options, given, logins)
     settings_by_node = {node_id: load_broker_settings(registry | own, file) for node_id, own in properties.items()}
+    if options.standby_of is not None:
+        from odradek.cli.node.up_standby import check_standby_security
+
+        check_standby_security(settings_by_node[first_id])
     notice = start_notice(settings_by_node[first_id], SINGLE_NODE_PROPERTIES.keys() - given.keys())
     if notice is not None:
         log.warning(notice)

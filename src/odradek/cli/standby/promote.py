@@ -1,0 +1,147 @@
+"""`odradek standby promote`: makes a standby the primary.
+
+The cluster stores the request and carries it out. This command only shows the progress, so it can be interrupted and repeated.
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+from typing import Final
+
+from odradek.base.units import age_text, time_text
+from odradek.cli.common.cluster_command import Report, add_change_arguments, add_cluster_arguments, change, is_wanted, not_wanted
+from odradek.cli.output.table import JSON
+from odradek.cli.problems import CommandFailed, ExitCode
+from odradek.cli.standby.role import required_status, wait_for
+from odradek.cli.standby.status import halted
+from odradek.cli.standby.status_text import is_predecessor_running, peer_text
+from odradek.client.admin.admin_client import AdminClient
+from odradek.protocol.standby import StandbyStatus
+
+_PLANNED_HELP: Final = (
+    "the switch continues, and the primary may be read-only. Repeat the command to wait, or add --cancel to resume the primary's writes, "
+    "or --force if the primary is lost"
+)
+_FORCED_HELP: Final = "the promotion continues. Repeat the command to wait, and check `odradek cluster status`"
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    how = parser.add_mutually_exclusive_group()
+    how.add_argument("--force", action="store_true", help="the primary is lost: return to the consistent point, and lose what came later")
+    how.add_argument("--detach", action="store_true", help="like --force, but the primary keeps running, as in a drill")
+    how.add_argument("--cancel", action="store_true", help="cancel a promotion that is waiting, and resume the primary's writes")
+    parser.add_argument("--allow-inconsistent", action="store_true", help="with --force: accept a standby that has no point yet")
+    add_cluster_arguments(parser)
+    add_change_arguments(parser)
+
+
+def run(options: argparse.Namespace) -> int:
+    if options.allow_inconsistent and not (options.force or options.detach):
+        raise CommandFailed("--allow-inconsistent applies only to --force and --detach", code=ExitCode.WRONG_USAGE)
+    return change(options, lambda admin: (_cancel if options.cancel else _promote)(admin, options))
+
+
+async def _promote(admin: AdminClient, options: argparse.Namespace) -> Report:
+    before = await required_status(admin)
+    if before.accepts_writes:
+        if before.promoted_ms is None:
+            raise CommandFailed("this cluster is a primary, and has never been a standby", help_line="select the standby with --context")
+        return _outcome(before, options)
+    is_forced = options.force or options.detach
+    plan = _plan(before, options)
+    if options.dry_run:
+        return Report(notes=[plan, "dry run: nothing was changed"])
+    if not is_wanted(options, f"{plan}\nPromote this cluster?"):
+        return not_wanted()
+    await admin.standby.promote(force=is_forced, detach=options.detach, allow_inconsistent=options.allow_inconsistent)
+    has_started = False
+
+    def is_done(status: StandbyStatus) -> bool:
+        nonlocal has_started
+        if status.role == "standby":
+            if status.is_halted and status.request != "forced":
+                raise CommandFailed("the planned switch cannot finish", why=status.problem, help_line="add --cancel, or --force")
+            if status.request == "cancel" or (has_started and not status.request):
+                raise CommandFailed("the promotion was cancelled", why=status.problem or None)
+            has_started |= bool(status.request)
+        return status.accepts_writes
+
+    help_line = _FORCED_HELP if is_forced else _PLANNED_HELP
+    after = await wait_for(admin, is_done, _step, stall_ms=options.timeout, unfinished_help=help_line)
+    if before.role == "stopped" and options.output != JSON:
+        return Report([f"cluster {after.cluster_id} accepts writes again"])
+    return _outcome(after, options)
+
+
+def _plan(status: StandbyStatus, options: argparse.Namespace) -> str:
+    """What the promotion will do. Raises CommandFailed if it is not possible."""
+    is_forced = options.force or options.detach
+    if status.role == "promoting" or (status.request == "forced" and not is_forced):
+        return "A promotion is already in progress."
+    if status.role == "stopped":
+        if not is_forced:
+            raise CommandFailed(
+                f"this cluster was stopped for its standby {status.peer_id}, which may be accepting writes",
+                help_line="make it a standby with `odradek standby rejoin`. If the other cluster is lost, add --force",
+            )
+        return f"This cluster accepts writes again. Make sure that cluster {status.peer_id} does not."
+    if not is_forced:
+        if status.is_halted:
+            raise halted(status)
+        return f"The primary, {peer_text(status)}, becomes read-only. This cluster copies the remaining records, and takes over."
+    if status.point_ms is None or status.point_age_ms is None:
+        if not options.allow_inconsistent:
+            raise CommandFailed(
+                "this standby has no consistent point yet",
+                why="it has not finished its first copy, so it can have parts of transactions, and offsets without their records",
+                help_line="add --allow-inconsistent to promote it anyway",
+            )
+        return "This cluster has no consistent point, and takes over with the records that it has."
+    return (
+        f"This cluster returns to its consistent point of {time_text(status.point_ms)}, which is {age_text(status.point_age_ms)} old. "
+        "It loses what the primary has accepted since."
+    )
+
+
+def _step(status: StandbyStatus) -> str:
+    if status.role != "standby":
+        return "starting a new history"
+    if status.request != "planned":
+        return "checking that the brokers have the point"
+    return f"copying the last {status.lag_records:,} records" if status.lag_records else "stopping the primary's writes"
+
+
+def _outcome(status: StandbyStatus, options: argparse.Namespace) -> Report:
+    if options.output == JSON:
+        return Report([json.dumps(status.to_json(), ensure_ascii=False)])
+    if status.was_planned:
+        result = "no record was lost"
+    elif status.point_ms is None or status.point_age_ms is None:
+        result = "it had no consistent point"
+    else:
+        result = f"it returned to the consistent point of {time_text(status.point_ms)}, which was {age_text(status.point_age_ms)} old"
+    notes = [f"warning: {warning}" for warning in status.warnings]
+    if is_predecessor_running(status):
+        notes.append(f"The old primary at {status.peer_servers} becomes read-only as soon as this cluster can reach it.")
+    if status.is_predecessor_stopped or is_predecessor_running(status):
+        notes.append("Next: restart the applications with this cluster's address, and run `odradek standby rejoin` for the old primary.")
+    return Report([f"cluster {status.cluster_id} is the primary; {result}"], notes=notes)
+
+
+async def _cancel(admin: AdminClient, options: argparse.Namespace) -> Report:
+    status = await required_status(admin)
+    if status.role != "standby":
+        raise CommandFailed("there is no promotion to cancel", why="this cluster is not a standby, or has started to truncate its logs")
+    if options.dry_run:
+        return Report(notes=["The primary accepts writes again.", "dry run: nothing was changed"])
+    if not is_wanted(options, "Cancel the switch, and resume the primary's writes?"):
+        return not_wanted()
+    await admin.standby.cancel_promotion()
+    help_line = "the standby keeps trying. If it cannot reach the primary, run `odradek standby promote --force` there"
+    status = await wait_for(
+        admin, lambda now: not now.request, lambda _: "resuming the primary's writes", stall_ms=options.timeout, unfinished_help=help_line
+    )
+    if options.output == JSON:
+        return Report([json.dumps(status.to_json(), ensure_ascii=False)])
+    return Report([f"cluster {status.cluster_id} stays a standby"])

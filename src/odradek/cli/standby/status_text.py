@@ -1,0 +1,49 @@
+"""Describes a cluster's role, for `standby status` and `cluster status`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from odradek.base.units import age_text, duration_text, time_text
+from odradek.protocol.standby import StandbyStatus
+
+_REQUESTS: Final = {"planned": "a planned switch", "forced": "a forced promotion", "cancel": "the cancellation of a planned switch"}
+
+
+def is_predecessor_running(status: StandbyStatus) -> bool:
+    """Whether a promoted cluster is still trying to stop its old primary."""
+    return status.accepts_writes and bool(status.peer_servers) and not status.is_predecessor_stopped
+
+
+def role_lines(status: StandbyStatus, now_ms: int) -> list[str]:
+    lines = list(_primary_lines(status, now_ms) if status.accepts_writes else _read_only_lines(status))
+    if status.problem:
+        lines.append(f"problem: {'following has stopped: ' if status.is_halted else ''}{status.problem}")
+    return [*lines, *(f"warning: {warning}" for warning in status.warnings)]
+
+
+def _primary_lines(status: StandbyStatus, now_ms: int) -> Iterator[str]:
+    yield "role: primary" + ("" if status.promoted_ms is None else f", promoted at {time_text(status.promoted_ms)}")
+    for standby_id, renewed_ms in sorted((status.standbys or {}).items()):
+        yield f"standby {standby_id} last renewed its lease {duration_text(max(0, now_ms - renewed_ms))} ago"
+    if is_predecessor_running(status):
+        yield f"warning: the old primary at {status.peer_servers} has not learned of the promotion, and accepts writes if it runs"
+
+
+def _read_only_lines(status: StandbyStatus) -> Iterator[str]:
+    if status.role == "stopped":
+        yield f"role: stopped and read-only, because cluster {status.peer_id} takes over; `odradek standby rejoin` makes this its standby"
+        return
+    yield f"role: {'standby' if status.role == 'standby' else 'being promoted from a standby'} of {peer_text(status)}"
+    lag = f"lag: {status.lag_records:,} records"
+    if status.point_ms is None or status.point_age_ms is None:
+        yield f"consistent point: none yet, while {'rejoining' if status.is_rejoining else 'copying'}   {lag}"
+    else:
+        yield f"consistent point: {age_text(status.point_age_ms)} old, from {time_text(status.point_ms)}   {lag}"
+    if status.request:
+        yield f"in progress: {_REQUESTS.get(status.request, status.request)}"
+
+
+def peer_text(status: StandbyStatus) -> str:
+    return " at ".join(filter(None, (status.peer_id and f"cluster {status.peer_id}", status.peer_servers)))
