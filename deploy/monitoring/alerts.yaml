@@ -224,6 +224,20 @@ groups:
         annotations:
           summary: "The target of the sink {{ $labels.connector }} is {{ $value | humanizeDuration }} behind."
           description: The sink is paused or slow, or its view or source is stale. SHOW SINKS has its state.
+      - alert: OdradekStandbyPointOld
+        expr: odradek_standby_point_age_seconds > 60
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The standby's consistent point is {{ $value | humanizeDuration }} old."
+          description: A promotion now would lose everything that the primary has accepted since. odradek standby status names the cause.
+      - alert: OdradekStandbyWithoutPoint
+        expr: odradek_standby_has_point == 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: The standby has no consistent point, so it cannot take over safely.
+          description: Its first copy or its rejoin has not finished. odradek standby status shows the lag and any problem.
       - alert: OdradekMirrorDiffers
         # These counters have no sample until their first increase.
         expr: >-

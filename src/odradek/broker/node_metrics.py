@@ -110,6 +110,7 @@ class NodeMetrics:
         from odradek.broker.metrics.replicas import ReplicaMetrics
         from odradek.broker.metrics.scrubber import scrubber_families
         from odradek.broker.metrics.share_groups import share_group_families
+        from odradek.broker.metrics.standby import standby_families
         from odradek.broker.metrics.streams_groups import streams_group_families
         from odradek.broker.metrics.topics import TopicMetrics
 
@@ -131,6 +132,7 @@ class NodeMetrics:
         self._sources.append(at_hand(lambda: streams_group_families(node.groups.loaded_shards())))
         self._sources.append(at_hand(lambda: share_group_families(node.groups.loaded_shards(), node.share_coordinator.loaded_shards())))
         self._sources.append(at_hand(lambda: _share_families(node)))
+        self._sources.append(at_hand(lambda: standby_families(node.metadata.image, node.clock.now_ms())))
         node.telemetry.is_receiving = True
         self._sources.append(at_hand(lambda: node.telemetry.families(node.clock.monotonic_ms())))
 

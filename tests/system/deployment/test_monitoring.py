@@ -12,6 +12,7 @@ from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient, NewTopic
 
 from odradek.broker.metrics import disks
+from odradek.broker.metrics.standby import HAS_POINT, POINT_AGE
 from odradek.cli.main import main
 from odradek.client.services.health import BROKERS, READY, STALLED
 from odradek.connect.copying import metrics as copy_metrics
@@ -49,6 +50,8 @@ BY_SAMPLES = {
     "SinkDiffers": {copy_metrics.DIFFERING.name: (0, 1)},
     "SinkStale": {copy_metrics.BLOCKED.name: (0, 0), copy_metrics.STALENESS.name: (3, 400)},
     "CertificateExpiring": {"odradek_certificate_expiry_timestamp_seconds": (22 * 86_400, 20 * 86_400)},
+    "StandbyPointOld": {POINT_AGE.name: (1, 90)},
+    "StandbyWithoutPoint": {HAS_POINT.name: (1, 0)},
     "MirrorDiffers": {REWOUND.name: ("_", 5)},
     "MirrorLagging": {LAG_SECONDS.name: (2, 400)},
 }

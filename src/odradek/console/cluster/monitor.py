@@ -15,6 +15,7 @@ from odradek.client import AdminClient, ClientError
 from odradek.client.connection.core.address import Address
 from odradek.console.cluster.history import History
 from odradek.console.cluster.sample import Sample, relisted, take_sample
+from odradek.protocol.standby import StandbyStatus
 
 log = logging.getLogger("odradek.console")
 
@@ -25,6 +26,7 @@ INTERVAL_PER_COST: Final = 20
 CHEAP_S: Final = 0.1
 # Sampling pauses when no page has used the samples for this long.
 IDLE_S: Final = 900.0
+ROLE_WAIT_S_MAX: Final = 2.0
 
 
 @final
@@ -39,6 +41,7 @@ class Monitor:
         self._taken_s = self._listed_s = self._changed_s = self._cost_s = 0.0
         self._used_s = time.monotonic()
         self._applications: set[str] = set()
+        self._reports_role = True
         self._sampling: asyncio.Task[None] | None = None
 
     async def __aenter__(self) -> Self:
@@ -101,10 +104,21 @@ class Monitor:
         with suppress(asyncio.CancelledError):
             sampling.result()
 
+    async def _standby_status(self) -> StandbyStatus | None:
+        """A cluster without standbys gets no second query, because Apache Kafka logs an error for each."""
+        if not self._reports_role:
+            return None
+        try:
+            status = await asyncio.wait_for(self._admin.standby.status(), ROLE_WAIT_S_MAX)
+        except (ClientError, TimeoutError):
+            return None
+        self._reports_role = status is not None
+        return status
+
     async def _take(self) -> None:
         started_s, cpu_s = time.monotonic(), time.thread_time()
         try:
-            self._latest = await take_sample(self._admin, time.time_ns() // 1_000_000, self._applications)
+            self._latest = await take_sample(self._admin, time.time_ns() // 1_000_000, self._applications, await self._standby_status())
         except ClientError as error:
             self._latest = error
             return

@@ -11,7 +11,7 @@ from odradek.client.connection.core.cluster import NO_LEADER
 from odradek.console.cluster.group_names import group_label, query_id
 from odradek.console.cluster.history import History
 from odradek.console.cluster.sample import Sample
-from odradek.console.view.formats import counted, number
+from odradek.console.view.formats import counted, duration, number
 
 DISK_FULL_RATIO: Final = 0.9
 # A controller fetches the metadata log at least twice a second.
@@ -21,6 +21,8 @@ SAFE_REPLICAS: Final = 3
 GROWING_POINTS: Final = 12
 GROWING_LAG_MIN: Final = 1_000
 NAMES_MAX: Final = 3
+# The threshold of the alert OdradekStandbyPointOld.
+POINT_AGE_MS_MAX: Final = 60_000
 
 
 @final
@@ -36,7 +38,7 @@ class Problem:
 
 def find_problems(sample: Sample, history: History) -> list[Problem]:
     """The problems, most severe first."""
-    found = [*_brokers(sample), *_partitions(sample), *_disks(sample), *_redundancy(sample), *_growing_lag(history)]
+    found = [*_standby(sample), *_brokers(sample), *_partitions(sample), *_disks(sample), *_redundancy(sample), *_growing_lag(history)]
     return sorted(found, key=lambda one: one.severity != "bad")
 
 
@@ -45,6 +47,27 @@ def down_broker_ids(sample: Sample) -> list[int]:
     known = {one for topic in sample.cluster.topics.values() for found in topic.partitions.values() for one in found.replica_ids}
     known.update(sample.listing.brokers if sample.listing else ())
     return sorted((known - sample.cluster.brokers.keys()) | sample.silent_ids)
+
+
+def _standby(sample: Sample) -> Iterator[Problem]:
+    status, command = sample.standby, ("standby", "status")
+    if status is None:
+        return
+    if status.role == "stopped":
+        detail = f"Cluster {status.peer_id} has taken over. Make this cluster its standby."
+        yield Problem(
+            "warn", "This cluster is a stopped primary, and rejects writes", detail, ("standby", "rejoin", "PRIMARY", "--dry-run")
+        )
+    elif status.is_halted:
+        yield Problem("bad", "This standby has stopped following its primary", status.problem, command)
+    elif status.role == "standby" and status.point_age_ms is None:
+        detail = status.problem or f"It cannot take over safely until it has copied {counted(status.lag_records, 'more record')}."
+        yield Problem("warn", "This standby has no consistent point yet", detail, command)
+    elif status.role == "standby" and (status.point_age_ms or 0) > POINT_AGE_MS_MAX:
+        detail = f"A promotion now would lose everything that the primary has accepted since. {status.problem}".strip()
+        yield Problem("bad", f"The consistent point is {duration(status.point_age_ms)} old", detail, command)
+    for warning in status.warnings:
+        yield Problem("warn", "This cluster differs from its primary", warning, command)
 
 
 def _brokers(sample: Sample) -> Iterator[Problem]:

@@ -20,6 +20,7 @@ from odradek.client.admin.core.group_lag import is_heartbeat_group
 from odradek.client.admin.core.group_listing import GroupListing
 from odradek.client.admin.core.log_dir_calls import LogDirectory
 from odradek.client.connection.core.cluster import NO_LEADER, Cluster
+from odradek.protocol.standby import StandbyStatus
 from odradek.web.cluster_permissions import allows_on_cluster
 
 T = TypeVar("T")
@@ -69,6 +70,12 @@ class Sample:
     # The brokers that are advertised but did not respond.
     silent_ids: frozenset[int] = frozenset()
     are_groups_known: bool = True
+    # None if the cluster does not report a role.
+    standby: StandbyStatus | None = None
+
+    @property
+    def is_read_only(self) -> bool:
+        return self.standby is not None and not self.standby.accepts_writes
 
     def size_of(self, partition: TopicPartition, broker_id: int) -> int | None:
         """The size of a replica in bytes."""
@@ -76,8 +83,10 @@ class Sample:
         return next((files.size for files in found if files is not None), None)
 
 
-async def take_sample(admin: AdminClient, time_ms: int, applications: Collection[str] = ()) -> Sample:
+async def take_sample(admin: AdminClient, time_ms: int, applications: Collection[str] = (), standby: StandbyStatus | None = None) -> Sample:
     """`applications` are the groups that were Streams applications before, which a classic group no longer shows once it is empty.
+
+    The groups of a read-only cluster are unknown, because it has no coordinators.
 
     Raises:
         ClientError: no broker returns metadata.
@@ -89,7 +98,7 @@ async def take_sample(admin: AdminClient, time_ms: int, applications: Collection
         optional(admin.describe_cluster()),
         _quorum(admin, may_describe=may_describe),
         _partitions(admin, cluster, may_describe=may_describe),
-        optional(_groups(admin, applications)),
+        optional(_groups(admin, applications)) if standby is None or standby.accepts_writes else asyncio.sleep(0, None),
     )
     sizes: Counter[str] = Counter()
     for by_path in directories.values():
@@ -108,6 +117,7 @@ async def take_sample(admin: AdminClient, time_ms: int, applications: Collection
         groups={one.listing.group_id: one.against(ends, written) for one in committed or ()},
         silent_ids=silent_ids,
         are_groups_known=committed is not None,
+        standby=standby,
     )
 
 

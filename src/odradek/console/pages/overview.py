@@ -14,10 +14,10 @@ from odradek.config.redaction import HIDDEN, redacted_text
 from odradek.config.resource_type import ConfigSource, ResourceType
 from odradek.console.cluster.platform_topics import platform_topics
 from odradek.console.cluster.problems import down_broker_ids, find_problems
-from odradek.console.cluster.readiness import unready_services
+from odradek.console.cluster.readiness import Unready, unready_services
 from odradek.console.cluster.sample import Sample
 from odradek.console.errors import Failure
-from odradek.console.flow.reading import read_flow
+from odradek.console.flow.reading import Flow, read_flow
 from odradek.console.http.page import Page, Routes
 from odradek.console.view.charts import line_chart
 
@@ -41,7 +41,10 @@ class BrokerRow:
 async def overview(page: Page) -> Response:
     sample, history = await page.access.monitor.recent(), page.access.monitor.history
     topics = sample.cluster.topics
-    flow, unready = await asyncio.gather(read_flow(page.access, sample), unready_services(page.access, sample.cluster.brokers))
+    # The services of a read-only cluster are passive, which is not a problem.
+    flow, unready = Flow([], []), list[Unready]()
+    if not sample.is_read_only:
+        flow, unready = await asyncio.gather(read_flow(page.access, sample), unready_services(page.access, sample.cluster.brokers))
     rates, sizes = history.rate_by_topic, sample.size_by_topic
     names = topics.keys() - platform_topics(sample)
     return page.render(
