@@ -30,6 +30,7 @@ LONG_FILES = (
     "tests/system/integration/test_pipeline_kills.py",
     "tests/system/interop/",
     "tests/system/simulation/test_clusters.py",
+    "tests/system/standby/",
     "tests/system/streams/test_processes.py",
     "tests/tooling/test_distribution.py",
     "tests/tooling/test_install.py",

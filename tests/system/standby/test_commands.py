@@ -1,0 +1,165 @@
+"""The `standby` commands, and the drills that a mirror fails, between clusters in this process."""
+
+import asyncio
+import json
+from collections import Counter
+from contextlib import ExitStack
+
+import pytest
+from confluent_kafka import Producer
+
+from odradek.mirror.metrics import problems
+from odradek.testing import Kafka
+from tests.mirror.identical import Link
+from tests.mirror.mirrored import SMALL, mirroring
+from tests.support.polling import eventually, until
+from tests.support.shell_line import output_of, run_line
+
+SETTINGS = SMALL | {"odradek.standby.point.interval.ms": 50}
+
+
+@pytest.fixture
+def clusters(tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
+    with ExitStack() as stack:
+        east = stack.enter_context(Kafka(SETTINGS))
+        east.create_topic("orders").send("first")
+        west = stack.enter_context(Kafka(SETTINGS | {"odradek.standby.of": east.bootstrap}))
+        for name, cluster in (("east", east), ("west", west)):
+            output_of("context", "add", name, "-b", cluster.bootstrap)
+        wait_for_point("west")
+        yield east, west
+
+
+def wait_for_point(context):
+    output_of("standby", "status", "--wait", "--timeout", "90", "--context", context)
+
+
+def status(context):
+    return json.loads(output_of("standby", "status", "-o", "json", "--context", context))
+
+
+def values(topic, context):
+    return output_of("consume", topic, "-e", "--set", "isolation.level=read_committed", "--context", context).split()
+
+
+def test_both_status_commands_show_the_roles_and_the_age_of_the_point(clusters):
+    east, _ = clusters
+
+    for command in ("standby", "cluster"):
+        shown = output_of(command, "status", "--context", "west")
+        assert f"role: standby of cluster {status('east')['cluster_id']} at {east.bootstrap}\nconsistent point: " in shown
+        assert f"role: primary\nstandby {status('west')['cluster_id']} last renewed" in output_of(command, "status", "--context", "east")
+    assert json.loads(output_of("cluster", "status", "-o", "json", "--context", "west"))["standby"]["point_age_ms"] >= 0
+    assert run_line("odradek standby saved --context west").out == "no divergent records are saved\n"
+
+
+@pytest.mark.parametrize(
+    ("line", "code", "message"),
+    [
+        ("promote --context east --yes", 1, "has never been a standby"),
+        ("promote --context west", 2, "needs confirmation"),
+        ("promote --context west --allow-inconsistent --yes", 2, "applies only to --force"),
+        ("promote --context west --force --dry-run", 0, "returns to its consistent point of"),
+        ("rejoin west --context east --yes", 1, "is not a primary"),
+        ("rejoin east --context east --yes", 1, "names this cluster itself"),
+        ("rejoin east --context west --dry-run", 0, "with the credentials of context east"),
+        ("status --wait --context east", 1, "needs a standby"),
+    ],
+)
+def test_command_changes_no_role_when_it_does_not_fit_or_is_a_dry_run(clusters, line, code, message):
+    ran = run_line(f"odradek standby {line}")
+
+    assert (ran.code, message in ran.err) == (code, True), ran
+    assert (status("east")["role"], status("west")["role"], status("west")["request"]) == ("primary", "standby", "")
+
+
+def test_rejoin_rejects_an_unrelated_cluster(clusters):
+    with Kafka(SETTINGS) as other:
+        output_of("context", "add", "other", "-b", other.bootstrap)
+        ran = run_line("odradek standby rejoin other --context east --yes")
+
+    assert (ran.code, status("east")["role"], values("orders", "east")) == (1, "primary", ["first"]), ran
+
+
+def test_planned_switch_that_timed_out_can_be_repeated_and_cancelled(clusters):
+    east, _ = clusters
+    (node,) = east.nodes.values()
+    node.stop()
+    for _ in range(2):
+        ran = run_line("odradek standby promote --context west --yes --timeout 500ms")
+        assert (ran.code, "--cancel" in ran.err, status("west")["request"]) == (124, True, "planned"), ran
+    assert run_line("odradek standby promote --context west --cancel --yes --timeout 500ms").code == 124
+
+    node.start()
+    assert run_line("odradek standby promote --context west --cancel --yes --timeout 90").out.endswith("stays a standby\n")
+    east.topic("orders").send("second")
+    wait_for_point("west")
+    assert values("orders", "west") == ["first", "second"]
+
+
+def test_failback_adds_only_the_new_records(clusters):
+    east, west = clusters
+    for _ in range(2):
+        assert output_of("standby", "promote", "--context", "west", "--yes").endswith("is the primary; no record was lost\n")
+    assert "was stopped for its standby" in run_line("odradek standby promote --context east --yes").err
+    west.topic("orders").send("second")
+    for _ in range(2):
+        assert output_of("standby", "rejoin", "west", "--context", "east", "--yes").endswith("no divergent records are saved\n")
+    output_of("standby", "promote", "--context", "east", "--yes")
+    east.topic("orders").send("third")
+
+    assert values("orders", "east") == ["first", "second", "third"]
+
+
+def test_promotion_keeps_whole_transactions_and_rejoin_saves_the_lost_records(clusters):
+    east, west = clusters
+    output_of("topic", "create", "debits", "credits", "--context", "east")
+    producer = Producer({"bootstrap.servers": east.bootstrap, "transactional.id": "bank", "log_level": 0})
+    producer.init_transactions(60)
+    for transfer in range(3):
+        producer.begin_transaction()
+        for _ in range(500):
+            producer.produce("debits", str(transfer))
+        producer.flush(60)
+        if transfer == 2:
+            wait_for_point("west")
+            next(iter(west.nodes.values())).stop()
+        producer.produce("credits", str(transfer))
+        producer.commit_transaction(60)
+    next(iter(east.nodes.values())).stop()
+    next(iter(west.nodes.values())).start()
+
+    assert "it returned to the consistent point of" in output_of("standby", "promote", "--force", "--context", "west", "--yes")
+    assert (Counter(values("debits", "west")), sorted(values("credits", "west"))) == ({"0": 500, "1": 500}, ["0", "1"])
+
+    next(iter(east.nodes.values())).start()
+    rejoined = json.loads(output_of("standby", "rejoin", "west", "--context", "east", "--yes", "-o", "json"))
+    assert {"debits", "credits"} <= {file["topic"] for file in rejoined["saved"]}
+    assert sorted(values("credits", "east")) == ["0", "1"]
+
+
+def test_copy_cannot_be_deleted_or_written(clusters):
+    deleted = run_line("odradek topic delete orders --yes --context west")
+    written = run_line("odradek produce orders --context west", b"stray\n")
+
+    assert [(ran.code, "read-only standby" in ran.err) for ran in (deleted, written)] == [(1, True)] * 2, (deleted, written)
+    assert values("orders", "west") == ["first"]
+
+
+def test_mirror_of_a_standby_copies_only_while_that_cluster_is_the_primary(clusters):
+    _, west = clusters
+
+    async def run(outside):
+        async with mirroring(Link(west, outside, "site", "outside", "orders").flow()) as flow:
+            await until(lambda: "is passive" in "".join(problems({"site": flow.metrics})))
+            assert json.loads(f"[{await asyncio.to_thread(output_of, 'topic', 'list', '-o', 'json', '-b', outside.bootstrap)}]") == []
+            await asyncio.to_thread(output_of, "standby", "promote", "--context", "west", "--yes")
+            await until(lambda: flow.copied == 1)
+            await asyncio.to_thread(output_of, "standby", "rejoin", "west", "--context", "east", "--yes")
+            await asyncio.to_thread(output_of, "standby", "promote", "--context", "east", "--yes")
+            await until(lambda: flow.metrics.passive_reason)
+
+    with Kafka(SETTINGS) as outside:
+        asyncio.run(run(outside))
+        eventually(lambda: [record.value for record in outside.topic("orders").records()], [b"first"])
