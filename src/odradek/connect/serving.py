@@ -70,6 +70,7 @@ from odradek.connect.worker.publishing import Publisher
 from odradek.connect.worker.recent_logs import RecentLogs
 from odradek.connect.worker.status_writer import StatusWriter
 from odradek.connect.worker.worker import Worker
+from odradek.protocol.standby import StandbyStatus
 from odradek.web.access.caller import Need
 from odradek.web.access.settings import AccessSettings, open_access
 from odradek.web.application import JsonApplication, Reply, json_route
@@ -96,7 +97,7 @@ class WorkerPlan:
     access: AccessSettings = field(default_factory=AccessSettings)
     # Verifies the other workers. None trusts the system's CAs.
     peer_tls: ssl.SSLContext | None = None
-    has_standby: Callable[[], bool] = bool
+    standby_status: Callable[[], StandbyStatus | None] = lambda: None
 
 
 @final
@@ -253,7 +254,9 @@ async def _assembled(
         )
         fencing = Fencing(connectors, settings, client)
         publish = Publisher(connectors).publish
-        worker = Worker(settings, config, providers, catalog, store, membership, statuses, publish, fencing.fence, rights, plan.has_standby)
+        worker = Worker(
+            settings, config, providers, catalog, store, membership, statuses, publish, fencing.fence, rights, plan.standby_status
+        )
         offsets = ConnectorOffsets(connectors, client, settings)
         topics = store if isinstance(store, TopicStore) else None
 

@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
+from functools import partial
 from itertools import chain
 from socket import gethostname
 from typing import Final, final
@@ -13,7 +14,7 @@ from typing import Final, final
 from starlette.requests import Request
 from starlette.routing import Route
 
-from odradek.client.services.cluster_role import PASSIVE
+from odradek.client.services.cluster_role import PASSIVE, ClusterRole
 from odradek.client.services.core.usage import USAGE_PATH
 from odradek.registry.context_prefix import without_context_prefix
 from odradek.registry.core.election import Identity
@@ -40,9 +41,11 @@ from odradek.web.access.caller import Need
 from odradek.web.access.settings import AccessSettings, open_access
 from odradek.web.application import JsonApplication, json_route
 from odradek.web.host import HostSettings, caller_of, hosting
+from odradek.web.metrics import PATH as METRICS_PATH
 from odradek.web.metrics import HttpMetrics
 from odradek.web.negotiation import JSON_TYPE, MediaTypes
-from odradek.web.passive import without_audit_topic
+from odradek.web.passive import RETRY_AFTER, without_audit_topic
+from odradek.web.refusal import HttpRefusal
 from odradek.web.serving import Served
 from odradek.web.timed_work import TimedWork
 from odradek.web.usage import member_use, state_use, usage_response
@@ -65,10 +68,8 @@ class RegistrySettings:
 
 
 @asynccontextmanager
-async def serving_registry(
-    settings: RegistrySettings, parse: Parse, passive_notice: Callable[[], str] | None = None
-) -> AsyncIterator[Served]:
-    """Serve a registry for the duration of the `async with` block. With `passive_notice`, it rejects writes with that text.
+async def serving_registry(settings: RegistrySettings, parse: Parse, passive_role: ClusterRole | None = None) -> AsyncIterator[Served]:
+    """Serve a registry for the duration of the `async with` block. With `passive_role`, it only reads.
 
     Raises:
         StartRefused: the address or the topic is unusable.
@@ -76,7 +77,8 @@ async def serving_registry(
     state = State()
     work = TimedWork(settings.check_timeout_s)
     client = {**settings.topic.client, "bootstrap.servers": settings.topic.bootstrap}
-    is_passive = passive_notice is not None
+    is_passive = passive_role is not None
+    passive_notice = None if passive_role is None else partial(passive_role.notice, "schema registry")
     access_settings = without_audit_topic(settings.access) if is_passive else settings.access
     try:
         async with (
@@ -92,7 +94,7 @@ async def serving_registry(
             metrics = HttpMetrics(PREFIX, lambda: chain(families(state, leadership), passive if is_passive else topic.health.families()))
             problems = topic.health.problems if passive_notice is None else lambda: [passive_notice()]
             sharing = Sharing(state, SchemaUsage(topic.admin))
-            answering = application(registry, sharing, settings, topic.cluster_id, metrics, problems, callers)
+            answering = application(registry, sharing, settings, topic.cluster_id, metrics, problems, callers, passive_role)
             async with hosting(answering, settings.host, callers, fast_path=answering.at_once) as served:
                 identity = _identity(served, settings.election, settings.topic.topic)
                 async with topic.group_access(settings.election.group, identity.url) as access:
@@ -145,10 +147,15 @@ def application(
     metrics: HttpMetrics,
     problems: Callable[[], Sequence[str]],
     access: Access,
+    passive_role: ClusterRole | None = None,
 ) -> JsonApplication:
     """Build the HTTP application of a registry."""
 
     def prepare(request: Request) -> None:
+        if passive_role is not None and not passive_role.is_readable and request.scope["path"] != METRICS_PATH:
+            raise HttpRefusal(
+                503, "This schema registry is passive, and its standby cluster has no consistent point yet", headers=RETRY_AFTER
+            )
         check_topic(request, settings.topic.topic)
         request.state.sharing = sharing
 

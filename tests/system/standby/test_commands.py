@@ -2,17 +2,21 @@
 
 import asyncio
 import json
+import signal
 from collections import Counter
 from contextlib import ExitStack
 
 import pytest
 from confluent_kafka import Producer
 
+from odradek.client.services.cluster_role import is_lossless_between
 from odradek.mirror.metrics import problems
+from odradek.protocol.standby import StandbyStatus
 from odradek.testing import Kafka
 from tests.mirror.identical import Link
 from tests.mirror.mirrored import SMALL, mirroring
 from tests.support.polling import eventually, until
+from tests.support.regions import Process, odradek
 from tests.support.shell_line import output_of, run_line
 
 SETTINGS = SMALL | {"odradek.standby.point.interval.ms": 50}
@@ -82,20 +86,44 @@ def test_rejoin_rejects_an_unrelated_cluster(clusters):
     assert (ran.code, status("east")["role"], values("orders", "east")) == (1, "primary", ["first"]), ran
 
 
-def test_planned_switch_that_timed_out_can_be_repeated_and_cancelled(clusters):
+def test_planned_switch_that_times_out_is_cancelled_and_can_be_repeated(clusters):
     east, _ = clusters
     (node,) = east.nodes.values()
     node.stop()
-    for _ in range(2):
-        ran = run_line("odradek standby promote --context west --yes --timeout 500ms")
-        assert (ran.code, "--cancel" in ran.err, status("west")["request"]) == (124, True, "planned"), ran
-    assert run_line("odradek standby promote --context west --cancel --yes --timeout 500ms").code == 124
+    ran = run_line("odradek standby promote --context west --yes --timeout 2")
+    assert (ran.code, "the switch is cancelled" in ran.err, status("west")["request"]) == (124, True, "cancel"), ran
 
     node.start()
     assert run_line("odradek standby promote --context west --cancel --yes --timeout 90").out.endswith("stays a standby\n")
     east.topic("orders").send("second")
-    wait_for_point("west")
+    output_of("standby", "promote", "--context", "west", "--yes")
     assert values("orders", "west") == ["first", "second"]
+
+
+def test_interrupted_switch_is_cancelled_and_a_forced_promotion_still_works(clusters, tmp_path):
+    east, _ = clusters
+    next(iter(east.nodes.values())).stop()
+    command = Process(tmp_path, "promote", odradek("standby", "promote", "--context", "west", "--yes", "--timeout", "10m"))
+    try:
+        eventually(lambda: status("west")["request"], "planned")
+        command.send(signal.SIGINT)
+        eventually(lambda: command.is_running, False)
+    finally:
+        command.kill()
+
+    assert ("the switch is cancelled" in command.output(), status("west")["request"]) == (True, "cancel")
+    output_of("standby", "promote", "--force", "--context", "west", "--yes")
+    assert values("orders", "west") == ["first"]
+
+
+def test_only_planned_switches_are_lossless():
+    loss, switch = 60_000_000, 60_001_000
+    planned = StandbyStatus(cluster_id="west", role="primary", generation=switch, loss_generation=loss, was_planned=True)
+
+    assert is_lossless_between(planned, loss, switch)
+    assert not is_lossless_between(planned, 7, switch)
+    assert not is_lossless_between(planned, loss, switch + 1_000)
+    assert not is_lossless_between(None, loss, switch)
 
 
 def test_failback_adds_only_the_new_records(clusters):

@@ -73,6 +73,7 @@ def test_services_are_passive_on_a_standby_and_follow_a_planned_switch(tmp_path)
         eventually(outbox.read_text, "first\nsecond\n")
         west.run("schema", "register", "email.avsc", "--subject", "other")
         assert ["restarting it" in region.process.output() for region in (east, west)] == [False, False]
+        assert "Kafka was restored" not in west.process.output()
 
 
 @pytest.mark.sampled(2)

@@ -131,7 +131,7 @@ async def _serve(plan: WorkerPlan, files: list[ConnectorFile], on_serving: Calla
     async def active(wait: Wait) -> None:
         # As in the registry: objects created at startup are long-lived, so the garbage collector need not scan them.
         gc.disable()
-        async with serving_worker(replace(plan, has_standby=lambda: role.has_standby), Catalog.installed()) as worker:
+        async with serving_worker(replace(plan, standby_status=lambda: role.status), Catalog.installed()) as worker:
             gc.freeze()
             gc.set_threshold(YOUNG_OBJECTS, *gc.get_threshold()[1:])
             gc.enable()

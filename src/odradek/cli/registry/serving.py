@@ -76,14 +76,14 @@ async def _serve(settings: RegistrySettings, on_serving: Callable[[str], None] |
         else:
             on_serving(served.url)
 
-    async def serve(passive_notice: Callable[[], str] | None, wait: Wait) -> None:
+    async def serve(passive_role: ClusterRole | None, wait: Wait) -> None:
         # Most objects created at startup are long-lived, so the garbage collector would only rescan them, now and later.
         gc.disable()
-        async with serving_registry(settings, parse, passive_notice) as served:
+        async with serving_registry(settings, parse, passive_role) as served:
             gc.freeze()
             gc.enable()
             announce(served)
             await wait()
 
     async with ClusterRole({**topic.client, "bootstrap.servers": topic.bootstrap}) as role:
-        await serve_by_role("registry", role, active=partial(serve, None), passive=partial(serve, lambda: role.notice("schema registry")))
+        await serve_by_role("registry", role, active=partial(serve, None), passive=partial(serve, role))

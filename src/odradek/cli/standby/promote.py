@@ -1,12 +1,15 @@
 """`odradek standby promote`: makes a standby the primary.
 
-The cluster stores the request and carries it out. This command only shows the progress, so it can be interrupted and repeated.
+The cluster stores the request and carries it out, so the command can be repeated. A planned switch keeps the primary read-only, so the
+command cancels it when it fails or is interrupted.
 """
 
 from __future__ import annotations
 
 import argparse
+import asyncio
 import json
+import sys
 from typing import Final
 
 from odradek.base.units import age_text, time_text
@@ -17,12 +20,11 @@ from odradek.cli.standby.role import required_status, wait_for
 from odradek.cli.standby.status import halted
 from odradek.cli.standby.status_text import is_predecessor_running, peer_text
 from odradek.client.admin.admin_client import AdminClient
+from odradek.client.errors import ClientError
 from odradek.protocol.standby import StandbyStatus
 
-_PLANNED_HELP: Final = (
-    "the switch continues, and the primary may be read-only. Repeat the command to wait, or add --cancel to resume the primary's writes, "
-    "or --force if the primary is lost"
-)
+_PLANNED_HELP: Final = "repeat the command, perhaps with a longer --timeout. If the primary is lost, add --force"
+_CANCEL_HELP: Final = "the standby keeps trying. `odradek standby promote --force` makes either cluster accept writes without the other"
 _FORCED_HELP: Final = "the promotion continues. Repeat the command to wait, and check `odradek cluster status`"
 
 
@@ -54,6 +56,21 @@ async def _promote(admin: AdminClient, options: argparse.Namespace) -> Report:
         return Report(notes=[plan, "dry run: nothing was changed"])
     if not is_wanted(options, f"{plan}\nPromote this cluster?"):
         return not_wanted()
+    if before.request == "cancel" and not is_forced:
+        await _until_cancelled(admin, options.timeout)
+    try:
+        after = await _carry_out(admin, options)
+    except (CommandFailed, asyncio.CancelledError):
+        if not is_forced:
+            await _abandon_switch(admin)
+        raise
+    if before.role == "stopped" and options.output != JSON:
+        return Report([f"cluster {after.cluster_id} accepts writes again"])
+    return _outcome(after, options)
+
+
+async def _carry_out(admin: AdminClient, options: argparse.Namespace) -> StandbyStatus:
+    is_forced = options.force or options.detach
     await admin.standby.promote(force=is_forced, detach=options.detach, allow_inconsistent=options.allow_inconsistent)
     has_started = False
 
@@ -61,17 +78,29 @@ async def _promote(admin: AdminClient, options: argparse.Namespace) -> Report:
         nonlocal has_started
         if status.role == "standby":
             if status.is_halted and status.request != "forced":
-                raise CommandFailed("the planned switch cannot finish", why=status.problem, help_line="add --cancel, or --force")
+                raise CommandFailed("the planned switch cannot finish", why=status.problem, help_line="add --force to return to the point")
             if status.request == "cancel" or (has_started and not status.request):
                 raise CommandFailed("the promotion was cancelled", why=status.problem or None)
             has_started |= bool(status.request)
         return status.accepts_writes
 
     help_line = _FORCED_HELP if is_forced else _PLANNED_HELP
-    after = await wait_for(admin, is_done, _step, stall_ms=options.timeout, unfinished_help=help_line)
-    if before.role == "stopped" and options.output != JSON:
-        return Report([f"cluster {after.cluster_id} accepts writes again"])
-    return _outcome(after, options)
+    return await wait_for(admin, is_done, _step, stall_ms=options.timeout, unfinished_help=help_line)
+
+
+async def _abandon_switch(admin: AdminClient) -> None:
+    try:
+        # Another operator may have forced the promotion meanwhile.
+        if (await required_status(admin)).request == "planned":
+            await admin.standby.cancel_promotion()
+            print("the switch is cancelled; the primary accepts writes as soon as the standby has reached it", file=sys.stderr)
+    except ClientError as error:
+        print(f"the switch could not be cancelled, so check `odradek standby status`: {error}", file=sys.stderr)
+
+
+async def _until_cancelled(admin: AdminClient, stall_ms: int) -> StandbyStatus:
+    step = "resuming the primary's writes"
+    return await wait_for(admin, lambda status: not status.request, lambda _: step, stall_ms=stall_ms, unfinished_help=_CANCEL_HELP)
 
 
 def _plan(status: StandbyStatus, options: argparse.Namespace) -> str:
@@ -138,10 +167,7 @@ async def _cancel(admin: AdminClient, options: argparse.Namespace) -> Report:
     if not is_wanted(options, "Cancel the switch, and resume the primary's writes?"):
         return not_wanted()
     await admin.standby.cancel_promotion()
-    help_line = "the standby keeps trying. If it cannot reach the primary, run `odradek standby promote --force` there"
-    status = await wait_for(
-        admin, lambda now: not now.request, lambda _: "resuming the primary's writes", stall_ms=options.timeout, unfinished_help=help_line
-    )
+    status = await _until_cancelled(admin, options.timeout)
     if options.output == JSON:
         return Report([json.dumps(status.to_json(), ensure_ascii=False)])
     return Report([f"cluster {status.cluster_id} stays a standby"])

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import sys
 import time
 from collections.abc import Callable
 from typing import Final
@@ -37,7 +36,7 @@ async def wait_for(
     stall_ms: int,
     unfinished_help: str,
 ) -> StandbyStatus:
-    """Show the progress until `is_done`, which may raise CommandFailed. The cluster continues if this is interrupted.
+    """Show the progress until `is_done`, which may raise CommandFailed.
 
     Raises:
         CommandFailed: the step that `step_of` describes has not changed for `stall_ms`.
@@ -64,9 +63,5 @@ async def wait_for(
             elapsed = duration_text(int((time.monotonic() - started_s) * 1_000))
             line.show(f"{step}, {elapsed}" + (f": {problem}" if problem else ""))
             await asyncio.sleep(POLL_S)
-    except asyncio.CancelledError:
-        line.clear()
-        print(f"interrupted; {unfinished_help}", file=sys.stderr)
-        raise
     finally:
         line.clear()

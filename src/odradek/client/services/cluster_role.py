@@ -15,6 +15,7 @@ from collections.abc import Mapping
 from typing import Final, Self, final
 
 from odradek.base.prometheus import Metric
+from odradek.base.restored_history import is_restored_between
 from odradek.client.admin.admin import Admin
 from odradek.client.errors import BrokerError, ClientError, UnsupportedByBroker
 from odradek.config.client.security_settings import SECURITY_SETTINGS
@@ -29,6 +30,17 @@ INTERVAL_S: Final = 5.0
 # A rolling upgrade can add the support, but Apache Kafka logs an error for each query.
 INTERVAL_UNSUPPORTED_S: Final = 3_600.0
 REQUEST_S_MAX: Final = 5.0
+
+
+def has_standby(status: StandbyStatus | None) -> bool:
+    return status is not None and bool(status.standbys)
+
+
+def is_lossless_between(status: StandbyStatus | None, earlier_epoch: int, later_epoch: int) -> bool:
+    """Whether only planned switches lie between two leader epochs. An outdated status cannot vouch for a later history."""
+    if status is None or not status.was_planned:
+        return False
+    return earlier_epoch >= status.loss_generation and not is_restored_between(status.generation, later_epoch)
 
 
 @final
@@ -60,12 +72,18 @@ class ClusterRole:
         await self._admin.close()
 
     @property
+    def status(self) -> StandbyStatus | None:
+        """The last known status. Any thread may read it."""
+        return self._status
+
+    @property
     def is_passive(self) -> bool:
         return self._status is not None and not self._status.accepts_writes
 
     @property
-    def has_standby(self) -> bool:
-        return self._status is not None and bool(self._status.standbys)
+    def is_readable(self) -> bool:
+        """False on a standby without a consistent point, which shows every partition as empty."""
+        return self._status is None or self._status.role != "standby" or self._status.point_ms is not None
 
     @property
     def reason(self) -> str:
@@ -94,7 +112,7 @@ class ClusterRole:
             return
         if status is not None:
             self._status = status
-            self._interval_s = INTERVAL_WITH_PEER_S if self.is_passive or self.has_standby else INTERVAL_S
+            self._interval_s = INTERVAL_WITH_PEER_S if self.is_passive or has_standby(status) else INTERVAL_S
             self._updated.set()
         elif self._status is None:
             self._interval_s = INTERVAL_UNSUPPORTED_S

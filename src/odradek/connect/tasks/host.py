@@ -17,6 +17,7 @@ from odradek.connect.core.source_offsets import Fields
 from odradek.connect.core.worker_settings import WorkerSettings
 from odradek.connect.plugin.catalog import ConnectorClass
 from odradek.connect.repair.state import TableRequest
+from odradek.protocol.standby import StandbyStatus
 from odradek.security.acl import AclOperation
 
 
@@ -40,8 +41,8 @@ class TaskPlan:
     has_offsets_in_kafka: bool = True
     has_former_defaults: bool = False
     providers: ConfigProviders = field(default_factory=ConfigProviders)
-    # Whether a standby follows the cluster now. Its promotion can rewind the stored offsets.
-    has_standby: Callable[[], bool] = bool
+    # Returns the cluster's last known role, if it reports one.
+    standby_status: Callable[[], StandbyStatus | None] = lambda: None
 
     def resolved(self) -> TaskPlan:
         """Return the plan with its former defaults, and with provider references resolved. Raises SettingError if one cannot be."""

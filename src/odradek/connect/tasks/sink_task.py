@@ -28,6 +28,7 @@ from odradek.client.consumer.newest_records import newest_records
 from odradek.client.errors import ClientError
 from odradek.client.history.core.divergence import LogDiverged
 from odradek.client.history.core.position import LogPosition
+from odradek.client.services.cluster_role import is_lossless_between
 from odradek.config.client.consumer_settings import FETCH_MAX_WAIT_MS
 from odradek.connect.core.connector_settings import SinkSettings
 from odradek.connect.core.error_handling import FILTERED, Failure, Stage
@@ -264,7 +265,8 @@ class SinkTask:
                 continue
             del self._starts[partition]
             # Release 0.2.0 committed no leader epoch.
-            if is_restored_between(start.leader_epoch or 0, epoch):
+            start_epoch = start.leader_epoch or 0
+            if is_restored_between(start_epoch, epoch) and not is_lossless_between(self._plan.standby_status(), start_epoch, epoch):
                 self._differences.report(Difference.REPLACED_TOPIC, partition.topic)
                 log.warning(
                     "Kafka was restored after a sink's last commit, so its target may have records that Kafka has lost",

@@ -38,6 +38,7 @@ from odradek.connect.worker.connector_runs import ConnectorRuns
 from odradek.connect.worker.log_levels import LogLevels
 from odradek.connect.worker.membership import Membership
 from odradek.connect.worker.status_writer import StatusWriter
+from odradek.protocol.standby import StandbyStatus
 from odradek.security.acl import AclOperation
 
 log = logging.getLogger("odradek.connect")
@@ -63,7 +64,7 @@ class Worker:
         publish: Publish,
         fence: Callable[[str], Awaitable[None]],
         rights: Rights,
-        has_standby: Callable[[], bool] = bool,
+        standby_status: Callable[[], StandbyStatus | None],
     ) -> None:
         """`fence` returns when a connector's previous tasks can no longer write."""
         self.membership = membership
@@ -75,7 +76,7 @@ class Worker:
         self._store = store
         self._statuses = statuses
         self._fence = fence
-        self._has_standby = has_standby
+        self._standby_status = standby_status
         self._changed = asyncio.Event()
         self._tasks: dict[TaskId, TaskThread] = {}
         # A task stays in `_tasks` until it has stopped, so the group does not reassign it earlier.
@@ -228,7 +229,7 @@ class Worker:
             has_offsets_in_kafka=not isinstance(self._store, MemoryStore),
             has_former_defaults=task.connector in configs.has_former_defaults,
             providers=self._providers,
-            has_standby=self._has_standby,
+            standby_status=self._standby_status,
         )
         is_paused = configs.target(task.connector) is TargetState.PAUSED
         self._tasks[task] = TaskThread(plan, self, rights, is_paused=is_paused)
