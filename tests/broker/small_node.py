@@ -138,6 +138,7 @@ class SmallNode:
         self.remote_times: RemoteTimes | None = None
         self.auto_topics = AutoTopicCreation(self.settings, self.metadata, NoController())
         self.access: Access | None = None
+        self.standby = None
         self.telemetry = ClientTelemetry()
         self.mutations = MutationQuotas(self.settings, self.clock)
         self.replay(

@@ -142,7 +142,7 @@ def warnings_about(image: MetadataImage, snapshot: Snapshot, own: OwnCluster) ->
     if primary.acls.entries and not own.has_authorizer:
         warnings.append("the primary has ACLs, but this cluster has no authorizer and does not enforce them")
     behind = [name for name in _COORDINATOR_FEATURES if primary.features.level(name) > image.features.level(name)]
-    warnings += [f"the primary has {name}={primary.features.level(name)}; raise it here with `odradek feature upgrade`" for name in behind]
+    warnings += [f"the primary has {name}={primary.features.level(name)}; raise it here with `odradek feature set`" for name in behind]
     return tuple(warnings)
 
 

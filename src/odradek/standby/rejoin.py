@@ -34,10 +34,14 @@ def undecided(image: MetadataImage, progress: Progress, snapshot: Snapshot) -> l
 def needs_clearing(image: MetadataImage, progress: Progress, snapshot: Snapshot, key: PartitionKey) -> bool | None:
     """Whether truncation would leave a log that lacks records of the primary's. None until the necessary replicas have reported."""
     leader, current, fork = progress.leaders[key], snapshot.point_of(key), point_of(image, *key)
-    if current is None or leader.end_offset == 0:
+    if current is None:
         return False
-    # Both clusters may have added a partition after the fork, and used the same leader epochs in it.
-    if fork is None or leader.start_offset > current.start:
+    # Both clusters have added this partition after the fork, so their leader epochs in it are unrelated.
+    if fork is None:
+        return True
+    if leader.end_offset == 0:
+        return False
+    if leader.start_offset > current.start:
         return True
     if leader.active_segment_offset == NOT_COMPACTED:
         return False

@@ -405,3 +405,29 @@ def test_hold_ends_after_its_limit_when_it_is_never_released():
         assert await query(standby.RELEASE) == {"readings": None}
 
     pair.run(scenario)
+
+
+def test_standby_uses_several_connections_while_responses_are_large():
+    pair = Pair()
+    partitions = [TopicPartition("orders", index) for index in range(4)]
+
+    def fetchers_count() -> int:
+        # One more task assigns their partitions.
+        return sum(task.get_name() == "standby copies" for task in asyncio.all_tasks()) - 1
+
+    async def scenario():
+        await pair.east.start()
+        await create_all(pair.east, {"orders": NewTopic(len(partitions))})
+        for partition in partitions:
+            await write(pair.east, "a" * 300_000, partition=partition)
+        await pair.west.start()
+        await pair.west.catch_up()
+        assert fetchers_count() == len(partitions)
+        for partition in partitions:
+            await write(pair.east, "b", partition=partition)
+        await asyncio.sleep(62)
+
+        assert fetchers_count() == 1
+        await check_equal(pair.east, pair.west)
+
+    pair.run(scenario)

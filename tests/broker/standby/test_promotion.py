@@ -311,6 +311,29 @@ def test_rejoin_replaces_the_partitions_that_were_added_after_the_fork(new_count
     pair.run(scenario)
 
 
+def test_rejoin_copies_a_new_partition_whose_empty_log_has_a_later_epoch_than_the_primary():
+    pair = Pair()
+    added = TopicPartition("orders", 1)
+
+    async def scenario():
+        await pair.start()
+        pair.separate()
+        await promote(pair.west, force=True)
+        for region in (pair.east, pair.west):
+            async with region.admin() as admin:
+                (await admin.add_partitions({"orders": 2})).all()
+        await pair.east.stop()
+        await pair.east.start()
+        await write(pair.west, "new", partition=added)
+        pair.connect()
+        await pair.east.follow(pair.west)
+        await pair.east.catch_up()
+
+        assert await values_in(pair.east, added) == ["new"]
+
+    pair.run(scenario)
+
+
 def test_rejoin_saves_the_divergent_records_that_are_only_in_the_remote_store():
     pair = Pair(tiered=(True, False))
 

@@ -21,15 +21,17 @@ from odradek.base.identifiers import TopicPartition
 from odradek.metadata.standby_state import PRIMARY, STOPPED
 from odradek.protocol import standby
 from tests.simulator.checkers.history import BrokenPromise
+from tests.simulator.checkers.replica_checks import check_replicas
 from tests.simulator.machine.disk import CrashKind
 from tests.simulator.machine.links import both_ways
+from tests.simulator.machine.node import SimulatedNode
 from tests.simulator.machine.trace import LINES_KEPT_DEFAULT
 from tests.simulator.machine.world import World
 from tests.simulator.record_simulation import Outcome, run_scenario
 from tests.simulator.standby import checks
 from tests.simulator.standby.faults import Faults
 from tests.simulator.standby.region import PATIENCE_S, PAUSE_S, Region, StoredRecord
-from tests.simulator.standby.workload import DEBITS, ORDERS, Workload, create_topics
+from tests.simulator.standby.workload import CREDITS, DEBITS, ORDERS, Workload, create_topics
 
 SECONDS_DEFAULT: Final = 4
 ENDING_S_MAX: Final = 900
@@ -229,4 +231,15 @@ class _Run:
         await self._standby.catch_up()
         self.counts["points"] += self._witness.check(workload.steps)
         await checks.check_equal(primary, self._standby)
+        for partition in (DEBITS, CREDITS):
+            check_replicas(
+                [*_holders(primary, partition), *_holders(self._standby, partition)],
+                *partition,
+                end_offset=(await primary.ends(partition))[2],
+            )
         self.counts["steps"] += steps_count
+
+
+def _holders(region: Region, partition: TopicPartition) -> list[SimulatedNode]:
+    """The nodes in the partition's ISR."""
+    return [region.nodes[node_id - 1] for node_id in region.image.topics.partition(*partition).isr]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from functools import partial
 from typing import Final, final
 
 from odradek.base.error_codes import ErrorCode
@@ -31,6 +32,10 @@ CHECK_INTERVAL_S: Final = 1.0
 LOOKUP_MS_MIN: Final = 200
 # A leader that has vanished causes no failure until its fetch times out.
 LOOKUP_MS_MAX: Final = 5_000
+# TCP's window limits one connection over a long distance. After a large response, a broker's partitions are spread over this many
+# connections for a while. The number is prime, because a broker's partition indexes have the number of brokers as their stride.
+CONNECTIONS_MAX: Final = 7
+SPREAD_MS: Final = 60_000
 
 
 @final
@@ -47,7 +52,9 @@ class Copies:
         # The link and the lease with which the copies were started, or None while nothing is fetched.
         self._terms: tuple[str, str] | None = None
         self._client: PrimaryClient | None = None
-        self._fetchers: dict[Address, tuple[PrimaryFetcher, asyncio.Task[None]]] = {}
+        # By address and connection number.
+        self._fetchers: dict[tuple[Address, int], tuple[PrimaryFetcher, asyncio.Task[None]]] = {}
+        self._spread_until_ms: dict[Address, int] = {}
         # The address and epoch of each partition's leader in the primary.
         self._leaders: dict[PartitionKey, tuple[Address, int]] = {}
         self._looked_up_ms = -LOOKUP_MS_MAX
@@ -162,7 +169,9 @@ class Copies:
         client = self._client
         if client is None:
             return
-        assigned: dict[Address, dict[PartitionKey, tuple[PartitionCopy, int]]] = {}
+        now_ms = self._parts.clock.monotonic_ms()
+        self._spread_until_ms = {address: until_ms for address, until_ms in self._spread_until_ms.items() if until_ms > now_ms}
+        assigned: dict[tuple[Address, int], dict[PartitionKey, tuple[PartitionCopy, int]]] = {}
         for copy in self._copies.values():
             leader = self._leaders.get(copy.key)
             # A deposed leader lacks the later epochs, and would make this log appear to have diverged.
@@ -170,14 +179,23 @@ class Copies:
                 copy.error = copy.error or "it has no leader in the primary"
                 self._is_outdated = True
             else:
-                assigned.setdefault(leader[0], {})[copy.key] = (copy, leader[1])
-        for address in [address for address in self._fetchers if address not in assigned]:
-            self._fetchers.pop(address)[1].cancel()
-        for address, copies in assigned.items():
-            if address not in self._fetchers:
-                fetcher = PrimaryFetcher(self._parts, client, address, self._on_fetch_failure)
-                self._fetchers[address] = (fetcher, self._parts.tasks.keep(fetcher.run, name="standby copies"))
-            self._fetchers[address][0].assign(copies)
+                address, leader_epoch = leader
+                number = (copy.key[0][0] + copy.key[1]) % CONNECTIONS_MAX if address in self._spread_until_ms else 0
+                assigned.setdefault((address, number), {})[copy.key] = (copy, leader_epoch)
+        for connection in [connection for connection in self._fetchers if connection not in assigned]:
+            self._fetchers.pop(connection)[1].cancel()
+        for connection, copies in assigned.items():
+            if connection not in self._fetchers:
+                address = connection[0]
+                fetcher = PrimaryFetcher(self._parts, client, address, self._on_fetch_failure, partial(self._on_backlog, address))
+                self._fetchers[connection] = (fetcher, self._parts.tasks.keep(fetcher.run, name="standby copies"))
+            self._fetchers[connection][0].assign(copies)
+
+    def _on_backlog(self, address: Address) -> None:
+        was_spread = address in self._spread_until_ms
+        self._spread_until_ms[address] = self._parts.clock.monotonic_ms() + SPREAD_MS
+        if not was_spread:
+            self._assign()
 
     def _on_fetch_failure(self) -> None:
         self._is_outdated = True

@@ -1,4 +1,4 @@
-"""Fetches the partitions that one broker of the primary leads, in a fetch session (KIP-227).
+"""Fetches partitions that one broker of the primary leads, over one connection and in a fetch session (KIP-227).
 
 The requests are a consumer's, so they return only committed records, include tiered ones, and never affect the primary's ISR. They carry
 the log's last epoch as a follower's do, so the primary detects divergence.
@@ -23,9 +23,8 @@ from odradek.protocol.messages.list_offsets import ListOffsetsPartition, ListOff
 from odradek.replication.session_epochs import INITIAL_EPOCH, NO_SESSION, next_epoch
 from odradek.standby.snapshot import PartitionKey
 
-# One request is in flight, so these sizes divided by the round trip time limit the throughput.
-RESPONSE_BYTES_MAX: Final = 32 << 20
-PARTITION_BYTES_MAX: Final = 16 << 20
+# One request is in flight, so this size divided by the round trip time limits the throughput.
+RESPONSE_BYTES_MAX: Final = 16 << 20
 # A slow link gets smaller responses, down to this size, so that they arrive within the timeout.
 RESPONSE_BYTES_MIN: Final = 256 << 10
 WAIT_MS: Final = 250
@@ -52,13 +51,16 @@ _Sent = tuple[PartitionCopy, int, tuple[int, int]]
 
 @final
 class PrimaryFetcher:
-    """`on_failure` is called when the primary's leaders may have changed."""
+    """`on_failure` is called when the primary's leaders may have changed, and `on_backlog` after a large response."""
 
-    def __init__(self, parts: StandbyParts, client: PrimaryClient, address: Address, on_failure: Callable[[], None]) -> None:
+    def __init__(
+        self, parts: StandbyParts, client: PrimaryClient, address: Address, on_failure: Callable[[], None], on_backlog: Callable[[], None]
+    ) -> None:
         self._parts = parts
         self._client = client
         self._address = address
         self._on_failure = on_failure
+        self._on_backlog = on_backlog
         self._assigned: dict[PartitionKey, tuple[PartitionCopy, int]] = {}
         # What the primary's session has, and the partitions for which that may be out of date.
         self._sent: dict[PartitionKey, _Sent] = {}
@@ -86,6 +88,8 @@ class PrimaryFetcher:
                 await asyncio.sleep(RETRY_MS / 1000)
             elif size < BACKLOG_BYTES_MIN:
                 await asyncio.sleep(max(0, started_ms + INTERVAL_MS_MIN - clock.monotonic_ms()) / 1000)
+            else:
+                self._on_backlog()
 
     def _next_request(self, now_ms: int) -> FetchRequest | None:
         """None if there is nothing to fetch now."""
@@ -131,7 +135,7 @@ class PrimaryFetcher:
             current_leader_epoch=leader_epoch,
             fetch_offset=offset,
             last_fetched_epoch=last_epoch,
-            partition_max_bytes=PARTITION_BYTES_MAX,
+            partition_max_bytes=RESPONSE_BYTES_MAX,
         )
 
     async def _fetch(self, request: FetchRequest) -> int | None:
