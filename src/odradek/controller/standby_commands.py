@@ -79,7 +79,7 @@ class StandbyCommands:
             return deciders[command["op"]](command)
         except SettingError as error:
             raise RequestRefused(ErrorCode.INVALID_CONFIG, str(error)) from error
-        except (KeyError, TypeError, ValueError, AttributeError) as error:
+        except (KeyError, TypeError, ValueError, OverflowError, AttributeError) as error:
             raise RequestRefused(ErrorCode.INVALID_CONFIG, f"The standby command is malformed: {error!r}") from error
 
     def on_activation(self, link: StandbyLink) -> list[MetadataRecord]:

@@ -173,6 +173,23 @@ def test_planned_switch_that_cannot_finish_says_why_and_can_be_cancelled():
     pair.run(scenario)
 
 
+def test_planned_switch_does_not_stop_the_primary_while_the_standby_cannot_catch_up():
+    pair = Pair((3, 1))
+
+    async def scenario():
+        await pair.start(orders=NewTopic(1), single=NewTopic(assignments=[[3]]))
+        await pair.east.nodes[2].stop()
+        await pair.west.command(standby.PROMOTE)
+        await pair.west.until("report the cause", lambda status: "single-0" in status.problem)
+        await write(pair.east, "a")
+        await pair.east.start()
+        await pair.west.until("become the primary", lambda status: status.accepts_writes)
+
+        assert await values_in(pair.west) == ["a"]
+
+    pair.run(scenario)
+
+
 def test_replica_that_was_down_during_the_promotion_returns_to_the_point():
     pair = Pair((3, 3))
 

@@ -35,7 +35,7 @@ async def answer_query(node: Node, request: DescribeConfigsRequest, context: Req
         return standby.query_response(await _answer(node, standby.query_of(request), context))
     except RequestRefused as error:
         return standby.query_error(error)
-    except (KeyError, TypeError, ValueError) as error:
+    except (KeyError, TypeError, ValueError, OverflowError) as error:
         return standby.query_error(RequestRefused(ErrorCode.INVALID_CONFIG, f"The standby query is malformed: {error!r}"))
 
 

@@ -194,14 +194,15 @@ class RoleDriver:
         progress = Progress.from_json(reports, self._parts.image)
         if follower.recorded is not None and follower.recorded is not before:
             self._advanced_ms = self._parts.clock.monotonic_ms()
-            if self.term.request == stored.PLANNED:
+            if self.term.request == stored.PLANNED and follower.recorded.snapshot.final_switch == self.term.switch_number:
                 await self._commit(lambda image: promotion.begin(image, progress, self._parts.clock.now_ms(), is_planned=True))
         return progress
 
     async def _try_snapshot(self, progress: Progress) -> str:
         """Return why no snapshot was taken, or "" on success."""
         try:
-            if self.term.request == stored.PLANNED and not self._has_stopped_primary:
+            # The primary keeps its writes until a new point has shown that this standby can catch up.
+            if self.term.request == stored.PLANNED and self._follower.recorded is not None and not self._has_stopped_primary:
                 await self._command(standby.STOP, self._state.peer_id, switch=self.term.switch_number)
                 self._has_stopped_primary = True
             await self._take_snapshot(progress)
@@ -227,13 +228,13 @@ class RoleDriver:
             await self._commit(lambda image: follower.on_lease(image, snapshot, lease_id))
             log.info("following the primary", extra={"primary": snapshot.cluster_id})
             return
-        if self.term.request == stored.PLANNED and snapshot.final_switch != self.term.switch_number:
+        if self._has_stopped_primary and snapshot.final_switch != self.term.switch_number:
             raise NotFinal("the primary has not stopped, or has records that it cannot commit until its ISRs recover")
         await self._commit(lambda image: follower.on_snapshot(image, Candidate(snapshot, requested_ms, progress.tokens)))
         while await self._commit(follower.creation_records):
             pass
         await self._commit(follower.provisional_records)
-        if self.term.request != stored.PLANNED:
+        if not self._has_stopped_primary:
             await self._renew_lease(snapshot)
 
     async def _renew_lease(self, snapshot: Snapshot) -> None:
