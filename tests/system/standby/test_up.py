@@ -30,7 +30,7 @@ def produce(region, topic, text):
 def test_services_are_passive_on_a_standby_and_follow_a_planned_switch(tmp_path):
     outbox, metrics_port = tmp_path / "outbox.txt", free_port()
     sink = {"connector.class": "file-sink", "topics": "emails", "file": str(outbox), "key.converter": TEXT, "value.converter": TEXT}
-    (tmp_path / "mailer.json").write_text(json.dumps({"name": "mailer", "config": sink}))
+    (tmp_path / "mailer.json").write_text(json.dumps({"name": "mailer", "config": sink | {"tasks.isolation": "process"}}))
     (tmp_path / "email.avsc").write_text('"string"')
     (tmp_path / "folder").mkdir()
     (tmp_path / "folder/topics.yaml").write_text("topics:\n  emails: {partitions: 1}\n")

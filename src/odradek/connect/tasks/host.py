@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, Protocol, final
 
@@ -41,8 +41,6 @@ class TaskPlan:
     has_offsets_in_kafka: bool = True
     has_former_defaults: bool = False
     providers: ConfigProviders = field(default_factory=ConfigProviders)
-    # Returns the cluster's last known role, if it reports one.
-    standby_status: Callable[[], StandbyStatus | None] = lambda: None
 
     def resolved(self) -> TaskPlan:
         """Return the plan with its former defaults, and with provider references resolved. Raises SettingError if one cannot be."""
@@ -115,6 +113,10 @@ class Host(Protocol):
 
     async def table_requests(self) -> dict[str, TableRequest]:
         """The last requests to compare and to repair the connector's tables."""
+        ...
+
+    async def standby_status(self) -> StandbyStatus | None:
+        """The last known role of the worker's cluster, if it reports one."""
         ...
 
     async def fence(self) -> None:

@@ -35,6 +35,7 @@ from odradek.connect.repair.state import TableRequest
 from odradek.connect.tasks.host import Signals, TaskPlan
 from odradek.connect.tasks.process_messages import Answer, Call, End, Line, MemoryLimit, Told
 from odradek.connect.tasks.task_run import run_task
+from odradek.protocol.standby import StandbyStatus
 from odradek.security.acl import AclOperation
 
 
@@ -172,6 +173,9 @@ class _WorkerHost:
 
     async def table_requests(self) -> dict[str, TableRequest]:
         return dict(await self._asked("table_requests"))
+
+    async def standby_status(self) -> StandbyStatus | None:
+        return cast("StandbyStatus | None", await self._asked("standby_status"))
 
     async def fence(self) -> None:
         await self._asked("fence")

@@ -212,7 +212,7 @@ class SinkTask:
             except LogDiverged as divergence:
                 await self._resume_after(divergence)
                 continue
-            self._report_restores()
+            await self._report_restores()
             self._check_flushed()
             if records:
                 await self._write(records)
@@ -258,7 +258,7 @@ class SinkTask:
             self._stall.on_failure(error)
             await self._busy(self._signals.pause_s(error.retry_s or RETRY_S))
 
-    def _report_restores(self) -> None:
+    async def _report_restores(self) -> None:
         """A restore rewinds a stopped sink's offsets together with the log, so only the jump of the leader epoch reveals it."""
         for partition, start in list(self._starts.items()):
             if (epoch := self._history.leader_epoch(partition)) is None:
@@ -266,7 +266,7 @@ class SinkTask:
             del self._starts[partition]
             # Release 0.2.0 committed no leader epoch.
             start_epoch = start.leader_epoch or 0
-            if is_restored_between(start_epoch, epoch) and not is_lossless_between(self._plan.standby_status(), start_epoch, epoch):
+            if is_restored_between(start_epoch, epoch) and not is_lossless_between(await self._host.standby_status(), start_epoch, epoch):
                 self._differences.report(Difference.REPLACED_TOPIC, partition.topic)
                 log.warning(
                     "Kafka was restored after a sink's last commit, so its target may have records that Kafka has lost",

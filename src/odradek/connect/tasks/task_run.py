@@ -16,7 +16,6 @@ from odradek.client.admin.admin_client import wall_clock_ms
 from odradek.client.errors import Fenced
 from odradek.client.history.fencing import is_fenced_by_restore
 from odradek.client.history.source_groups.writer import GroupWriter
-from odradek.client.services.cluster_role import has_standby
 from odradek.connect.connectors.cdc.record_format import CdcSource
 from odradek.connect.connectors.cdc.transactions import transaction_topic
 from odradek.connect.core.connector_settings import SinkSettings, SourceSettings
@@ -126,7 +125,7 @@ async def _run_source(
     try:
         if isinstance(instance, CdcSource):
             instance.confirm_offsets = partial(handover.confirm_offsets, plan, host)
-            instance.has_standby = lambda: has_standby(plan.standby_status())
+            instance.standby_status = host.standby_status
             async with Admin(settings=plan.client.admin()) as admin:
                 groups = GroupWriter(admin, str(plan.id), partial(host.topic_problem, AclOperation.WRITE))
                 await _run_cdc_source(plan, instance, source, outlet, creation, writing, host, signals, groups)

@@ -26,6 +26,7 @@ from odradek.connect.store.errors import StoreFailed
 from odradek.connect.tasks.host import Signals, TaskPlan
 from odradek.connect.tasks.task_process import run_in_process
 from odradek.connect.tasks.task_run import run_task
+from odradek.protocol.standby import StandbyStatus
 from odradek.security.acl import AclOperation
 
 log = logging.getLogger("odradek.connect")
@@ -56,6 +57,8 @@ class Owner(Protocol):
     async def topic_problem(self, thread: TaskThread, operation: AclOperation, topic: str) -> str: ...
 
     async def table_requests(self, connector: str) -> dict[str, TableRequest]: ...
+
+    async def standby_status(self) -> StandbyStatus | None: ...
 
     async def fence(self, connector: str) -> None: ...
 
@@ -182,6 +185,9 @@ class TaskThread:
 
     async def table_requests(self) -> dict[str, TableRequest]:
         return await self._asked(lambda: self._owner.table_requests(self.id.connector))
+
+    async def standby_status(self) -> StandbyStatus | None:
+        return await self._asked(self._owner.standby_status)
 
     async def fence(self) -> None:
         """See `Host`."""

@@ -229,7 +229,6 @@ class Worker:
             has_offsets_in_kafka=not isinstance(self._store, MemoryStore),
             has_former_defaults=task.connector in configs.has_former_defaults,
             providers=self._providers,
-            standby_status=self._standby_status,
         )
         is_paused = configs.target(task.connector) is TargetState.PAUSED
         self._tasks[task] = TaskThread(plan, self, rights, is_paused=is_paused)
@@ -325,6 +324,9 @@ class Worker:
 
     async def table_requests(self, connector: str) -> dict[str, TableRequest]:
         return requests_of(self._store.state.offsets, connector)
+
+    async def standby_status(self) -> StandbyStatus | None:
+        return self._standby_status()
 
     async def owned_offsets(self, thread: TaskThread) -> dict[bytes, tuple[Fields, Fields]]:
         """Raises RetriableError, StoreFailed."""

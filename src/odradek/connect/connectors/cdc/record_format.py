@@ -16,6 +16,7 @@ from odradek.connect.connectors.cdc.settings import CdcSettings
 from odradek.connect.data.record import ConnectHeader, ConnectRecord
 from odradek.connect.data.schema import INT64, OPTIONAL_STRING, STRING, Schema, replace_schema, struct_of
 from odradek.connect.plugin.connector import RETAINED, SourceConnector, SourceOffset, SourcePartition
+from odradek.protocol.standby import StandbyStatus
 
 if TYPE_CHECKING:
     from odradek.connect.connectors.cdc.capture import Capture
@@ -42,8 +43,8 @@ class CdcSource(SourceConnector[S]):
     capture: Capture
     # The worker sets it. A source awaits it as soon as it has excluded its previous task. It raises PreviousTaskActive.
     confirm_offsets: Callable[[], Awaitable[None]] | None = None
-    # The worker sets it. It returns whether a standby follows the Kafka cluster, whose promotion can rewind the stored offsets.
-    has_standby: Callable[[], bool] = bool
+    # The worker sets it too. The promotion of the Kafka cluster's standby can rewind the stored offsets.
+    standby_status: Callable[[], Awaitable[StandbyStatus | None]] | None = None
 
     @classmethod
     def producer_defaults(cls, settings: S) -> Mapping[str, str]:

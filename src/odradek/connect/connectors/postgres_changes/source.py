@@ -22,6 +22,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, Final, TypeVar, final
 from odradek.base.errors import Misuse, SettingError
 from odradek.base.install_hint import install_command
 from odradek.base.json_value import JsonObject
+from odradek.client.services.cluster_role import has_standby
 from odradek.connect.connectors.cdc.gaps import HISTORY, Gap
 from odradek.connect.connectors.cdc.incremental import IncrementalSnapshot
 from odradek.connect.connectors.cdc.notifications import INITIAL, notify
@@ -180,6 +181,7 @@ class PostgresChanges(CdcSource[ChangesSettings]):
         self._partitions = Partitions(self._replication)
         self._rewrites = Rewrites(self._replication)
         self._omitted_fields: set[str] = set()
+        self._has_standby = False
         self._stored = StoredPositions()
         chunks = PostgresChunks(self.settings, self._tables, self._replication)
         self._incremental = IncrementalSnapshot(self.settings, self._tables.selection, chunks)
@@ -374,6 +376,7 @@ class PostgresChanges(CdcSource[ChangesSettings]):
     async def on_stored(self, offsets: Sequence[tuple[SourcePartition, SourceOffset]]) -> None:
         """Advance the slot past the changes that are stored in Kafka."""
         if offsets and offsets[-1][1].get(_EPOCH) == self._marks[_EPOCH]:
+            self._has_standby = self.standby_status is not None and has_standby(await self.standby_status())
             # The next offset catches up after an outage.
             with suppress(RetriableError):
                 await self._in_thread(partial(self._advance, resume_lsn(offsets[-1][1])))
@@ -388,7 +391,7 @@ class PostgresChanges(CdcSource[ChangesSettings]):
     def _confirm_stored(self) -> None:
         # A confirmation would move the slot of a restored server past the transactions that reveal the restore.
         if self._stream is not None and self._wal.replay.has_ended:
-            self._stream.confirm(self._stored.confirmable(time.monotonic(), has_standby=self.has_standby()))
+            self._stream.confirm(self._stored.confirmable(time.monotonic(), has_standby=self._has_standby))
 
     async def _in_thread(self, call: Callable[[], T]) -> T:
         def locked() -> T:
