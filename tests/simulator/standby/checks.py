@@ -151,7 +151,14 @@ async def check_equal(primary: Region, follower: Region) -> None:
             if configs.get("cleanup.policy") == "compact":
                 found = [sorted(latest_values(records).items()) for records in found]
             if found[0] != found[1]:
-                raise BrokenPromise(SAME_CONTENTS, f"{partition} differs in {sorted(set(found[0]) ^ set(found[1]), key=str)[:10]}")
+                raise BrokenPromise(
+                    SAME_CONTENTS,
+                    f"{partition} has {_only_in(*found)} only on the primary, and {_only_in(*found[::-1])} only on the standby",
+                )
+
+
+def _only_in(records: Sequence[object], others: Sequence[object]) -> list[object]:
+    return [record for record in records if record not in others][:10]
 
 
 def _described(image: MetadataImage) -> dict[str, tuple[bytes, int, dict[str, str]]]:

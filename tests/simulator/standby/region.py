@@ -249,11 +249,13 @@ class Region:
     def _is_compacted(self, partition: TopicPartition) -> bool:
         return self.image.configs.of_topic(partition.topic).get("cleanup.policy") == "compact"
 
-    async def read(self, partition: TopicPartition, first_offset: int | None = None) -> list[StoredRecord]:
+    async def read(self, partition: TopicPartition) -> list[StoredRecord]:
         """The committed records."""
 
         async def attempt(client: ClusterClient) -> list[StoredRecord]:
-            offset = await _list_offset(client, partition, EARLIEST_TIMESTAMP, 1) if first_offset is None else first_offset
+            offset = await _list_offset(client, partition, EARLIEST_TIMESTAMP, 1)
+            # Unlike a fetch, this fails while a new leader's high watermark is behind its predecessor's (KIP-207).
+            end_offset = await _list_offset(client, partition, LATEST_TIMESTAMP, 1)
             records: list[StoredRecord] = []
             while True:
                 fetch = FetchPartition(partition=partition.partition, fetch_offset=offset, partition_max_bytes=1 << 20)
@@ -264,13 +266,13 @@ class Region:
                 found = found_in(result, partition, offset)
                 committed = {record_offset for record_offset, _ in found.records}
                 records += [record for record in _records_in(result.records or b"") if record.offset in committed]
-                if found.next_position >= result.last_stable_offset:
+                if found.next_position >= end_offset:
                     return records
-                if found.next_position == offset and self._is_compacted(partition):
+                if found.next_position == offset and result.last_stable_offset >= end_offset and self._is_compacted(partition):
                     # Its last records are gone, which the checks will notice.
                     return records
                 if found.next_position == offset:
-                    raise NoResponse(f"nothing at offset {offset}, before the end {result.last_stable_offset}")
+                    raise NoResponse(f"nothing at offset {offset}, before the end {end_offset}")
                 offset = found.next_position
 
         return await self.retried(f"the records of {partition}", attempt)
