@@ -138,6 +138,25 @@ def test_topics_get_three_replicas_when_further_machines_join_a_standby(tmp_path
         assert others[1].run("consume", "orders", "-e") == "first\nsecond\n"
 
 
+@pytest.mark.sampled(2)
+@pytest.mark.timeout(600)
+def test_restored_backup_of_a_standby_is_promoted_without_stopping_the_primary(tmp_path):
+    with Region(tmp_path, "east") as east, Region(tmp_path, "west") as west, Region(tmp_path, "elsewhere") as elsewhere:
+        east.start()
+        produce(east, "orders", "first\n")
+        west.start("--standby-of", "east")
+        west.run("standby", "status", "--wait")
+        west.process.stop()
+        produce(east, "orders", "second\n")
+        output_of("storage", "restore", "west", "--data", "elsewhere", "--yes")
+        elsewhere.start()
+
+        assert "restored from a standby's backup" in run_line("odradek standby promote --yes --context elsewhere").err
+        promoted = json.loads(elsewhere.run("standby", "promote", "--force", "--yes", "-o", "json"))
+        assert (promoted["peer_servers"], elsewhere.run("consume", "orders", "-e")) == ("", "first\n")
+        produce(east, "orders", "third\n")
+
+
 def test_option_is_rejected_for_a_cluster_with_topics_and_for_an_unreachable_primary(tmp_path):
     with Region(tmp_path, "east") as east, Region(tmp_path, "west") as west:
         east.start()

@@ -14,6 +14,7 @@ from odradek.client.admin.broker_problems import broker_problems, responding_quo
 from odradek.client.admin.core.cluster_calls import ClusterListing, QuorumDescription
 from odradek.client.admin.core.config_calls import Resource
 from odradek.client.admin.requests import PROMPT_S_MAX, Questions
+from odradek.client.admin.standby import optional_status
 from odradek.client.connection.core.cluster import NO_LEADER, Cluster
 from odradek.client.errors import ClientError, Refused
 from odradek.config.resource_type import ResourceType
@@ -62,7 +63,11 @@ async def check_cluster(admin: AdminClient, listing: ClusterListing) -> AsyncIte
     missing = [factor async for factor in _check_factors(admin, listing, cluster.topics)]
     for finding in missing:
         yield finding
-    if not any(OFFSETS_TOPIC in finding.what for finding in missing):
+    status = await optional_status(Questions(admin.requester, PROMPT_S_MAX), min(cluster.brokers)) if cluster.brokers else None
+    if status is not None and not status.accepts_writes:
+        what = f"this cluster's role is {status.role}, so it rejects writes and has no group coordinators"
+        yield Finding(what, "connect applications to the primary; `odradek standby status` has the details", is_warning=True)
+    elif not any(OFFSETS_TOPIC in finding.what for finding in missing):
         yield await _check_group(admin, is_anything_seen=bool(cluster.topics))
     async for finding in _check_acls(admin):
         yield finding

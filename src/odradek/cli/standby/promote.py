@@ -153,7 +153,7 @@ def _outcome(status: StandbyStatus, options: argparse.Namespace) -> Report:
     notes = [f"warning: {warning}" for warning in status.warnings]
     if is_predecessor_running(status):
         notes.append(f"The old primary at {status.peer_servers} becomes read-only as soon as this cluster can reach it.")
-    if status.is_predecessor_stopped or is_predecessor_running(status):
+    if status.was_planned or status.is_predecessor_stopped or is_predecessor_running(status):
         notes.append("Next: restart the applications with this cluster's address, and run `odradek standby rejoin` for the old primary.")
     return Report([f"cluster {status.cluster_id} is the primary; {result}"], notes=notes)
 

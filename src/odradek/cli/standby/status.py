@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import json
+from typing import Final
 
 from odradek.cli.common.cluster_command import Report, add_cluster_arguments, add_watch_argument, look
 from odradek.cli.output.table import JSON
@@ -12,6 +13,8 @@ from odradek.cli.standby.role import required_status, wait_for
 from odradek.cli.standby.status_text import role_lines
 from odradek.client.admin.admin_client import AdminClient, wall_clock_ms
 from odradek.protocol.standby import StandbyStatus
+
+_HALTED: Final = "this standby has stopped following its primary"
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -26,7 +29,7 @@ def run(options: argparse.Namespace) -> int:
         if options.wait:
             status = await _newer_point(admin, status, options.timeout)
         lines = [json.dumps(status.to_json(), ensure_ascii=False)] if options.output == JSON else role_lines(status, wall_clock_ms())
-        return Report(lines, [halted(status)] if status.is_halted else [])
+        return Report(lines, [CommandFailed(_HALTED)] if status.is_halted else [])
 
     return look(options, report)
 
@@ -50,4 +53,4 @@ def copying_step(status: StandbyStatus) -> str:
 
 
 def halted(status: StandbyStatus) -> CommandFailed:
-    return CommandFailed("this standby has stopped following its primary", why=status.problem)
+    return CommandFailed(_HALTED, why=status.problem)

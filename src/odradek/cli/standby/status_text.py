@@ -12,8 +12,8 @@ _REQUESTS: Final = {"planned": "a planned switch", "forced": "a forced promotion
 
 
 def is_predecessor_running(status: StandbyStatus) -> bool:
-    """Whether a promoted cluster is still trying to stop its old primary."""
-    return status.accepts_writes and bool(status.peer_servers) and not status.is_predecessor_stopped
+    """Whether a promoted cluster is still trying to stop its old primary. A planned switch has stopped it first."""
+    return status.accepts_writes and not status.was_planned and bool(status.peer_servers) and not status.is_predecessor_stopped
 
 
 def role_lines(status: StandbyStatus, now_ms: int) -> list[str]:
