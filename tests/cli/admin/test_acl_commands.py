@@ -21,6 +21,12 @@ def test_cluster_without_an_authorizer_says_that_everybody_may_do_everything(she
     assert result.err.startswith("error: this cluster has no authorizer, so all operations are allowed\n  help: ")
 
 
+def test_repeated_user_is_reported(shell):
+    result = shell("acl", "create", "--user", "alice", "--user", "bob", "--read", "orders", "--yes")
+
+    assert result.err.startswith("warning: --user takes one value, so User:alice is ignored")
+
+
 @pytest.mark.parametrize(
     ("text", "meant"),
     [

@@ -6,6 +6,7 @@ A resource is a topic unless it has a type prefix, such as `group:readers` or `c
 from __future__ import annotations
 
 import argparse
+import sys
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Final, TypeVar, final
 
@@ -46,12 +47,24 @@ class Resources:
 Action = tuple[AclOperation, Resources]
 
 
+class _LastValue(argparse.Action):
+    """The operations can be repeated, so a user may expect that of this option too."""
+
+    def __call__(self, _: argparse.ArgumentParser, namespace: argparse.Namespace, value: object, option: str | None = None) -> None:
+        earlier = getattr(namespace, self.dest)
+        if earlier not in (None, value):
+            print(f"warning: {option} takes one value, so {earlier} is ignored; run the command once for each", file=sys.stderr)
+        setattr(namespace, self.dest, value)
+
+
 def add_who_arguments(parser: argparse.ArgumentParser, *, is_required: bool) -> None:
     """Add the principal and host options."""
     names = parser.add_mutually_exclusive_group(required=is_required)
-    names.add_argument("--user", dest="principal", type=_user, metavar="NAME", help="the user; '*' means all users")
-    names.add_argument("--principal", type=acl_principal, metavar="TYPE:NAME", help="a principal of a type other than User")
-    parser.add_argument("--host", type=acl_host, metavar="ADDRESS", help="only from this IP address or CIDR range")
+    names.add_argument("--user", dest="principal", action=_LastValue, type=_user, metavar="NAME", help="the user; '*' means all users")
+    names.add_argument(
+        "--principal", action=_LastValue, type=acl_principal, metavar="TYPE:NAME", help="a principal of a type other than User"
+    )
+    parser.add_argument("--host", action=_LastValue, type=acl_host, metavar="ADDRESS", help="only from this IP address or CIDR range")
 
 
 def add_action_arguments(parser: argparse.ArgumentParser) -> None:
