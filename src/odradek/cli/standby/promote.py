@@ -64,8 +64,13 @@ async def _promote(admin: AdminClient, options: argparse.Namespace) -> Report:
         if not is_forced:
             await _abandon_switch(admin)
         raise
-    if before.role == "stopped" and options.output != JSON:
-        return Report([f"cluster {after.cluster_id} accepts writes again"])
+    if before.role == "stopped":
+        line = (
+            json.dumps(after.to_json(), ensure_ascii=False)
+            if options.output == JSON
+            else f"cluster {after.cluster_id} accepts writes again"
+        )
+        return Report([line], notes=[f"warning: {_two_primaries(before)}"])
     return _outcome(after, options)
 
 
@@ -114,7 +119,7 @@ def _plan(status: StandbyStatus, options: argparse.Namespace) -> str:
                 f"this cluster was stopped for its standby {status.peer_id}, which may be accepting writes",
                 help_line="make it a standby with `odradek standby rejoin`. If the other cluster is lost, add --force",
             )
-        return f"This cluster accepts writes again. Make sure that cluster {status.peer_id} does not."
+        return f"This cluster accepts writes again, but {_two_primaries(status)}."
     if not is_forced:
         if status.is_halted:
             raise halted(status)
@@ -131,6 +136,10 @@ def _plan(status: StandbyStatus, options: argparse.Namespace) -> str:
         f"This cluster returns to its consistent point of {time_text(status.point_ms)}, which is {age_text(status.point_age_ms)} old. "
         "It loses what the primary has accepted since."
     )
+
+
+def _two_primaries(stopped: StandbyStatus) -> str:
+    return f"nothing stops cluster {stopped.peer_id}. If it was promoted and still runs, there are two primaries, and their topics diverge"
 
 
 def _step(status: StandbyStatus) -> str:
