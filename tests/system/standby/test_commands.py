@@ -9,7 +9,10 @@ from contextlib import ExitStack
 import pytest
 from confluent_kafka import Producer
 
+from odradek.client import Consumer, TopicPartition
+from odradek.client.history.core.divergence import LogDiverged
 from odradek.client.services.cluster_role import is_lossless_between
+from odradek.client.services.state_topics import READING
 from odradek.mirror.metrics import problems
 from odradek.protocol.standby import StandbyStatus
 from odradek.testing import Kafka
@@ -169,6 +172,31 @@ def test_promotion_keeps_whole_transactions_and_rejoin_saves_the_lost_records(cl
     rejoined = json.loads(output_of("standby", "rejoin", "west", "--context", "east", "--yes", "-o", "json"))
     assert {"debits", "credits"} <= {file["topic"] for file in rejoined["saved"]}
     assert sorted(values("credits", "east")) == ["0", "1"]
+
+
+def test_forcing_a_stopped_primary_warns_of_two_primaries(clusters):
+    output_of("standby", "promote", "--context", "west", "--yes")
+    ran = run_line("odradek standby promote --force --context east --yes")
+
+    assert (ran.code, "there are two primaries" in ran.err) == (0, True), ran
+
+
+def test_reader_of_a_service_learns_that_a_rejoin_has_removed_its_records(clusters):
+    east, _ = clusters
+    output_of("standby", "promote", "--detach", "--context", "west", "--yes")
+    east.topic("orders").send("lost")
+
+    async def run():
+        async with Consumer(east.bootstrap, READING) as consumer:
+            consumer.track_history()
+            await consumer.assign([TopicPartition("orders", 0)])
+            assert [(await consumer.get(timeout_s=60)).value for _ in range(2)] == [b"first", b"lost"]
+            waiting = asyncio.create_task(consumer.get(timeout_s=60))
+            await asyncio.to_thread(output_of, "standby", "rejoin", "west", "--context", "east", "--yes")
+            with pytest.raises(LogDiverged):
+                await waiting
+
+    asyncio.run(run())
 
 
 def test_copy_cannot_be_deleted_or_written(clusters):

@@ -72,6 +72,8 @@ class Fetcher:
         self._replica_age_ms_max = replica_age_ms_max
         self._is_checked = is_checked
         self._on_out_of_range = on_out_of_range
+        # The offsets that were out of range, and whose history is being checked before a reset.
+        self._suspect_offsets: dict[TopicPartition, int] = {}
         self._on_truncated = on_truncated
         self._on_recreated = on_recreated
         self._now_ms = now_ms
@@ -364,6 +366,8 @@ class Fetcher:
     def _take_partition(self, partition: TopicPartition, state: PartitionState, data: PartitionData, source: FetchSource) -> bool:
         match data.error_code:
             case ErrorCode.NONE:
+                if self._suspect_offsets:
+                    self._suspect_offsets.pop(partition, None)
                 self._take_records(partition, state, data, source)
             case code if code != ErrorCode.OFFSET_OUT_OF_RANGE and error_entry(code).retriable:
                 self._look_elsewhere([partition])
@@ -371,7 +375,12 @@ class Fetcher:
             case _ if state.parts:
                 # The error concerns an offset after the buffered records. A reset, or a seek by the application, would skip them.
                 state.is_prefetch_suspended = True
+            case ErrorCode.OFFSET_OUT_OF_RANGE if state.history is not None and self._suspect_offsets.get(partition) != state.fetch_offset:
+                # A rejoining cluster rewinds a log without a new connection or leader epoch. A reset would hide that divergence.
+                self._suspect_offsets[partition] = state.fetch_offset
+                state.checked_source = None
             case ErrorCode.OFFSET_OUT_OF_RANGE:
+                self._suspect_offsets.pop(partition, None)
                 self._on_out_of_range(partition)
                 self.arrived.set()
             case code:
