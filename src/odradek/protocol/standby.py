@@ -90,7 +90,7 @@ class StandbyStatus:
     peer_servers: str = ""
     point_ms: int | None = None
     point_age_ms: int | None = None
-    # The primary's records that were not replicated on the standby at its last check.
+    # The records that the primary is known to have after the point. Without a point, those that are not copied yet.
     lag_records: int = 0
     # An operator's request that is in progress: `planned`, `forced` or `cancel`.
     request: str = ""

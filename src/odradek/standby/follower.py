@@ -16,7 +16,16 @@ from odradek.base.identifiers import Uuid
 from odradek.metadata import standby_state as stored
 from odradek.metadata.image import MetadataImage
 from odradek.metadata.record_codec import MetadataRecord
-from odradek.metadata.standby_offsets import PROMOTION_LEASE, lease_removal_records, leases_of, point_records, recorded_point, stored_point
+from odradek.metadata.standby_offsets import (
+    EMPTY_POINT,
+    PROMOTION_LEASE,
+    PartitionPoint,
+    lease_removal_records,
+    leases_of,
+    point_records,
+    recorded_point,
+    stored_point,
+)
 from odradek.metadata.standby_state import StandbyState, standby_state, standby_values, value_record
 from odradek.standby import followed_metadata, rejoin
 from odradek.standby.candidates import Candidate, Candidates
@@ -197,13 +206,28 @@ class Follower:
     # Status
 
     def lag_records(self, image: MetadataImage, progress: Progress) -> list[MetadataRecord]:
-        """Store how many records of the latest snapshot are not replicated yet."""
-        lag = 0
-        for topic_id, topic in () if self.latest is None else self.latest.topics.items():
-            for index, point in enumerate(topic.partitions):
-                reported = progress.leaders.get((topic_id, index))
-                lag += max(0, point.end - max(point.start, 0 if reported is None else reported.replicated_offset))
+        """Store how many records the primary is known to have after the point. Without a point, count those that are not copied yet."""
+        if standby_state(image).has_point:
+            lag = sum(self._lag_after(key, point, progress) for key, point in self._point_of_all(image).items())
+        elif self.latest is not None:
+            lag = 0
+            for topic_id, topic in self.latest.topics.items():
+                for index, point in enumerate(topic.partitions):
+                    reported = progress.leaders.get((topic_id, index))
+                    lag += max(0, point.end - max(point.start, 0 if reported is None else reported.replicated_offset))
+        else:
+            return []
         return [] if standby_values(image).get(stored.LAG_RECORDS) == str(lag) else [value_record(stored.LAG_RECORDS, str(lag))]
+
+    def _point_of_all(self, image: MetadataImage) -> dict[PartitionKey, PartitionPoint]:
+        recorded = recorded_point(image)
+        return {key: recorded.get(key, EMPTY_POINT) for key in copied_partitions(image)}
+
+    def _lag_after(self, key: PartitionKey, point: PartitionPoint, progress: Progress) -> int:
+        """The copies continue while the primary takes no snapshot, so they can know of more records than the latest one."""
+        reported, latest = progress.leaders.get(key), None if self.latest is None else self.latest.point_of(key)
+        known_end = max(point.end, 0 if reported is None else reported.end_offset, 0 if latest is None else latest.end)
+        return known_end - point.end
 
     def obstacle(self, image: MetadataImage, progress: Progress) -> str:
         """Why the oldest snapshot is not the point yet, if there is more to it than lag."""

@@ -116,9 +116,11 @@ def test_standby_shows_nothing_beyond_its_point_and_reports_why_it_is_old():
         status = await pair.west.until("name the partition", lambda status: "single-0" in status.problem)
 
         assert status.point_age_ms > 3_000
+        assert status.lag_records == 1
         assert await values_in(pair.west) == ["a"]
         await pair.east.start()
-        assert (await pair.west.catch_up()).problem == ""
+        status = await pair.west.catch_up()
+        assert (status.problem, status.lag_records) == ("", 0)
         assert await values_in(pair.west) == ["a", "b"]
 
     pair.run(scenario)
@@ -181,8 +183,11 @@ def test_records_do_not_expire_on_a_standby_that_has_lost_its_primary():
         await write(pair.east, "a")
         await pair.west.catch_up()
         await pair.east.stop()
+        await pair.west.stop()
+        await pair.west.start()
         await asyncio.sleep(30)
 
+        assert (await pair.west.status()).lag_records == 0
         assert await values_in(pair.west) == ["a"]
 
     pair.run(scenario)

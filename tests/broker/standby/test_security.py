@@ -88,6 +88,19 @@ def test_standby_uses_the_credentials_in_its_settings():
     pair.run(scenario)
 
 
+def test_cluster_without_authentication_does_not_follow_a_secured_one():
+    pair = Pair(east=secured("east"), west={"odradek.standby.of": ""})
+
+    async def scenario():
+        await pair.east.start()
+        await pair.west.start()
+
+        with pytest.raises(RequestRefused, match="would serve its data to anyone"):
+            await pair.west.command(standby.FOLLOW, servers=f"east-1:{USERS_PORT}", settings=link_settings("secret"))
+
+    pair.run(scenario)
+
+
 def test_user_without_permissions_gets_only_the_status():
     pair = Pair(east=secured("east"))
 

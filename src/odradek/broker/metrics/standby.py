@@ -13,7 +13,7 @@ from odradek.standby.status import standby_status
 ROLE: Final = Metric("odradek_cluster_role", ("role",), "1 for the cluster's role: primary, standby, promoting or stopped.")
 HAS_POINT: Final = Metric("odradek_standby_has_point", (), "1 if this standby has a consistent point, to which a promotion returns.")
 POINT_AGE: Final = Metric("odradek_standby_point_age_seconds", (), "The age of the consistent point. A forced promotion loses this much.")
-LAG: Final = Metric("odradek_standby_lag_records", (), "The primary's records that this standby lacked at its last check.")
+LAG: Final = Metric("odradek_standby_lag_records", (), "The records that the primary is known to have after the point.")
 HALTED: Final = Metric("odradek_standby_halted", (), "1 if this standby has stopped following until an operator acts.")
 LEASE_AGE: Final = Metric("odradek_standby_lease_age_seconds", ("standby",), "On a primary: the time since a standby renewed its lease.")
 

@@ -20,6 +20,7 @@ from odradek.config.broker.own_settings import STANDBY_LEASE_MS, STANDBY_POINT_I
 from odradek.config.broker.remote_settings import REMOTE_LOG_STORAGE_SYSTEM_ENABLE
 from odradek.config.broker.standby_link import StandbyLink
 from odradek.config.topic.followed_defaults import followed_defaults
+from odradek.controller.rebuild import with_records
 from odradek.controller.standby_commands import expired_leases
 from odradek.metadata import standby_state as stored
 from odradek.metadata.image import MetadataImage
@@ -187,7 +188,8 @@ class RoleDriver:
 
         def decide(image: MetadataImage) -> list[MetadataRecord]:
             progress = Progress.from_json(reports, image)
-            return follower.on_progress(image, progress) + follower.lag_records(image, progress)
+            records = follower.on_progress(image, progress)
+            return records + follower.lag_records(with_records(image, records) if records else image, progress)
 
         await self._commit(decide)
         self._log_halt()

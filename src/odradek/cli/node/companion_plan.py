@@ -17,10 +17,9 @@ from typing import Final
 from odradek.broker.authentication.own_clients import own_client_settings
 from odradek.broker.loopback import dialable
 from odradek.cli.node.companion_choice import chosen_ports, default_postgres_port
-from odradek.cli.node.exposure import requires_authentication
 from odradek.cli.node.security_folder import USER, SecurityFolder, read_node_password, read_user_password
 from odradek.cli.problems import CommandFailed, ExitCode
-from odradek.config.broker.listeners import WILDCARD_HOSTS, broker_listeners
+from odradek.config.broker.listeners import WILDCARD_HOSTS, broker_listeners, requires_authentication
 from odradek.config.broker.own_settings import AUDIT_FILE, AUDIT_TOPIC, SUPER_USERS
 from odradek.config.broker.precedence import metadata_log_directory
 from odradek.config.broker.security_settings import AUTHORIZER_CLASS_NAME

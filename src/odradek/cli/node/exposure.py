@@ -7,9 +7,8 @@ import stat
 from ipaddress import ip_address
 
 from odradek.cli.node.machine_addresses import is_local_only
-from odradek.config.broker.listeners import LOCALHOST, WILDCARD_HOSTS, Endpoint, SecurityProtocol, listeners
+from odradek.config.broker.listeners import LOCALHOST, WILDCARD_HOSTS, listeners, requires_authentication
 from odradek.config.broker.security_settings import AUTHORIZER_CLASS_NAME
-from odradek.config.broker.table import SSL_CLIENT_AUTH
 from odradek.config.settings import Settings
 from odradek.net.loopback import is_loopback
 
@@ -48,12 +47,6 @@ def make_new_files_private(settings: Settings, *, keeps_group: bool = False) -> 
     if settings[AUTHORIZER_CLASS_NAME] or any(requires_authentication(settings, one) for one in listeners(settings)):
         private = stat.S_IRWXG | stat.S_IRWXO
         os.umask(os.umask(private) | (stat.S_IRWXO if keeps_group else private))
-
-
-def requires_authentication(settings: Settings, endpoint: Endpoint) -> bool:
-    """Whether clients of a listener must use SASL or present a certificate."""
-    is_tls_only = endpoint.security_protocol is SecurityProtocol.SSL
-    return endpoint.security_protocol.has_sasl or (is_tls_only and settings.of_listener(endpoint.name, SSL_CLIENT_AUTH) == "required")
 
 
 def _is_far_reaching(host: str) -> bool:

@@ -12,11 +12,10 @@ from pathlib import Path
 from typing import Final, NoReturn
 
 from odradek.base.errors import SettingError
-from odradek.cli.node.exposure import requires_authentication
 from odradek.cli.node.machine_addresses import machine_addresses
 from odradek.cli.node.security_folder import USER, SecurityFolder, complete_folder, security_folder_of
 from odradek.cli.problems import CommandFailed, ExitCode
-from odradek.config.broker.listeners import WILDCARD_HOSTS, listeners
+from odradek.config.broker.listeners import WILDCARD_HOSTS, listeners, requires_authentication
 from odradek.config.broker.quorum_addresses import HostAndPort
 from odradek.config.broker.security_settings import AUTHORIZER_CLASS_NAME, STANDARD_AUTHORIZER
 from odradek.config.broker.table import BROKER_SETTINGS

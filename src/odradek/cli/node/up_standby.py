@@ -16,12 +16,11 @@ from odradek.base.errors import CorruptRecords
 from odradek.base.identifiers import REMOTE_LOG_METADATA_TOPIC
 from odradek.broker.quorum.stopped_node import read_stored_metadata
 from odradek.cli.common.chosen_cluster import failure_of
-from odradek.cli.node.exposure import requires_authentication
 from odradek.cli.node.security_folder import import_secret, security_folder_of
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.cli.standby.primary import link_of, primary_status
 from odradek.client.errors import ClientError
-from odradek.config.broker.listeners import broker_listeners
+from odradek.config.broker.listeners import broker_listeners, requires_authentication
 from odradek.config.broker.own_settings import STANDBY_CLIENT_PROPERTIES, STANDBY_OF
 from odradek.config.broker.standby_link import configured_link
 from odradek.config.properties import format_properties

@@ -25,6 +25,7 @@ from odradek.config.broker.network_settings import (
     SECURITY_INTER_BROKER_PROTOCOL,
 )
 from odradek.config.broker.node_settings import CONTROLLER_LISTENER_NAMES
+from odradek.config.broker.security_settings import SSL_CLIENT_AUTH
 from odradek.config.setting import Setting
 from odradek.config.settings import Settings
 
@@ -138,6 +139,12 @@ def _reachable(bound: Endpoint, advertised: Endpoint | None, bound_port: int, ma
     host = advertised.host if advertised is not None and is_host_said else bound.host
     port = 0 if advertised is None else advertised.port
     return replace(bound, host=machine_name() if host in WILDCARD_HOSTS else host, port=port or bound_port)
+
+
+def requires_authentication(settings: Settings, endpoint: Endpoint) -> bool:
+    """Whether clients of a listener must use SASL or present a certificate."""
+    is_tls_only = endpoint.security_protocol is SecurityProtocol.SSL
+    return endpoint.security_protocol.has_sasl or (is_tls_only and settings.of_listener(endpoint.name, SSL_CLIENT_AUTH) == "required")
 
 
 def has_secured_listeners(settings: Settings) -> bool:

@@ -42,6 +42,13 @@ class StandbyLink(NamedTuple):
     def mechanism(self) -> str:
         return self.settings.get("sasl.mechanism", "GSSAPI").upper()
 
+    @property
+    def has_credentials(self) -> bool:
+        """Whether the link authenticates, with SASL or with a client certificate."""
+        has_certificate = any(self.settings.get(name) for name in ("ssl.keystore.location", "ssl.keystore.key"))
+        protocol = self.settings.get("security.protocol", "").upper()
+        return protocol.startswith("SASL") or (protocol == "SSL" and has_certificate)
+
     def node_settings(self) -> Settings:
         """The settings of a node whose peers listen as the primary does, on `LISTENER`. Raises SettingError if a value is invalid."""
         protocol = self.settings.get("security.protocol", "PLAINTEXT").upper()
