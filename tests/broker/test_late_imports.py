@@ -42,6 +42,7 @@ AT_THE_START = {
     "odradek.security.self_signed",
     "odradek.security.signing_keys",
     "odradek.broker.metrics.cleaner",
+    "odradek.broker.metrics.standby",
     "odradek.broker.fetch.remote_access",
     "odradek.broker.metrics.disks",
     "odradek.broker.metrics.endpoint",

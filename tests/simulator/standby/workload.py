@@ -16,7 +16,7 @@ from odradek.base.identifiers import TopicPartition
 from odradek.client.admin.admin import Admin
 from odradek.client.admin.core.topic_calls import NewTopic
 from odradek.client.consumer.consumer import Consumer
-from odradek.client.errors import BrokerError, ClientError
+from odradek.client.errors import BrokerError, ClientError, NoBrokersAvailable
 from odradek.client.producer.producer import Producer
 from tests.simulator.machine.world import World
 from tests.simulator.standby.region import Region
@@ -226,11 +226,12 @@ async def create_topics(region: Region, *, is_tiered: bool) -> None:
 
 async def create_all(region: Region, topics: dict[str, NewTopic]) -> None:
     """Create the topics, as soon as enough brokers have registered."""
-    async with region.admin() as admin:
-        while topics:
-            errors = (await admin.create_topics(topics)).refused
-            topics = {name: topics[name] for name, error in errors.items() if not _exists(error)}
-            await asyncio.sleep(0.1)
+    while topics:
+        with suppress(NoBrokersAvailable):
+            async with region.admin() as admin:
+                errors = (await admin.create_topics(topics)).refused
+                topics = {name: topics[name] for name, error in errors.items() if not _exists(error)}
+        await asyncio.sleep(0.1)
 
 
 def _exists(error: ClientError) -> bool:

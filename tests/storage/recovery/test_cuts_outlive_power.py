@@ -9,7 +9,7 @@ import pytest
 from odradek.base.clock import ManualClock
 from odradek.storage.directories.checkpoints import Checkpoint
 from tests.simulator.machine.disk import CrashKind, SimulatedDisk
-from tests.storage.building import START_MS, Shelf, read_values, small_segments
+from tests.storage.building import START_MS, Shelf, idempotent, read_values, small_segments
 from tests.storage.machine import FIRST, TOPIC_ID, Machine, append
 
 
@@ -125,3 +125,28 @@ def test_segment_that_a_cut_has_removed_does_not_come_back_behind_the_records_th
     shelf.filesystem = disk.mount()
 
     assert [value for _, value in read_values(shelf.open(recovery_point=1))] in ([b"kept"], [b"kept", b"new"]), f"seed {seed}"
+
+
+@pytest.mark.parametrize("is_whole_log", [False, True])
+def test_producer_snapshot_of_truncated_records_does_not_return_after_a_power_loss(is_whole_log: bool) -> None:
+    for seed in range(40):
+        disk = SimulatedDisk(ManualClock(START_MS).now_ms)
+        shelf = Shelf(filesystem=disk.mount())
+        shelf.append("kept")
+        shelf.log.append(idempotent(0, is_transactional=True), 0, START_MS)
+        log = shelf.reopen_cleanly()
+        disk.settle()
+        if is_whole_log:
+            log.truncate_fully_and_start_at(0)
+        else:
+            log.truncate_to(1)
+        for _ in range(3):
+            shelf.append("new")
+        shelf.filesystem.fsync(log.segments.active.log.path)
+
+        disk.crash(CrashKind.POWER, random.Random(seed))
+        shelf.filesystem = disk.mount()
+        recovered = shelf.open()
+        recovered.truncate_to(2)
+
+        assert recovered.producers.entries == {}, f"seed {seed}"

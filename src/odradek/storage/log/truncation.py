@@ -72,6 +72,7 @@ class LogTruncation:
         self._leader_epochs.write_changes()
         self._set_log_start(min(offset, int(tail.log_start_offset)))
         self._writer.attach_active(offset)
+        has_later_snapshots = self._has_snapshots_after(offset)
         rebuild_producers(
             self._producers,
             self._segments,
@@ -79,6 +80,12 @@ class LogTruncation:
             log_end_offset=offset,
             now_ms=self._location.clock.now_ms(),
         )
+        if has_later_snapshots:
+            self._location.filesystem.fsync_directory(self._location.directory)
+
+    def _has_snapshots_after(self, offset: int) -> bool:
+        """The removal of such producer snapshots must be durable. If a power loss restored one, it could be applied to other records."""
+        return any(snapshot_offset > offset for snapshot_offset in self._producers.snapshot_offsets)
 
     def truncate_fully_and_start_at(self, offset: int, log_start_offset: int | None) -> None:
         """As `Log.truncate_fully_and_start_at`."""
@@ -92,7 +99,10 @@ class LogTruncation:
         write_restart_offset(self._location, offset, offset if log_start_offset is None else log_start_offset)
         self._remove_for_good(list(self._segments))
         # The snapshot comes before the segment, so that no recovery finds the log at `offset` without its open transactions.
+        has_later_snapshots = self._has_snapshots_after(offset)
         self._producers.start_with(producers, offset)
+        if has_later_snapshots:
+            self._location.filesystem.fsync_directory(self._location.directory)
         self._segments.add(self._location.new_segment(offset, self._writer.configuration))
         self._writer.names_version += 1
         self._leader_epochs.clear()
