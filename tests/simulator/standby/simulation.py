@@ -173,6 +173,8 @@ class _Run:
                 await self._standby.command(standby.CANCEL)
             except RequestRefused:
                 return
+            # A node that has seen neither command would also report no request.
+            await self._standby.until_applied()
             await self._standby.until("cancel the switch", lambda status: not status.request)
             await self._primary.until("resume its writes", lambda status: status.role == PRIMARY)
             await self._standby.until_applied()
