@@ -24,6 +24,9 @@ _BAD_REQUEST: Final = frozenset({6, 16, 26, 27, 38, 41, 53, 62, 72, 117, 321, 37
 # No such function, identifier, type, table, format, database, setting.
 _NOT_FOUND: Final = frozenset({46, 47, 50, 60, 73, 81, 115})
 
+# chDB can hang while it shuts down.
+EXIT_S = 20
+
 
 def missing_reason() -> str | None:
     """Why there is no engine; None where there is one."""
@@ -40,7 +43,10 @@ def clickhouse() -> Iterator[str]:
             yield process.stdout.readline().strip()
         finally:
             process.stdin.close()
-            process.wait()
+            try:
+                process.wait(EXIT_S)
+            except subprocess.TimeoutExpired:
+                process.kill()
 
 
 def _answer(session: Any, asked: Asked, data_file: Path) -> Answer:

@@ -4,7 +4,7 @@ import asyncio
 import json
 import shutil
 import threading
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 
 import psycopg
 import pytest
@@ -227,7 +227,13 @@ def test_paused_view_fails_instead_of_omitting_a_row_that_its_topic_has_in_anoth
     with pytest.raises(psycopg.Error, match="unreadable records for 1 keys"):
         books.run("SELECT * FROM @itemized")
     books.run("RESUME @itemized")
-    assert books.refreshed("balance")[-1] == (1, 1)
+
+    def has_recovered():
+        """Until the server has loaded the table, a retry reads the topic again."""
+        with suppress(psycopg.Error):
+            return books.refreshed("balance")[-1] == (1, 1)
+
+    wait_until(has_recovered)
     assert books.run("SELECT * FROM @itemized") == [(1, 1)]
 
 
