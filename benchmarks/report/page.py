@@ -25,12 +25,14 @@ SQL_HEADLINES: Final = (
     ("SQL: `GROUP BY`, CPU µs", "GROUP BY"),
     ("SQL: read all rows, CPU µs", "all rows"),
 )
-# The same for the phases of `benchmarks.follow`.
+# The same for the phases of `benchmarks.follow` and `benchmarks.follow.many_views`.
 FOLLOW_HEADLINES: Final = (
     ("Follow a database: copy and query 200,000 rows, CPU s", "Snapshot and two reports"),
     ("Follow a database: 10,000 transactions, CPU s", "A backlog of 10,000 transactions"),
     ("Follow a database: create a view of a join, CPU s", "A view of a join"),
     ("Follow a database: create a view of an aggregate, CPU s", "A view of an aggregate"),
+    ("Follow a database: create 30 views, CPU s", "Create 30 views"),
+    ("Follow a database: update them after a transaction, instead of a `REFRESH`, CPU ms", "One transaction a second"),
     ("Follow a database: median delay of a view, ms", "Median delay at 200 transactions/s"),
 )
 # The same for the summary of `benchmarks.secured_cluster`.
