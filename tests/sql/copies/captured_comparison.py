@@ -5,6 +5,7 @@ python -m tests.sql.copies.captured_comparison HISTORIES [FIRST_SEED]
 
 import json
 import random
+import re
 import shutil
 import sys
 import tempfile
@@ -52,6 +53,8 @@ EVENTS = (
     "add_column",
     "restore_while_stopped",
 )
+# It differs between a followed table and one that is declared by hand.
+WIDENING_REMEDY = re.compile(r"To store them, [^.]*\.")
 TOPIC = "t"
 MAPPED_BYTES = 4_000
 KEYS = range(-20, 60)
@@ -88,9 +91,11 @@ class History:
         source = self.source if is_kept else replace(self.source, upstream=None)
         options = {"followed_table": self.copies.state_of, "scan_table": self.scan_table} if is_kept else {}
         try:
-            return self.cluster.query(text, catalog=Catalog({"T": source}), rejects_faults=rejects_faults, **options), self.cluster.warnings
+            rows = self.cluster.query(text, catalog=Catalog({"T": source}), rejects_faults=rejects_faults, **options)
+            messages = self.cluster.warnings
         except SqlError as error:
-            return None, [str(error)]
+            rows, messages = None, [str(error)]
+        return rows, [WIDENING_REMEDY.sub("", message) for message in messages]
 
     def log(self):
         return [(record.key, record.value) for record in self.kafka.topic(TOPIC).records()]
