@@ -29,6 +29,7 @@ from tests.simulator.simulate import SCENARIOS
 FIRST_SEED = 1_000_000
 # One node has a fault of nearly every kind in six seconds already; a cluster has them one after the other for as long as it lasts.
 SECONDS = 6
+STANDBY_SECONDS = 4
 CLUSTER_SECONDS = 12
 DURABILITY_SECONDS = 20
 
@@ -94,6 +95,7 @@ SHARES: Mapping[str, tuple[int, Callable[[int], str | None]]] = {
     "handlers": (1, _of_simulator("handlers", CLUSTER_SECONDS)),
     "application": (1, _of_simulator("application", SECONDS)),
     "elasticity": (1, _of_simulator("elasticity", SECONDS)),
+    "standby": (1, _of_simulator("standby", STANDBY_SECONDS)),
 }
 
 # Those of one cluster run one after the other, as one simulation that has the first one's name.

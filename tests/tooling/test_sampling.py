@@ -96,6 +96,8 @@ def test_quick_selection_covers_every_package(pytestconfig):
     paths = {file.parent.name: f"tests/{file.parent.name}/" for file in pytestconfig.rootpath.glob("src/odradek/*/__init__.py")}
     # These two are tested through their commands.
     paths |= {"log_dump": "tests/cli/admin/test_log_dump.py", "reassignment": "tests/cli/admin/test_drain.py"}
+    # Its decisions are tested with the broker that drives them.
+    paths["standby"] = "tests/broker/standby/"
 
     assert [path for path in [*paths.values(), "tests/sql/views/", "tests/system/simulation/"] if not QUICK_SELECTION.reaches(path)] == []
 

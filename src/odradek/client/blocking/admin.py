@@ -180,6 +180,11 @@ class Admin(PerProcessClient[asynchronous_admin.Admin]):
         return admin_parts.ClientQuotas(self._target, "quotas")
 
     @property
+    def standby(self) -> admin_parts.Standby:
+        """The cluster's role as a primary or a standby."""
+        return admin_parts.Standby(self._target, "standby")
+
+    @property
     def settings(self) -> admin_parts.ClusterSettings:
         """Settings of any resource."""
         return admin_parts.ClusterSettings(self._target, "settings")

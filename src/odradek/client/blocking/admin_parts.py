@@ -7,7 +7,7 @@ from collections.abc import Callable, Coroutine
 from functools import wraps
 from typing import Any, Concatenate, ParamSpec, TypeVar, final
 
-from odradek.client.admin import access, other_groups, resources
+from odradek.client.admin import access, other_groups, resources, standby
 from odradek.client.blocking.loop_thread import LoopThread
 
 Parameters = ParamSpec("Parameters")
@@ -116,3 +116,14 @@ class StreamsGroups(_Part):
     """`admin.streams_groups`. Listing and deleting them is the same as for other groups."""
 
     describe = blocking(other_groups.StreamsGroups.describe)
+
+
+@final
+class Standby(_Part):
+    """`admin.standby`: the role of an Odradek cluster. A command only stores a request, and `status` shows its progress."""
+
+    status = blocking(standby.Standby.status)
+    promote = blocking(standby.Standby.promote)
+    cancel_promotion = blocking(standby.Standby.cancel_promotion)
+    follow = blocking(standby.Standby.follow)
+    saved = blocking(standby.Standby.saved)
