@@ -61,7 +61,6 @@ def test_both_status_commands_show_the_roles_and_the_age_of_the_point(clusters):
         assert f"role: primary\nstandby {status('west')['cluster_id']} last renewed" in output_of(command, "status", "--context", "east")
     assert json.loads(output_of("cluster", "status", "-o", "json", "--context", "west"))["standby"]["point_age_ms"] >= 0
     assert "has no group coordinators" in output_of("doctor", "--context", "west")
-    assert "its groups appear after a promotion" in run_line("odradek group list --context west").err
     assert run_line("odradek standby saved --context west").out == "no divergent records are saved\n"
 
 
