@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Coroutine, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from functools import partial
@@ -98,17 +98,25 @@ async def serving_registry(settings: RegistrySettings, parse: Parse, passive_rol
             async with hosting(answering, settings.host, callers, fast_path=answering.at_once) as served:
                 identity = _identity(served, settings.election, settings.topic.topic)
                 async with topic.group_access(settings.election.group, identity.url) as access:
-                    tasks = [asyncio.create_task(topic.run(registry.settled), name="reload schemas")]
+                    jobs = {"reload schemas": topic.run(registry.settled)}
                     if not is_passive:
-                        tasks.append(asyncio.create_task(leadership.run(access, identity, registry.settled), name="election"))
-                    try:
+                        jobs["election"] = leadership.run(access, identity, registry.settled)
+                    async with _in_background(jobs):
                         yield served
-                    finally:
-                        for task in tasks:
-                            task.cancel()
-                        await asyncio.wait(tasks)
     finally:
         work.close()
+
+
+@asynccontextmanager
+async def _in_background(jobs: Mapping[str, Coroutine[object, object, None]]) -> AsyncIterator[None]:
+    """Run each job as a task of that name until the block ends."""
+    tasks = [asyncio.create_task(job, name=name) for name, job in jobs.items()]
+    try:
+        yield
+    finally:
+        for task in tasks:
+            task.cancel()
+        await asyncio.wait(tasks)
 
 
 def _identity(served: Served, election: ElectionSettings, topic: str) -> Identity:
