@@ -18,6 +18,7 @@ if TYPE_CHECKING:
 STATES: Final = ("Stable", "Empty", "PreparingRebalance", "CompletingRebalance", "Assigning", "Reconciling", "NotReady", "Dead")
 TYPES: Final = ("Classic", "Consumer", "Share", "Streams")
 _COLUMNS: Final = ("group", "type", "protocol", "state", "coordinator")
+_OFFSETS_TOPIC: Final = "__consumer_offsets"
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -38,11 +39,22 @@ def run(options: argparse.Namespace) -> int:
             columns += ["members", "lag"]
             notes = await _add_lag(cluster, rows)
         none = "no group matches" if options.state or options.type else "no groups yet"
+        if not groups and options.output != JSON and await _is_read_only(cluster):
+            none = "this cluster is not a primary, so it has no coordinators; its groups appear after a promotion"
         listed = listing(options.output, columns, rows, none=none, dispensable=("coordinator", "protocol"))
         listed.notes += notes
         return listed
 
     return glance(options, report)
+
+
+async def _is_read_only(cluster: ClusterView) -> bool:
+    """Only a user who can see the offsets topic is told. A listing of all topics, unlike a request for that one, audits no denial."""
+    described = await cluster.describe_topics(None)
+    if _OFFSETS_TOPIC not in described.topics or not described.brokers:
+        return False
+    status = await cluster.standby_status(min(described.brokers))
+    return status is not None and not status.accepts_writes
 
 
 async def _add_lag(cluster: ClusterView, rows: list[dict[str, object]]) -> list[str]:
