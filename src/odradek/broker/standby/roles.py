@@ -79,9 +79,13 @@ class ReplicaRoles:
         point = self.point_of(partition)
         if point is None:
             return
+        is_from_primary = partition.is_copy or held.leader_epochs.latest_epoch < state.generation
+        if is_from_primary and held.configuration.is_compacted and _is_dispensable(partition.node_id, registration):
+            # A deposed leader may have fetched the point's offsets after the primary compacted them, and no epoch would show that.
+            held.truncate_to(held.high_watermark)
         if not partition.is_copy:
             _discard_after(partition, point, state.generation)
-        if registration.leader == partition.node_id and (partition.is_copy or held.leader_epochs.latest_epoch < state.generation):
+        if registration.leader == partition.node_id and is_from_primary:
             _settle_on(held, point)
         held.producers.forget_transactions_below(point.start)
 
@@ -110,6 +114,11 @@ class ReplicaRoles:
                 held.delete_records_before(offsets.start)
             held.producers.forget_transactions_below(offsets.start)
         partition.log_start_moved()
+
+
+def _is_dispensable(node_id: int, registration: PartitionRegistration) -> bool:
+    """Whether another replica leads, and no clean election can choose this one."""
+    return registration.has_leader and node_id not in (*registration.isr, *registration.eligible_leader_replicas)
 
 
 def _discard_after(partition: Partition, point: PartitionPoint, generation: int) -> None:
