@@ -58,7 +58,7 @@ from odradek.broker.requests.slices import Slices
 from odradek.broker.server import Server
 from odradek.broker.share_state.coordinator import ShareCoordinator
 from odradek.broker.spare_memory import FrozenGarbage, SpareMemory
-from odradek.broker.standby_switch import StandbySwitch
+from odradek.broker.standby_switch import StandbySwitch, wait_for_standbys
 from odradek.broker.tables.keeper_process import KeeperProcess
 from odradek.broker.tiering.missing_store import MissingStoreReporter, require_no_tiered_topics
 from odradek.broker.tracing.points import TracePoints
@@ -403,7 +403,8 @@ class NodeRun:
         await self._metrics.open(node, self._server, upkeep, tasks, lambda: self._control.balancing)
         report = self._report(foundation)
         login = dict if self._entrance is None else self._entrance.own_client_settings
-        tables = KeeperProcess(self._settings, node.node_id, own_address(self._settings, foundation.ports), tasks, login)
+        address = own_address(self._settings, foundation.ports)
+        tables = KeeperProcess(self._settings, node.node_id, address, tasks, login, partial(wait_for_standbys, node))
         node.tables = tables
         self._publisher.add(tables)
         self._metrics.add_source(tables.families)

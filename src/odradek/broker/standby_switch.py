@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, final
 
 from odradek.broker.background import Background
 from odradek.broker.foundation import Foundation
+from odradek.broker.node import Node
 from odradek.broker.quorum.broker_peers import BrokerPeers
 from odradek.config.broker.own_settings import STANDBY_OF
 from odradek.metadata.delta import MetadataDelta
@@ -16,6 +17,12 @@ from odradek.net.readiness import Readiness
 
 if TYPE_CHECKING:
     from odradek.broker.standby.service import StandbyService
+
+
+async def wait_for_standbys(node: Node) -> None:
+    """Call this before the node's first write to an outside system, which a promoted standby may now be writing to."""
+    if node.standby is not None:
+        await node.standby.wait_for_standbys()
 
 
 @final

@@ -108,7 +108,7 @@ class StandbyCommands:
 
     def _follow(self, command: Json) -> list[MetadataRecord]:
         """The broker has added the primary's answer to FORK, and its own super users."""
-        link = StandbyLink(str(command["servers"]), {str(name): str(text) for name, text in command["settings"].items()})
+        link = StandbyLink.from_command(command)
         primary, state = command["primary"], self._state
         primary_history = (_cluster_id(primary), int(primary["generation"]))
         if primary["cluster_id"] == self.cluster_id:

@@ -100,6 +100,7 @@ class FlowRun:
         ):
             self.metrics.health = reading, writing
             async with ClusterRole(flow.source.admin()) as source_role, ClusterRole(flow.target.admin()) as target_role:
+                await asyncio.gather(source_role.wait_for_standbys(), target_role.wait_for_standbys())
                 while True:
                     await self._wait_while_passive({"source": source_role, "target": target_role})
                     await self._run_until_passive([source_role, target_role])

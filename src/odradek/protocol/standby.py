@@ -45,6 +45,9 @@ Json = dict[str, Any]
 
 # A protocol string holds 32,767 bytes.
 PART_LENGTH_MAX: Final = 30_000
+# How long a restarted primary waits to hear from its standbys before it writes to outside systems. One may have been promoted meanwhile.
+UNHEARD_WAIT_S: Final = 15.0
+UNHEARD_POLL_S: Final = 0.25
 
 # Queries of tools.
 STATUS: Final = "status"
@@ -104,6 +107,8 @@ class StandbyStatus:
     is_predecessor_stopped: bool = False
     # When each standby of this cluster last renewed its lease, by cluster id.
     standbys: Mapping[str, int] | None = None
+    # Whether one of them has not done so since the queried node started.
+    has_unheard_standby: bool = False
 
     @property
     def accepts_writes(self) -> bool:

@@ -254,9 +254,11 @@ def halting_records(image: MetadataImage, reason: str) -> list[MetadataRecord]:
     return [replace(standby_state(image), is_halted=True, problem=reason[:PROBLEM_LENGTH_MAX]).record()]
 
 
-def problem_records(image: MetadataImage, problem: str) -> list[MetadataRecord]:
+def problem_records(image: MetadataImage, problem: str, *, replaces_halt: bool = False) -> list[MetadataRecord]:
     state = standby_state(image)
-    return [] if state.is_halted else _changed(state, replace(state, problem=problem[:PROBLEM_LENGTH_MAX]))
+    if state.is_halted and not replaces_halt:
+        return []
+    return _changed(state, replace(state, problem=problem[:PROBLEM_LENGTH_MAX]))
 
 
 def _changed(before: StandbyState, after: StandbyState) -> list[MetadataRecord]:

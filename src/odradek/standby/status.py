@@ -7,10 +7,17 @@ from typing import Final
 from odradek.config.broker.standby_link import StandbyLink
 from odradek.metadata import standby_state as stored
 from odradek.metadata.image import MetadataImage
-from odradek.metadata.standby_offsets import leases_of
+from odradek.metadata.standby_offsets import PROMOTION_LEASE, leases_of
 from odradek.protocol.standby import StandbyStatus
 
 RESTORED: Final = "this cluster was restored from a standby's backup; `odradek standby promote --force` makes it accept writes"
+
+
+def has_unheard_standby(image: MetadataImage, since_ms: int) -> bool:
+    """Whether a standby may have been promoted without this primary knowing it. A predecessor that has not rejoined cannot be."""
+    if stored.standby_state(image).role != stored.PRIMARY:
+        return False
+    return any(lease.id not in ("", PROMOTION_LEASE) and lease.renewed_ms < since_ms for lease in leases_of(image).values())
 
 
 def standby_status(image: MetadataImage, cluster_id: str, now_ms: int) -> StandbyStatus:

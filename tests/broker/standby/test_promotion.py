@@ -16,6 +16,7 @@ from odradek.protocol import standby
 from odradek.storage.directories.restore_marker import RESTORE_MARKER
 from tests.broker.standby.pair import ORDERS, Pair, numbered, promote, values_in, write
 from tests.simulator.machine.disk import CrashKind
+from tests.simulator.machine.links import both_ways
 from tests.simulator.standby.checks import check_equal, latest_values
 from tests.simulator.standby.region import Region
 from tests.simulator.standby.workload import COMPACTED, SMALL_SEGMENTS, create_all
@@ -147,6 +148,69 @@ def test_former_primary_stops_its_writes_when_it_returns_and_changes_nothing():
             await write(pair.east, "rejected")
         assert await values_in(pair.west) == ["a"]
         assert LINK not in standby_values(pair.west.image)
+
+    pair.run(scenario)
+
+
+def test_restarted_primary_reports_its_standby_as_unheard_until_that_renews_its_lease():
+    pair = Pair()
+
+    async def scenario():
+        await pair.start()
+        await pair.east.until("hear from its standby", lambda status: not status.has_unheard_standby)
+        await pair.east.stop()
+        pair.separate()
+        await asyncio.sleep(2)
+        await pair.east.start()
+        assert (await pair.east.status()).has_unheard_standby
+        pair.connect()
+        await pair.east.until("hear from its standby", lambda status: not status.has_unheard_standby)
+
+        # A promoted cluster does not wait for its predecessor.
+        pair.separate()
+        await promote(pair.west, force=True)
+        await pair.west.stop()
+        await pair.west.start()
+        status = await pair.west.status()
+        assert (list(status.standbys), status.has_unheard_standby) == ([pair.east.cluster_id], False)
+
+    pair.run(scenario)
+
+
+def test_deposed_leader_drops_what_it_fetched_after_the_primary_had_compacted_it():
+    pair = Pair((1, 3))
+    links = pair.world.around.network.links
+
+    async def scenario():
+        await pair.start(orders=NewTopic(1, settings=COMPACTED))
+        await write(pair.east, "old", key="account")
+        await pair.west.catch_up()
+        deposed = f"west-{pair.west.image.topics.by_name['orders'].partitions[0].leader}"
+        others = [host for host in pair.west.hosts if host != deposed]
+        links.cut(both_ways([deposed], [*others, "east-1", "west-operator"]))
+        await write(pair.east, "in the point", key="account")
+        await write(pair.east, "last in the point")
+        written_ms = pair.world.around.clock.now_ms()
+        await pair.west.until("reach a new point", lambda status: status.point_ms > written_ms)
+
+        links.cut(both_ways(others, ["east-1"]))
+        await write(pair.east, "after the point", key="account")
+        while "in the point" in await values_in(pair.east):
+            await write(pair.east, *numbered("x", 8))
+            await asyncio.sleep(3)
+        links.mend(both_ways([deposed], ["east-1"]))
+        await asyncio.sleep(20)
+        pair.separate()
+        links.mend(both_ways([deposed], [*others, "west-operator"]))
+        while not pair.west.is_whole:
+            await asyncio.sleep(1)
+        await promote(pair.west, force=True)
+        async with pair.west.admin() as admin:
+            await admin.elect_preferred_leaders([ORDERS])
+        await pair.west.until_applied()
+
+        assert f"west-{pair.west.image.topics.by_name['orders'].partitions[0].leader}" == deposed
+        assert latest_values(await pair.west.read(ORDERS)) == {"account": "in the point", "key": "last in the point"}
 
     pair.run(scenario)
 

@@ -14,6 +14,7 @@ from odradek.protocol.messages.sasl_handshake import SaslHandshakeRequest, SaslH
 from odradek.security.acl import Acl, AclOperation, PatternType, ResourceKind
 from tests.broker.standby.pair import Pair, values_in, write
 from tests.simulator.clients.client import SimulatedClient
+from tests.simulator.machine.node import NodeFailed
 from tests.simulator.standby.region import Region
 
 USERS_PORT = 9094
@@ -35,6 +36,10 @@ def secured(name: str) -> dict[str, str]:
 
 def link_settings(password: str) -> dict[str, str]:
     return {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN", "sasl.username": "link", "sasl.password": password}
+
+
+def following(properties: str) -> dict[str, str]:
+    return {"odradek.standby.of": f"east-1:{USERS_PORT}", "odradek.standby.client.properties": properties}
 
 
 def credentials_of(region: Region) -> dict[str, object]:
@@ -75,7 +80,7 @@ def test_standby_copies_users_and_acls_and_keeps_its_own():
 
 def test_standby_uses_the_credentials_in_its_settings():
     text = "\n".join(f"{name}={value}" for name, value in link_settings("secret").items())
-    pair = Pair(east=secured("east"), west={"odradek.standby.of": f"east-1:{USERS_PORT}", "odradek.standby.client.properties": text})
+    pair = Pair(east=secured("east"), west=secured("west") | following(text))
 
     async def scenario():
         await pair.start()
@@ -97,6 +102,17 @@ def test_cluster_without_authentication_does_not_follow_a_secured_one():
 
         with pytest.raises(RequestRefused, match="would serve its data to anyone"):
             await pair.west.command(standby.FOLLOW, servers=f"east-1:{USERS_PORT}", settings=link_settings("secret"))
+
+    pair.run(scenario)
+
+
+def test_node_without_authentication_does_not_start_as_the_standby_of_a_secured_cluster():
+    properties = "\n".join(f"{name}={value}" for name, value in link_settings("secret").items())
+    pair = Pair(east=secured("east"), west=following(properties))
+
+    async def scenario():
+        with pytest.raises(NodeFailed, match="would serve its data to anyone"):
+            await pair.west.start()
 
     pair.run(scenario)
 

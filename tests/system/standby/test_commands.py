@@ -18,7 +18,7 @@ from odradek.protocol.standby import StandbyStatus
 from odradek.testing import Kafka
 from tests.mirror.identical import Link
 from tests.mirror.mirrored import SMALL, mirroring
-from tests.support.polling import eventually, until
+from tests.support.polling import eventually, until, wait_until
 from tests.support.regions import Process, odradek
 from tests.support.shell_line import output_of, run_line
 
@@ -61,6 +61,7 @@ def test_both_status_commands_show_the_roles_and_the_age_of_the_point(clusters):
         assert f"role: primary\nstandby {status('west')['cluster_id']} last renewed" in output_of(command, "status", "--context", "east")
     assert json.loads(output_of("cluster", "status", "-o", "json", "--context", "west"))["standby"]["point_age_ms"] >= 0
     assert "has no group coordinators" in output_of("doctor", "--context", "west")
+    assert "its groups appear after a promotion" in run_line("odradek group list --context west").err
     assert run_line("odradek standby saved --context west").out == "no divergent records are saved\n"
 
 
@@ -196,6 +197,25 @@ def test_reader_of_a_service_learns_that_a_rejoin_has_removed_its_records(cluste
                 await waiting
 
     asyncio.run(run())
+
+
+@pytest.mark.parametrize("is_promoted", [True, False])
+def test_connect_worker_of_a_restarted_primary_waits_until_its_standby_is_heard(clusters, tmp_path, is_promoted):
+    east, west = clusters
+    east.stop()
+    if is_promoted:
+        output_of("standby", "promote", "--context", "west", "--force", "--yes")
+    west.stop()
+    east.start()
+    worker = Process(tmp_path, "connect", odradek("connect", "run", "-b", east.bootstrap, "--port", 0))
+    try:
+        wait_until(lambda: "waiting to hear whether a standby" in worker.output(), "the worker's warning")
+        west.start()
+        wait_until(lambda: "Odradek moves data" in worker.output(), "the worker's start")
+
+        assert ("   passive   " in worker.output(), "has not contacted" in worker.output()) == (is_promoted, False)
+    finally:
+        worker.kill()
 
 
 def test_copy_cannot_be_deleted_or_written(clusters):

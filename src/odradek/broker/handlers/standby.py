@@ -14,7 +14,6 @@ from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused, SettingError
 from odradek.broker.node import Node
 from odradek.broker.requests.context import RequestContext
-from odradek.config.broker.listeners import broker_listeners, requires_authentication
 from odradek.config.broker.own_settings import SUPER_USERS
 from odradek.config.broker.standby_link import StandbyLink
 from odradek.metadata import standby_state as stored
@@ -67,6 +66,8 @@ async def _answer(node: Node, query: Json, context: RequestContext) -> Json:
 
 def _status(node: Node, context: RequestContext) -> Json:
     status = standby_status(node.image, node.cluster_id, node.clock.now_ms())
+    if node.standby is not None and node.standby.has_unheard_standby:
+        status = replace(status, has_unheard_standby=True)
     if node.access is not None and not node.access.can(context, AclOperation.DESCRIBE_CONFIGS, ResourceKind.CLUSTER):
         status = replace(status, peer_servers="", problem="", warnings=())
     return status.to_json()
@@ -127,11 +128,12 @@ async def _fork_of_primary(node: Node, command: Json) -> Json:
     from odradek.broker.standby.primary_client import QUICK_TIMEOUT_S
 
     try:
-        link = StandbyLink(str(command["servers"]), {str(name): str(text) for name, text in command["settings"].items()})
-        _require_protection(node, link)
+        link = StandbyLink.from_command(command)
         client = node.open_standby().connect(link)
-    except (KeyError, AttributeError, SettingError) as error:
-        raise RequestRefused(ErrorCode.INVALID_CONFIG, f"The settings for the primary are invalid: {error}") from error
+    except SettingError as error:
+        raise RequestRefused(ErrorCode.INVALID_CONFIG, f"{error}.") from error
+    except (KeyError, AttributeError) as error:
+        raise RequestRefused(ErrorCode.INVALID_CONFIG, f"The standby command is malformed: {error!r}") from error
     # The dispatcher drives a handler without a task until it first suspends.
     await asyncio.sleep(0)
     reason = ""
@@ -144,14 +146,6 @@ async def _fork_of_primary(node: Node, command: Json) -> Json:
     finally:
         client.close()
     raise RequestRefused(ErrorCode.POLICY_VIOLATION, f"Broker {node.node_id} cannot follow the cluster at {link.servers}: {reason}.")
-
-
-def _require_protection(node: Node, link: StandbyLink) -> None:
-    """Raises RequestRefused if any client could read a secured primary's data in this cluster."""
-    is_authenticated = all(requires_authentication(node.settings, listener) for listener in broker_listeners(node.settings))
-    if link.has_credentials and node.access is None and not is_authenticated:
-        message = "The primary requires authentication, but this cluster would serve its data to anyone. Secure this cluster first."
-        raise RequestRefused(ErrorCode.POLICY_VIOLATION, message)
 
 
 def _require(node: Node, context: RequestContext, operation: AclOperation) -> None:

@@ -174,12 +174,13 @@ class RoleDriver:
                 failure = await self._try_snapshot(progress)
                 pause_ms = min(max(2 * pause_ms, POLL_MS), interval_ms) if failure or not follower.is_waiting else 0
                 due_ms = started_ms + (pause_ms or interval_ms)
-            if clock.monotonic_ms() - self._advanced_ms > interval_ms + PATIENCE_MS:
+            is_overdue = clock.monotonic_ms() - self._advanced_ms > interval_ms + PATIENCE_MS
+            if is_overdue:
                 await self._note_problem(failure or follower.obstacle(self._parts.image, progress))
             remaining_ms = max(0, due_ms - clock.monotonic_ms())
             poll_ms = max(POLL_MS, len(progress.leaders) // PARTITIONS_PER_POLL_MS)
-            is_fresh = follower.is_waiting and clock.monotonic_ms() - self._advanced_ms <= interval_ms + PATIENCE_MS
-            await asyncio.sleep((min(remaining_ms, poll_ms) if is_fresh else remaining_ms) / 1000)
+            expects_point = follower.is_waiting and not is_overdue
+            await asyncio.sleep((min(remaining_ms, poll_ms) if expects_point else remaining_ms) / 1000)
 
     async def _take_progress(self) -> Progress:
         """Record a new point if there is one, and start the promotion if that point ends a planned switch."""
@@ -209,6 +210,8 @@ class RoleDriver:
                 self._has_stopped_primary = True
             await self._take_snapshot(progress)
         except CALL_ERRORS as error:
+            # If the primary has restarted, its services are waiting for a renewal.
+            self._renewed_ms = None
             return f"a request to the primary failed: {reason_of(error)}"
         except (CannotPlace, NotFinal) as error:
             return str(error)
@@ -270,7 +273,7 @@ class RoleDriver:
             def decide(image: MetadataImage, reports: dict[int, Json] = reports) -> list[MetadataRecord]:
                 progress = Progress.from_json(reports, image)
                 if problem := promotion.obstacle(image, progress):
-                    return _changed_problem(image, f"the promotion is waiting: {problem}")
+                    return problem_records(image, f"the promotion is waiting: {problem}", replaces_halt=True)
                 return promotion.begin(image, progress, self._parts.clock.now_ms(), is_planned=False)
 
             await self._commit(decide)
@@ -305,9 +308,3 @@ class RoleDriver:
             log.debug("the former primary has not learned of the promotion", extra={"reason": reason_of(error)})
             return False
         return True
-
-
-def _changed_problem(image: MetadataImage, problem: str) -> list[MetadataRecord]:
-    """Unlike `problem_records`, this also replaces the reason for a halt."""
-    state = standby_state(image)
-    return [] if state.problem == problem else [replace(state, problem=problem).record()]

@@ -14,13 +14,15 @@ from odradek.broker.standby.parts import StandbyParts, wait_for_event
 from odradek.broker.standby.primary_client import PrimaryClient
 from odradek.broker.standby.snapshots import Snapshots
 from odradek.config.broker.roles import is_broker, is_controller
-from odradek.config.broker.standby_link import StandbyLink, configured_link
+from odradek.config.broker.standby_link import StandbyLink, configured_link, require_protection
 from odradek.controller.standby_commands import StandbyCommands
 from odradek.metadata import standby_state as stored
 from odradek.metadata.image import MetadataImage
 from odradek.metadata.record_codec import MetadataRecord
 from odradek.metadata.standby_presence import has_standby_state
 from odradek.metadata.standby_state import NO_STATE, standby_state, write_rejection
+from odradek.protocol.standby import UNHEARD_POLL_S, UNHEARD_WAIT_S
+from odradek.standby.status import has_unheard_standby
 
 log = logging.getLogger("odradek.broker.standby")
 
@@ -46,6 +48,18 @@ class StandbyService:
         self._watching: asyncio.Task[None] | None = None
         self._driving: asyncio.Task[None] | None = None
         self._is_closed = False
+        self._started_ms = parts.clock.now_ms()
+
+    @property
+    def has_unheard_standby(self) -> bool:
+        return has_unheard_standby(self.parts.image, self._started_ms)
+
+    async def wait_for_standbys(self) -> None:
+        """Return once every standby has confirmed or ended this cluster's role as the primary, or after UNHEARD_WAIT_S."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(UNHEARD_WAIT_S):
+                while self.has_unheard_standby:
+                    await asyncio.sleep(UNHEARD_POLL_S)
 
     @property
     def write_rejection(self) -> str | None:
@@ -55,7 +69,8 @@ class StandbyService:
         """Make a new cluster a standby of the primary in the node's settings. Raises SettingError if they are unusable."""
         link = configured_link(self.parts.configuration.static)
         if link is not None:
-            link.to_text()
+            link.check()
+            require_protection(link, self.parts.configuration.static)
             self.parts.controller.after_activation = partial(self._configured_records, link)
 
     def _configured_records(self, link: StandbyLink) -> list[MetadataRecord]:
@@ -66,8 +81,9 @@ class StandbyService:
         return records
 
     def connect(self, link: StandbyLink) -> PrimaryClient:
-        """Raises SettingError if the link is unusable."""
-        link.to_text()
+        """Raises SettingError if the link is unusable, or would expose the primary's data."""
+        link.check()
+        require_protection(link, self.parts.configuration.current)
         return PrimaryClient(self.parts, link)
 
     def on_metadata_update(self, image: MetadataImage) -> None:

@@ -14,7 +14,7 @@ import logging
 import os
 import subprocess
 import time
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import suppress
 from importlib.util import find_spec
 from typing import TYPE_CHECKING, Final, final
@@ -65,9 +65,16 @@ class KeeperProcess:
     """A metadata subscriber. It starts no task until there is a table to update."""
 
     def __init__(
-        self, settings: Settings, node_id: int, bootstrap: str, tasks: Background, login: Callable[[], dict[str, str]] = dict
+        self,
+        settings: Settings,
+        node_id: int,
+        bootstrap: str,
+        tasks: Background,
+        login: Callable[[], dict[str, str]] = dict,
+        before_start: Callable[[], Awaitable[None]] | None = None,
     ) -> None:
-        """`login` returns the client security settings for `bootstrap`, if any are needed."""
+        """`login` returns the client security settings for `bootstrap`, if any are needed. The first process waits for `before_start`."""
+        self._before_start = before_start
         self._settings = settings
         self._node_id = node_id
         self._bootstrap = bootstrap
@@ -125,6 +132,8 @@ class KeeperProcess:
             self._disabled_reason = str(error)
             log.error("Iceberg tables are disabled", extra={"topics": ", ".join(self._wanted), "reason": str(error)})
             return
+        if self._before_start is not None:
+            await self._before_start()
         delays = RestartDelays(RESTART_DELAYS_S, STABLE_RUN_S)
         while True:
             started_s, exit_code = time.monotonic(), None

@@ -151,6 +151,7 @@ async def _serve(plan: WorkerPlan, files: list[ConnectorFile], on_serving: Calla
             await wait()
 
     async with ClusterRole(ClientSettings(config, providers=providers).admin()) as role:
+        await role.wait_for_standbys()
         await serve_by_role("connect", role, active=active, passive=passive)
 
 

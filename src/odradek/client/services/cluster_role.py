@@ -19,7 +19,7 @@ from odradek.base.restored_history import is_restored_between
 from odradek.client.admin.admin import Admin
 from odradek.client.errors import BrokerError, ClientError, UnsupportedByBroker
 from odradek.config.client.security_settings import SECURITY_SETTINGS
-from odradek.protocol.standby import StandbyStatus
+from odradek.protocol.standby import UNHEARD_POLL_S, UNHEARD_WAIT_S, StandbyStatus
 
 log = logging.getLogger("odradek.health")
 
@@ -100,6 +100,22 @@ class ClusterRole:
         while self.is_passive != is_passive:
             self._updated.clear()
             await self._updated.wait()
+
+    async def wait_for_standbys(self) -> None:
+        """Call this before the first write to an outside system, which a promoted standby may now be writing to."""
+        if not self._has_unheard_standby:
+            return
+        log.warning("waiting to hear whether a standby has taken over from this cluster", extra={"limit_s": UNHEARD_WAIT_S})
+        try:
+            async with asyncio.timeout(UNHEARD_WAIT_S):
+                while self._has_unheard_standby:
+                    await asyncio.sleep(UNHEARD_POLL_S)
+        except TimeoutError:
+            log.warning("a standby has not contacted this cluster since its start; if that standby was promoted, stop this service")
+
+    @property
+    def _has_unheard_standby(self) -> bool:
+        return self._status is not None and self._status.has_unheard_standby
 
     async def refresh(self) -> None:
         """Query the role now. The service itself reports an unreachable cluster."""

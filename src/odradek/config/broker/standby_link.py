@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from odradek.base.errors import SettingError
+from odradek.config.broker.listeners import broker_listeners, requires_authentication
 from odradek.config.broker.own_settings import STANDBY_CLIENT_PROPERTIES, STANDBY_OF
+from odradek.config.broker.security_settings import AUTHORIZER_CLASS_NAME
 from odradek.config.broker.table import BROKER_SETTINGS
 from odradek.config.properties import parse_properties
 from odradek.config.settings import Settings
@@ -24,14 +26,25 @@ class StandbyLink(NamedTuple):
     servers: str
     settings: Mapping[str, str]
 
-    def to_text(self) -> str:
+    def check(self) -> None:
         """Raises SettingError if the link is invalid or too large."""
         addresses_in(self.servers)
         self.node_settings()
-        text = json.dumps({"servers": self.servers, "settings": dict(sorted(self.settings.items()))})
-        if len(text) > LINK_LENGTH_MAX:
+        if len(self._as_json()) > LINK_LENGTH_MAX:
             raise SettingError(f"The settings for the primary exceed {LINK_LENGTH_MAX:,} bytes; trust only the primary's own CA")
-        return text
+
+    def to_text(self) -> str:
+        """The stored form. Raises SettingError as `check` does."""
+        self.check()
+        return self._as_json()
+
+    def _as_json(self) -> str:
+        return json.dumps({"servers": self.servers, "settings": dict(sorted(self.settings.items()))})
+
+    @classmethod
+    def from_command(cls, command: Mapping[str, Any]) -> StandbyLink:
+        """The link of a FOLLOW command. Raises KeyError or AttributeError if that is malformed."""
+        return cls(str(command["servers"]), {str(name): str(text) for name, text in command["settings"].items()})
 
     @classmethod
     def from_text(cls, text: str) -> StandbyLink:
@@ -66,6 +79,16 @@ def configured_link(settings: Settings) -> StandbyLink | None:
     """The link in a node's settings, if it has one."""
     servers = settings[STANDBY_OF]
     return StandbyLink(servers, parse_properties(settings[STANDBY_CLIENT_PROPERTIES] or "")) if servers else None
+
+
+def require_protection(link: StandbyLink, settings: Settings) -> None:
+    """Raises SettingError if any client could read a secured primary's data on a node with these settings."""
+    is_authenticated = all(requires_authentication(settings, listener) for listener in broker_listeners(settings))
+    if link.has_credentials and not is_authenticated and not settings[AUTHORIZER_CLASS_NAME]:
+        raise SettingError(
+            "The primary requires authentication, but this cluster would serve its data to anyone. "
+            f"Require authentication on all of its listeners, or set {AUTHORIZER_CLASS_NAME.name}"
+        )
 
 
 def addresses_in(servers: str) -> list[tuple[str, int]]:
