@@ -14,6 +14,7 @@ SUBQUERY_ORDER: Final = "(order of a subquery)"
 # The construct that sorts `jsonb` values, in a database whose text does not sort by code point.
 DOCUMENT_ORDER: Final = "(order of documents)"
 _UNIFYING: Final = ("CASE", "ARRAY", "UNION", "COALESCE", "IFNULL", "GREATEST", "LEAST", "LAG", "LEAD")
+_SELECTING: Final = ("NULLIF", "CASE", "WHEN", "BETWEEN")
 
 
 def released_fault(construct: str, values: Sequence[Value]) -> str | None:
@@ -34,6 +35,11 @@ def released_fault(construct: str, values: Sequence[Value]) -> str | None:
         return f"it prints the netmask of a host where {construct} converts a cidr to an inet"
     if construct == "UNION" and "uuid" in names and any(map(_has_capitals, values)):
         return "it does not normalize a UUID constant in a set operation"
+    typed = [value for value in values if not value.is_plain]
+    if construct in _SELECTING and UNKNOWN in names and any(value.is_array for value in typed):
+        return f"it reads a quoted array as a single element in {construct}"
+    if construct == "IN" and names[0] == UNKNOWN and typed:
+        return "it compares a quoted operand of IN as text"
     return None
 
 
