@@ -17,6 +17,13 @@ from tests.support.polling import wait_until
 pytestmark = pytest.mark.timeout(300)
 
 PARTIAL = "can show part of a database transaction: "
+# Whether a statement can see these relations at different commits.
+JOINED = {
+    ("@.orders", "@_direct"): False,
+    ("@_codes", "@_with_topic"): False,
+    ("@.orders", "@_with_topic"): True,
+    ("@_with_view", "@_with_topic"): True,
+}
 # A read waits this long for a view that is being planned again.
 PATIENT = "WITH (STALENESS_LIMIT = '4 MINUTES')"
 
@@ -187,4 +194,7 @@ def test_view_that_can_show_part_of_a_transaction_warns_at_its_creation(shop):
 
     assert [text.partition(PARTIAL)[2][:13] for text in warnings] == ["", "", "", "", "it reads SHOP", "it reads the "]
     assert [row["CONSISTENCY"] for row in shop.run("SHOW VIEWS EXTENDED").dicts()] == ["TRANSACTION"] * 4 + ["EVENTUAL"] * 2
+    for (left, right), can_differ in JOINED.items():
+        with shop.run(f"SELECT id FROM {left} JOIN {right} USING (id)") as result:
+            assert (list(result), "different commits of a database" in " ".join(result.warnings)) == ([], can_differ), (left, right)
     shop.run("DROP TABLE @_codes CASCADE")

@@ -36,6 +36,10 @@ _EARLY_REFRESH_S: Final = 0.4
 _STALE_WAIT_S: Final = 10.0
 _HIDDEN: Final = "The result may be incomplete or outdated: a query that feeds it {}. Its owner sees the reason in SHOW QUERIES."
 _HIDDEN_SOURCE: Final = "The result may be incomplete or outdated: a topic that feeds it is behind its database. Ask the owner of the view."
+_APART: Final = (
+    "The result may combine different commits of a database: {} does not advance together with the statement's other tables and views. "
+    "To read one commit, use only one source's tables and the views that read nothing else."
+)
 _PAUSED: Final = "the view is paused, so its rows may be outdated."
 
 _TaskCounts: TypeAlias = dict[TopicPartition, dict[str, int]]
@@ -154,6 +158,23 @@ class QueryWarnings:
         deployments = [self._state.deployments[query_id] for query_id in self._feeding(sources)]
         found = [sees(caller, deployment) for deployment in deployments for sees in (sees_query, _sees_details)]
         return found + [reads_all(caller, [origin.topic]) for origin in self._origins_of(sources)]
+
+    def of_combination(self, sources: Sequence[str]) -> list[str]:
+        """Warn if a statement reads one database through several relations, and one of them advances by itself."""
+        if len(sources) < 2 or not self._services.state.catalog.databases:
+            return []
+        databases = {name: self._databases_of(name) for name in sources}
+        for name in filter(self._advances_alone, sources):
+            if any(databases[name] & databases[other] for other in sources if other != name):
+                return [_APART.format(name)]
+        return []
+
+    def _databases_of(self, source: str) -> set[str]:
+        return {origin.upstream.database for origin in self._origins_of((source,)) if origin.upstream is not None}
+
+    def _advances_alone(self, source: str) -> bool:
+        runners = map(self._queries.runners.get, self._feeding((source,)))
+        return any(runner is not None and not runner.is_in_circuit for runner in runners)
 
     def staleness_limit_ms(self, sources: Sequence[str]) -> int | None:
         """The shortest limit of the tables behind these sources."""

@@ -91,6 +91,8 @@ class ReadCheck:
         if rows.is_push:
             await self._warnings.refresh(self._sources)
         of_queries = self._warnings.of_sources(self._sources, self._caller)
+        if not rows.is_push:
+            of_queries += self._warnings.of_combination(self._sources)
         # The tasks of a query also report the status of their sources, but later.
         found = [
             finding
