@@ -341,7 +341,10 @@ def test_time_that_does_not_fit_names_the_remedy_of_a_source(platform):
         sql.execute(f"CREATE SOURCE ancient FROM '{url}'")
         wait_until(lambda: outcome(sql, "SELECT id FROM ancient.t"), accept=lambda rows: rows == [(1,)])
         assert "list the column in the TEXT COLUMNS of its source" in outcome(sql, "SELECT at FROM ancient.t")
-        sql.execute("DROP SOURCE ancient")
+        sql.execute("CREATE TABLE eras (id int PRIMARY KEY, era text) WITH (KAFKA_TOPIC = 'eras', FORMAT = 'JSON', PARTITIONS = 1)")
+        sql.execute("CREATE MATERIALIZED VIEW dated AS SELECT id, at, era FROM ancient.t LEFT JOIN eras USING (id)")
+        wait_until(lambda: outcome(sql, "SELECT at FROM dated"), accept=lambda found: "TEXT COLUMNS of its source" in found)
+        sql.execute("DROP SOURCE ancient CASCADE")
 
 
 def test_an_odd_value_fails_only_the_reads_of_its_column(platform):

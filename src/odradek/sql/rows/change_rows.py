@@ -89,9 +89,12 @@ def unfit_text(column: str) -> str:
     return f"A value of {column} does not fit"
 
 
-def copy_warnings(table: str, found: Mapping[Difference, int], *, is_followed: bool = False) -> list[str]:
-    widen = "list the column in the TEXT COLUMNS of its source" if is_followed else ""
-    texts = difference_texts(found, recreate=_RECREATE, alter=f"{_RECREATE} with the source's columns", widen=widen)
+def copy_warnings(table: str, found: Mapping[Difference, int], *, is_followed: bool | None = None) -> list[str]:
+    """`is_followed` is None for a view's input, because a stored plan does not show whether that is a table of CREATE SOURCE."""
+    alter = f"{_RECREATE} with the source's columns"
+    as_text = "list the column in the TEXT COLUMNS of its source"
+    remedies = {True: as_text, False: alter, None: f"{as_text}, or, if you declared the table by hand, {alter}"}
+    texts = difference_texts(found, recreate=_RECREATE, alter=alter, widen=remedies[is_followed])
     return [f"{table} may differ from its source. {one}" for one in texts]
 
 
