@@ -44,8 +44,13 @@ def _dry_run(plan: Plan, registry: RegistryClient, subject: str, action: Literal
 
 def is_registration_denied(registry: RegistryClient, subject: str) -> bool:
     """Whether the caller lacks the permission, whatever the subject's mode. False if the registry has no dry run."""
-    response = registry.ask("GET", registry_path("v1", "dry-run", "subjects", subject, "register"))
-    return isinstance(response, dict) and str(response.get("problem")).startswith("you may not ")
+    response = registry.ask("GET", registry_path("v1", "dry-run", "subjects", subject, "register") + "?verbose=true")
+    return isinstance(response, dict) and bool(response.get("denied", _is_denial_of_release(response)))
+
+
+def _is_denial_of_release(response: dict[str, Any]) -> bool:
+    """A registry of release 0.5 sends only the text."""
+    return str(response.get("problem")).startswith("you may not ")
 
 
 def subject_config(registry: RegistryClient, subject: str) -> dict[str, Any]:

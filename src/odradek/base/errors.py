@@ -74,6 +74,17 @@ class SettingError(StartRefused):
     """A setting is unknown, has a value that is not allowed, or contradicts another."""
 
 
+class UnknownSetting(SettingError):
+    """No setting has this name. `meant` is the one of which it is probably a typo."""
+
+    def __init__(self, name: str, meant: str | None) -> None:
+        super().__init__(name, meant)
+        self.name, self.meant = name, meant
+
+    def __str__(self) -> str:
+        return f"there is no setting {self.name!r}" + (f"; did you mean {self.meant}?" if self.meant else "")
+
+
 class StorageFailure(OdradekError):
     """A log directory failed: requests for its partitions get KAFKA_STORAGE_ERROR."""
 

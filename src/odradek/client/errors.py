@@ -31,9 +31,11 @@ class NoBrokersAvailable(ClientError):
 
     retriable = True
 
-    def __init__(self, reason_by_address: Mapping[Address, str]) -> None:
+    def __init__(self, reason_by_address: Mapping[Address, str], *, was_disconnected: bool = False) -> None:
         super().__init__(", ".join(f"{address} ({reason})" for address, reason in reason_by_address.items()))
         self.reason_by_address = dict(reason_by_address)
+        # Whether a peer has accepted the connection and then closed it, as a listener with another security protocol does.
+        self.was_disconnected = was_disconnected
 
 
 class AuthenticationFailed(ClientError):
@@ -53,6 +55,8 @@ class ConnectionLost(ClientError):
     """A connection failed or closed before the response arrived. The broker may or may not have executed the request."""
 
     retriable = True
+    # Set if the broker has closed or reset the connection.
+    is_by_peer = False
 
 
 @final

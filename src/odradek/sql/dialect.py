@@ -10,6 +10,8 @@ from datetime import UTC, timedelta, timezone, tzinfo
 from functools import cache, lru_cache
 from typing import Any, Final
 
+from odradek.sql.sqlstates import INVALID_PARAMETER, DataError
+
 DIALECT_SETTING: Final = "ksql.dialect"
 TIME_ZONE_SETTING: Final = "ksql.timezone"
 DATE_ORDER_SETTING: Final = "ksql.date.order"
@@ -58,7 +60,7 @@ def zone_named(name: str) -> tzinfo:
         west = timedelta(hours=int(found[2]), minutes=int(found[3] or 0), seconds=int(found[4] or 0))
         return timezone(west if found[1] == "-" else -west, name)
     if (key := _zone_keys().get(name.lower())) is None:
-        raise ValueError(f'time zone "{name[:100]}" not recognized')
+        raise DataError(f'time zone "{name[:100]}" not recognized', sqlstate=INVALID_PARAMETER)
     return zoneinfo.ZoneInfo(key)
 
 

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import difflib
-from collections.abc import Iterable
-from typing import NamedTuple
+from collections.abc import Collection, Iterable
+from typing import NamedTuple, Self
 
 from odradek.base.errors import OdradekError
+from odradek.sql.sqlstates import NOT_SUPPORTED, UNDEFINED_OBJECT
 
 # The number of characters that `SqlError.render` shows on each side of the position in a long line.
 _CONTEXT = 60
@@ -26,11 +27,12 @@ class Position(NamedTuple):
 class SqlError(OdradekError):
     """A statement is invalid or failed. `position` points at the cause, and `hint` suggests a fix."""
 
-    # Set if neither the class nor the message determines it.
+    # None if the error has the SQLSTATE of its cause, or only the general one of an invalid statement.
     sqlstate: str | None = None
 
-    def __init__(self, message: str, position: Position | None = None, hint: str | None = None) -> None:
+    def __init__(self, message: str, position: Position | None = None, hint: str | None = None, *, sqlstate: str | None = None) -> None:
         super().__init__(message)
+        self.sqlstate = sqlstate or self.sqlstate
         self.message = message
         self.position = position
         self.hint = hint
@@ -57,6 +59,37 @@ class SqlSyntaxError(SqlError):
 
 class UnknownType(SqlError):
     """A name is not that of a type."""
+
+    sqlstate = UNDEFINED_OBJECT
+
+
+class NotSupported(SqlError):
+    """The statement is valid SQL, but the engine lacks a feature that it uses."""
+
+    sqlstate = NOT_SUPPORTED
+
+
+class WrongType(SqlError):
+    """An operand has a type that its operator, function or cast does not accept."""
+
+    # The types that were required, or that it was compared with.
+    expected_types: Collection[object] = ()
+
+    def expecting(self, *types: object) -> Self:
+        self.expected_types = types
+        return self
+
+
+class NotFound(SqlError):
+    """The caller sees no stream, table, view or topic with this `name`."""
+
+    def __init__(self, name: str, message: str, position: Position | None = None, hint: str | None = None) -> None:
+        super().__init__(message, position, hint)
+        self.name = name
+
+
+class NeedsOtherStatement(SqlError):
+    """An existing definition prevents the statement. The hint is to run DROP or ALTER."""
 
 
 class LimitExceeded(SqlError):

@@ -13,7 +13,7 @@ import re
 from collections.abc import Mapping
 from typing import Final, TypeVar, final
 
-from odradek.base.errors import SettingError
+from odradek.base.errors import SettingError, UnknownSetting
 from odradek.config.broker.unknown_names import meant_by
 from odradek.config.client import producer_settings
 from odradek.config.client.admin_settings import ADMIN_SETTINGS
@@ -293,7 +293,7 @@ def _check_known(name: str) -> None:
     known = _TABLE_BY_PREFIX[prefix] if prefix else {**ADMIN_SETTINGS, **PRODUCER_SETTINGS, **CONSUMER_SETTINGS, **STREAMS_SETTINGS}
     if name.removeprefix(prefix) not in known:
         meant = meant_by(name.removeprefix(prefix), known)
-        raise SettingError(f"there is no setting {name!r}" + (f"; did you mean {prefix}{meant}?" if meant in known else ""))
+        raise UnknownSetting(name, f"{prefix}{meant}" if meant in known else None)
 
 
 def _checked(table: Mapping[str, Setting[object]], given: Mapping[str, object]) -> Settings:

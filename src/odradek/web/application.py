@@ -159,7 +159,8 @@ class JsonApplication:
             if is_begun:
                 raise
             refusal = _refusal_for(error, request_id)
-            body = compact_json({"error_code": refusal.error_code, "message": refusal.message})
+            resource = {} if refusal.resource is None else {"resource": refusal.resource}
+            body = compact_json({"error_code": refusal.error_code, "message": refusal.message, **resource})
             response = Response(body, refusal.status, refusal.headers, request.state.media_type)
             await response(scope, receive, send_marked)
 

@@ -7,7 +7,7 @@ from itertools import permutations, product
 
 import pytest
 
-from odradek.sql.duck.jobs import JobFailed
+from odradek.sql.duck.failures import JobFailed
 from odradek.sql.maintenance.bulk import evaluation
 from odradek.sql.maintenance.limits import Limits
 from odradek.sql.views.problems import FAILED

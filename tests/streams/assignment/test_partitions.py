@@ -73,4 +73,4 @@ def store(number, application="shop"):
 )
 def test_topology_changes(needed, existing, problem):
     found = list(find_incompatibilities("shop", dict.fromkeys(needed, InternalTopic({"cleanup.policy": "compact"})), existing))
-    assert [problem in one for one in found] == ([] if problem is None else [True])
+    assert [problem in incompatibility.text for incompatibility in found] == ([] if problem is None else [True])

@@ -48,7 +48,7 @@ def handle(node: Node, request: DescribeClientQuotasRequest, context: RequestCon
     for component in request.components:
         complaint = _take(component, wanted)
         if complaint is not None:
-            code = ErrorCode.UNSUPPORTED_VERSION if complaint.startswith("Unsupported") else ErrorCode.INVALID_REQUEST
+            code = ErrorCode.UNSUPPORTED_VERSION if component.entity_type not in ("", USER, CLIENT_ID, IP) else ErrorCode.INVALID_REQUEST
             return DescribeClientQuotasResponse(error_code=code, error_message=complaint, entries=None)
     if wanted.mentions([IP]) and wanted.mentions([USER, CLIENT_ID]):
         complaint = (

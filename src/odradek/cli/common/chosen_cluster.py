@@ -30,7 +30,6 @@ NO_BROKER: Final = "is a broker running there? use -b for another address, or `o
 # The hint for an unknown topic.
 TOPIC_NAMES: Final = "`odradek topic list` shows the topics"
 # Error suffixes that suggest a listener with a different security protocol.
-_HUNG_UP: Final = ("closed the connection", "reset by peer")
 
 
 def add_bootstrap_arguments(parser: argparse.ArgumentParser) -> None:
@@ -178,7 +177,7 @@ def failure_of(error: CommandFailed | OdradekError | OSError) -> CommandFailed:
         names = ", ".join(map(str, error.reason_by_address))
         reasons = dict.fromkeys(error.reason_by_address.values())
         help_line = NO_BROKER
-        if any(reason.endswith(_HUNG_UP) for reason in reasons):
+        if error.was_disconnected:
             help_line = f"it may require TLS or SASL: check with `odradek doctor -b {names.replace(' ', '')}`"
         return CommandFailed(f"cannot reach {names}: {', '.join(reasons)}", help_line=help_line)
     if isinstance(error, Refused) and error.code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:

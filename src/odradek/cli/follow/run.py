@@ -58,6 +58,7 @@ def run(options: argparse.Namespace) -> int:
     url, default_password = completed_url(options.url, os.environ, Path.home(), lambda note: print(f"note: {note}", file=sys.stderr))
     require_libraries("this command", LIBRARIES)
     from odradek.sql.errors import SqlError
+    from odradek.sql.sqlstates import UNREADABLE_TABLE
     from odradek.sql.syntax.formatting import format_statement
     from odradek.sql.syntax.source_statement import default_name, new_source, with_properties
 
@@ -75,7 +76,7 @@ def run(options: argparse.Namespace) -> int:
                 return 0
             source, warnings = _create(connection, format_statement(statement), name, waits=not options.no_wait)
     except SqlError as error:
-        alternative = "\nOr follow fewer tables with --tables, --schemas or --publication." if "cannot be read" in error.message else ""
+        alternative = "\nOr follow fewer tables with --tables, --schemas or --publication." if error.sqlstate == UNREADABLE_TABLE else ""
         raise CommandFailed(error.message, help_line=f"{error.hint or ''}{alternative}".strip()) from None
     return source_report(source, [warning for warning in warnings if warning not in shown], options.output).show()
 
@@ -119,13 +120,14 @@ def _password_change(connection: Connection, name: str, url: DatabaseUrl) -> Cre
 def _check(connection: Connection, statement: str, *, is_dry_run: bool) -> list[str]:
     """Print the warnings before anything changes, and return them."""
     from odradek.sql.errors import SqlError
+    from odradek.sql.released_errors import lacks_property
     from odradek.sql.syntax.source_statement import CHECK_PASSED
 
     try:
         warnings = [warning for warning in connection.execute(statement).warnings if warning != CHECK_PASSED]
     except SqlError as error:
-        # A server of release 0.4 does not know the property, and reports its warnings afterwards.
-        if is_dry_run or "CHECK_ONLY" not in error.message:
+        # A server of release 0.5 or earlier does not know the property, and reports its warnings afterwards.
+        if is_dry_run or not lacks_property(error, "CHECK_ONLY"):
             raise
         return []
     for warning in warnings:

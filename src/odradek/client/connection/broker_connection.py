@@ -7,6 +7,7 @@ timeout) closes the connection and fails all pending requests with `ConnectionLo
 from __future__ import annotations
 
 import asyncio
+import errno
 import os
 import socket
 import ssl
@@ -84,6 +85,7 @@ class Connection:
         self._correlation_ids = count()
         self._versions: BrokerVersions | None = None
         self._lost_because: str | None = None
+        self._is_closed_by_peer = False
         self._ended: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         # Keep the SASL session only if it expires.
         self._session = reader if isinstance(reader, SaslStreamReader) and reader.renew_at is not None else None
@@ -182,7 +184,7 @@ class Connection:
         except (OSError, TimeoutError) as error:
             is_late = isinstance(error, TimeoutError) and error.errno is None
             self._lose(f"the broker read nothing for {timeout_s:.3g} s" if is_late else reason_of(error))
-            raise ConnectionLost(f"{self.address}: {self._lost_because}") from error
+            raise self._loss() from error
 
     def level_of(self, feature: str) -> int:
         """Return the cluster's finalized level of a feature, or 0 if the feature is unknown."""
@@ -225,8 +227,8 @@ class Connection:
             self._lose(f"no response within {timeout_s:.3g} s")
             raise RequestTimedOut(f"{self.address}: no response within {timeout_s:.3g} s") from None
         except OSError as error:
-            self._lose(reason_of(error))
-            raise ConnectionLost(f"{self.address}: {self._lost_because}") from error
+            self._lose(reason_of(error), is_by_peer=error.errno == errno.ECONNRESET)
+            raise self._loss() from error
 
     async def _reauthenticate_if_due(self, session: SaslStreamReader) -> None:
         """Every request passes through the lock, which is first in, first out, so re-authentication does not reorder requests."""
@@ -238,14 +240,14 @@ class Connection:
             except (ClientError, ProtocolViolation) as error:
                 # If the credentials are no longer valid, the next connection reports that to the application.
                 self._lose(f"re-authentication failed: {error}")
-                raise ConnectionLost(f"{self.address}: {self._lost_because}") from error
+                raise self._loss() from error
             except BaseException:
                 self._lose("re-authentication was interrupted")
                 raise
 
     def _send(self, request: Message, version: int, route: Route = DIRECT) -> asyncio.Future[_Frame]:
         if self._lost_because is not None:
-            raise ConnectionLost(f"{self.address}: {self._lost_because}")
+            raise self._loss()
         correlation_id = next(self._correlation_ids) & 0x7FFFFFFF
         out = self._framed(request, version, correlation_id)
         loop = asyncio.get_running_loop()
@@ -294,24 +296,30 @@ class Connection:
     def _end(self, error: BaseException | None) -> None:
         match error:
             case None:
-                self._lose("the broker closed the connection")
+                self._lose("the broker closed the connection", is_by_peer=True)
             case ssl.SSLError():
                 self._lose(str(refusal_of(error)))
             case OSError():
-                self._lose(reason_of(error))
+                self._lose(reason_of(error), is_by_peer=error.errno == errno.ECONNRESET)
             case _:
                 self._lose(str(error))
         if not self._ended.done():
             self._ended.set_result(None)
 
-    def _lose(self, reason: str) -> None:
+    def _loss(self) -> ConnectionLost:
+        error = ConnectionLost(f"{self.address}: {self._lost_because}")
+        error.is_by_peer = self._is_closed_by_peer
+        return error
+
+    def _lose(self, reason: str, *, is_by_peer: bool = False) -> None:
         if self._lost_because is not None:
             return
         self._lost_because = reason
+        self._is_closed_by_peer = is_by_peer
         waiting, self._waiting = self._waiting, deque()
         for one in waiting:
             if not one.response.done():
-                one.response.set_exception(ConnectionLost(f"{self.address}: {reason}"))
+                one.response.set_exception(self._loss())
         # Abort, because unsent data is useless now, and a peer that stopped reading must not delay the close.
         self._writer.transport.abort()
 

@@ -223,6 +223,7 @@ class NodePool:
         waiting = deque(addresses)
         reasons: dict[Address, str] = {}
         rejection: CredentialsRejected | None = None
+        was_disconnected = False
         opening: dict[Address, asyncio.Future[Connection]] = {}
         while waiting or opening:
             if waiting:
@@ -241,10 +242,12 @@ class NodePool:
                     return opening.pop(address).result()
                 except ClientError as error:
                     reasons[address] = str(error).removeprefix(f"{address}: ")
+                    was_disconnected |= isinstance(error, ConnectionLost) and error.is_by_peer
                     if isinstance(error, CredentialsRejected):
                         rejection = error
         raise NoBrokersAvailable(
-            {address: reasons.get(address) or self._lateness(address, timeout_s) for address in addresses}
+            {address: reasons.get(address) or self._lateness(address, timeout_s) for address in addresses},
+            was_disconnected=was_disconnected,
         ) from rejection
 
     async def _to_address(self, address: Address, timeout_s: float) -> Connection:
@@ -322,7 +325,9 @@ class NodePool:
         except TimeoutError as error:
             raise ConnectionLost(f"{address}: no connection within {timeout_s:.3g} s") from error
         except OSError as error:
-            raise ConnectionLost(f"{address}: {reason_of(error)}") from error
+            lost = ConnectionLost(f"{address}: {reason_of(error)}")
+            lost.is_by_peer = isinstance(error, ConnectionResetError)
+            raise lost from error
         connection = Connection(address, reader, writer, self._identity)
         self._begin(connection.run(), f"responses of {address}")
         self._silent.add(address)

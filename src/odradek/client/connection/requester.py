@@ -286,7 +286,7 @@ class Requester:
 
     async def _pause(self, attempt: int, deadline: Deadline, heard: str) -> None:
         if attempt >= HANG_UPS_MAX and heard and not self.pool.has_reached_cluster:
-            raise NoBrokersAvailable(dict.fromkeys(self.pool.bootstrap, heard.rpartition(": ")[2]))
+            raise NoBrokersAvailable(dict.fromkeys(self.pool.bootstrap, heard.rpartition(": ")[2]), was_disconnected=True)
         pause_s = retry_backoff_ms(attempt, self.pool.rng) / 1000
         if pause_s >= deadline.remaining_s():
             raise OperationTimedOut(f"not completed within {deadline.timeout_s:.3g} s" + (f"; {heard}" if heard else ""))

@@ -83,7 +83,7 @@ class Admission:
             raise HttpRefusal(400 if isinstance(error, SettingError) else 500, str(error)) from error
         if denial is not None:
             caller.audit(*denial[:3], allowed=False)
-            raise HttpRefusal(403, f"Forbidden: {who(self.rights.owner(config).principal)} may not {denial.what}")
+            raise HttpRefusal(403, f"Forbidden: {who(self.rights.owner(config).principal)} may not {denial.what}", resource=denial[2])
 
     def require_place(self, caller: Caller, config: Config) -> None:
         """Require that the name is available to the caller, and that the connector is within the caller's limits."""

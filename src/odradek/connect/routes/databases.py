@@ -83,6 +83,7 @@ class DatabaseRoutes:
             "warnings": _shown(result.warnings, redacted, connectors.providers.hidden),
             "effects": _shown(result.effects, redacted, connectors.providers.hidden),
             "tables": [str(table) for table in result.tables],
+            **({"has_unreadable_tables": True} if any(problem.concerns_tables for problem in result.problems) else {}),
             **({"identity": result.identity} if isinstance(result, CopyCheck) else {}),
         }
 

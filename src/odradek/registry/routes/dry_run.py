@@ -1,6 +1,7 @@
 """`GET /v1/dry-run/subjects/SUBJECT/ACTION` reports whether the caller's permissions and the subject's mode allow a change.
 
 It is a separate route and not a parameter, because a registry that does not know a parameter would make the change.
+With `?verbose=true`, `denied` in the response is whether the problem is a missing permission.
 """
 
 from __future__ import annotations
@@ -36,16 +37,22 @@ class DryRunRoutes:
         action = request.path_params["action"]
         if action not in _OPERATIONS:
             raise HttpRefusal(400, f"the action must be one of {', '.join(_OPERATIONS)}")
-        return {"problem": self._problem(request, canonical(request.path_params["subject"]), action)}
-
-    def _problem(self, request: Request, named: str, action: str) -> str | None:
+        named = canonical(request.path_params["subject"])
         # The routes for settings address the named subject itself.
         subject = named if action == "configure" else self._resolved(request, named, is_registration=action == "register")
+        denial = self._denial(request, named, subject, action)
+        details = {"denied": denial is not None} if request.query_params.get("verbose") == "true" else {}
+        return {"problem": denial or self._problem(subject, action), **details}
+
+    def _denial(self, request: Request, named: str, subject: str, action: str) -> str | None:
         if subject != named and not may_read(request, subject):
             # The response must not reveal the target of another team's alias.
             return f"you may not change {named}"
         if what := forbidden_action(request, subject, _OPERATIONS[action]):
             return f"you may not {what}"
+        return None
+
+    def _problem(self, subject: str, action: str) -> str | None:
         if not is_valid(subject):
             return f"{subject!r} is not a valid subject"
         try:

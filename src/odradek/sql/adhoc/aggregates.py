@@ -17,12 +17,14 @@ from odradek.sql.adhoc.text_times import by_time
 from odradek.sql.binder.comparable import is_container
 from odradek.sql.binder.conditions import is_volatile
 from odradek.sql.binder.tree import AggregateCall
+from odradek.sql.duck.failures import raising
 from odradek.sql.duck.storage import DECIMAL_DIGITS_MAX, literal, rows_of, storage_of
 from odradek.sql.expressions.standard_casts import exact_type
 from odradek.sql.functions.aggregate_forms import InDuckDb
 from odradek.sql.functions.standard import intervals
 from odradek.sql.functions.standard.aggregates import mean, spread
 from odradek.sql.functions.standard.decimals import EXACT, rounded
+from odradek.sql.sqlstates import OUT_OF_RANGE
 from odradek.sql.syntax.expressions import Literal
 from odradek.sql.syntax.formatting import format_expression
 from odradek.sql.types.sql_types import BIGINT, DOUBLE, INTERVAL, NUMERIC, DecimalType, SqlType, has_spellings
@@ -141,7 +143,8 @@ class AggregateWriter:
             if value.type != DOUBLE:
                 return self._exact(value, result)
             largest = self._apply("max", f"abs({value.text})")
-            return f"CASE WHEN isfinite({largest}) AND NOT isfinite({total}) THEN error('value out of range') ELSE {total} END"
+            failure = raising("value out of range", OUT_OF_RANGE)
+            return f"CASE WHEN isfinite({largest}) AND NOT isfinite({total}) THEN {failure} ELSE {total} END"
         if call.form.in_duckdb is InDuckDb.MEAN:
             return total
         if not isinstance(value.type, DecimalType):

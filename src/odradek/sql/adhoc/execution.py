@@ -12,10 +12,12 @@ from odradek.sql.adhoc.program import Program, SourceUse, Translated
 from odradek.sql.adhoc.queries import ITERATIONS_MAX
 from odradek.sql.adhoc.sources import ColumnBatch, Scan
 from odradek.sql.adhoc.text_times import MACRO
-from odradek.sql.duck.jobs import MEMORY_BYTES_MIN, Input, Job, JobFailed, run_job
+from odradek.sql.duck.failures import JobFailed, OutOfMemory
+from odradek.sql.duck.jobs import MEMORY_BYTES_MIN, Input, Job, run_job
 from odradek.sql.duck.storage import storage_of
 from odradek.sql.errors import LimitExceeded, SqlError
 
+# By DuckDB's wording.
 _MESSAGES: Final = {
     "reached maximum value of sequence": f"A recursive CTE did not end within {ITERATIONS_MAX:,} iterations. Check its data for a cycle.",
     "More than one row returned by a subquery": "A subquery that is used as a value returned more than one row.",
@@ -70,7 +72,7 @@ class Execution:
             for warning in program.numeric_text.warnings(used):
                 program.run.warn(warning)
         except JobFailed as error:
-            if error.is_out_of_memory:
+            if isinstance(error, OutOfMemory):
                 raise LimitExceeded(
                     f"The query needs more than the {max(job.memory_bytes, MEMORY_BYTES_MIN) / (1 << 20):g} MiB of memory and "
                     f"{job.spill_bytes / (1 << 20):g} MiB of disk space that it may use.",

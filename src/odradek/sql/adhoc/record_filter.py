@@ -18,7 +18,7 @@ from odradek.client.selection.record_filter import Predicate, check_decoded
 from odradek.sql.adhoc.json_columns import shape_of
 from odradek.sql.codegen.compiler import compile_predicate
 from odradek.sql.codegen.writer import EvaluationError
-from odradek.sql.errors import SqlError
+from odradek.sql.errors import NotSupported, SqlError
 from odradek.sql.expressions.scope import Scope
 from odradek.sql.functions.registry import FunctionKind, Functions
 from odradek.sql.syntax.batch_features import batch_feature
@@ -81,7 +81,7 @@ def sql_condition(text: str) -> Predicate:
         if isinstance(node, FunctionCall) and functions.get(node.name).kind is not FunctionKind.SCALAR:
             raise SqlError(f"{node.name} is not a function of one record.", node.position)
         if feature := batch_feature(node):
-            raise SqlError(f"{feature} is not supported in a record filter.", node.position)
+            raise NotSupported(f"{feature} is not supported in a record filter.", node.position)
         if isinstance(node, ScalarSubquery | InSubquery | Exists | Parameter):
             raise SqlError("A record filter cannot have subqueries or parameters.", node.position)
     condition = rewrite(parsed, numbered)

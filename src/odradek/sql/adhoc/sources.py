@@ -11,11 +11,11 @@ import pyarrow as pa
 from odradek.sql.adhoc.conditions import Bounds
 from odradek.sql.adhoc.run import Batch
 from odradek.sql.binder.tree import Table
-from odradek.sql.errors import SqlError
+from odradek.sql.errors import NotFound
 from odradek.sql.syntax.queries import SourceRef
 
 
-class UnknownSource(SqlError):
+class UnknownSource(NotFound):
     """No stream, table or topic has this name."""
 
 

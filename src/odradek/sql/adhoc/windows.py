@@ -6,8 +6,10 @@ from odradek.sql.adhoc.aggregates import AggregateWriter
 from odradek.sql.adhoc.program import Sql
 from odradek.sql.adhoc.scalars import Scalars
 from odradek.sql.binder.tree import AggregateCall, FrameBound, Scalar, WindowCall
+from odradek.sql.duck.failures import raising
 from odradek.sql.duck.storage import DECIMAL_DIGITS_MAX, literal, storage_of
-from odradek.sql.errors import SqlError
+from odradek.sql.errors import NotSupported
+from odradek.sql.sqlstates import INVALID_NTH_VALUE
 from odradek.sql.types.sql_types import BIGINT
 
 
@@ -18,7 +20,8 @@ def window_call(window: WindowCall, scalars: Scalars) -> Sql:
     arguments = [scalars.operand(operand).text for operand in call.operands]
     if call.name == "NTH_VALUE" and call.is_postgres_overload:
         number = arguments[1]
-        arguments[1] = f"CASE WHEN {number} < 1 THEN error('The argument of NTH_VALUE must be greater than zero.') ELSE {number} END"
+        failure = raising("The argument of NTH_VALUE must be greater than zero.", INVALID_NTH_VALUE)
+        arguments[1] = f"CASE WHEN {number} < 1 THEN {failure} ELSE {number} END"
     listed = ", ".join(arguments)
     if call.written.ignores_nulls:
         listed += " IGNORE NULLS"
@@ -42,7 +45,7 @@ def _check_range(window: WindowCall) -> None:
     for _, distance in window.bounds:
         if isinstance(distance, Scalar) and not all(storage_of(value.type).is_plain for value in (window.order_by[0].value, distance)):
             hint = f"Cast the sort key and the distance to a DECIMAL of at most {DECIMAL_DIGITS_MAX} digits."
-            raise SqlError("This distance does not fit the window's frame.", distance.written.position, hint)
+            raise NotSupported("This distance does not fit the window's frame.", distance.written.position, hint)
 
 
 def _bound(bound: FrameBound, scalars: Scalars) -> str:

@@ -27,10 +27,10 @@ class JoinCondition:
     comparison: Comparison
     within: Within | None
 
-    def error(self, problem: str, *, shows_sources: bool = False) -> SqlError:
+    def error(self, problem: str, *, shows_sources: bool = False, sqlstate: str | None = None) -> SqlError:
         sides = f"{format_expression(self.comparison.left)} = {format_expression(self.comparison.right)}"
         got = f"{self.left.name} {_KIND_NAMES[self.kind]} {self.right.name}" if shows_sources else sides
-        return SqlError(f"{problem} Got {got}.", self.comparison.position)
+        return SqlError(f"{problem} Got {got}.", self.comparison.position, sqlstate=sqlstate)
 
 
 def join_condition(join: Join, clause: FromClause, number: int) -> JoinCondition:

@@ -8,6 +8,7 @@ from odradek.sql.errors import SqlError
 from odradek.sql.expressions.checker import type_of
 from odradek.sql.expressions.scope import Scope
 from odradek.sql.functions.registry import Functions
+from odradek.sql.sqlstates import UNDEFINED_COLUMN
 from odradek.sql.syntax.expressions import ColumnRef, Expression, walk
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import SqlType
@@ -21,7 +22,7 @@ def scope_of(columns: Sequence[Column], functions: Functions) -> Scope:
         if not isinstance(expression, ColumnRef):
             return None
         if expression.name not in places:
-            raise SqlError(f"Unknown column {expression.name}.", expression.position)
+            raise SqlError(f"Unknown column {expression.name}.", expression.position, sqlstate=UNDEFINED_COLUMN)
         return places[expression.name]
 
     return Scope(resolve, functions)

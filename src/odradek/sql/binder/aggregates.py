@@ -17,6 +17,7 @@ from odradek.sql.functions.accumulator import Accumulator
 from odradek.sql.functions.aggregate_forms import USER_FORM, AggregateForm, InDuckDb, aggregate_form
 from odradek.sql.functions.signatures import FunctionKind
 from odradek.sql.functions.standard.library import CATEGORY
+from odradek.sql.sqlstates import UNDEFINED_FUNCTION
 from odradek.sql.syntax.expressions import ColumnRef, Expression, FunctionCall, Literal
 from odradek.sql.syntax.formatting import format_expression, quoted_if_needed
 from odradek.sql.syntax.queries import AnalyticCall
@@ -70,7 +71,9 @@ def operands_of(call: AnalyticCall, values: Sequence[Scalar], parameters: Sequen
     required = len(parameters) - optional
     if not required <= len(values) <= len(parameters):
         count = f"{required} to {len(parameters)}" if optional else str(required)
-        raise SqlError(f"The number of arguments of {call.name} must be {count}, but is {len(values)}.", call.position)
+        raise SqlError(
+            f"The number of arguments of {call.name} must be {count}, but is {len(values)}.", call.position, sqlstate=UNDEFINED_FUNCTION
+        )
     operands = []
     for value, wanted in zip(values, parameters, strict=False):
         if wanted is not None and value.type is not None and not widens(value.type, wanted):

@@ -21,11 +21,13 @@ from odradek.sql.functions.registry import Functions
 from odradek.sql.source_types.calls import with_arrays
 from odradek.sql.source_types.comparisons import DOCUMENTS, compared
 from odradek.sql.source_types.expressions import BINDER_FUNCTIONS, ORDERING_OPERATORS
+from odradek.sql.sqlstates import GROUPING_ERROR, NOT_SUPPORTED, SYNTAX_ERROR, UNDEFINED_FUNCTION, WINDOWING_ERROR
 from odradek.sql.syntax import queries as ast
 from odradek.sql.syntax.expressions import Cast, ColumnRef, Expression, FunctionCall, walk
 from odradek.sql.syntax.parameters import nodes_of
 from odradek.sql.types.sql_types import BOOLEAN, STRING
 
+_MISPLACED: Final = {"aggregate": GROUPING_ERROR, "window": WINDOWING_ERROR, "table": NOT_SUPPORTED}
 _WHERE_HINTS: Final = {"aggregate": "Use HAVING to filter on an aggregate.", "window": "Use QUALIFY to filter on a window function."}
 
 
@@ -120,7 +122,7 @@ class ClauseInputs:
         kind = self._references.kind(node)
         if kind is not None and isinstance(node, FunctionCall | ast.AnalyticCall):
             hint = _WHERE_HINTS.get(kind) if clause == "WHERE" else None
-            raise SqlError(f"The {kind} function {node.name} is not allowed in {clause}.", node.position, hint)
+            raise SqlError(f"The {kind} function {node.name} is not allowed in {clause}.", node.position, hint, sqlstate=_MISPLACED[kind])
         return None
 
     def _column(self, column: ColumnRef) -> tree.Input:
@@ -146,7 +148,9 @@ class ClauseInputs:
         if isinstance(node, ast.Exists):
             return tree.Exists(BOOLEAN, query, node.position, depends_on_row=depends_on_row)
         if len(query.columns) != 1:
-            raise SqlError(f"The subquery must return one column, but it returns {len(query.columns)}.", node.position)
+            raise SqlError(
+                f"The subquery must return one column, but it returns {len(query.columns)}.", node.position, sqlstate=SYNTAX_ERROR
+            )
         if isinstance(node, ast.ScalarSubquery):
             return tree.ScalarSubquery(
                 query.columns[0].type, query, node.position, source_type=query.source_types[0], depends_on_row=depends_on_row
@@ -154,7 +158,12 @@ class ClauseInputs:
         operand, query = self._compared(scalars.value(node.operand), node.operator, query, scalars)
         compared_type = common_type(operand.type, query.types[0])
         if compared_type is None and operand.type is not None:
-            raise SqlError(f"Cannot compare {operand.type} to the subquery's {query.types[0]}.", node.position, "Cast one side.")
+            raise SqlError(
+                f"Cannot compare {operand.type} to the subquery's {query.types[0]}.",
+                node.position,
+                "Cast one side.",
+                sqlstate=UNDEFINED_FUNCTION,
+            )
         require_comparable(compared_type)
         is_three_valued = self._is_three_valued or not self._sources.is_declared
         return tree.AnySubquery(
@@ -208,4 +217,6 @@ class ClauseInputs:
 
 
 def _ungrouped_error(column: ColumnRef) -> SqlError:
-    return SqlError(f"Column `{column.name}` must appear in GROUP BY or be used in an aggregate function.", column.position)
+    return SqlError(
+        f"Column `{column.name}` must appear in GROUP BY or be used in an aggregate function.", column.position, sqlstate=GROUPING_ERROR
+    )

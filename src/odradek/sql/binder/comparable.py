@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from odradek.sql.errors import Position, SqlError
 from odradek.sql.expressions.coercion import common_type
+from odradek.sql.sqlstates import UNDEFINED_FUNCTION
 from odradek.sql.types.sql_types import BIGINT, JSON, STRING, TIMESTAMP, ArrayType, SqlType, has_spellings, is_time, nested_types
 
 
@@ -30,7 +31,9 @@ def is_comparable(sql_type: SqlType) -> bool:
 
 def require_comparable(sql_type: SqlType | None) -> None:
     if sql_type is not None and not is_comparable(sql_type):
-        raise SqlError(f"Values of the type {sql_type} cannot be grouped or sorted.", hint="Cast them to jsonb or text.")
+        raise SqlError(
+            f"Values of the type {sql_type} cannot be grouped or sorted.", hint="Cast them to jsonb or text.", sqlstate=UNDEFINED_FUNCTION
+        )
 
 
 def require_sortable(sql_type: SqlType | None, position: Position | None) -> None:

@@ -16,6 +16,7 @@ from odradek.sql.errors import SqlError
 from odradek.sql.expressions.standard_casts import shared_type
 from odradek.sql.functions.registry import Functions
 from odradek.sql.source_types.columns import SourceDatabases
+from odradek.sql.sqlstates import DUPLICATE_ALIAS
 from odradek.sql.syntax.expressions import Case, Cast, ColumnRef, Comparison, Expression, FunctionCall, Literal, When, walk
 from odradek.sql.syntax.queries import Join, TableBinding
 from odradek.sql.types.schema import Column
@@ -81,7 +82,9 @@ class FromClause:
                 hint = "Add EMIT CHANGES, or compare the ROWTIME columns of both sides in ON."
                 raise SqlError("WITHIN needs a push or persistent query.", join.within.position or join.position, hint)
             if alias in self._by_alias:
-                raise SqlError(f"FROM has two sources named `{alias}`.", join.right.position, "Give one of them an alias.")
+                raise SqlError(
+                    f"FROM has two sources named `{alias}`.", join.right.position, "Give one of them an alias.", sqlstate=DUPLICATE_ALIAS
+                )
             if join.using is not None:
                 merged, using = self._using(source.names, dict(zip(names, fields, strict=True)), join)
             item = replace(item, join_kind=join.kind, is_asof=join.is_asof)

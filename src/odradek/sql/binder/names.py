@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 from typing import Final, final
 
 from odradek.sql.errors import Position, SqlError, nearest
+from odradek.sql.sqlstates import AMBIGUOUS_COLUMN, UNDEFINED_COLUMN, UNDEFINED_TABLE
 from odradek.sql.syntax.expressions import ColumnRef, Dereference, Expression, Subscript, children
 from odradek.sql.syntax.formatting import format_expression
 from odradek.sql.syntax.queries import AllColumns
@@ -23,8 +24,8 @@ _LISTED_MAX: Final = 20
 class UnknownName(SqlError):
     """A column or a struct field does not exist. A topic may still have `name` in records that were not sampled."""
 
-    def __init__(self, name: str, message: str, position: Position | None, hint: str | None) -> None:
-        super().__init__(message, position, hint)
+    def __init__(self, name: str, message: str, position: Position | None, hint: str | None, *, sqlstate: str = UNDEFINED_COLUMN) -> None:
+        super().__init__(message, position, hint, sqlstate=sqlstate)
         self.name = name
 
 
@@ -105,7 +106,7 @@ class Namespace:
             raise self._unknown(reference)
         if len(found) > 1:
             choices = " or ".join(f"`{one.source}`.`{one.name}`" for one in found)
-            raise SqlError(f"Column '{reference.name}' is ambiguous.", reference.position, f"Write {choices}.")
+            raise SqlError(f"Column '{reference.name}' is ambiguous.", reference.position, f"Write {choices}.", sqlstate=AMBIGUOUS_COLUMN)
         return replace(found[0], position=reference.position)
 
     def _function_column(self, alias: str) -> ColumnRef | None:
@@ -126,7 +127,7 @@ class Namespace:
             aliases = matching(star.source, (source.alias for source in sources))
             if not aliases:
                 hint = nearest(star.source, (source.alias for source in sources))
-                raise SqlError(f"'{star.source}' is not a valid stream/table name or alias.", star.position, hint)
+                raise SqlError(f"'{star.source}' is not a valid stream/table name or alias.", star.position, hint, sqlstate=UNDEFINED_TABLE)
             sources = [source for source in sources if source.alias in aliases]
         if not sources:
             raise SqlError("SELECT * needs a FROM clause.", star.position)
@@ -158,7 +159,9 @@ class Namespace:
             base = self.bind(ColumnRef(qualifier, position=reference.position))
             return self.field(base, Dereference(base, reference.name, position=reference.position))
         hint = nearest(qualifier, (source.alias for source in self._sources))
-        raise UnknownColumn(qualifier, f"'{qualifier}' is not a valid stream/table name or alias.", reference.position, hint)
+        raise UnknownColumn(
+            qualifier, f"'{qualifier}' is not a valid stream/table name or alias.", reference.position, hint, sqlstate=UNDEFINED_TABLE
+        )
 
     def _unknown(self, reference: ColumnRef) -> UnknownColumn:
         sources = [one for one in self._sources if reference.source is None or one.alias.upper() == reference.source.upper()]

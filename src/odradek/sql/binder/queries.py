@@ -28,6 +28,14 @@ from odradek.sql.source_types import comparisons
 from odradek.sql.source_types.casts import require_printable
 from odradek.sql.source_types.columns import Observer, SourceDatabases
 from odradek.sql.source_types.operands import Value, unsupported
+from odradek.sql.sqlstates import (
+    DUPLICATE_ALIAS,
+    INVALID_COLUMN_REFERENCE,
+    INVALID_RECURSION,
+    SYNTAX_ERROR,
+    TYPE_MISMATCH,
+    UNDEFINED_COLUMN,
+)
 from odradek.sql.syntax.expressions import ColumnRef, Expression, FunctionCall, Literal
 from odradek.sql.syntax.parameters import nodes_of
 from odradek.sql.syntax.queries import AllColumns, CommonTable, Join, OrderItem, Query, Relation, Select, SourceRef, Subquery, Union
@@ -103,7 +111,7 @@ class Binder:
         defined: set[str] = set()
         for cte in query.ctes:
             if cte.name in defined:
-                raise SqlError(f"WITH defines `{cte.name}` twice.", cte.position)
+                raise SqlError(f"WITH defines `{cte.name}` twice.", cte.position, sqlstate=DUPLICATE_ALIAS)
             defined.add(cte.name)
             if self._dialect.is_standard:
                 _check_single_evaluation(cte, query)
@@ -148,7 +156,11 @@ class Binder:
         alias = relation.alias or f"(subquery {next(self._subquery_numbers)})"
         width = len(inner.columns) - inner.hidden_count
         if len(relation.columns) > width:
-            raise SqlError(f"`{alias}` has {len(relation.columns)} column aliases for {width} columns.", relation.position)
+            raise SqlError(
+                f"`{alias}` has {len(relation.columns)} column aliases for {width} columns.",
+                relation.position,
+                sqlstate=INVALID_COLUMN_REFERENCE,
+            )
         without_alias = inner.columns[len(relation.columns) :]
         names = unique_names([*relation.columns, *(column.name for column in without_alias)])
         labels = [*(relation.labels or map(unfolded, relation.columns)), *(column.label for column in without_alias)]
@@ -293,7 +305,7 @@ def recursive_union(cte: CommonTable) -> tuple[Union, tuple[str, ...]]:
         if not reads(first, cte.name):
             return replace(query, parts=(first, query.parts[-1])), aliases
     message = f"The recursive CTE `{cte.name}` must be a UNION, without WITH, ORDER BY or LIMIT, of which only the last part reads it."
-    raise SqlError(message, cte.position)
+    raise SqlError(message, cte.position, sqlstate=INVALID_RECURSION)
 
 
 def _columns(named: Sequence[Column], types: Sequence[SqlType | None]) -> tuple[Column, ...]:
@@ -306,12 +318,15 @@ def _union_types(union: Union, parts: Sequence[tree.Query], functions: Functions
     for query, part in zip(union.parts, parts, strict=True):
         if len(part.columns) != len(types):
             message = f"Each query of a UNION must have the same number of columns, but they have {len(types)} and {len(part.columns)}."
-            raise SqlError(message, query.position)
+            raise SqlError(message, query.position, sqlstate=SYNTAX_ERROR)
         for index, (known, new) in enumerate(zip(types, part.types, strict=True)):
             shared = unified_type(known, new, functions)
             if shared is None and known is not None:
                 raise SqlError(
-                    f"Column {index + 1} of the {union.operator} has the types {known} and {new}.", query.position, "Cast one of them."
+                    f"Column {index + 1} of the {union.operator} has the types {known} and {new}.",
+                    query.position,
+                    "Cast one of them.",
+                    sqlstate=TYPE_MISMATCH,
                 )
             types[index] = shared
     if union.distinct or union.operator != "UNION":
@@ -326,5 +341,10 @@ def union_position(expression: Expression, names: list[str]) -> int:
     if isinstance(expression, ColumnRef) and expression.source is None:
         if found := matching(expression.name, names):
             return names.index(found[0])
-        raise SqlError(f"Column '{expression.name}' cannot be resolved.", expression.position, nearest(expression.name, names))
+        raise SqlError(
+            f"Column '{expression.name}' cannot be resolved.",
+            expression.position,
+            nearest(expression.name, names),
+            sqlstate=UNDEFINED_COLUMN,
+        )
     raise SqlError("ORDER BY after a UNION accepts only the names and numbers of its columns.", expression.position)

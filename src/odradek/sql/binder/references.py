@@ -16,6 +16,7 @@ from odradek.sql.binder.windows import with_base, with_interval
 from odradek.sql.errors import SqlError
 from odradek.sql.functions.aggregate_forms import function_kind
 from odradek.sql.functions.registry import FunctionKind, Functions
+from odradek.sql.sqlstates import AMBIGUOUS_COLUMN, INVALID_COLUMN_REFERENCE, WINDOWING_ERROR
 from odradek.sql.syntax.expressions import ColumnRef, Dereference, Expression, FunctionCall, Literal, rewrite, walk
 from odradek.sql.syntax.queries import AllColumns, AllFields, AnalyticCall, FrameBound, OrderItem, Over, Select
 from odradek.sql.types.schema import Column
@@ -49,7 +50,7 @@ class References:
         self._windows: dict[str, Over] = {}
         for name, over in select.windows:
             if name in self._windows:
-                raise SqlError(f"WINDOW defines `{name}` twice.", over.position)
+                raise SqlError(f"WINDOW defines `{name}` twice.", over.position, sqlstate=WINDOWING_ERROR)
             self._windows[name] = with_base(over, self._windows)
 
     def bind(self, expression: Expression, names: Namespace | None = None, *, with_aliases: bool = False) -> Expression:
@@ -165,7 +166,12 @@ class References:
         exact = {output.expression for output in self.outputs if (output.label or unfolded(output.name)) == expression.label}
         found = exact or {output.expression for output in self.outputs if output.name in names}
         if len(found) > 1:
-            raise SqlError(f"Column '{expression.name}' is ambiguous.", expression.position, "Several selected columns have this name.")
+            raise SqlError(
+                f"Column '{expression.name}' is ambiguous.",
+                expression.position,
+                "Several selected columns have this name.",
+                sqlstate=AMBIGUOUS_COLUMN,
+            )
         return next(iter(found), None)
 
 
@@ -174,5 +180,9 @@ def ordinal(expression: Expression, column_count: int, clause: str) -> int | Non
     if not isinstance(expression, Literal) or type(expression.value) is not int:
         return None
     if not 1 <= expression.value <= column_count:
-        raise SqlError(f"{clause} {expression.value} is out of range: the query selects columns 1 to {column_count}.", expression.position)
+        raise SqlError(
+            f"{clause} {expression.value} is out of range: the query selects columns 1 to {column_count}.",
+            expression.position,
+            sqlstate=INVALID_COLUMN_REFERENCE,
+        )
     return expression.value - 1

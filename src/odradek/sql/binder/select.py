@@ -19,13 +19,14 @@ from odradek.sql.binder.row_order import Need
 from odradek.sql.binder.scalars import field_value, operand_of, require_repeatable, sort_key
 from odradek.sql.binder.tree import Computed, Field, Scalar
 from odradek.sql.binder.windows import bind_window_call, small_integer
-from odradek.sql.errors import SqlError
+from odradek.sql.errors import NotSupported, SqlError
 from odradek.sql.expressions.checker import Checker
 from odradek.sql.functions.registry import FunctionKind, Functions
 from odradek.sql.source_types.columns import SourceDatabases
 from odradek.sql.source_types.comparisons import DOCUMENTS, any_spelling
 from odradek.sql.source_types.operands import unsupported
 from odradek.sql.source_types.released_faults import DOCUMENT_ORDER, SUBQUERY_ORDER
+from odradek.sql.sqlstates import GROUPING_ERROR, INVALID_COLUMN_REFERENCE
 from odradek.sql.syntax import queries as ast
 from odradek.sql.syntax.expressions import Cast, ColumnRef, Expression, FunctionCall, Literal, children, walk
 from odradek.sql.types.schema import Column
@@ -184,13 +185,13 @@ class SelectBinder:
             is_in_set = [any(keys[index] is output.expression for index in members) for members in self._select.grouping_sets]
             if any(is_in_set) and sets_by_expression.setdefault(output.expression, is_in_set) != is_in_set:
                 message = "Two columns with the same expression are not supported as keys of different grouping sets."
-                raise SqlError(message, output.expression.position, "Compute them in a subquery.")
+                raise NotSupported(message, output.expression.position, "Compute them in a subquery.")
 
     def _check_distinct_on(self, sort_keys: Sequence[Expression]) -> None:
         """PostgreSQL's planner can postpone table functions until after DISTINCT ON, if the sort needs none of them."""
         if self._functions.dialect.is_standard and not self._references.calls(sort_keys, "table"):
             message = "A table function in the select list is not supported with DISTINCT ON and ORDER BY."
-            raise SqlError(message, self._select.position, "Call the function in FROM, or in an outer query.")
+            raise NotSupported(message, self._select.position, "Call the function in FROM, or in an outer query.")
 
     def _with_aliases(self, condition: Expression | None) -> list[Expression]:
         return [self._references.bind(part, with_aliases=True) for part in conjuncts(condition)]
@@ -276,7 +277,7 @@ class SelectBinder:
         if call.name == "GROUPING" and self._functions.kind(call.name) is None:
             is_plain = call == ast.AnalyticCall(call.name, call.arguments)
             if not (is_plain and call.arguments and all(argument in keys for argument in call.arguments)):
-                raise SqlError("GROUPING accepts only expressions of GROUP BY.", call.position)
+                raise SqlError("GROUPING accepts only expressions of GROUP BY.", call.position, sqlstate=GROUPING_ERROR)
             return tree.GroupingCall(call, Field(small_integer(self._functions)), [keys[argument] for argument in call.arguments])
         scalars = self.inputs.scalars("the arguments of an aggregate function", is_argument=True)
         lowered = scalars.lowered_call(call)
@@ -284,7 +285,7 @@ class SelectBinder:
         if self.inputs.uses_only_outer_values(bound.scalars()):
             # In standard SQL, such a call aggregates the rows of the outer query.
             message = f"The aggregate function {call.name} uses only columns of an outer query."
-            raise SqlError(message, call.position, "Move the call to that query.")
+            raise NotSupported(message, call.position, "Move the call to that query.")
         return replace(bound, result=lowered.result(bound.result.type))
 
     def _window_calls(self, calls: Mapping[Expression, ast.AnalyticCall], input_order: Sequence[ast.OrderItem]) -> list[tree.WindowCall]:
@@ -363,7 +364,9 @@ def _casts_differ(expression: Expression, selected: Sequence[Expression]) -> boo
 def _require_selected(results: Iterable[Expression], selected: Sequence[Expression]) -> None:
     for expression in results:
         if expression not in selected:
-            raise SqlError("With SELECT DISTINCT, an ORDER BY expression must be selected too.", expression.position)
+            raise SqlError(
+                "With SELECT DISTINCT, an ORDER BY expression must be selected too.", expression.position, sqlstate=INVALID_COLUMN_REFERENCE
+            )
 
 
 def _columns_of(expressions: Iterable[Expression]) -> list[ColumnRef]:

@@ -6,7 +6,7 @@ from contextlib import suppress
 
 from odradek.sql.binder.conditions import conjuncts
 from odradek.sql.binder.names import Namespace
-from odradek.sql.errors import SqlError
+from odradek.sql.errors import NotSupported, SqlError
 from odradek.sql.syntax.expressions import Case, ColumnRef, Comparison, Expression, IsNull, When
 from odradek.sql.syntax.json_rows import json_row
 from odradek.sql.syntax.queries import AllColumns, Join, Relation, Select, SourceRef, Subquery
@@ -33,7 +33,7 @@ def whole_row(reference: ColumnRef, relation: Relation | None, names: Namespace)
     if isinstance(source, Subquery) and source.columns and _is_table_alias(source):
         # PostgreSQL ignores these aliases for a table, but not for a CTE.
         message = f"The whole row of `{source.alias}` is not supported, because it has column aliases."
-        raise SqlError(message, reference.position, "Rename the columns in a subquery.")
+        raise NotSupported(message, reference.position, "Rename the columns in a subquery.")
     labels = [column.standard_name for column in map(names.column, values) if column is not None]
     row = json_row(zip(labels, values, strict=True), reference.position)
     joins = _padding_joins(source, relation)
@@ -43,7 +43,7 @@ def whole_row(reference: ColumnRef, relation: Relation | None, names: Namespace)
     witness = _compared_column(joins[-1], _alias(source), names)
     if witness is None:
         message = f"The whole row of `{_alias(source)}` is not supported in this outer join."
-        raise SqlError(message, reference.position, "Convert it to JSON in a subquery, and join that.")
+        raise NotSupported(message, reference.position, "Convert it to JSON in a subquery, and join that.")
     return Case(None, (When(IsNull(witness, True), row),), None, position=reference.position)
 
 

@@ -12,11 +12,12 @@ from odradek.sql.binder import tree
 from odradek.sql.binder.aggregates import bind_aggregate, operands_of
 from odradek.sql.binder.comparable import require_comparable
 from odradek.sql.binder.scalars import ScalarBinder
-from odradek.sql.errors import SqlError, nearest
+from odradek.sql.errors import NotSupported, SqlError, nearest
 from odradek.sql.expressions.coercion import unified_type
 from odradek.sql.functions.registry import Functions
 from odradek.sql.functions.standard.intervals import DAY, parts
 from odradek.sql.functions.standard.text_forms import whole_milliseconds
+from odradek.sql.sqlstates import UNDEFINED_OBJECT, WINDOWING_ERROR
 from odradek.sql.syntax.expressions import Cast, Interval, Literal
 from odradek.sql.syntax.queries import AnalyticCall, FrameBound, Over
 from odradek.sql.types.sql_types import (
@@ -51,9 +52,9 @@ def with_base(over: Over, defined: Mapping[str, Over]) -> Over:
     if over.base is None:
         return over
     if (base := defined.get(over.base)) is None:
-        raise SqlError(f"The window `{over.base}` is not defined.", over.position, nearest(over.base, defined))
+        raise SqlError(f"The window `{over.base}` is not defined.", over.position, nearest(over.base, defined), sqlstate=UNDEFINED_OBJECT)
     if over.partition_by or (over.order_by and base.order_by) or (over.unit and base.unit):
-        raise SqlError(f"A window can only add ORDER BY and a frame to `{over.base}`.", over.position)
+        raise SqlError(f"A window can only add ORDER BY and a frame to `{over.base}`.", over.position, sqlstate=WINDOWING_ERROR)
     return replace(over if over.unit else base, base=None, partition_by=base.partition_by, order_by=over.order_by or base.order_by)
 
 
@@ -85,7 +86,9 @@ def bind_window_call(call: AnalyticCall, scalars: ScalarBinder) -> tree.WindowCa
     if key_type in (DATE, STRING) and any(isinstance(bound.distance, Interval) for bound in over.bounds):
         sort_type = TIMESTAMP
     if over.bounds and (over.bounds[0] == FrameBound("FOLLOWING") or over.bounds[1] == FrameBound("PRECEDING")):
-        raise SqlError("A frame cannot start with UNBOUNDED FOLLOWING or end with UNBOUNDED PRECEDING.", over.position)
+        raise SqlError(
+            "A frame cannot start with UNBOUNDED FOLLOWING or end with UNBOUNDED PRECEDING.", over.position, sqlstate=WINDOWING_ERROR
+        )
     bounds = [tree.FrameBound(bound.side, _distance(bound, over, sort_type or key_type, scalars)) for bound in over.bounds]
     return tree.WindowCall(
         call=_function(call, scalars),
@@ -146,4 +149,4 @@ def _distance(bound: FrameBound, over: Over, key_type: SqlType | None, scalars: 
         elif distance.type in (INTEGER, BIGINT):
             return distance
     hint = "ROWS and GROUPS need an integer. RANGE needs one sort key: a number with a number, or a time with an interval without months."
-    raise SqlError("This distance does not fit the window's frame.", written.position or over.position, hint)
+    raise NotSupported("This distance does not fit the window's frame.", written.position or over.position, hint)

@@ -11,7 +11,7 @@ from odradek.sql.catalog.model import Source
 from odradek.sql.catalog.plan import QueryPlan
 from odradek.sql.catalog.sinks import Sink
 from odradek.sql.dialect import Dialect
-from odradek.sql.errors import Position, SqlError, nearest
+from odradek.sql.errors import NeedsOtherStatement, NotFound, Position, SqlError, nearest
 from odradek.sql.syntax.formatting import format_query
 from odradek.sql.syntax.queries import Query
 from odradek.sql.types.schema import Column
@@ -83,7 +83,7 @@ class Catalog:
 
     def source(self, name: str, position: Position | None = None) -> Source:
         if name not in self.sources:
-            raise SqlError(f"{name} does not exist.", position, self.suggestion(name))
+            raise NotFound(name, f"{name} does not exist.", position, self.suggestion(name))
         return self.sources[name]
 
     def suggestion(self, name: str) -> str | None:
@@ -185,7 +185,7 @@ class Catalog:
         """Raises SqlError if the query that maintains a source is suspended for good."""
         for query in self.writers(name):
             if query.problem and query.kind != "INSERT":
-                raise SqlError(f"{name} is no longer maintained, because {query.problem}.", hint="Drop it, and create it again.")
+                raise NeedsOtherStatement(f"{name} is no longer maintained, because {query.problem}.", hint="Drop it, and create it again.")
 
     def materializing(self, name: str) -> PersistentQuery | None:
         """Return the query whose store holds a table, if there is one."""

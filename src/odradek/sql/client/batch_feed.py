@@ -19,6 +19,7 @@ from odradek.sql.client.batches import Batch, BatchDecoder, Event, RowT
 from odradek.sql.client.event_stream import EventStream, Rejected
 from odradek.sql.client.server_address import ServerUnreachable, error_of
 from odradek.sql.errors import SqlError
+from odradek.sql.released_errors import lacks_route
 
 log = logging.getLogger("odradek.sql")
 
@@ -146,6 +147,6 @@ class BatchFeed(Generic[RowT]):
         except msgspec.DecodeError:
             return self._unreachable(f"it has responded with {rejection}, and not with events")
         error = error_of(body)
-        if error.message == "HTTP 404 Not Found":
+        if lacks_route(error):
             error.hint = f"The SQL server at {self._url} has no subscriptions. It must run this release of Odradek."
         return error

@@ -26,6 +26,7 @@ from odradek.sql.dialect import Dialect, zone_named
 from odradek.sql.errors import SqlError
 from odradek.sql.folders.messages import Export, Folder, FolderPlan
 from odradek.sql.json_values import decode, encode, row_from_json
+from odradek.sql.released_errors import lacks_route
 from odradek.sql.results import ARROW_BATCHES, EARLY_PROGRESS, FEATURES_HEADER, POSITION_HEADER, Answer, Tombstone
 from odradek.sql.syntax.parser import parse_statement
 from odradek.sql.syntax.statements import CreateSource, Define, SetProperty
@@ -81,7 +82,7 @@ class Remote:
         try:
             return self._call(f"/definitions/{action}", body)
         except SqlError as error:
-            if error.message == "HTTP 404 Not Found":
+            if lacks_route(error):
                 error.hint = f"The SQL server at {self.url} cannot {action} definitions. It must run this release of Odradek."
             raise
 

@@ -30,7 +30,8 @@ from odradek.sql.copies.table_layout import TAG, TableLayout
 from odradek.sql.errors import IncompleteChange, SqlError
 from odradek.sql.faults import IncompleteResult
 from odradek.sql.formats.codecs import Formats
-from odradek.sql.rows.change_rows import ChangeRows, declared_copy, unfit_text
+from odradek.sql.released_errors import unfit_column
+from odradek.sql.rows.change_rows import ChangeRows, declared_copy
 from odradek.sql.types.sql_types import Row
 from odradek.sql.views.indexes import IndexColumns
 
@@ -51,6 +52,8 @@ class Progress(msgspec.Struct, frozen=True, kw_only=True):
     tags: dict[str, int] = msgspec.field(default_factory=lambda: {"": 0})
     # By tag, why the values of the first such row did not fit.
     reasons: dict[str, list[str]] = {}
+    # The column of each of those. Release 0.5 did not store it.
+    reason_columns: dict[str, list[str]] = {}
     # By upper-case name, offsets before which no event has the field.
     field_starts: dict[str, dict[int, int]] = {}
     # Offsets before which every record was readable, if a later one was not.
@@ -123,8 +126,9 @@ class TableSnapshot:
             run.report_fault(warning)
         name = self.source.name
         for tag, reasons in self.progress.reasons.items():
-            unfit = [unfit_text(column) for cause, column in marks_of(tags[tag]) if cause is Cause.UNFIT]
-            shown = [reason for reason in reasons if any(text in reason for text in unfit)]
+            unfit = [column for cause, column in marks_of(tags[tag]) if cause is Cause.UNFIT]
+            columns = self.progress.reason_columns.get(tag) or map(unfit_column, reasons)
+            shown = [reason for reason, column in zip(reasons, columns, strict=True) if column in unfit]
             for _ in range(self.tag_counts[tag]) if shown else ():
                 run.report_unreadable(name, f"Rows of {name} with a value that cannot be read", shown[-1])
 

@@ -30,7 +30,7 @@ from odradek.sql.copies.table_layout import CHANGE_TYPES, OFFSET, PARTITION, POS
 from odradek.sql.copies.table_snapshot import Progress, TableSnapshot
 from odradek.sql.errors import FormatError, SqlError
 from odradek.sql.formats.codecs import Formats
-from odradek.sql.rows.change_rows import ChangeRows
+from odradek.sql.rows.change_rows import ChangeRows, UnfitValue
 from odradek.sql.rows.source_rows import source_columns
 from odradek.sql.types.sql_types import Row
 from odradek.sql.views.indexes import IndexColumns
@@ -58,7 +58,7 @@ class TableWriter:
         self._store = store
         # With several partitions, an older change can be read after a newer one, so deletes must be kept too.
         self._compares_stamps = partition_count > 1
-        self._errors = errors = list[FormatError]()
+        self._errors = errors = list[UnfitValue]()
         self._reader = ChangeRows(layout.source, formats, layout.names, lambda _, error: errors.append(error))
         self._bulk = BulkEvents(layout, formats, self._reader.events)
         columns = source_columns(layout.source)
@@ -76,6 +76,7 @@ class TableWriter:
         self.offsets = dict(progress.offsets)
         self._tag_numbers = {tag: number for number, tag in enumerate(progress.tags)}
         self._reasons = dict(progress.reasons)
+        self._reason_columns = dict(progress.reason_columns)
         self._unreadable_from = progress.unreadable_from
         self._last_event = progress.last_event
         # They all come from one partition.
@@ -135,6 +136,7 @@ class TableWriter:
             changes.append((self._layout.stored_key(key), *stamp, self._tag_number(tag), row is not None, *self._pick(values)))
             if self._errors and tag not in self._reasons:
                 self._reasons[tag] = [f"{location(record)}: {error.message}" for error in self._errors]
+                self._reason_columns[tag] = [error.column_name for error in self._errors]
         self.offsets[record.partition] = record.offset + 1
         self._pending_count += 1
         if record.value is not None:
@@ -238,6 +240,7 @@ class TableWriter:
             versions=events.versions.text,
             tags=tags,
             reasons={tag: reasons for tag, reasons in self._reasons.items() if tags[tag]},
+            reason_columns={tag: columns for tag, columns in self._reason_columns.items() if tags[tag]},
             field_starts=dict.fromkeys(fields, before.offsets) | before.field_starts,
             unreadable_from=self._unreadable_from,
             last_event=self._last_event,

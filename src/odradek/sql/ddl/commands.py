@@ -28,7 +28,7 @@ from odradek.sql.ddl.upgrades import added_column_notices, check_plan_upgrade, c
 from odradek.sql.ddl.view_commands import create_view, suggesting_view
 from odradek.sql.ddl.view_readers import check_readers_follow, check_used_columns
 from odradek.sql.dialect import Dialect
-from odradek.sql.errors import SqlError
+from odradek.sql.errors import NeedsOtherStatement, NotFound, NotSupported, SqlError
 from odradek.sql.planner.environment import EXACT_PLAN, Environment, Facts
 from odradek.sql.planner.properties import CREATE_AS_PROPERTIES, CREATE_PROPERTIES, WithClause
 from odradek.sql.planner.queries import plan_persistent, plan_source_table
@@ -125,7 +125,7 @@ def _name_clash(statement: Statement, catalog: Catalog) -> Command | None:
             return None
     message = f"Cannot add {backquoted(name)}: A {catalog.noun(name)} with the same name already exists."
     if not statement.if_not_exists:
-        raise SqlError(message, statement.position, "Drop it first.")
+        raise NeedsOtherStatement(message, statement.position, "Drop it first.")
     return Command(catalog, "", message, message)
 
 
@@ -137,11 +137,11 @@ def _skipped(statement: CreateSource | CreateAsSelect, catalog: Catalog) -> Comm
         warning = f"Cannot add {kind} {backquoted(name)}: A {existing.kind.lower()} with the same name already exists."
         return Command(catalog, command_id(kind, name, "create"), warning, warning)
     if existing is not None and existing.is_view_or_captured:
-        raise SqlError(
+        raise NeedsOtherStatement(
             f"Cannot add {kind} '{name}': A {existing.noun} with the same name already exists.", statement.position, "Drop it first."
         )
     if statement.or_replace and is_read_only:
-        raise SqlError(f"Cannot add {kind} '{name}': CREATE OR REPLACE is not supported on source {kind}s.", statement.position)
+        raise NotSupported(f"Cannot add {kind} '{name}': CREATE OR REPLACE is not supported on source {kind}s.", statement.position)
     if existing is not None and not statement.or_replace:
         raise SqlError(f"Cannot add {kind} '{name}': A {existing.kind.lower()} with the same name already exists", statement.position)
     return None
@@ -155,7 +155,8 @@ def _create(statement: CreateSource, text: str, catalog: Catalog, facts: Facts, 
     topic = topic_to_create(source, clause, facts)
     if source.name in catalog.sources:
         if source.is_view_or_captured:
-            raise clause.error("ENVELOPE", f"CREATE OR REPLACE cannot add an ENVELOPE to {source.name}.", "Drop it first.")
+            error = clause.error("ENVELOPE", f"CREATE OR REPLACE cannot add an ENVELOPE to {source.name}.")
+            raise NeedsOtherStatement(error.message, error.position, "Drop it first.")
         check_source_upgrade(catalog.sources[source.name], source)
     query = None
     if statement.is_source and source.kind == "TABLE":
@@ -220,7 +221,7 @@ def _replaced_query(sink: Source, plan: QueryPlan, catalog: Catalog, facts: Fact
         return None
     writers = catalog.writers(sink.name)
     if len(writers) > 1:
-        raise SqlError(
+        raise NotSupported(
             f"REPLACE for sink {backquoted(sink.name)} is not supported because there are multiple queries writing into it: "
             f"{listed_ids(writers)}"
         )
@@ -234,7 +235,7 @@ def _replaced_query(sink: Source, plan: QueryPlan, catalog: Catalog, facts: Fact
 def _insert(statement: InsertSelect, text: str, catalog: Catalog, facts: Facts, number: int) -> Command:
     name, position, sink = statement.name, statement.position, catalog.sources.get(statement.name)
     if sink is None:
-        raise SqlError(f"{located(position)}Source {backquoted(name)} does not exist.", position, catalog.suggestion(name))
+        raise NotFound(name, f"{located(position)}Source {backquoted(name)} does not exist.", position, catalog.suggestion(name))
     if sink.kind == "TABLE":
         raise SqlError(f"INSERT INTO can only be used to insert into a stream. {name} is a {sink.noun}.", position)
     if sink.schema.headers:
@@ -263,15 +264,15 @@ def _checked_id(query_id: str, catalog: Catalog) -> str:
 def _alter(statement: AlterSource, text: str, catalog: Catalog, facts: Facts) -> Command:
     name, kind, source = statement.name, statement.kind.lower(), catalog.sources.get(statement.name)
     if source is None:
-        raise SqlError(f"Source {name} does not exist.", statement.position, catalog.suggestion(name))
+        raise NotFound(name, f"Source {name} does not exist.", statement.position, catalog.suggestion(name))
     if source.view:
         raise SqlError(f"Cannot alter the materialized view {name}.", hint="Use CREATE OR REPLACE MATERIALIZED VIEW.")
     if source.is_read_only and not source.value_format.is_debezium:
-        raise SqlError(f"Cannot alter {kind} '{name}': ALTER operations are not supported on source {kind}s.")
+        raise NotSupported(f"Cannot alter {kind} '{name}': ALTER operations are not supported on source {kind}s.")
     if source.kind != statement.kind:
         raise SqlError(f"Incompatible data source type is {source.kind}, but statement was ALTER {statement.kind}")
     if source.is_derived:
-        raise SqlError("ALTER command is not supported for CREATE ... AS statements.", hint="Use CREATE OR REPLACE.")
+        raise NotSupported("ALTER command is not supported for CREATE ... AS statements.", hint="Use CREATE OR REPLACE.")
     schema = source.schema
     for added in statement.columns:
         if schema.column(added.name) is not None:

@@ -12,7 +12,7 @@ from odradek.sql.ddl.command import Command, command_id
 from odradek.sql.ddl.database_tables import with_tables
 from odradek.sql.ddl.dropping import deleted_topics
 from odradek.sql.ddl.sink_commands import sink_notices
-from odradek.sql.errors import SqlError, nearest
+from odradek.sql.errors import NeedsOtherStatement, SqlError, nearest
 from odradek.sql.planner.properties import WithClause
 from odradek.sql.syntax.formatting import format_statement
 from odradek.sql.syntax.statements import CreateDatabaseSource, DropDatabaseSource, Statement, TransferOwner
@@ -134,7 +134,7 @@ def _check_replacement(old: DatabaseSource, new: DatabaseSource, catalog: Catalo
     }
     for part, is_kept in fixed.items():
         if not is_kept:
-            raise SqlError(f"The {part} of the source {old.name} cannot change.", hint="Drop the source, or create another one.")
+            raise NeedsOtherStatement(f"The {part} of the source {old.name} cannot change.", hint="Drop the source, or create another one.")
     omitted = {collection for collection, table in old.tables.items() if not new.selects(table.schema, table.table)}
     for table in catalog.tables_of(old.name):
         if table.upstream is not None and table.upstream.collection in omitted and (readers := catalog.downstream(table.name)):

@@ -9,7 +9,7 @@ from odradek.sql.catalog.catalog import Catalog, PersistentQuery
 from odradek.sql.catalog.model import Source
 from odradek.sql.ddl.command import Command, command_id
 from odradek.sql.ddl.sink_commands import check_no_sinks, sink_notices
-from odradek.sql.errors import SqlError
+from odradek.sql.errors import NotFound, SqlError
 from odradek.sql.syntax.statements import DropSource
 from odradek.sql.types.sql_types import backquoted
 
@@ -20,7 +20,7 @@ def drop(statement: DropSource, catalog: Catalog) -> Command:
     identifier = command_id(statement.kind, name, "drop")
     if (noun := catalog.noun(name)) is None:
         if not statement.if_exists:
-            raise SqlError(f"{kind.capitalize()} {name} does not exist.", statement.position, catalog.suggestion(name))
+            raise NotFound(name, f"{kind.capitalize()} {name} does not exist.", statement.position, catalog.suggestion(name))
         warning = f"Source {backquoted(name)} does not exist."
         return Command(catalog, identifier, warning, warning)
     if kind != noun.removeprefix("Debezium "):

@@ -11,7 +11,7 @@ from odradek.sql.binder.names import matching
 from odradek.sql.catalog.catalog import Catalog, Index
 from odradek.sql.catalog.model import Source
 from odradek.sql.ddl.command import Command, command_id
-from odradek.sql.errors import LimitExceeded, SqlError, nearest
+from odradek.sql.errors import LimitExceeded, NeedsOtherStatement, SqlError, nearest
 from odradek.sql.syntax.statements import CreateIndex, DropIndex
 from odradek.sql.views.indexes import is_indexable
 
@@ -33,7 +33,7 @@ def create_index(statement: CreateIndex, catalog: Catalog) -> Command:
     if (existing := catalog.indexes.get(index.name)) is not None:
         message = f"The index {index.name} already exists."
         if existing != index and not statement.if_not_exists:
-            raise SqlError(message, statement.position, "Drop it first, or choose another name.")
+            raise NeedsOtherStatement(message, statement.position, "Drop it first, or choose another name.")
         return Command(catalog, identifier, message, message)
     if index.is_unique and not {one.name for one in view.schema.keys} <= set(columns):
         message = f"A {noun} cannot reject rows, so a unique index must include the key of {view.name}."

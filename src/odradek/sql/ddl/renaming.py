@@ -9,7 +9,7 @@ from odradek.sql.catalog.catalog import Catalog, PersistentQuery
 from odradek.sql.catalog.references import map_references, pinned
 from odradek.sql.ddl.command import Command, command_id
 from odradek.sql.ddl.view_query import ViewQueryPlan
-from odradek.sql.errors import SqlError
+from odradek.sql.errors import NeedsOtherStatement, NotFound, SqlError
 from odradek.sql.syntax.formatting import format_query, format_statement
 from odradek.sql.syntax.queries import Query, SourceRef
 from odradek.sql.syntax.statements import RenameView
@@ -23,7 +23,7 @@ def rename_view(statement: RenameView, catalog: Catalog) -> Command:
     if (noun := catalog.noun(old)) is None:
         message = f"{old} does not exist."
         if not statement.if_exists:
-            raise SqlError(message, statement.position, catalog.suggestion(old))
+            raise NotFound(old, message, statement.position, catalog.suggestion(old))
         return Command(catalog, identifier, message, message)
     if old in catalog.sources and catalog.sources[old].is_plain_table:
         noun = "table"
@@ -33,7 +33,7 @@ def rename_view(statement: RenameView, catalog: Catalog) -> Command:
     elif noun not in ("view", "materialized view"):
         raise SqlError(f"Cannot rename the {noun} {old}: only views can be renamed.", hint="Declare its topic again under the new name.")
     if statement.noun not in (noun, "table"):
-        raise SqlError(f"{old} is a {noun}.", statement.position, f"Use ALTER {noun.upper()}.")
+        raise NeedsOtherStatement(f"{old} is a {noun}.", statement.position, f"Use ALTER {noun.upper()}.")
     if taken := catalog.noun(new):
         raise SqlError(f"Cannot rename {old}: the {taken} {new} already exists.", statement.position)
     return Command(_Renaming(old, new).catalog(catalog), identifier, f"Renamed {noun} {old} to {new}", renamed=(old, new))

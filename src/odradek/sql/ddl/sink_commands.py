@@ -9,7 +9,7 @@ from typing import Final
 from odradek.sql.catalog.catalog import Catalog
 from odradek.sql.catalog.sinks import Sink, TargetTables
 from odradek.sql.ddl.command import Command, command_id
-from odradek.sql.errors import SqlError, nearest
+from odradek.sql.errors import NeedsOtherStatement, NotFound, SqlError, nearest
 from odradek.sql.syntax.statements import ControlSink, CreateSink, DropSink, Statement, TransferOwner
 
 SINK_STATEMENTS: Final = (CreateSink, DropSink)
@@ -49,7 +49,9 @@ def _create(statement: CreateSink, catalog: Catalog, new_id: str, target: Target
         return Command(catalog.with_sink(created), identifier, f"Created sink {name}.", notices=tuple(notices))
 
     if existing.problem is not None:
-        raise SqlError(f"The sink {name} is no longer maintained, because {existing.problem}.", hint="Drop it, and create it again.")
+        raise NeedsOtherStatement(
+            f"The sink {name} is no longer maintained, because {existing.problem}.", hint="Drop it, and create it again."
+        )
     updated = replace(wanted, id=existing.id, first_relation=existing.first_relation, target=target or existing.target)
     if updated.definition == existing.definition and updated.target == existing.target:
         message = f"The sink {name} is unchanged."
@@ -68,7 +70,7 @@ def _create(statement: CreateSink, catalog: Catalog, new_id: str, target: Target
 
 
 def fixed_part_error(part: str, name: str) -> SqlError:
-    return SqlError(f"The {part} of the sink {name} cannot change.", hint="Drop the sink, or create another one.")
+    return NeedsOtherStatement(f"The {part} of the sink {name} cannot change.", hint="Drop the sink, or create another one.")
 
 
 def _described(statement: CreateSink, catalog: Catalog, new_id: str) -> Sink:
@@ -103,7 +105,7 @@ def _described(statement: CreateSink, catalog: Catalog, new_id: str) -> Sink:
 
     noun = catalog.noun(name)
     if noun is None:
-        raise SqlError(f"{name} does not exist.", reference.position, catalog.suggestion(name) or _RELATION_HINT)
+        raise NotFound(name, f"{name} does not exist.", reference.position, catalog.suggestion(name) or _RELATION_HINT)
     if noun != "materialized view":
         hint = f"{_RELATION_HINT} Create a materialized view over it, or use CREATE SINK CONNECTOR for its records."
         raise SqlError(f"{name} is a {noun}.", reference.position, hint)
@@ -140,7 +142,7 @@ def sink_notices(sinks: Collection[Sink]) -> list[str]:
 def check_no_sinks(what: str, sinks: Collection[Sink]) -> None:
     if sinks:
         message = f"Cannot drop {what}, because these sinks depend on it: {', '.join(sink.name for sink in sinks)}."
-        raise SqlError(message, hint="Drop them first, or add CASCADE. Their targets keep their data.")
+        raise NeedsOtherStatement(message, hint="Drop them first, or add CASCADE. Their targets keep their data.")
 
 
 def _kept_data(sink: Sink) -> str:

@@ -11,7 +11,7 @@ from odradek.sql.ddl.command import NewTopic
 from odradek.sql.ddl.declarations import check_column_names
 from odradek.sql.ddl.replacing import inherited_sink, topic_conflict
 from odradek.sql.ddl.view_query import view_plan_of
-from odradek.sql.errors import SqlError
+from odradek.sql.errors import NeedsOtherStatement, SqlError
 from odradek.sql.formats.codecs import QUOTES_DOCUMENTS
 from odradek.sql.formats.spec import FormatSpec
 from odradek.sql.planner.environment import FOLLOWS_INPUT_TYPES, MOVES_VIEW, Facts
@@ -87,7 +87,7 @@ def replacing_sink(
         followers = {new.name, *(query.sink for query in catalog.readers(new.name))}
         if others := [name for name in catalog.users_of(old.topic) if name not in followers]:
             message = f"The view {new.name} cannot leave the topic {old.topic}, which {', '.join(others)} would keep reading."
-            raise SqlError(message, hint="Drop that, or let it read the view by its name.")
+            raise NeedsOtherStatement(message, hint="Drop that, or let it read the view by its name.")
     assert current.view is not None, "it is a materialized view"
     return replace(new, view=new.view and replace(new.view, is_renamed=current.view.is_renamed))
 
@@ -99,5 +99,5 @@ def with_topic_of(sink: Source, former_topic: str, missing: NewTopic | None, cat
         view = catalog.sources[sink.name]
         return catalog.with_source(replace(view, other_topics=view.other_topics | {sink.topic}))
     if missing is not None:
-        raise SqlError(f"The view's topic {missing.name} was deleted.", hint="Drop the view and create it again.")
+        raise NeedsOtherStatement(f"The view's topic {missing.name} was deleted.", hint="Drop the view and create it again.")
     return catalog

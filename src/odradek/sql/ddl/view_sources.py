@@ -82,5 +82,5 @@ class ViewSources:
         if stream is not None and not self._catalog.is_view_topic(stream.topic, name):
             return stream, False
         if len(names := matching(name, known)) != 1:
-            raise UnknownSource(f"{name} does not exist.", reference.position, self._catalog.suggestion(name))
+            raise UnknownSource(name, f"{name} does not exist.", reference.position, self._catalog.suggestion(name))
         return known[names[0]], True

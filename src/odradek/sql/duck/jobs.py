@@ -23,8 +23,8 @@ import pyarrow as pa
 
 from odradek.base.child_process import ChildProcess
 from odradek.sql.duck import worker
+from odradek.sql.duck.failures import JobFailed, OutOfMemory, failure_of
 from odradek.sql.duck.worker import DatabaseOptions, packed, receive, send
-from odradek.sql.errors import SqlError
 
 # With less, DuckDB's operators cannot hold the buffers that they need in order to spill.
 MEMORY_BYTES_MIN: Final = 128 << 20
@@ -37,14 +37,6 @@ SPARE_IDLE_S_MAX: Final = 120
 _SEND_BUFFER_BYTES: Final = 2 << 20
 _CHECK_INTERVAL_S: Final = 0.1
 _INHERITED_VARIABLES: Final = ("LD_LIBRARY_PATH", "DYLD_LIBRARY_PATH", "PYTHONHOME", "PYTHONDONTWRITEBYTECODE", "PYTHONPYCACHEPREFIX")
-
-
-class JobFailed(SqlError):
-    """DuckDB reported an error, or its process ended."""
-
-    @property
-    def is_out_of_memory(self) -> bool:
-        return any(words in self.message for words in ("Out of Memory", "bad_alloc", "Allocation failure", "malloc of size"))
 
 
 class Input(NamedTuple):
@@ -204,9 +196,11 @@ def run_job(job: Job, check: Callable[[], None]) -> Generator[pa.Table, None, li
                 case ["end", list(used)]:
                     is_reusable = True
                     return used
+                case ["out of memory", message]:
+                    raise OutOfMemory(message)
                 case ["end", message]:
-                    error = JobFailed(message)
-                    is_reusable = not error.is_out_of_memory
+                    error = failure_of(message)
+                    is_reusable = not isinstance(error, OutOfMemory)
                     raise error
             request, rows = child.exchange(None, reply, check)
     finally:

@@ -275,10 +275,10 @@ def main(descriptor: str, spill_folder: str) -> None:
         while True:
             job, _ = receive(connection)
             try:
-                outcome: list[str] | str = _run(parent, job, idle, spill_folder)
+                outcome: tuple[str, list[str] | str] = "end", _run(parent, job, idle, spill_folder)
             except Exception as error:
-                outcome = f"Out of Memory Error: {error}" if isinstance(error, MemoryError) else str(error)
-            send(connection, ("end", outcome))
+                outcome = "out of memory" if isinstance(error, MemoryError) else "end", str(error)
+            send(connection, outcome)
     except (EOFError, OSError):
         shutil.rmtree(spill_folder, ignore_errors=True)
 

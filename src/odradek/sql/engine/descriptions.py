@@ -18,7 +18,7 @@ from odradek.sql.circuits.membership import circuit_of
 from odradek.sql.circuits.publication import publication_group
 from odradek.sql.ddl.commands import plan_command
 from odradek.sql.ddl.view_query import ViewQueryPlan
-from odradek.sql.errors import SqlError, nearest
+from odradek.sql.errors import NotFound, SqlError, nearest
 from odradek.sql.json_values import field_json, type_json
 from odradek.sql.reads.client_queries import ClientQueries
 from odradek.sql.reads.plans import Route
@@ -132,7 +132,9 @@ class Descriptions:
         if name not in self._catalog.sources and name in self._catalog.sinks:
             return await SinkStatus(settings, self._permissions).describe(name)
         if name not in self._catalog.sources:
-            raise SqlError(f"Could not find STREAM/TABLE '{name}' in the Metastore", statement.position, self._catalog.suggestion(name))
+            raise NotFound(
+                name, f"Could not find STREAM/TABLE '{name}' in the Metastore", statement.position, self._catalog.suggestion(name)
+            )
         source = await self._source(self._catalog.sources[name], is_extended=statement.extended)
         warnings = await self._warnings(one["id"] for one in source["writeQueries"])
         return {"@type": "sourceDescription", "sourceDescription": source} | warnings

@@ -19,7 +19,7 @@ from odradek.base.identifiers import LATEST_TIMESTAMP
 from odradek.client import BufferFull, ClientError, Delivery, Producer, TopicPartition
 from odradek.security.acl import AclOperation
 from odradek.sql.engine.definitions import Definitions
-from odradek.sql.errors import LimitExceeded, SqlError
+from odradek.sql.errors import LimitExceeded, NeedsOtherStatement, SqlError
 from odradek.sql.planner.insert_values import InsertRecord
 from odradek.sql.running.persistent import PersistentQueries
 from odradek.sql.server.cluster import as_sql_errors
@@ -120,7 +120,7 @@ class Transaction:
                 if len(self._topic_ids) == 1 and await asyncio.wait_for(self._has_staged_records(topic), self._cluster.timeout_s):
                     return True
                 message = f"Cannot truncate {topic}: a materialized view or a persistent query would keep its rows."
-                raise SqlError(message, hint="Drop the table with CASCADE instead. In dbt, add --full-refresh.")
+                raise NeedsOtherStatement(message, hint="Drop the table with CASCADE instead. In dbt, add --full-refresh.")
         return False
 
     async def _has_staged_records(self, topic: str) -> bool:

@@ -11,13 +11,14 @@ from odradek.base.java.calendar import (
     DAY_MS,
 )
 from odradek.sql.dialect import KSQLDB
-from odradek.sql.errors import SqlError
+from odradek.sql.errors import WrongType
 from odradek.sql.expressions.standard_casts import conversion
 from odradek.sql.expressions.typed import Constant, Operation, Typed, folded
 from odradek.sql.functions import iso_time, java_numbers
 from odradek.sql.functions.java_numbers import BIGINT_MAX, BIGINT_MIN, INT_MAX, INT_MIN, SPACES, integer_fitter, wrap_bigint, wrap_int
 from odradek.sql.functions.standard.revisions import FIRST_REVISION
 from odradek.sql.functions.values import parse_base64, text_converter, to_text
+from odradek.sql.sqlstates import NOT_SUPPORTED
 from odradek.sql.types.sql_types import (
     BIGINT,
     BYTES,
@@ -35,8 +36,15 @@ from odradek.sql.types.sql_types import (
 __all__ = ["ConversionError", "cast", "caster", "parse_boolean", "to_text"]
 
 
-class ConversionError(SqlError):
+class ConversionError(WrongType):
     """A cast, or the implicit conversion of a list of expressions, is not possible."""
+
+    # Whether the message starts with the kind of clause.
+    has_prefix = False
+
+
+class UnsupportedCast(ConversionError):
+    sqlstate = NOT_SUPPORTED
 
 
 def parse_boolean(text: str) -> bool | None:
@@ -103,7 +111,7 @@ def cast(node: Typed, target: SqlType | None, wraps: bool = False) -> Typed:
 def caster(source: SqlType, target: SqlType, wraps: bool = False) -> Callable[[Any], Any]:
     """Return the conversion for a value that is not NULL. It raises ValueError or ArithmeticError for a value that does not fit."""
     if (convert := _caster(source, target, wraps)) is None:
-        raise ConversionError(f"Cast of {source} to {target} is not supported")
+        raise UnsupportedCast(f"Cast of {source} to {target} is not supported").expecting(target)
     return convert
 
 

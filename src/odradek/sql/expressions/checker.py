@@ -11,7 +11,7 @@ from dataclasses import replace
 from itertools import islice
 from typing import Any, Final
 
-from odradek.sql.errors import LimitExceeded, SqlError, nearest
+from odradek.sql.errors import LimitExceeded, NotSupported, SqlError, WrongType, nearest
 from odradek.sql.expressions import operators, overloads, typed
 from odradek.sql.expressions.casts import ConversionError, cast
 from odradek.sql.expressions.coercion import coerce_list, common_type, is_string_literal
@@ -30,6 +30,7 @@ from odradek.sql.functions.signatures import CallSite, FunctionKind
 from odradek.sql.functions.standard.aggregates import over_distinct
 from odradek.sql.functions.standard.library import CATEGORY
 from odradek.sql.functions.values import hashable
+from odradek.sql.sqlstates import GROUPING_ERROR, NOT_SUPPORTED, TYPE_MISMATCH, UNDEFINED_COLUMN, UNDEFINED_FUNCTION, WRONG_OBJECT_TYPE
 from odradek.sql.syntax import expressions as ast
 from odradek.sql.syntax.batch_features import batch_feature
 from odradek.sql.syntax.formatting import format_expression as text_of
@@ -80,6 +81,7 @@ def check_predicate(expression: ast.Expression, scope: Scope, clause: str = "WHE
         raise SqlError(
             f"Type error in {clause} expression: Should evaluate to boolean but is {text_of(expression)} ({node.type}) instead.",
             expression.position,
+            sqlstate=TYPE_MISMATCH,
         )
     return node
 
@@ -90,8 +92,10 @@ def _prefixed(scope: Scope, prefix: str, conversion_prefix: str) -> Iterator[Non
     try:
         yield
     except SqlError as error:
-        if not scope.standard:
-            error.message = (conversion_prefix if isinstance(error, ConversionError) else prefix) + error.message
+        if not scope.standard and isinstance(error, ConversionError):
+            error.message, error.has_prefix = conversion_prefix + error.message, True
+        elif not scope.standard:
+            error.message = prefix + error.message
         raise
 
 
@@ -146,7 +150,7 @@ class Checker:
             case ast.LambdaVariable(name) if name in self._variables:
                 return self._variables[name]
             case ast.ColumnRef() | ast.LambdaVariable():
-                raise SqlError(f"Unknown column {text_of(expression)}.")
+                raise SqlError(f"Unknown column {text_of(expression)}.", sqlstate=UNDEFINED_COLUMN)
             case ast.FunctionCall():
                 return self._call(expression)
             case ast.Unary(operator, operand):
@@ -193,12 +197,13 @@ class Checker:
                 raise SqlError("An INTERVAL can only be added to or subtracted from a date or time.")
             case ast.Lambda() | ast.IntervalUnit():
                 raise SqlError(f"{text_of(expression)} is only valid as an argument of a function.")
-        raise SqlError(f"{batch_feature(expression) or 'A subquery'} is not supported here.")
+        raise NotSupported(f"{batch_feature(expression) or 'A subquery'} is not supported here.")
 
     def _operand(self, expression: ast.Expression, expected: SqlType, operator: str) -> Typed:
         node = self.rules.condition(self.check(expression)) if self._is_standard else self.check(expression)
         if node.type not in (expected, None):
-            raise SqlError(f"The operand of {operator} must be {expected}, but {text_of(expression)} is {node.type}.", expression.position)
+            message = f"The operand of {operator} must be {expected}, but {text_of(expression)} is {node.type}."
+            raise SqlError(message, expression.position, sqlstate=TYPE_MISMATCH)
         return node
 
     def _junction(self, operator: str, *sides: ast.Expression) -> Typed:
@@ -247,10 +252,11 @@ class Checker:
             nodes = self._scaled(left_node, left_factor), self._scaled(right_node, right_factor)
         one, other = sampled_operands((left, right), nodes) if operator in ("<", "<=", ">", ">=") else nodes
         if (node := operators.comparison(operator, one, other, self._scope.standard)) is None:
-            raise SqlError(
+            raise WrongType(
                 f"Cannot compare {text_of(left)} ({left_node.type}) to {text_of(right)} ({right_node.type}) "
-                f"with {operators.comparison_name(operator)}."
-            )
+                f"with {operators.comparison_name(operator)}.",
+                sqlstate=UNDEFINED_FUNCTION,
+            ).expecting(left_node.type, right_node.type)
         return self._truth(node)
 
     def _type_if_valid(self, expression: ast.Expression) -> SqlType | None:
@@ -327,7 +333,9 @@ class Checker:
         advice = ""
         if isinstance(base.type, StructType):
             advice = f" Use the dereference operator for STRUCTS: {text_of(expression.base)}->{text_of(expression.index)}"
-        raise SqlError(f"Subscript expression ({text_of(expression)}) do not apply to {base.type or 'NULL'}.{advice}")
+        raise SqlError(
+            f"Subscript expression ({text_of(expression)}) do not apply to {base.type or 'NULL'}.{advice}", sqlstate=TYPE_MISMATCH
+        )
 
     def _dereference(self, expression: ast.Dereference) -> Typed:
         base = self.check(expression.base)
@@ -337,7 +345,9 @@ class Checker:
         similar = [one for one in base.type.fields if self._is_standard and one.name.upper() == expression.name.upper()]
         if (field := similar[0] if len(similar) == 1 else base.type.field(expression.name)) is None:
             hint = nearest(expression.name, [name for name, _ in base.type.fields])
-            raise SqlError(f"Could not find field '{expression.name}' in '{text_of(expression.base)}'.", hint=hint)
+            raise SqlError(
+                f"Could not find field '{expression.name}' in '{text_of(expression.base)}'.", hint=hint, sqlstate=UNDEFINED_COLUMN
+            )
         return Operation(field.type, "{0}[{1}]", (base, Constant(None, field.name)), returns_null=True)
 
     def _elements(self, expressions: Sequence[ast.Expression], label: str, what: str, noun: str) -> tuple[SqlType, list[Typed]]:
@@ -380,7 +390,7 @@ class Checker:
     def resolve_call(self, expression: ast.FunctionCall, kind: FunctionKind) -> overloads.Resolved:
         function = self._scope.functions.get(expression.name, expression.position)
         if function.kind is not kind:
-            raise SqlError(f"{function.name} is not a function of the kind {kind}.", expression.position)
+            raise SqlError(f"{function.name} is not a function of the kind {kind}.", expression.position, sqlstate=WRONG_OBJECT_TYPE)
         if expression.distinct and (kind is not FunctionKind.AGGREGATE or not expression.arguments):
             raise SqlError(
                 f"DISTINCT is only valid before the argument of an aggregate function: {text_of(expression)}", expression.position
@@ -415,7 +425,8 @@ class Checker:
             sql_type: SqlType | None = (
                 self.aggregate(expression)[0].result_type if kind is FunctionKind.AGGREGATE else self.resolve_call(expression, kind).type
             )
-            error = SqlError(f"The {kind.lower()} function {expression.name} is not allowed here.", expression.position)
+            sqlstate = GROUPING_ERROR if kind is FunctionKind.AGGREGATE else NOT_SUPPORTED
+            error = SqlError(f"The {kind.lower()} function {expression.name} is not allowed here.", expression.position, sqlstate=sqlstate)
             return typed.Misplaced(sql_type, error)
         resolved = self.resolve_call(expression, kind)
         signature, implementation = resolved.signature, resolved.signature.implementation

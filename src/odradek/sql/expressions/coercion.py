@@ -13,6 +13,7 @@ from odradek.sql.expressions.typed import Constant, Typed
 from odradek.sql.functions.java_numbers import BIGINT_MAX, INT_MAX, parse_decimal
 from odradek.sql.functions.registry import Functions
 from odradek.sql.functions.values import to_text
+from odradek.sql.sqlstates import INVALID_TEXT, sqlstate_of
 from odradek.sql.syntax import expressions as ast
 from odradek.sql.syntax.formatting import format_expression
 from odradek.sql.types.sql_types import (
@@ -162,8 +163,8 @@ def parsed_literal(node: Typed, target: SqlType) -> Constant:
             return Constant(target, caster(STRING, target)(text))
     except ValueError as error:
         if is_time(target):
-            raise ConversionError(str(error)) from None
-    raise ConversionError(f'invalid input syntax for type {target.base}: "{text[:200]}".')
+            raise ConversionError(str(error), sqlstate=sqlstate_of(error)) from None
+    raise ConversionError(f'invalid input syntax for type {target.base}: "{text[:200]}".', sqlstate=INVALID_TEXT)
 
 
 def _number(text: str, value: Decimal) -> Constant:
@@ -194,7 +195,7 @@ def _list_type(target: SqlType | None, expressions: Sequence[ast.Expression], ch
                 f"operator does not exist: {target} = {node.type} ({format_expression(expression)})",
                 expression.position,
                 "Hint: You might need to add explicit type casts.",
-            )
+            ).expecting(target, node.type)
     return target
 
 

@@ -9,7 +9,7 @@ from odradek.base.java.calendar import (
     calendar_date,
     epoch_days,
 )
-from odradek.sql.errors import SqlError
+from odradek.sql.errors import NotSupported, SqlError
 from odradek.sql.expressions.casts import cast
 from odradek.sql.expressions.coercion import as_decimal, common_type, is_string_literal, parsed_literal
 from odradek.sql.expressions.typed import Constant, Operation, Typed, call
@@ -55,7 +55,7 @@ def arithmetic(operator: str, left: Typed, right: Typed, standard: bool, overflo
     if left.type is None or right.type is None:
         if standard:
             return Constant(left.type or right.type, None)
-        raise SqlError(f"Arithmetic on types {left.type or 'null'} and {right.type or 'null'} are not supported.")
+        raise NotSupported(f"Arithmetic on types {left.type or 'null'} and {right.type or 'null'} are not supported.")
     if operator == "+" and left.type == right.type == STRING:
         return Operation(STRING, "{2}({0} + {1})", (left, right, Constant(None, checked)))
     if left.type == DATE and ((right.type == INTEGER and operator in "+-") or (right.type == DATE and operator == "-")):

@@ -11,7 +11,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Final, TypeAlias
 
-from odradek.sql.errors import SqlError
+from odradek.sql.errors import SqlError, WrongType
 from odradek.sql.expressions.casts import ConversionError, cast
 from odradek.sql.expressions.coercion import as_decimal, common_type, is_string_literal, parsed_literal, widens
 from odradek.sql.expressions.typed import Closure, Constant, Typed, Variable
@@ -207,10 +207,10 @@ def _failure(function: Function, operands: Sequence[Operand], problem: str, advi
     if function.path == "internal" and not function.is_addition:
         name = _SPELLINGS.get(name, name if function.category == "AGGREGATE" else name.lower())
     alternatives = "\n".join(f"{name}({', '.join(map(str, signature.arguments))})" for signature in function.signatures)
-    return SqlError(
+    return WrongType(
         f"Function '{name}' {problem} ({', '.join(map(_described, operands))}).\n{advice}\n{alternatives}\n"
         "For detailed information on a function run: DESCRIBE FUNCTION <Function-Name>;"
-    )
+    ).expecting(*(argument.accepts for signature in function.signatures for argument in signature.arguments))
 
 
 def _described(operand: Operand) -> str:

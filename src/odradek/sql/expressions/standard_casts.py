@@ -14,6 +14,7 @@ from odradek.sql.functions.standard import decimals, documents, infinite_dates, 
 from odradek.sql.functions.standard.intervals import DAY
 from odradek.sql.functions.standard.revisions import FIRST_REVISION, LATEST_REVISION, SECOND_REVISION
 from odradek.sql.functions.standard.text_forms import fit_integer, is_document, type_name
+from odradek.sql.sqlstates import CANNOT_CAST, INVALID_PARAMETER, TYPE_MISMATCH, DataError
 from odradek.sql.types import sql_types as t
 from odradek.sql.types.sql_types import ArrayType, DecimalType, SqlType
 
@@ -86,7 +87,11 @@ def type_for_all(nodes: Iterable[Typed], construct: str) -> SqlType:
     for node in nodes:
         has_literal |= known_type(node) != node.type
         if (wider := shared_type(result, known_type(node))) is None and result is not None:
-            raise SqlError(f"{construct} types {type_name(result)} and {type_name(node.type)} cannot be matched.", hint="Add a cast.")
+            raise SqlError(
+                f"{construct} types {type_name(result)} and {type_name(node.type)} cannot be matched.",
+                hint="Add a cast.",
+                sqlstate=TYPE_MISMATCH,
+            )
         result = wider
     return t.STRING if result is None else postgres_type(result) if has_literal else result
 
@@ -102,7 +107,7 @@ def convert(node: Typed, target: SqlType, dialect: Dialect, revision: int = LATE
             return Constant(target, node.value)
         return node if node.type else Operation(target, "{0}", (node,))
     if (function := conversion(node.type, target, dialect, revision)) is None:
-        raise SqlError(f"Cannot cast type {type_name(node.type)} to {type_name(target)}.")
+        raise SqlError(f"Cannot cast type {type_name(node.type)} to {type_name(target)}.", sqlstate=CANNOT_CAST)
     return applied("CAST", target, function, node)
 
 
@@ -119,13 +124,17 @@ def assign(node: Typed, target: SqlType, dialect: Dialect) -> Typed:
     if isinstance(source, ArrayType) and isinstance(wanted, ArrayType):
         source, wanted = source.item, wanted.item
     if (source in (t.STRING, t.BOOLEAN) and wanted not in (source, t.STRING)) or (wanted == t.BOOLEAN and source not in (wanted, None)):
-        raise SqlError(f"The column is of type {type_name(target)}, but the value is of type {type_name(node.type)}.", hint="Add a cast.")
+        raise SqlError(
+            f"The column is of type {type_name(target)}, but the value is of type {type_name(node.type)}.",
+            hint="Add a cast.",
+            sqlstate=TYPE_MISMATCH,
+        )
     return convert(node, target, dialect)
 
 
 def _json_scalar(kind: type, text: str) -> Any:
     if not isinstance(value := documents.decoded(text), kind):
-        raise ValueError(f"cannot cast the jsonb value {text[:100]} to this type")
+        raise DataError(f"cannot cast the jsonb value {text[:100]} to this type", sqlstate=INVALID_PARAMETER)
     return value
 
 
@@ -206,7 +215,7 @@ def _finite_conversion(source: SqlType, target: SqlType, dialect: Dialect, revis
 def _container_conversion(source: SqlType, target: SqlType, dialect: Dialect, revision: int) -> Callable[[Any], Any] | None:
     def part(old: SqlType, new: SqlType) -> Callable[[Any], Any]:
         if (function := conversion(old, new, dialect, revision)) is None:
-            raise SqlError(f"Cannot cast type {type_name(old)} to {type_name(new)}.")
+            raise SqlError(f"Cannot cast type {type_name(old)} to {type_name(new)}.", sqlstate=CANNOT_CAST)
         return lambda value: None if value is None else function(value)
 
     if isinstance(source, ArrayType) and isinstance(target, ArrayType):

@@ -15,6 +15,7 @@ from odradek.sql.functions.signatures import Argument, Function, Generic, Signat
 from odradek.sql.functions.standard.intervals import unit_named
 from odradek.sql.functions.standard.text_forms import is_document, type_name
 from odradek.sql.functions.standard.times import FIELD_SCALES
+from odradek.sql.sqlstates import AMBIGUOUS_FUNCTION, UNDEFINED_FUNCTION
 from odradek.sql.types.sql_types import DATE, INTERVAL, JSON, JSONB, NUMERIC, STRING, TIME_US, ArrayType, DecimalType, SqlType
 
 # The widest decimal of Arrow.
@@ -41,8 +42,10 @@ def resolve(function: Function, operands: Sequence[Typed], dialect: Dialect, rev
         candidates = _best(candidates, [one and postgres_type(one) for one in given], is_operator=not function.name.isidentifier())
     if len(candidates) != 1:
         kind, types = "Function" if function.name.isidentifier() else "Operator", ", ".join(map(type_name, given))
-        problem = "is not unique" if candidates else "does not exist"
-        raise NoOverload(f"{kind} {function.name.lower()}({types}) {problem}.", hint="You might need to add explicit type casts.")
+        problem, sqlstate = ("is not unique", AMBIGUOUS_FUNCTION) if candidates else ("does not exist", UNDEFINED_FUNCTION)
+        raise NoOverload(
+            f"{kind} {function.name.lower()}({types}) {problem}.", hint="You might need to add explicit type casts.", sqlstate=sqlstate
+        )
     signature, parameters, targets, result = candidates[0]
     arguments = [
         as_numeric(one, dialect) if to == NUMERIC else convert(one, to, dialect, revision)

@@ -6,7 +6,7 @@ import operator
 from collections.abc import Callable, Sequence
 from typing import Any, Final, final
 
-from odradek.sql.errors import SqlError
+from odradek.sql.errors import NotSupported, SqlError, UnknownType
 from odradek.sql.expressions import standard_overloads, typed
 from odradek.sql.expressions.coercion import common_type
 from odradek.sql.expressions.overloads import Resolved
@@ -19,6 +19,7 @@ from odradek.sql.functions.signatures import CallSite, Function, FunctionKind
 from odradek.sql.functions.standard.library import CATEGORY
 from odradek.sql.functions.standard.ordering import comparison_key, member_key
 from odradek.sql.functions.standard.text_forms import is_document, type_name
+from odradek.sql.sqlstates import INDETERMINATE_TYPE, TYPE_MISMATCH, WRONG_OBJECT_TYPE
 from odradek.sql.syntax import expressions as ast
 from odradek.sql.types import sql_types as t
 from odradek.sql.types.sql_types import BOOLEAN, STRING, ArrayType, SqlType
@@ -81,13 +82,17 @@ class StandardRules:
                 )
             case ast.ArrayConstructor(items):
                 if not items:
-                    raise SqlError("Cannot determine the type of an empty array.", hint="Cast it, as in ARRAY[]::integer[].")
+                    raise SqlError(
+                        "Cannot determine the type of an empty array.",
+                        hint="Cast it, as in ARRAY[]::integer[].",
+                        sqlstate=INDETERMINATE_TYPE,
+                    )
                 return self._array(*self._unified(items, "ARRAY"))
             case ast.Subscript(base, index) if isinstance(array := self._check(base).type, ArrayType):
                 return applied("[]", array.item, _element, self._check(base), self._cast(index, t.INTEGER))
             case ast.Subscript(base, index) if self._check(base).type == t.JSONB:
                 if self._check(index).type not in (t.INTEGER, STRING, None):
-                    raise SqlError("The subscript of a jsonb value must be of type integer or text.")
+                    raise SqlError("The subscript of a jsonb value must be of type integer or text.", sqlstate=TYPE_MISMATCH)
                 return self._apply("#>", self._check(base), self._array(STRING, [self._cast(index, STRING)]))
             case ast.FunctionCall(name, arguments, False):
                 return self._function(name, arguments)
@@ -144,14 +149,14 @@ class StandardRules:
 
                 return applied(name, sql_type, extreme, *nodes, accepts_null=True)
             case "ROW", _:
-                raise SqlError("A row value is supported only in comparisons, in COUNT, and in functions that convert it to JSON.")
+                raise NotSupported("A row value is supported only in comparisons, in COUNT, and in functions that convert it to JSON.")
             case ast.COLLATE_IN, _:
-                raise SqlError("This collation is supported only in ad hoc queries and views.", hint='Use COLLATE "C".')
+                raise NotSupported("This collation is supported only in ad hoc queries and views.", hint='Use COLLATE "C".')
             case ast.UNKNOWN_CAST, (_, ast.Literal(str(message)), ast.Literal(str(advice)), _):
-                raise SqlError(message, hint=advice or None)
+                raise UnknownType(message, hint=advice or None)
             case ast.SOURCE_CAST, _:
                 hint = "Use double precision or text."
-                raise SqlError("A cast to real, char, citext or uuid is supported only in ad hoc queries and views.", hint=hint)
+                raise NotSupported("A cast to real, char, citext or uuid is supported only in ad hoc queries and views.", hint=hint)
             case "JSON_ROW", _ if self._functions.kind(name) is None:
                 return self._json_row(list(map(self._check, arguments)))
             case "NULLIF", [left, right]:
@@ -194,7 +199,7 @@ class StandardRules:
 
     def _array(self, item: SqlType, nodes: Sequence[Typed]) -> Typed:
         if isinstance(item, ArrayType):
-            raise SqlError("Arrays of several dimensions are not supported.")
+            raise NotSupported("Arrays of several dimensions are not supported.")
         return applied("ARRAY", ArrayType(item), lambda *values: list(values), *nodes, accepts_null=True)
 
     def _case(self, case: ast.Case, subject: Typed | None) -> Typed:
@@ -204,7 +209,7 @@ class StandardRules:
         else:
             conditions = [self.condition(self._check(one.condition)) for one in case.whens]
         if wrong := [one.type for one in conditions if one.type != BOOLEAN]:
-            raise SqlError(f"The argument of WHEN must be of type boolean, not {type_name(wrong[0])}.")
+            raise SqlError(f"The argument of WHEN must be of type boolean, not {type_name(wrong[0])}.", sqlstate=TYPE_MISMATCH)
         branches, is_decided = [], False
         for condition, when in zip(conditions, case.whens, strict=True):
             is_never_true = isinstance(condition, Constant) and not condition.value
@@ -233,7 +238,7 @@ class StandardRules:
     def _json_row(self, arguments: Sequence[Typed]) -> Typed:
         names, values = list(map(_constant_value, arguments[::2])), arguments[1::2]
         if len(set(names)) != len(values) or len(arguments) % 2 or not all(isinstance(name, str) for name in names):
-            raise SqlError("A row with repeated column names is not supported.", hint="Give the columns different aliases.")
+            raise NotSupported("A row with repeated column names is not supported.", hint="Give the columns different aliases.")
         fields = tuple(t.Field(name, value.type or STRING) for name, value in zip(names, values, strict=True))
         struct = t.StructType(fields, keeps_case=True)
         return applied("JSON_ROW", struct, lambda *items: dict(zip(names, items, strict=True)), *values, accepts_null=True)
@@ -297,7 +302,7 @@ class StandardRules:
         if known_type(array) is None:
             array = self._convert(array, ArrayType(postgres_type(operand.type or STRING)))
         if not isinstance(array.type, ArrayType):
-            raise SqlError(f"ANY and ALL need an array or a subquery, not {type_name(array.type)}.")
+            raise SqlError(f"ANY and ALL need an array or a subquery, not {type_name(array.type)}.", sqlstate=WRONG_OBJECT_TYPE)
         target = type_for_all([operand, typed.Variable(array.type.item)], "The compared")
         operand, array = self._convert(operand, target), self._convert(array, ArrayType(target))
         if sign == "=" and decisive and isinstance(array, Constant) and array.value:
@@ -307,7 +312,7 @@ class StandardRules:
         left, right = typed.Variable(target), typed.Variable(target)
         test = _comparison(sign, target, left, right) if sign in COMPARISONS else self._apply(sign, left, right)
         if test.type != BOOLEAN:
-            raise SqlError("ANY and ALL need an operator that returns a boolean.")
+            raise SqlError("ANY and ALL need an operator that returns a boolean.", sqlstate=WRONG_OBJECT_TYPE)
         closure = typed.Closure(None, (left, right), test)
         return typed.call(BOOLEAN, _quantify, closure, Constant(None, decisive), operand, array, accepts_null=True, returns_null=True)
 

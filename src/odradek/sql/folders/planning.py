@@ -14,7 +14,7 @@ from odradek.sql.ddl.commands import plan_command
 from odradek.sql.ddl.replacing import check_input
 from odradek.sql.ddl.topics import topic_to_create
 from odradek.sql.ddl.view_query import view_plan_of
-from odradek.sql.errors import SqlError
+from odradek.sql.errors import NeedsOtherStatement, SqlError
 from odradek.sql.folders.comparison import OFFSET_RESET, difference
 from odradek.sql.folders.connectors import connector_owner
 from odradek.sql.folders.database_sources import note_deletion, plan_source
@@ -329,7 +329,7 @@ class _Planner:
         for first in errors[:1]:
             if isinstance(first, OwnerLacksAcl):
                 return Forbidden(f"The {existing.kind} {existing.name} cannot be changed: {first.message}", hint=first.hint)
-            hint = _NEW_NAME_HINT if first.hint is None or "Drop" in first.hint or "ALTER" in first.hint else first.hint
+            hint = _NEW_NAME_HINT if first.hint is None or isinstance(first, NeedsOtherStatement) else first.hint
             kind = Forbidden if isinstance(first, Forbidden) else SqlError
             return kind(f"The {existing.kind} {existing.name} cannot be changed: {first.message}", first.position, hint)
         return None

@@ -11,6 +11,7 @@ from typing import Final
 
 from odradek.base.java.numbers import format_double
 from odradek.sql.formats.standard_values import from_text
+from odradek.sql.sqlstates import OUT_OF_RANGE, DataError
 from odradek.sql.types.sql_types import MAX_DECIMAL_PRECISION, STANDARD_TYPES, DecimalType, Primitive, SqlType
 from odradek.values.conversion import Convert
 
@@ -29,18 +30,16 @@ _NUMBER: Final = re.compile(r"[+-]?(?:[0-9]++\.?[0-9]*+|\.[0-9]++)(?:[eE][+-]?[0
 def in_range(value: int, base: str) -> int:
     low, high = INTEGER_RANGES[base]
     if not low <= value <= high:
-        raise ValueError(
-            "Time values must use number of milliseconds greater than 0 and less than 86400000."
-            if base == "TIME"
-            else f"the value is out of range for {base}"
-        )
+        if base == "TIME":
+            raise ValueError("Time values must use number of milliseconds greater than 0 and less than 86400000.")
+        raise DataError(f"the value is out of range for {base}", sqlstate=OUT_OF_RANGE)
     return value
 
 
 def fit_decimal(value: Decimal, sql_type: DecimalType) -> Decimal:
     """Give a value the type's scale. It is never rounded."""
     if not value.is_finite() or (value and value.adjusted() >= sql_type.precision - sql_type.scale):
-        raise ValueError(f"Numeric field overflow: the value does not fit {sql_type}")
+        raise DataError(f"Numeric field overflow: the value does not fit {sql_type}", sqlstate=OUT_OF_RANGE)
     try:
         fitted = _EXACT.quantize(value, _quantum(sql_type.scale))
     except decimal.DecimalException:

@@ -11,6 +11,7 @@ from typing import Any
 from odradek.sql.functions.iso_time import finer_unit
 from odradek.sql.functions.standard import decimals, intervals, text_forms, timestamps
 from odradek.sql.functions.standard.revisions import FIRST_REVISION
+from odradek.sql.sqlstates import OUT_OF_RANGE, DataError
 from odradek.sql.types import sql_types as t
 from odradek.sql.types.sql_types import SqlType
 
@@ -58,7 +59,7 @@ def _raising_value_error(convert: Callable[[Any], Any]) -> Callable[[Any], Any]:
             return convert(value)
         except (ValueError, ArithmeticError):
             # The original message quotes the value, which may be sensitive.
-            raise ValueError("the value is invalid or out of range for its type") from None
+            raise DataError("the value is invalid or out of range for its type", sqlstate=OUT_OF_RANGE) from None
 
     return checked
 

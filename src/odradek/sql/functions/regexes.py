@@ -11,6 +11,7 @@ import re2
 
 from odradek.base.java.regex import translate
 from odradek.sql.functions.limits import PATTERN_LENGTH_MAX
+from odradek.sql.sqlstates import INVALID_ESCAPE, INVALID_REGULAR_EXPRESSION, DataError
 
 _PROGRAM_BYTES_MAX: Final = 1024 * 1024
 
@@ -22,7 +23,7 @@ def compiled(pattern: str) -> Any:
     try:
         return compile_re2(translate(pattern, for_re2=True), pattern)
     except re.error as error:
-        raise ValueError(f"Invalid regular expression pattern: {pattern[:200]} ({error})") from None
+        raise DataError(f"Invalid regular expression pattern: {pattern[:200]} ({error})", sqlstate=INVALID_REGULAR_EXPRESSION) from None
 
 
 def check_pattern_length(pattern: str) -> None:
@@ -39,9 +40,10 @@ def compile_re2(expression: str, shown: str, *, is_longest: bool = False) -> Any
         return re2.compile(expression, options)
     except re2.error as error:
         reason = error.args[0].decode(errors="replace") if isinstance(error.args[0], bytes) else error.args[0]
-        raise ValueError(
+        raise DataError(
             f"Invalid regular expression pattern: {shown[:200]} ({reason[:200]}). "
-            "Lookaround, backreferences and possessive quantifiers are not supported."
+            "Lookaround, backreferences and possessive quantifiers are not supported.",
+            sqlstate=INVALID_REGULAR_EXPRESSION,
         ) from None
 
 
@@ -65,7 +67,7 @@ def like_matcher(pattern: str, escape: str | None = None) -> Callable[[str], boo
     for character in characters:
         if character == escape:
             if (escaped := next(characters, None)) is None:
-                raise ValueError("LIKE pattern must not end with escape character")
+                raise DataError("LIKE pattern must not end with escape character", sqlstate=INVALID_ESCAPE)
             pieces[-1].append(escaped)
         elif character == "%":
             pieces.append([])

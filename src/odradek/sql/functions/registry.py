@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from odradek.sql.dialect import Dialect
-from odradek.sql.errors import Position, SqlError, nearest
+from odradek.sql.errors import NotSupported, Position, SqlError, nearest
 from odradek.sql.functions import user_functions
 from odradek.sql.functions.builtin import (
     aggregates,
@@ -28,6 +28,7 @@ from odradek.sql.functions.signatures import Function, FunctionKind
 from odradek.sql.functions.standard.catalog import FUNCTIONS_BY_REVISION
 from odradek.sql.functions.standard.revisions import FIRST_REVISION, LATEST_REVISION
 from odradek.sql.functions.standard.source_values import PREFIX as SOURCE_PREFIX
+from odradek.sql.sqlstates import UNDEFINED_FUNCTION
 
 __all__ = ["ARITHMETIC", "Function", "FunctionKind", "Functions"]
 
@@ -85,7 +86,7 @@ class Functions:
     def standard(self, name: str) -> Function:
         """Return an operator or a function of the standard dialect."""
         if name not in self._standard:
-            raise SqlError(f"The operator {name} is not supported.")
+            raise NotSupported(f"The operator {name} is not supported.")
         return self._standard[name]
 
     def kind(self, name: str) -> FunctionKind | None:
@@ -95,7 +96,7 @@ class Functions:
     def get(self, name: str, position: Position | None = None) -> Function:
         if (function := self._find(name.upper())) is None:
             names = [*self._by_name, *(self._standard if self.dialect.is_standard else ())]
-            raise SqlError(f"Can't find any functions with the name '{name}'", position, nearest(name, names))
+            raise SqlError(f"Can't find any functions with the name '{name}'", position, nearest(name, names), sqlstate=UNDEFINED_FUNCTION)
         return function
 
     def all(self) -> list[Function]:

@@ -10,7 +10,7 @@ from odradek.sql.analysis.scopes import required_type, scope_of
 from odradek.sql.catalog.catalog import Catalog
 from odradek.sql.catalog.model import PSEUDO_NAMES, ROWTIME, Source
 from odradek.sql.codegen.compiler import constant_value
-from odradek.sql.errors import FormatError, Position, SqlError, nearest
+from odradek.sql.errors import FormatError, NotFound, Position, SqlError, nearest
 from odradek.sql.expressions.coercion import CoercionError
 from odradek.sql.functions.registry import Functions
 from odradek.sql.planner.environment import Environment
@@ -57,7 +57,7 @@ def insert_records(statement: InsertValues, catalog: Catalog, env: Environment) 
 def writable_source(name: str, catalog: Catalog, position: Position | None = None) -> Source:
     source = catalog.sources.get(name)
     if source is None:
-        raise SqlError(f"Cannot insert values into an unknown stream/table: {backquoted(name)}", position, catalog.suggestion(name))
+        raise NotFound(name, f"Cannot insert values into an unknown stream/table: {backquoted(name)}", position, catalog.suggestion(name))
     if source.window is not None:
         raise SqlError("Cannot insert values into windowed stream/table!", position)
     if source.is_read_only:

@@ -11,10 +11,11 @@ from odradek.sql.analysis.resolution import FromClause, Input
 from odradek.sql.analysis.scopes import required_type, scope_of
 from odradek.sql.catalog.model import Source
 from odradek.sql.catalog.plan import Join, Rekey, Shape, Step, first_source
-from odradek.sql.errors import SqlError
+from odradek.sql.errors import NotSupported, SqlError
 from odradek.sql.formats.spec import FormatSpec
 from odradek.sql.planner.environment import Facts
 from odradek.sql.planner.keys import WINDOWED_REPARTITION, internal_key_format
+from odradek.sql.sqlstates import NOT_SUPPORTED
 from odradek.sql.syntax.expressions import ColumnRef, Expression
 from odradek.sql.syntax.formatting import format_expression
 from odradek.sql.types.schema import Column
@@ -141,7 +142,11 @@ class JoinPlanner:
 
     def _check_table_join(self, join: JoinCondition, is_left_keyed: bool, is_nested: bool) -> None:
         if not join.right.step.shape.is_table:
-            raise join.error("Invalid join order: table-stream joins are not supported; only stream-table joins.", shows_sources=True)
+            raise join.error(
+                "Invalid join order: table-stream joins are not supported; only stream-table joins.",
+                shows_sources=True,
+                sqlstate=NOT_SUPPORTED,
+            )
         if not self._is_key(join.right_expression, join.right):
             raise join.error("Invalid join condition: table-table joins require to join on the primary key of the right input table.")
         if join.within is not None:
@@ -155,12 +160,14 @@ class JoinPlanner:
         if join.kind == "FULL" and not self._is_key(join.left_expression, join.left):
             raise join.error("Invalid join type: full-outer join not supported for foreign-key table-table join.", shows_sources=True)
         if is_nested:
-            error = join.error("Invalid join condition: foreign-key table-table joins are not supported as part of n-way joins.")
+            error = join.error(
+                "Invalid join condition: foreign-key table-table joins are not supported as part of n-way joins.", sqlstate=NOT_SUPPORTED
+            )
             raise SqlError(error.message, error.position, "Put the first join in a subquery or a CTE.")
         if join.kind == "RIGHT":
-            raise SqlError("RIGHT OUTER JOIN on a foreign key is not supported", join.comparison.position)
+            raise NotSupported("RIGHT OUTER JOIN on a foreign key is not supported", join.comparison.position)
         if join.right.step.shape.window is not None:
-            raise SqlError("Foreign-key table-table joins are not supported on windowed tables.", join.comparison.position)
+            raise NotSupported("Foreign-key table-table joins are not supported on windowed tables.", join.comparison.position)
 
     def _preferred_format(self, index: int) -> FormatSpec | None:
         """Return the key format of the leftmost side that is partitioned correctly. Using it spares that side a repartition."""
@@ -196,7 +203,7 @@ class JoinPlanner:
         is_keyed = self._is_key(join.right_expression, join.right)
         right = self._keyed(join.right.step, join.right_expression, is_keyed, True, level.key_type, key_format, f"{name}RightSourceKeyed")
         if left.shape.window != right.shape.window and not key_format.uses_registry:
-            raise SqlError(WINDOWED_REPARTITION, join.comparison.position, "Both sources need the same window type and size.")
+            raise NotSupported(WINDOWED_REPARTITION, join.comparison.position, "Both sources need the same window type and size.")
         candidates = self._key_columns(index)
         chosen = next(chain(filter(self._is_selected, candidates), candidates), None)
         key_name = self._synthetic_key if chosen is None else format_expression(self._clause.internal(chosen))
@@ -249,7 +256,7 @@ class JoinPlanner:
         if is_keyed and not is_forced and _same_bytes(shape.key_format, key_format):
             return step
         if shape.window is not None and (not is_keyed or not is_forced or shape.is_table):
-            raise SqlError(WINDOWED_REPARTITION, expression.position)
+            raise NotSupported(WINDOWED_REPARTITION, expression.position)
         internal = self._clause.internal(expression)
         keys = (Column(format_expression(internal), key_type, "key"),)
         return Rekey(step_id, replace(shape, keys=keys, key_format=key_format), step, (internal,), True)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from odradek.sql.errors import SqlError
+from odradek.sql.errors import NotSupported, SqlError
 from odradek.sql.formats.spec import FormatSpec, format_spec
 from odradek.sql.planner.environment import Facts
 from odradek.sql.types.schema import Column
@@ -43,7 +43,7 @@ def loses_values(format_name: str, sql_type: SqlType) -> bool:
 def check_key_types(keys: Sequence[Column]) -> None:
     for key in keys:
         if any(isinstance(each, MapType) for each in nested_types(key.type)):
-            raise SqlError(
+            raise NotSupported(
                 "Map keys, including types that contain maps, are not supported as they may lead to unexpected behavior due to "
                 f"inconsistent serialization. Key column name: {backquoted(key.name)}. Column type: {key.type}. "
                 "See https://github.com/confluentinc/ksql/issues/6621 for more."

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from typing import Literal, NamedTuple, TypeAlias
 
 from odradek.sql.expressions.text_order import NumericTextWarning
+from odradek.sql.sqlstates import sqlstate_of
 from odradek.sql.types.sql_types import Row
 
 RowErrorHandler: TypeAlias = Callable[[str, BaseException | None, Row | None], None]
@@ -25,6 +26,7 @@ class ProcessingFailure(NamedTuple):
     row: Row | None = None
     # The record was processed, but the result is probably not the intended one.
     is_warning: bool = False
+    sqlstate: str | None = None
 
 
 def causes_of(error: BaseException | None) -> tuple[str, ...]:
@@ -44,6 +46,8 @@ def summary_of(message: str, causes: tuple[str, ...]) -> str:
 
 
 def row_error_handler(log: Callable[[ProcessingFailure], None], step: str) -> RowErrorHandler:
-    return lambda message, cause, row: log(
-        ProcessingFailure("record", message, causes_of(cause), step=step, row=row, is_warning=isinstance(cause, NumericTextWarning))
-    )
+    def handle(message: str, cause: BaseException | None, row: Row | None) -> None:
+        is_warning = isinstance(cause, NumericTextWarning)
+        log(ProcessingFailure("record", message, causes_of(cause), step=step, row=row, is_warning=is_warning, sqlstate=sqlstate_of(cause)))
+
+    return handle

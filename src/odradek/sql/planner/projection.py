@@ -13,6 +13,7 @@ from odradek.sql.catalog.model import PSEUDO_NAMES, RESERVED_NAMES, WINDOW_NAMES
 from odradek.sql.catalog.plan import Project, Shape, Step
 from odradek.sql.codegen.compiler import compile_row
 from odradek.sql.errors import SqlError
+from odradek.sql.expressions.casts import UnsupportedCast
 from odradek.sql.functions.registry import Functions
 from odradek.sql.syntax.expressions import ColumnRef, Dereference, Expression
 from odradek.sql.syntax.formatting import format_expression
@@ -98,10 +99,10 @@ def project(step_id: str, step: Step, key_names: Sequence[str], values: Sequence
     try:
         columns = tuple(Column(name, required_type(expression, scope)) for name, expression in values)
         compile_row(expressions, scope)
-    except SqlError as error:
-        if not error.message.startswith("Cast of "):
-            raise
-        raise SqlError(f"Invalid Select: {error.message}", error.position, error.hint) from None
+    except UnsupportedCast as error:
+        if not error.has_prefix:
+            error.message = f"Invalid Select: {error.message}"
+        raise
     seen: set[str] = set()
     for column, expression in zip(columns, expressions, strict=True):
         if column.name in seen:

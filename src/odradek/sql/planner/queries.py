@@ -10,7 +10,7 @@ from odradek.sql.analysis.resolution import FromClause, Input
 from odradek.sql.catalog.catalog import Catalog
 from odradek.sql.catalog.model import PSEUDO_COLUMNS, ROWTIME, WINDOW_COLUMNS, Source
 from odradek.sql.catalog.plan import Derived, Project, Push, QueryPlan, Read, Shape
-from odradek.sql.errors import LimitExceeded, SqlError
+from odradek.sql.errors import LimitExceeded, NotSupported, SqlError
 from odradek.sql.planner.environment import Environment, Facts
 from odradek.sql.planner.projection import star_names
 from odradek.sql.planner.select import SelectPlanner
@@ -101,16 +101,18 @@ class _QueryPlanner:
 
     def _supported(self, query: Query, is_nested: bool) -> Select:
         if not isinstance(query, Select):
-            raise SqlError(f"{query.operator} is not supported in a streaming query.", query.position, "Merge streams with INSERT INTO.")
+            raise NotSupported(
+                f"{query.operator} is not supported in a streaming query.", query.position, "Merge streams with INSERT INTO."
+            )
         if self._facts.functions.dialect.is_standard and (query.group_by or isinstance(query.source, Join)):
             message = "In the standard dialect, a streaming query cannot group or join, because its result would not be PostgreSQL's."
             raise SqlError(message, query.position, "For ksqlDB's rules, run SET 'ksql.dialect' = 'ksqldb'.")
         for node in () if is_nested else nodes_of(query):
             if feature := batch_feature(node):
-                raise SqlError(f"{feature} is not supported in a streaming query.", node.position, "It works in a SELECT without EMIT.")
+                raise NotSupported(f"{feature} is not supported in a streaming query.", node.position, "It works in a SELECT without EMIT.")
         for is_used, what in ((query.distinct, "DISTINCT"), (query.order_by, "ORDER BY"), (query.offset is not None, "OFFSET")):
             if is_used:
-                raise SqlError(f"{what} is not supported in a streaming query.", query.position, "It works in a SELECT without EMIT.")
+                raise NotSupported(f"{what} is not supported in a streaming query.", query.position, "It works in a SELECT without EMIT.")
         if query.limit is not None and (self._is_persistent or is_nested):
             what = "Subqueries of streaming queries" if is_nested else "CREATE ... AS SELECT and INSERT INTO statements"
             raise SqlError(f"{what} don't support LIMIT clause.", query.position)

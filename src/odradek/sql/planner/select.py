@@ -15,7 +15,7 @@ from odradek.sql.catalog.model import ROWTIME, WINDOW_NAMES
 from odradek.sql.catalog.plan import Explode, Filter, Project, Read, Rekey
 from odradek.sql.codegen.compiler import compile_predicate
 from odradek.sql.codegen.table_functions import compile_table_functions
-from odradek.sql.errors import SqlError
+from odradek.sql.errors import NotSupported, SqlError
 from odradek.sql.functions.registry import FunctionKind
 from odradek.sql.planner import projection
 from odradek.sql.planner.environment import Facts
@@ -70,7 +70,7 @@ class SelectPlanner:
             if self._group_by:
                 raise SqlError("Table functions cannot be used with aggregations.", hint="Put the table function in a subquery.")
             if inputs[0].step.shape.is_table:
-                raise SqlError("Table source is not supported with table functions")
+                raise NotSupported("Table source is not supported with table functions")
         bare = [each.alias for each in inputs if isinstance(each.step, Read) and each.step.source.value_format.name == "KAFKA"]
         if bare and (self._clause.is_join or select.group_by):
             raise SqlError(
@@ -115,7 +115,7 @@ class SelectPlanner:
                 "Cannot repartition a TABLE source.", self._partition_by[0].position, "Use GROUP BY to give a table another key."
             )
         if shape.window is not None:
-            raise SqlError(WINDOWED_REPARTITION, self._partition_by[0].position)
+            raise NotSupported(WINDOWED_REPARTITION, self._partition_by[0].position)
         generator, scope = NameGenerator(column.name for column in shape.columns), scope_of(shape.columns, self._functions)
         names = {each: each.name if isinstance(each, ColumnRef) else generator.name_for(each) for each in expressions}
         keys = tuple(Column(name, required_type(each, scope), "key") for each, name in names.items())

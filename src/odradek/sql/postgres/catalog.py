@@ -21,7 +21,8 @@ import pyarrow as pa
 from sqlglot import exp
 from sqlglot.errors import SqlglotError
 
-from odradek.sql.duck.jobs import MEMORY_BYTES_MIN, Job, JobFailed, run_job
+from odradek.sql.duck.failures import JobFailed
+from odradek.sql.duck.jobs import MEMORY_BYTES_MIN, Job, run_job
 from odradek.sql.engine.session import EngineSession
 from odradek.sql.functions.standard.intervals import interval
 from odradek.sql.postgres.catalog_activity import (

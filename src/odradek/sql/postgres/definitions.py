@@ -58,7 +58,7 @@ class SessionDefinitions:
             return
         for name in () if self._transactions.may_commit_early else sorted(needed):
             if catalog.noun(name) is None:
-                raise UnknownSource(f'relation "{unfolded(name)}" does not exist')
+                raise UnknownSource(name, f'relation "{unfolded(name)}" does not exist')
             if name in catalog.sources:
                 self._transactions.rows.check_unwritten(catalog.sources[name].topic)
         await self._take_effect()

@@ -20,6 +20,7 @@ from odradek.sql.expressions.coercion import CoercionError
 from odradek.sql.functions.aggregate_forms import function_kind
 from odradek.sql.functions.registry import FunctionKind, Functions
 from odradek.sql.reads.bound_queries import BoundTable, stored_columns
+from odradek.sql.sqlstates import UNDEFINED_COLUMN, UNDEFINED_TABLE
 from odradek.sql.syntax import expressions as e
 from odradek.sql.syntax import queries as ast
 from odradek.sql.syntax.batch_features import batch_feature
@@ -138,12 +139,14 @@ def _visible_columns(source: Source) -> Sequence[Column]:
 
 def _check_name(column: e.ColumnRef, qualifiers: Sequence[str | None], names: Sequence[str], prefix: str) -> None:
     if column.source not in qualifiers:
-        raise SqlError(f"{prefix}'{column.source}' is not a valid stream/table name or alias.", column.position)
+        raise SqlError(f"{prefix}'{column.source}' is not a valid stream/table name or alias.", column.position, sqlstate=UNDEFINED_TABLE)
     if column.name in names:
         return
     if column.name in WINDOW_NAMES:
         raise SqlError(f"{prefix}Cannot use WINDOWSTART/WINDOWEND on non-windowed source", column.position)
-    raise SqlError(f"{prefix}Column '{column.name}' cannot be resolved.", column.position, nearest(column.name, names))
+    raise SqlError(
+        f"{prefix}Column '{column.name}' cannot be resolved.", column.position, nearest(column.name, names), sqlstate=UNDEFINED_COLUMN
+    )
 
 
 def _with_key_types(condition: e.Expression, source: Source, functions: Functions) -> e.Expression:

@@ -34,7 +34,6 @@ from odradek.sql.server.cluster import as_sql_errors
 from odradek.sql.server.permissions import Permissions
 from odradek.sql.server.services import Services
 from odradek.sql.server.settings import PUSH_STATE_BYTES, SqlSettings
-from odradek.sql.sqlstates import sqlstate_of_text
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import Row
 from odradek.sql.user_threads import UserThread
@@ -227,7 +226,7 @@ class PushQuery:
         elif (kind := failure.message.partition(": ")[0]) not in self._failure_kinds and len(self._failure_kinds) < _FAILURES_SHOWN:
             self._failure_kinds.add(kind)
             summary = summary_of(failure.message, failure.causes)
-            self.rows.report([Finding(f"At least one record could not be processed: {summary}", sqlstate_of_text(summary) or INCOMPLETE)])
+            self.rows.report([Finding(f"At least one record could not be processed: {summary}", failure.sqlstate or INCOMPLETE)])
 
     async def _open(self, stack: AsyncExitStack) -> _Input:
         services, settings = self._services, self._settings

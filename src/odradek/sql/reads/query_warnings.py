@@ -18,12 +18,10 @@ from odradek.sql.faults import INCOMPLETE, Finding
 from odradek.sql.running.circuit_runner import CircuitRunner
 from odradek.sql.running.persistent import PersistentQueries
 from odradek.sql.running.runner import QueryRunner
-from odradek.sql.server.processing_log import is_failed_expression, is_failure
 from odradek.sql.server.services import Services
 from odradek.sql.server.state import Deployment
 from odradek.sql.server.visibility import reads_all, sees_query
 from odradek.sql.sources.source_health import Origin, SourceHealth, finding_of
-from odradek.sql.sqlstates import sqlstate_of_text
 from odradek.sql.views.problems import faults_of, warnings_of
 from odradek.streams.errors import StreamsError
 from odradek.web.access.caller import Caller
@@ -222,8 +220,9 @@ class QueryWarnings:
             faults = await runner.faults()
             # A view counts its failures, so that they can end. Any other query has lost those rows for good.
             if faults or runner.view is None:
-                for example in filter(is_failure, self._services.processing_log.examples(query_id)):
-                    faults.append(Finding(example, INCOMPLETE if runner.view else sqlstate_of_text(example) or INCOMPLETE))
+                for example in self._services.processing_log.examples(query_id):
+                    if example.is_failure:
+                        faults.append(Finding(example.text, INCOMPLETE if runner.view else example.sqlstate or INCOMPLETE))
             if faults and not _sees_details(caller, runner.deployment):
                 found.append(Finding(_HIDDEN.format("has errors"), INCOMPLETE))
             else:
@@ -290,15 +289,18 @@ class QueryWarnings:
         runner = self._queries.runners.get(query_id)
         if runner is not None and runner.denial is not None:
             return [runner.denial]
+        examples = self._services.processing_log.examples(query_id)
         if runner is not None and runner.view is not None:
             # A view counts its failures itself, so their examples end when the rows are corrected.
-            examples = self._services.processing_log.examples(query_id, with_failures=bool(runner.view.problems))
+            if not runner.view.problems:
+                examples = [example for example in examples if not example.is_failure]
             if not runner.view.has_failed_expressions:
-                examples = [one for one in examples if not is_failed_expression(one)]
+                examples = [example for example in examples if not (example.is_failure and example.is_in_expression)]
+            texts = [example.text for example in examples]
             if plan_warning := view_plan_of(runner.deployment.query).plan_warning:
-                examples = [*examples, plan_warning]
-            return [_PAUSED] * (runner.status == "PAUSED") + runner.warnings + examples
-        return [*(() if runner is None else runner.warnings), *self._services.processing_log.examples(query_id)]
+                texts.append(plan_warning)
+            return [_PAUSED] * (runner.status == "PAUSED") + runner.warnings + texts
+        return [*(() if runner is None else runner.warnings), *(example.text for example in examples)]
 
     def _follow_state(self) -> None:
         if self._state is not self._services.state:

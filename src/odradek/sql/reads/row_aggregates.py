@@ -14,6 +14,7 @@ from odradek.sql.functions.aggregate_forms import InDuckDb
 from odradek.sql.reads.row_expressions import Layout, NeedsDuckDb, RowCompiler, converted
 from odradek.sql.reads.row_runs import RowRun
 from odradek.sql.reads.row_sorting import comparable, groups_of, identity_of, shown_row, sorter
+from odradek.sql.sqlstates import OUT_OF_RANGE
 from odradek.sql.syntax.formatting import format_expression
 from odradek.sql.types.sql_types import DOUBLE, STRING, Row
 
@@ -65,7 +66,7 @@ class Aggregate:
             if accumulator.caveat is not None and (caveat := accumulator.caveat(state)):
                 run.warnings.append(f"{self._label}: {caveat}.")
             if checks_overflow and result is not None and math.isinf(result) and all(math.isfinite(value or 0) for (value,) in rows):
-                raise EvaluationError(f"Error computing aggregate {self._label}: value out of range")
+                raise EvaluationError(f"Error computing aggregate {self._label}: value out of range", sqlstate=OUT_OF_RANGE)
             return result
 
         return fold

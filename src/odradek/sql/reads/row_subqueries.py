@@ -15,6 +15,7 @@ from odradek.sql.expressions.standard_rules import COMPARISONS
 from odradek.sql.reads.row_runs import RowRun
 from odradek.sql.reads.row_sorting import comparable
 from odradek.sql.reads.row_sources import separate
+from odradek.sql.sqlstates import CARDINALITY_VIOLATION
 from odradek.sql.syntax.expressions import ColumnRef, FunctionCall, Literal
 from odradek.sql.types.sql_types import BIGINT, BOOLEAN, INTEGER, STRING, ArrayType, Row
 from odradek.sql.views.encoding import are_plain
@@ -64,7 +65,7 @@ def for_each_row(subquery: tree.Subquery, run: RowRun, rows: list[Row], compute:
 
 def only_value(rows: list[Row]) -> Any:
     if len(rows) > 1:
-        raise SqlError("A subquery that is used as a value returned more than one row.")
+        raise SqlError("A subquery that is used as a value returned more than one row.", sqlstate=CARDINALITY_VIOLATION)
     return rows[0][0] if rows else None
 
 

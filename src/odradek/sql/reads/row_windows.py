@@ -12,6 +12,7 @@ from odradek.sql.reads.row_aggregates import Aggregate
 from odradek.sql.reads.row_expressions import Layout, NeedsDuckDb, RowCompiler, converted
 from odradek.sql.reads.row_runs import NotSmall, RowRun
 from odradek.sql.reads.row_sorting import groups_of, identity_of, sorter
+from odradek.sql.sqlstates import INVALID_NTILE
 from odradek.sql.syntax.expressions import Literal
 from odradek.sql.types.sql_types import STRING, Row
 
@@ -127,7 +128,7 @@ def _bucket(index: int, count: int, bucket_count: int | None) -> int | None:
     if bucket_count is None:
         return None
     if bucket_count < 1:
-        raise EvaluationError("Argument for ntile must be greater than zero")
+        raise EvaluationError("Argument for ntile must be greater than zero", sqlstate=INVALID_NTILE)
     size, larger_count = divmod(count, bucket_count)
     in_larger = larger_count * (size + 1)
     if index < in_larger:

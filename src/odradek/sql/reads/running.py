@@ -32,7 +32,7 @@ from odradek.sql.catalog.catalog import Catalog
 from odradek.sql.catalog.references import expand_views
 from odradek.sql.copies.space import CopySpace
 from odradek.sql.duck.storage import rows_of
-from odradek.sql.errors import LimitExceeded, SqlError, nearest
+from odradek.sql.errors import LimitExceeded, SqlError, WrongType, nearest
 from odradek.sql.formats.codecs import Formats
 from odradek.sql.functions.registry import Functions
 from odradek.sql.reads.declared_source import DeclaredSource, FollowedTable, StateScan
@@ -43,6 +43,7 @@ from odradek.sql.syntax.expressions import ColumnRef
 from odradek.sql.syntax.parameters import with_fixed_clock
 from odradek.sql.syntax.queries import Join, Query, Select, SelectExpression, SourceRef
 from odradek.sql.types.schema import Column
+from odradek.sql.types.sql_types import BYTES
 
 T = TypeVar("T")
 
@@ -191,7 +192,8 @@ class _RunningQuery:
 
     def _search(self, error: SqlError, program: Program) -> bool:
         """Scan the topics for what their samples lack, in case that caused the error."""
-        if "BYTES" in error.message and any(source.use_binary_key() for source in self._topic_sources.values()):
+        needs_bytes = isinstance(error, WrongType) and BYTES in error.expected_types
+        if needs_bytes and any(source.use_binary_key() for source in self._topic_sources.values()):
             return True
         name = error.name if isinstance(error, UnknownName) else None
         return any(
@@ -296,7 +298,7 @@ class _RunningQuery:
                 hint = (
                     nearest(name, [*self._topic_names, *declared]) or "SHOW STREAMS, SHOW TABLES and SHOW TOPICS list what you can query."
                 )
-                raise UnknownSource(f"{name} does not exist.", reference.position, hint)
+                raise UnknownSource(name, f"{name} does not exist.", reference.position, hint)
             name = similar[0]
         self._bridge.call(context.guard.read(declared[name].topic))
         source = declared[name]

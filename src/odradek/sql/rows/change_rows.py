@@ -68,7 +68,7 @@ def missing_value(source: Source, column: Column) -> Any:
     try:
         return ColumnRules(is_json=False, is_key=False).conversion(written, column.type)(value)
     except _UNFIT_ERRORS as error:
-        raise SqlError(f"{unfit_text(column.name)} {column.type}. {error}") from error
+        raise SqlError(UnfitValue(column, error).message) from error
 
 
 @lru_cache(SCHEMAS_CACHED)
@@ -85,8 +85,10 @@ def _used_values(source: Source, used: Collection[str]) -> list[Column]:
     return [one for one in source.schema.values if one.name in used or (source.timestamp and source.timestamp.column == one.name)]
 
 
-def unfit_text(column: str) -> str:
-    return f"A value of {column} does not fit"
+class UnfitValue(FormatError):
+    def __init__(self, column: Column, cause: Exception) -> None:
+        super().__init__(f"A value of {column.name} does not fit {column.type}. {cause}")
+        self.column_name = column.name
 
 
 def copy_warnings(table: str, found: Mapping[Difference, int], *, is_followed: bool | None = None) -> list[str]:
@@ -102,7 +104,7 @@ def copy_warnings(table: str, found: Mapping[Difference, int], *, is_followed: b
 class ChangeRows:
     """Columns that are not `used` are None. `on_unfit` receives the reason why a value does not fit, and may raise it."""
 
-    def __init__(self, source: Source, formats: Formats, used: Collection[str], on_unfit: Callable[[Any, FormatError], None]) -> None:
+    def __init__(self, source: Source, formats: Formats, used: Collection[str], on_unfit: Callable[[Any, UnfitValue], None]) -> None:
         source.check_captured(used)
         self.events = ChangeReader(has_only_events=True)
         # The decoded value of the last record.
@@ -197,7 +199,7 @@ class ChangeRows:
         return (*key, *values, time_ms, record.partition, record.offset)
 
     def _unfit(self, record: RawRecord, column: Column, error: Exception) -> Difference:
-        self._on_unfit(record, FormatError(f"{unfit_text(column.name)} {column.type}. {error}"))
+        self._on_unfit(record, UnfitValue(column, error))
         return Cause.UNFIT, column.name
 
     def _new_key_steps(self, written: Type, names: tuple[str, ...]) -> list[_Step]:

@@ -21,7 +21,6 @@ from odradek.sql.ddl.view_migrations import is_outdated
 from odradek.sql.ddl.view_query import view_plan_of
 from odradek.sql.dialect import Dialect
 from odradek.sql.running.running_view import RunningView
-from odradek.sql.server.processing_log import is_failure
 from odradek.sql.server.services import Services
 from odradek.sql.server.state import Deployment, State
 from odradek.sql.sources.source_catalogs import SourceCatalog
@@ -168,7 +167,7 @@ class OutputGuard:
             runner = self._queries.runners.get(query_id)
             if runner is None or runner.output is None:
                 # Any other query than a view has lost those rows for good.
-                if any(map(is_failure, self._services.processing_log.examples(query_id))):
+                if any(example.is_failure for example in self._services.processing_log.examples(query_id)):
                     return ViewCondition.WRONG_INPUT
                 continue
             obstacle = runner.output.obstacle

@@ -127,7 +127,8 @@ class Connectors:
             ) from error
         if reply.status >= HTTPStatus.MULTIPLE_CHOICES:
             reason = answer.get("message") if isinstance(answer, dict) else f"HTTP {reply.status}"
-            raise ConnectFailed(f"Failed to {action}: {reason}", reply.status)
+            resource = answer.get("resource", "") if isinstance(answer, dict) else ""
+            raise ConnectFailed(f"Failed to {action}: {reason}", reply.status, str(resource))
         return answer
 
     def _authorization(self) -> Mapping[str, str]:

@@ -44,6 +44,8 @@ class TooManyQueries(LimitExceeded):
 class ConnectFailed(SqlError):
     """The Connect worker rejected a request with this HTTP status."""
 
-    def __init__(self, message: str, status: int) -> None:
+    def __init__(self, message: str, status: int, resource: str = "") -> None:
         super().__init__(message)
         self.status = status
+        # The name of the topic or the group for which an ACL is missing.
+        self.resource = resource

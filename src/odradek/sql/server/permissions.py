@@ -14,7 +14,7 @@ from odradek.security.sentences import action, who
 from odradek.sql.adhoc.topic_access import TopicGuard, infer_stream
 from odradek.sql.catalog.databases import DatabaseSource
 from odradek.sql.catalog.model import Source
-from odradek.sql.errors import SqlError
+from odradek.sql.errors import NotFound, SqlError
 from odradek.sql.followed.session_versions import SessionVersions
 from odradek.sql.formats.codecs import Formats
 from odradek.sql.planner.environment import Environment, Offsets, TopicInfo
@@ -141,12 +141,13 @@ class Permissions(TopicGuard):
         """Audit a statement that failed on a name which the caller may not see. The hint does not depend on whether that exists."""
         if not self.caller.has_acls or isinstance(error, Forbidden):
             return
+        missing = _missing_name(error)
         state, visible = self._services.state, self.visible()
         names = {one.full_name: one.written or one.name for one in nodes_of(statement) if isinstance(one, SourceRef)}
         if isinstance(statement, _NAMING_A_SOURCE) and statement.name and getattr(statement, "what", "") not in ("CONNECTOR", "FUNCTION"):
             names[statement.name] = statement.name
         common_tables = {one.name for one in nodes_of(statement) if isinstance(one, CommonTable)}
-        unknown = [name for name in names if name not in common_tables and name in error.message and name not in visible.catalog.sources]
+        unknown = [name for name in names if name.upper() == missing and name not in common_tables and name not in visible.catalog.sources]
         for name in unknown:
             if (source := state.catalog.sources.get(name)) is not None:
                 self.caller.audit("DESCRIBE", source.kind, name, allowed=False)
@@ -157,6 +158,13 @@ class Permissions(TopicGuard):
         query_id = (getattr(statement, "query_id", None) or "").upper()
         if query_id in state.deployments and query_id not in visible.deployments:
             self.caller.audit(getattr(statement, "action", "DESCRIBE"), "QUERY", query_id, allowed=False)
+
+
+def _missing_name(error: BaseException | None) -> str | None:
+    """The upper-case name on which a statement has failed, if any."""
+    if error is None:
+        return None
+    return error.name.upper() if isinstance(error, NotFound) else _missing_name(error.__cause__)
 
 
 @final

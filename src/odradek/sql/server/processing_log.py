@@ -10,7 +10,7 @@ import sys
 import time
 from collections import Counter
 from contextlib import suppress
-from typing import Any, Final, final
+from typing import Any, Final, NamedTuple, final
 
 import msgspec
 
@@ -19,6 +19,7 @@ from odradek.sql.planner.processing_log import ProcessingFailure
 from odradek.sql.server.cluster import Cluster
 from odradek.sql.server.failure_marks import FailureMark
 from odradek.sql.server.settings import LOG_INCLUDES_ROWS, LOG_PARTITIONS, LOG_REPLICAS, LOG_STREAM, LOG_TOPIC, SERVICE_ID
+from odradek.sql.sqlstates import CONDITION_NAMES
 
 log = logging.getLogger("odradek.sql")
 
@@ -48,12 +49,13 @@ _READ_INTERVAL_S: Final = 5.0
 _READ_S_MAX: Final = 3.0
 
 
-def is_failure(example: str) -> bool:
-    return example.startswith(_FAILURE_PREFIX)
+class Example(NamedTuple):
+    """A failure or a warning of a query, as its readers see it."""
 
-
-def is_failed_expression(example: str) -> bool:
-    return example.startswith(f"{_FAILURE_PREFIX}Error computing ")
+    text: str
+    is_failure: bool
+    is_in_expression: bool = False
+    sqlstate: str | None = None
 
 
 @final
@@ -74,7 +76,7 @@ class ProcessingLog:
         self._cluster = cluster
         self._loop = asyncio.get_running_loop()
         # For each persistent query: when it was defined, and its first failure of each kind since then.
-        self._watched: dict[str, tuple[int, dict[str, str]]] = {}
+        self._watched: dict[str, tuple[int, dict[str, Example]]] = {}
         # The mark that each query commits after a failure, and the queries whose mark was found.
         self._marks: dict[str, FailureMark] = {}
         self._marked: set[str] = set()
@@ -107,18 +109,19 @@ class ProcessingLog:
         for by_query in (self._watched, self.counts, self.expression_counts):
             by_query.pop(query_id, None)
 
-    def examples(self, query_id: str, *, with_failures: bool = True) -> list[str]:
+    def examples(self, query_id: str) -> list[Example]:
         found = list(self._watched[query_id][1].values()) if query_id in self._watched else []
-        if query_id in self._marked and not any(map(is_failure, found)):
-            found.append(_EARLIER_FAILURE)
-        return [one for one in found if with_failures or not one.startswith(_FAILURE_PREFIX)]
+        if query_id in self._marked and not any(example.is_failure for example in found):
+            found.append(Example(_EARLIER_FAILURE, is_failure=True))
+        return found
 
-    def _add_example(self, query_id: str, message: str, time_ms: int, *, is_warning: bool = False) -> None:
+    def _add_example(self, query_id: str, example: Example, time_ms: int) -> None:
         since_ms, examples = self._watched.get(query_id, (0, {}))
         # Warnings have a separate limit, so that they cannot displace failures.
-        count = sum(one.startswith(_FAILURE_PREFIX) != is_warning for one in examples.values())
-        if time_ms >= since_ms and count < _EXAMPLES_MAX and (kind := _LOCATION.sub("", message.partition(": ")[0])) not in examples:
-            examples[kind] = ("" if is_warning else _FAILURE_PREFIX) + message[:_EXAMPLE_LENGTH_MAX]
+        count = sum(other.is_failure == example.is_failure for other in examples.values())
+        if time_ms >= since_ms and count < _EXAMPLES_MAX and (kind := _LOCATION.sub("", example.text.partition(": ")[0])) not in examples:
+            prefix = _FAILURE_PREFIX if example.is_failure else ""
+            examples[kind] = example._replace(text=prefix + example.text[:_EXAMPLE_LENGTH_MAX])
 
     async def read_recent(self) -> None:
         """Learn of the failures on other servers and before this one started. Only a call after a pause waits for the result."""
@@ -180,9 +183,10 @@ class ProcessingLog:
             if (kind := entry["message"]["type"]) in _TYPES.values() and (
                 logger := re.fullmatch(r"processing\.(.+)\.[^.]*", entry["logger"])
             ):
-                self._add_example(
-                    logger[1], entry["message"][_FIELDS[kind]]["errorMessage"], entry["time"], is_warning=entry.get("level") == "WARN"
-                )
+                text, sqlstate = entry["message"][_FIELDS[kind]]["errorMessage"], str(entry.get("sqlstate"))
+                known_sqlstate = sqlstate if sqlstate in CONDITION_NAMES else None
+                example = Example(text, entry.get("level") != "WARN", kind == _TYPES["record"], known_sqlstate)
+                self._add_example(logger[1], example, entry["time"])
 
     def record_from_thread(self, query_id: str, failure: ProcessingFailure) -> None:
         self._loop.call_soon_threadsafe(self.record, query_id, failure)
@@ -190,13 +194,13 @@ class ProcessingLog:
     def record(self, query_id: str, failure: ProcessingFailure) -> None:
         """Write an entry. The server's own log gets a query's 1st, 2nd, 4th failure and so on."""
         if failure.is_warning:
-            self._add_example(query_id, failure.message, sys.maxsize, is_warning=True)
+            self._add_example(query_id, Example(failure.message, is_failure=False), sys.maxsize)
             warning = {"errorMessage": failure.message[:_TEXT_MAX], "record": None, "cause": ()}
             self._write(f"processing.{query_id}.{failure.step}", _TYPES[failure.kind], warning, "WARN")
             return
         self.counts[query_id] = count = self.counts[query_id] + 1
         self.expression_counts[query_id] += failure.kind == "record"
-        self._add_example(query_id, failure.message, sys.maxsize)
+        self._add_example(query_id, Example(failure.message, True, failure.kind == "record", failure.sqlstate), sys.maxsize)
         if count & (count - 1) == 0:
             log.info("a query could not process a record", extra={"query": query_id, "count": count, "reason": failure.message})
         # A query over the log would otherwise feed on its own failures.
@@ -215,7 +219,7 @@ class ProcessingLog:
             details["record"] = None if data is None else data.decode(errors="replace")
         if failure.kind in ("deserialization", "serialization"):
             details |= {"target": "key" if failure.is_key else "value", "topic": failure.topic}
-        self._write(f"processing.{query_id}.{failure.step}", _TYPES[failure.kind], details)
+        self._write(f"processing.{query_id}.{failure.step}", _TYPES[failure.kind], details, sqlstate=failure.sqlstate)
 
     def record_crash(self, query_id: str, message: str) -> None:
         details = {
@@ -225,11 +229,14 @@ class ProcessingLog:
         }
         self._write(f"processing.{query_id}", _FIELDS.index("kafkaStreamsThreadError"), details)
 
-    def _write(self, logger: str, kind: int, details: dict[str, Any], level: str = "ERROR") -> None:
+    def _write(self, logger: str, kind: int, details: dict[str, Any], level: str = "ERROR", sqlstate: str | None = None) -> None:
         if not self.exists:
             return
         message = {"type": kind, **dict.fromkeys(_FIELDS), _FIELDS[kind]: details}
         entry = {"level": level, "logger": logger, "time": time.time_ns() // 1_000_000, "message": message}
+        if sqlstate is not None:
+            # ksqlDB's layout lacks this field.
+            entry["sqlstate"] = sqlstate
         try:
             self._cluster.producer.send(self.topic, msgspec.json.encode(entry))
         except (ClientError, UnicodeError) as error:

@@ -11,7 +11,7 @@ import re
 from collections.abc import Mapping
 from typing import Final, TypeVar, final
 
-from odradek.base.errors import SettingError
+from odradek.base.errors import SettingError, UnknownSetting
 from odradek.base.java.regex import compile_pattern
 from odradek.config.broker.unknown_names import meant_by
 from odradek.config.client.producer_settings import PRODUCER_SETTINGS
@@ -284,7 +284,7 @@ class SqlSettings:
             elif not (_has_no_effect(name) or _is_registry_client(name) or name in self.functions):
                 if name.startswith("ksql."):
                     meant = meant_by(name, SQL_SETTINGS)
-                    raise SettingError(f"there is no setting {name!r}" + (f"; did you mean {meant}?" if meant in SQL_SETTINGS else ""))
+                    raise UnknownSetting(name, meant if meant in SQL_SETTINGS else None)
                 self.streams[name] = text
         self._check()
         self.dialect = Dialect(True, self[TIME_ZONE], self[DATE_ORDER].upper()) if self[DIALECT].lower() == "standard" else Dialect()
@@ -426,8 +426,10 @@ def _is_registry_client(name: str) -> bool:
 def _explain_rejection(name: str) -> None:
     try:
         SqlSettings({name: ""})
-    except SettingError as error:
-        if str(error).startswith("there is no setting"):
-            hint = str(error).partition("; ")[2].replace("did", "Did") or None
-            raise SqlError(f"Not recognizable as ksql, streams, consumer, or producer property: '{name}'", hint=hint) from None
+    except UnknownSetting as error:
+        hint = error.meant and f"Did you mean {error.meant}?"
+        raise SqlError(f"Not recognizable as ksql, streams, consumer, or producer property: '{name}'", hint=hint) from None
+    except SettingError:
+        # The setting exists, and the empty value is invalid.
+        pass
     raise SqlError(f"The property '{name}' cannot be overridden.", hint="Set it in the server's configuration.")

@@ -28,7 +28,7 @@ from odradek.sql.ddl.sink_commands import SINK_STATEMENTS, plan_sink_statement
 from odradek.sql.ddl.upgrades import outgrown_sources
 from odradek.sql.ddl.view_query import view_plan_of
 from odradek.sql.dialect import Dialect
-from odradek.sql.errors import SqlError, nearest
+from odradek.sql.errors import NeedsOtherStatement, SqlError, nearest
 from odradek.sql.planner.environment import Environment
 from odradek.sql.server.other_readers import with_detached
 from odradek.sql.syntax.parser import parse_statement
@@ -341,7 +341,7 @@ def check_readers(state: State) -> None:
         names = outgrown_sources(deployment.query.plan, state.catalog.sources)
         if names and deployment.query.kind in ("VIEW", "REPLACEMENT"):
             message = f"The materialized view {deployment.query.sink} depends on the column types of {', '.join(names)}."
-            raise SqlError(message, hint="Drop the view, widen the columns, and create it again.")
+            raise NeedsOtherStatement(message, hint="Drop the view, widen the columns, and create it again.")
         if names and not deployment.is_paused:
             raise SqlError(
                 f"The query {query_id} would read {', '.join(names)} with the previous, narrower column types.",
@@ -407,7 +407,7 @@ def _transfer(state: State, statement: TransferOwner, owner: str | None) -> Outc
         if deployment is not None:
             name = maintained_source(deployment.query)
         elif noun not in (actual := str(catalog.noun(name)).removeprefix("Debezium "), "table"):
-            raise SqlError(f"{name} is a {actual}.", statement.position, f"Use ALTER {actual.upper()}.")
+            raise NeedsOtherStatement(f"{name} is a {actual}.", statement.position, f"Use ALTER {actual.upper()}.")
         state = replace(state, source_owners={**state.source_owners, name: owner})
         query_ids = [query.id for query in catalog.queries.values() if query.kind != "INSERT" and maintained_source(query) == name]
 

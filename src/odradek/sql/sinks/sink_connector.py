@@ -77,7 +77,7 @@ class SinkConnector(ManagedConnector):
             with hiding_secrets(config):
                 found = await self._connect.call("check the target", "POST", *path, body=self._owned(config, owner))
         except ConnectFailed as error:
-            if error.status == HTTPStatus.FORBIDDEN and self._name in error.message:
+            if error.status == HTTPStatus.FORBIDDEN and self._name in error.resource:
                 team = (owner or self._caller.principal).removeprefix("User:")
                 error.hint = f"To use a name that your ACLs cover, add WITH (CONNECTOR_PREFIX = '{team}')."
             raise

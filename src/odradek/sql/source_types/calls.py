@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import Final, NamedTuple, TypeAlias
 
 from odradek.changes.source_types import SourceType, parse_source_type
-from odradek.sql.errors import SqlError
+from odradek.sql.errors import NotSupported, SqlError
 from odradek.sql.functions.standard.text_forms import type_name
 from odradek.sql.source_types import casts, comparisons
 from odradek.sql.source_types.collations import COLLATED_TEXTS, final_type, fitted, text_type, with_collation, with_one_collation
@@ -198,7 +198,7 @@ def source_cast(node: FunctionCall, value: Value, default: str) -> Value:
         case [_, Literal(str(text))] if (target := parse_source_type(text)).name in ("float4", "char", "citext", "uuid"):
             pass
         case _:
-            raise SqlError("This cast is not supported.", node.position)
+            raise NotSupported("This cast is not supported.", node.position)
     own = name_of(value)
     if target.name == "float4":
         number = ArrayType(DOUBLE) if target.is_array else DOUBLE
@@ -210,7 +210,7 @@ def source_cast(node: FunctionCall, value: Value, default: str) -> Value:
         return Value(casts.constant_of(Value(text_node, sql_type=text_sql_type), target.element), target)
     if target.length is not None:
         if target.is_array:
-            raise SqlError("A cast to an array of char(n) is not supported.", node.position, "Use text[].")
+            raise NotSupported("A cast to an array of char(n) is not supported.", node.position, "Use text[].")
         text_node = FunctionCall("RPAD", (text_node, Literal(target.length, INTEGER)), position=node.position)
     kind = with_collation(target.name, [value], default)
     if kind is None or (value.type is not None and own in COLLATED_TEXTS[1:]):

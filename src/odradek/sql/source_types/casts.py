@@ -18,6 +18,7 @@ from odradek.sql.functions.standard.source_values import PREFIX
 from odradek.sql.source_types.collations import COLLATED_TEXTS, holds_text, text_type, with_collation, with_one_collation
 from odradek.sql.source_types.operands import REALS, Value, as_array, call, cast_node, is_null, unsupported, unsupported_among
 from odradek.sql.source_types.operators import CASTS, NUMBERS, PLAIN_TEXT, STRINGS, UNKNOWN, name_of, own_name
+from odradek.sql.sqlstates import sqlstate_of
 from odradek.sql.syntax.expressions import Cast, Expression, FunctionCall, Literal
 from odradek.sql.types.sql_types import DOUBLE, STRING, ArrayType, SqlType
 
@@ -159,7 +160,7 @@ def converted_text(value: Value, kind: SourceType, convert: Convert) -> Expressi
     try:
         text = convert(str(literal.value))
     except ValueError as error:
-        raise SqlError(str(error), literal.position) from None
+        raise SqlError(str(error), literal.position, sqlstate=sqlstate_of(error)) from None
     # The new object shows a plan cache that the plan depends on the literal's value.
     changed = replace(literal, value=text)
     return replace(value.node, operand=changed) if isinstance(value.node, Cast) else changed

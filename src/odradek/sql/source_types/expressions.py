@@ -8,7 +8,7 @@ from itertools import islice
 from typing import Final, final
 
 from odradek.changes.source_types import GEOMETRIES, description_id
-from odradek.sql.errors import SqlError
+from odradek.sql.errors import SqlError, UnknownType
 from odradek.sql.functions.registry import Functions
 from odradek.sql.functions.standard.source_values import PREFIX
 from odradek.sql.source_types import calls, casts, comparisons
@@ -368,7 +368,7 @@ def _without_unknown_cast(value: Value, operand_types: set[str]) -> Value:
     match value.node:
         case FunctionCall(ast.UNKNOWN_CAST, (constant, Literal(str(message)), Literal(str(hint)), Literal(str(name)))):
             if operand_types.isdisjoint(("enum", name)):
-                raise SqlError(message, value.node.position, hint or None)
+                raise UnknownType(message, value.node.position, hint or None)
             return Value(constant, sql_type=STRING, is_constant=True, has_columns=False)
     return value
 

@@ -7,10 +7,9 @@ from typing import Final, NamedTuple
 
 from odradek.changes.source_types import GEOMETRIES, SourceType, sorts_by_code_point
 from odradek.sql.dialect import COLLATIONS_SETTING
-from odradek.sql.errors import SqlError
+from odradek.sql.errors import NotSupported, SqlError
 from odradek.sql.functions.source.behaviors import UNPRINTABLE, Behavior, behavior_of
 from odradek.sql.functions.standard.source_values import PREFIX
-from odradek.sql.sqlstates import NOT_SUPPORTED
 from odradek.sql.syntax.expressions import Cast, ColumnRef, Expression, FunctionCall, Literal, rewrite, walk
 from odradek.sql.types.sql_types import INTEGER, STRING, ArrayType, SqlType, unfolded
 
@@ -131,9 +130,7 @@ def unsupported(value: Value, use: str) -> SqlError:
     elif has_collation and kind.collation:
         hint = _COLLATION_HINT.replace("{name}", "{name}" if value.node is column else "(expression)")
     message = f"{subject} cannot be {use}: it has the type {shown_name(kind)} in its source database, whose result could differ."
-    error = SqlError(message, value.node.position, hint.replace("{name}", name))
-    error.sqlstate = NOT_SUPPORTED
-    return error
+    return NotSupported(message, value.node.position, hint.replace("{name}", name))
 
 
 def unsupported_among(values: Sequence[Value], use: str) -> SqlError:

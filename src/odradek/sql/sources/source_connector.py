@@ -19,6 +19,7 @@ from odradek.sql.server.errors import ConnectFailed, Unavailable
 from odradek.sql.server.managed_connector import ManagedConnector, hiding_secrets, sentences
 from odradek.sql.server.permissions import Permissions
 from odradek.sql.server.settings import SqlSettings
+from odradek.sql.sqlstates import UNREADABLE_TABLE
 from odradek.sql.syntax.statements import CreateDatabaseSource
 
 _PASSWORD_SETTINGS: Final = ("database.password", "tls.key.password")
@@ -65,7 +66,8 @@ class SourceConnector(ManagedConnector):
             warnings = [*found["warnings"], *(item for item in found["problems"] if item["problem"] in outdated)]
             if problems:
                 message = f"The source {self._database.name} cannot follow its database: " + "\n".join(item["problem"] for item in problems)
-                raise SqlError(message, hint="\n".join(item["remedy"] for item in problems if item["remedy"]) or None)
+                hint = "\n".join(item["remedy"] for item in problems if item["remedy"])
+                raise SqlError(message, hint=hint or None, sqlstate=UNREADABLE_TABLE if found.get("has_unreadable_tables") else None)
         listed = [f"{schema}.{table}" for schema, table in self._database.selection or ()]
         if missing := [collection for collection in listed if collection not in found["tables"]]:
             hint = "Quote a name that has upper-case letters, and put the schema before a table outside the default one."

@@ -6,7 +6,8 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final
 
-from odradek.sql.errors import SqlError
+from odradek.sql.errors import NotSupported, SqlError
+from odradek.sql.sqlstates import SYNTAX_ERROR
 from odradek.sql.syntax.cursor import stored_name
 from odradek.sql.syntax.expressions import Arithmetic, Cast, ColumnRef, Comparison, Expression, FunctionCall, Literal, walk
 from odradek.sql.syntax.queries import AnalyticCall, OrderItem, Over, Query, ScalarSubquery, Select, SelectExpression, Subquery, Union
@@ -23,7 +24,7 @@ def _sorted_expression(select: Select, key: Expression) -> Expression:
     if isinstance(key, Literal) and key.type == INTEGER and isinstance(key.value, int):
         expressions = [item.expression for item in select.items[: key.value] if isinstance(item, SelectExpression)]
         if not expressions or len(expressions) != key.value:
-            raise SqlError(f"ORDER BY {key.value} is not supported here.", key.position, "Write the column's name.")
+            raise NotSupported(f"ORDER BY {key.value} is not supported here.", key.position, "Write the column's name.")
         return expressions[-1]
     if isinstance(key, ColumnRef) and key.source is None:
         for item in select.items:
@@ -38,9 +39,9 @@ def array_of(query: Query, forms: RowForms) -> Expression:
         first = first.parts[0]
     item = first.items[0]
     if not isinstance(item, SelectExpression):
-        raise SqlError("`*` is not supported in ARRAY(query).", query.position, "Name the column.")
+        raise NotSupported("`*` is not supported in ARRAY(query).", query.position, "Name the column.")
     if len(first.items) > 1:
-        raise SqlError("The subquery of ARRAY must return one column.", query.position)
+        raise SqlError("The subquery of ARRAY must return one column.", query.position, sqlstate=SYNTAX_ERROR)
     if query == Select((item,), None) and isinstance(item.expression, FunctionCall) and item.expression.name == "EXPLODE":
         return FunctionCall("ARRAY_CAT", (*item.expression.arguments, _EMPTY_ARRAY))
     order = []
@@ -59,9 +60,9 @@ def array_of(query: Query, forms: RowForms) -> Expression:
 def with_ties(query: Query, forms: RowForms) -> Query:
     """Replace the query's limit with a condition on the rank."""
     if not query.order_by:
-        raise SqlError("WITH TIES cannot be specified without ORDER BY.", query.position)
+        raise SqlError("WITH TIES cannot be specified without ORDER BY.", query.position, sqlstate=SYNTAX_ERROR)
     if isinstance(query, Union) or query.distinct or query.distinct_on or query.qualify or _multiplies_rows(query):
-        raise SqlError("WITH TIES is not supported for this query.", query.position, "Select from it as a subquery.")
+        raise NotSupported("WITH TIES is not supported for this query.", query.position, "Select from it as a subquery.")
     if not query.limit:
         return query
     keys: list[OrderItem] = [replace(key, expression=_sorted_expression(query, key.expression)) for key in query.order_by]
@@ -89,7 +90,7 @@ def records_of(call: FunctionCall, columns: Sequence[tuple[str, SqlType]]) -> Se
         elif _is_scalar(sql_type):
             value = Arithmetic("#>>", value, _EMPTY_ARRAY, position=position)
         elif sql_type not in (JSON, JSONB):
-            raise SqlError(f"The type {sql_type} is not supported in {call.name.lower()}.", position, "Use jsonb.")
+            raise NotSupported(f"The type {sql_type} is not supported in {call.name.lower()}.", position, "Use jsonb.")
         items.append(SelectExpression(Cast(value, sql_type, position=position), stored_name(label), label))
     source = Select((SelectExpression(objects, _ELEMENT.name),), None, position=position)
     return Select(tuple(items), Subquery(source, "(elements)"), position=position)

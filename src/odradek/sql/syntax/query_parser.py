@@ -7,7 +7,7 @@ import itertools
 from collections.abc import Callable
 from typing import Final, Literal, cast
 
-from odradek.sql.errors import LimitExceeded, Position, SqlError
+from odradek.sql.errors import LimitExceeded, NotSupported, Position, SqlError
 from odradek.sql.syntax import expressions
 from odradek.sql.syntax import queries as ast
 from odradek.sql.syntax.cursor import Cursor, stored_name
@@ -369,7 +369,7 @@ class QueryParser:
         cursor.name()
         label = cursor.label()
         if at_narrow_type(cursor):
-            raise SqlError(f"The type of `{label}` is not supported in a column definition list.", cursor.position, "Use a wider type.")
+            raise NotSupported(f"The type of `{label}` is not supported in a column definition list.", cursor.position, "Use a wider type.")
         return label, cursor.sql_type()
 
     def _within(self) -> ast.Within:

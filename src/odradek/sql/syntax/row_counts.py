@@ -6,6 +6,7 @@ import re
 from typing import Final
 
 from odradek.sql.errors import SqlError
+from odradek.sql.sqlstates import DIVISION_BY_ZERO, OUT_OF_RANGE
 from odradek.sql.syntax.expressions import Arithmetic, Cast, Expression, FunctionCall, Literal, Unary
 from odradek.sql.types.sql_types import BIGINT, INTEGER
 
@@ -17,7 +18,7 @@ def row_count(node: Expression, clause: str) -> int | None:
     """None stands for NULL, which is the same as omitting the clause. Raises SqlError."""
     count = _value(node, clause)
     if count is not None and abs(count) > _COUNT_MAX:
-        raise SqlError("bigint out of range", node.position)
+        raise SqlError("bigint out of range", node.position, sqlstate=OUT_OF_RANGE)
     return count
 
 
@@ -54,7 +55,7 @@ def _computed(node: Arithmetic, left: int, right: int) -> int:
         case "*":
             return left * right
     if right == 0:
-        raise SqlError("division by zero", node.position)
+        raise SqlError("division by zero", node.position, sqlstate=DIVISION_BY_ZERO)
     # PostgreSQL rounds towards zero.
     quotient = abs(left) // abs(right) * (-1 if (left < 0) != (right < 0) else 1)
     return quotient if node.operator == "/" else left - quotient * right

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final, final
 
-from odradek.sql.errors import LimitExceeded, SqlError
+from odradek.sql.errors import LimitExceeded, NotSupported, SqlError
+from odradek.sql.sqlstates import SYNTAX_ERROR
 from odradek.sql.syntax import expressions as ast
 from odradek.sql.syntax.expression_parser import chain
 from odradek.sql.syntax.expressions import ColumnRef, Comparison, Expression, FunctionCall, Literal, Node
@@ -59,14 +60,14 @@ class RowForms:
                     message = f"Statement is too large to parse: it expands to more than {REPEATED_NODES_MAX:,} repeated operands."
                     raise LimitExceeded(message, operand.position)
                 if isinstance(node, FunctionCall) and node.name == "RANDOM":
-                    raise SqlError("random() is not supported in this operand.", node.position, "Compute it in a subquery.")
+                    raise NotSupported("random() is not supported in this operand.", node.position, "Compute it in a subquery.")
 
     def comparison(self, sign: str, left: Expression, right: Expression) -> Expression:
         left_items, right_items = row_items(left), row_items(right)
         if not left_items or not right_items:
             return Comparison(sign, left, right)
         if len(left_items) != len(right_items):
-            raise SqlError("The compared rows must have the same number of columns.", left.position)
+            raise SqlError("The compared rows must have the same number of columns.", left.position, sqlstate=SYNTAX_ERROR)
         pairs = list(zip(left_items, right_items, strict=True))
         if sign in _JUNCTIONS:
             return chain(_JUNCTIONS[sign], [Comparison(sign, *pair) for pair in pairs])
@@ -88,7 +89,7 @@ class RowForms:
         while isinstance(first, Union):
             first = first.parts[0]
         if not all(isinstance(item, SelectExpression) for item in first.items):
-            raise SqlError("`*` is not supported in a subquery that is compared with a row.", row.position, "List its columns.")
+            raise NotSupported("`*` is not supported in a subquery that is compared with a row.", row.position, "List its columns.")
         # The row's own columns cannot have such names, so they still refer to the enclosing query.
         names = tuple(f"(item {number})" for number in range(1, len(first.items) + 1))
         source = Subquery(query, "(rows)", names, position=query.position)

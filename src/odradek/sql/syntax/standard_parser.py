@@ -12,7 +12,7 @@ from decimal import Decimal
 from typing import Final
 
 from odradek.changes.source_types import SourceType
-from odradek.sql.errors import SqlError, UnknownType
+from odradek.sql.errors import NotSupported, SqlError, UnknownType
 from odradek.sql.syntax import expressions as ast
 from odradek.sql.syntax.cursor import Cursor
 from odradek.sql.syntax.expression_parser import NEGATED, ExpressionParser
@@ -282,7 +282,7 @@ class StandardParser(ExpressionParser):
         operand = operand or Literal(self._interval_text() if name == "interval" else cursor.string(), t.STRING, position=position)
         is_constant = isinstance(operand, Literal | ast.Parameter) and target == t.STRING
         if name == "bpchar" and (is_internal_char or len(sizes) > 1 or sizes == (0,)):
-            raise SqlError("A cast to this kind of char is not supported. Use char(n).", position)
+            raise NotSupported("A cast to this kind of char is not supported. Use char(n).", position)
         if name in ("float4", "bpchar") or (name == "uuid" and not is_constant):
             length = sizes[0] if sizes else 1 if is_one_character else None
             kind = SourceType("char" if name == "bpchar" else name, length, is_array=isinstance(target, t.ArrayType))
@@ -298,7 +298,7 @@ class StandardParser(ExpressionParser):
         elif name in ("time", "timestamp", "timestamptz", "interval") and len(sizes) == 1 and 0 <= sizes[0] < 6:
             result = FunctionCall("WITH_PRECISION", (result, _integer(sizes[0])), position=position)
         elif name != "numeric" and sizes not in ((), (6,)):
-            raise SqlError(f"A cast to {name} with this precision is not supported. Use a precision from 0 to 6.", position)
+            raise NotSupported(f"A cast to {name} with this precision is not supported. Use a precision from 0 to 6.", position)
         if name == "interval" and cursor.peek().key in _INTERVAL_FIELDS:
             raise cursor.unexpected("Put the unit inside the quotes.")
         label, is_kept = self._label(operand)

@@ -15,7 +15,7 @@ from odradek.sql.expressions.text_order import NumericTextWarning
 from odradek.sql.faults import INCOMPLETE, Finding
 from odradek.sql.planner.processing_log import ProcessingFailure, row_error_handler
 from odradek.sql.rows.change_rows import copy_warnings
-from odradek.sql.sqlstates import CONDITION_NAMES, DATA_EXCEPTION, sqlstate_of, sqlstate_of_text
+from odradek.sql.sqlstates import CONDITION_NAMES, DATA_EXCEPTION, sqlstate_of
 from odradek.sql.types.sql_types import Row
 from odradek.streams.context import TaskContext
 from odradek.streams.runtime.offset_metadata import RESET, SKIPPED, decode_offset_metadata
@@ -208,7 +208,7 @@ class RowProblems:
         is_warning = isinstance(cause, NumericTextWarning)
         if not is_warning:
             self.count(FAILED, self.weight)
-            if sqlstate := (cause and sqlstate_of(cause)) or sqlstate_of_text(message):
+            if sqlstate := sqlstate_of(cause):
                 self.count(_FAILED_WITH + sqlstate, self.weight)
         if is_warning or self.weight > 0:
             row_error_handler(self._log, self._step_id)(message, cause, row)

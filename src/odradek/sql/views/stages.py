@@ -13,6 +13,7 @@ from odradek.sql.expressions.scope import Scope
 from odradek.sql.expressions.text_order import sampled_arguments
 from odradek.sql.functions.registry import Functions
 from odradek.sql.planner.flow import tuple_text
+from odradek.sql.sqlstates import CARDINALITY_VIOLATION, DataError
 from odradek.sql.syntax.expressions import Expression, FunctionCall
 from odradek.sql.types.sql_types import STRING
 from odradek.sql.views.encoding import Change
@@ -89,5 +90,5 @@ def _checked(expression: Expression, scope: Scope) -> typed.Typed:
 
 def _single_value(count: int | None, value: Any) -> Any:
     if count is not None and count > 1:
-        raise ValueError("A subquery that is used as a value returned more than one row.")
+        raise DataError("A subquery that is used as a value returned more than one row.", sqlstate=CARDINALITY_VIOLATION)
     return value

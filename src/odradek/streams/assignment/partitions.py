@@ -19,6 +19,10 @@ from odradek.streams.assignment.task_id import TaskId
 class AssignmentError(OdradekError):
     """The tasks cannot be assigned, because the topics or the members of the group do not fit the topology."""
 
+    def __init__(self, message: str, *, topics: Collection[str] = ()) -> None:
+        super().__init__(message)
+        self.topics = topics
+
 
 class MissingSourceTopics(AssignmentError):
     """The topology reads a topic that does not exist."""
@@ -121,7 +125,9 @@ def _repartition_counts(
             if upstream := [known[topic] for one in writers for topic in sources[one.id] if topic in known]:
                 known[name] = max(upstream)
         if not known.keys() & unknown:
-            raise MissingSourceTopics(f"the partition count of {unknown[0]} is unknown, because no source topic upstream of it exists")
+            raise MissingSourceTopics(
+                f"the partition count of {unknown[0]} is unknown, because no source topic upstream of it exists", topics=unknown[:1]
+            )
     return {name: known[name] for name in repartitions}
 
 
@@ -133,7 +139,7 @@ def _copartitioned(
     if len(set(fixed.values())) > 1:
         listed = ", ".join(f"{topic} has {count}" for topic, count in fixed.items())
         raise PartitionCountChanged(
-            f"topics that are joined need the same number of partitions, but {listed}; call repartition() on one side"
+            f"topics that are joined need the same number of partitions, but {listed}; call repartition() on one side", topics=list(fixed)
         )
     kept = [existing[topic] for topic in group if topic in existing]
     return dict.fromkeys(group, max(fixed.values() or kept or [counts[topic] for topic in group], default=0))

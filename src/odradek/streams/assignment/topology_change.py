@@ -10,6 +10,7 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field
+from typing import NamedTuple
 
 from odradek.streams.assignment.partitions import AssignmentError, InternalTopic
 
@@ -37,29 +38,38 @@ def unused_topics(application_id: str, used: Collection[str], names: Collection[
     return {name for name in names if name.startswith(f"{application_id}-") and name.endswith(suffixes) and name not in used}
 
 
-def find_incompatibilities(application_id: str, needed: Mapping[str, InternalTopic], existing: ExistingTopics) -> Iterator[str]:
-    """A sentence for each problem, with what to do about it."""
+class Incompatibility(NamedTuple):
+    """`text` describes a problem, and what to do about it."""
+
+    topics: Collection[str]
+    text: str
+
+
+def find_incompatibilities(application_id: str, needed: Mapping[str, InternalTopic], existing: ExistingTopics) -> Iterator[Incompatibility]:
     unused = sorted(unused_topics(application_id, needed, existing.names))
     for name in sorted(needed.keys() - existing.names):
         is_generated = re.fullmatch(_GENERATED, name.removeprefix(f"{application_id}-")) is not None
         if is_generated and (former := next((one for one in unused if _without_counter(one) == _without_counter(name)), None)):
-            yield (
+            yield Incompatibility(
+                (name, former),
                 f"the topology needs the new topic {name} and no longer uses {former}, so it would start without that topic's data: an "
-                "operator was added or removed before an unnamed store or repartition. Give it its former name, or reset the application"
+                "operator was added or removed before an unnamed store or repartition. Give it its former name, or reset the application",
             )
     yield from _renamed_stores(application_id, needed, existing.committed_changelogs)
     for name, count in sorted(existing.unprocessed.items()):
         if count > 0:
-            yield (
+            yield Incompatibility(
+                (name,),
                 f"the topology no longer reads {name}, in which {count} offsets are not processed yet. Run the previous version until it "
-                "has caught up, or reset the application"
+                "has caught up, or reset the application",
             )
     for name, policy in sorted(existing.cleanup_policies.items()):
         wanted = needed[name].settings.get("cleanup.policy", policy)
         if _words(policy) != _words(wanted):
-            yield (
+            yield Incompatibility(
+                (name,),
                 f"{name} has cleanup.policy={policy}, but its store needs {wanted}: the topic was created for another kind of store, or "
-                "by hand. Correct the policy, or reset the application"
+                "by hand. Correct the policy, or reset the application",
             )
 
 
@@ -67,15 +77,16 @@ def store_name(application_id: str, changelog: str) -> str:
     return changelog.removeprefix(f"{application_id}-").removesuffix("-changelog")
 
 
-def _renamed_stores(application_id: str, needed: Collection[str], committed: frozenset[str]) -> Iterator[str]:
+def _renamed_stores(application_id: str, needed: Collection[str], committed: frozenset[str]) -> Iterator[Incompatibility]:
     """Adding a store or removing one loses nothing. Both in one deployment cannot be distinguished from a rename."""
     added = sorted(name for name in needed if name.endswith("-changelog") and name not in committed)
     if added and (removed := sorted(committed.difference(needed))):
         new, old = (", ".join(f'"{store_name(application_id, name)}"' for name in names) for names in (added, removed))
-        yield (
+        yield Incompatibility(
+            (*added, *removed),
             f"the topology has the new store {new} and no longer has {old}, so it would continue at its offsets without that state. "
             f"To keep the state, name the store {old}. To compute it again from the input, run `odradek streams reset`. "
-            f"To discard it, run `odradek topic delete {' '.join(removed)}`"
+            f"To discard it, run `odradek topic delete {' '.join(removed)}`",
         )
 
 

@@ -15,16 +15,18 @@ from odradek.streams.stores.store import StoreSpec
 _LOGS: Final = {NO_LOG: "no changelog", SOURCE_LOG: "its source topic as its changelog"}
 
 
-def incompatibilities(holder: Holder, old: Manifest, additional_retention_ms: int) -> Iterator[str]:
-    """The reasons why the program would compute wrong results from the stored contents."""
+def incompatibilities(holder: Holder, old: Manifest, additional_retention_ms: int, type_advice: str = "") -> Iterator[str]:
+    """The reasons why the program would compute wrong results from the stored contents. `type_advice` follows each change of a type."""
     spec, new, label = holder.spec, holder.manifest, holder.label
     if old.kind and new.kind and old.kind != new.kind:
         yield f"{label} was a {old.kind} store, and is now a {new.kind} store"
         return
-    yield from key_problems(label, old.key, holder.key_serde)
+    yield from key_problems(label, old.key, holder.key_serde, type_advice)
     if not old.has_source_bytes:
         may_drop_fields = spec is None or spec.keeps_source_bytes or spec.kind.startswith("join-")
-        yield from value_problems(label, old.value, holder.value_serde, holds_input=holder.holds_input, may_drop_fields=may_drop_fields)
+        yield from value_problems(
+            label, old.value, holder.value_serde, type_advice, holds_input=holder.holds_input, may_drop_fields=may_drop_fields
+        )
     if spec is None:
         return
     if old.definition and old.definition != new.definition:

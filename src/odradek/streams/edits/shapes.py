@@ -150,20 +150,22 @@ def format_change(old: Shape, new: Shape) -> str | None:
     return f"from {old.format} to {new.format}".replace(_UNDECLARED, "JSON")
 
 
-def key_problems(holder: str, old: Shape, serde: Serde[Any]) -> Iterator[str]:
+def key_problems(holder: str, old: Shape, serde: Serde[Any], type_advice: str = "") -> Iterator[str]:
     """Keys are compared as bytes, so even a new field with a default hides every stored key."""
     new = shape_of(serde, is_key=True)
     if change := format_change(old, new):
-        yield f"the key type of {holder} has changed {change}"
+        yield f"the key type of {holder} has changed {change} {type_advice}".rstrip()
     elif old.format == new.format and old != new:
         yield f"the key class of {holder} has other fields or types, so its stored keys would not be found"
 
 
-def value_problems(holder: str, old: Shape, serde: Serde[Any], *, holds_input: bool, may_drop_fields: bool) -> Iterator[str]:
+def value_problems(
+    holder: str, old: Shape, serde: Serde[Any], type_advice: str = "", *, holds_input: bool, may_drop_fields: bool
+) -> Iterator[str]:
     """`holds_input` means that the values are input records, whose topic may have the fields that their former class lacked."""
     new, declared, stored = shape_of(serde, is_key=False), _declared(_innermost(serde)), old.types_by_path()
     if change := format_change(old, new):
-        yield f"the value type of {holder} has changed {change}"
+        yield f"the value type of {holder} has changed {change} {type_advice}".rstrip()
         return
     if new.format == _UNDECLARED and stored:
         yield f"the values of {holder} would be read without their class; annotate the result of the preceding function, or pass value="

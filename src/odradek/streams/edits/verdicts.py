@@ -128,13 +128,14 @@ class Comparison:
         if not partitions:
             return self._unrecorded_verdict(holder)
         verdict, manifests = Verdict(holder.name, holder.spec.kind, KEPT), deployed.manifests_of(holder.name, current)
+        type_advice = _UNDECLARED if UNKNOWN in (holder.key_serde, holder.value_serde) else ""
         for partition in current:
             values = dict(deployed.values[partition])
-            verdict.reject(*update_signatures([holder.spec], values), *update_session_gaps([holder.spec], values))
+            verdict.reject(*update_signatures([holder.spec], values, type_advice), *update_session_gaps([holder.spec], values))
             if manifest_key(holder.name) not in deployed.manifests[partition]:
                 verdict.reject(*self._summary_problems(holder, partition))
         for old in manifests:
-            verdict.reject(*incompatibilities(holder, old, self._additional_retention_ms))
+            verdict.reject(*incompatibilities(holder, old, self._additional_retention_ms, type_advice))
             verdict.restore(restoration_reason(holder, old))
             verdict.notes += [f"{edit}; that applies only to new records" for edit in function_edits(holder, old)]
         verdict.notes = list(dict.fromkeys(verdict.notes)) if manifests else [_NO_MANIFEST]
@@ -142,8 +143,6 @@ class Comparison:
             verdict.notes.append(DELETED_CHANGELOG)
         if (new := holder.manifest.origin) and any(old.origin and old.origin.python != new.python for old in manifests):
             verdict.notes.append("it was deployed with another Python version, so its functions cannot be compared")
-        if UNKNOWN in (holder.key_serde, holder.value_serde):
-            verdict.reasons = [f"{reason} {_UNDECLARED}" if " type of the " in reason else reason for reason in verdict.reasons]
         before, after = deployed.store_partition_count(holder.name), self._input_partitions(holder)
         if _is_only_on_disk(holder) and before and after and before != after:
             verdict.reject(

@@ -11,7 +11,7 @@ from odradek.client.admin.any_type import describe_groups
 from odradek.client.admin.core.offset_calls import Committed
 from odradek.client.history.core.offset_values import value_name
 from odradek.streams.assignment.partitions import AssignmentError, SubtopologyTopics
-from odradek.streams.assignment.topology_change import IncompatibleTopology, unused_topics
+from odradek.streams.assignment.topology_change import Incompatibility, IncompatibleTopology, unused_topics
 from odradek.streams.edits.deployed import LOST_INPUT, Deployed
 from odradek.streams.edits.manifest import SUMMARY_PREFIX, manifest_key
 from odradek.streams.edits.verdicts import DELETED_CHANGELOG, INCOMPATIBLE, NEW, Comparison, Move
@@ -62,14 +62,14 @@ class DeploymentCheck:
             if layout is not None:
                 await topics.verified_source_counts()
         except AssignmentError as error:
-            reasons = [str(error)]
+            reasons = [Incompatibility(error.topics, str(error))]
         for reason in reasons:
-            named = [verdict for name, verdict in comparison.verdicts.items() if name and _mentions(reason, comparison.deployed, name)]
+            named = [verdict for name, verdict in comparison.verdicts.items() if name and _concerns(reason, comparison.deployed, name)]
             for verdict in [verdict for verdict in named if verdict.status in (NEW, INCOMPATIBLE)] or named:
                 if verdict.status != INCOMPATIBLE:
-                    verdict.reject(reason)
+                    verdict.reject(reason.text)
             if not named:
-                comparison.reject_application(reason)
+                comparison.reject_application(reason.text)
         if self._settings[GROUP_PROTOCOL].lower() == "streams" and await self._has_other_group_topology(topics.subtopologies):
             comparison.reject_application(
                 "the topics, their tasks or the retention of a changelog have changed, and a streams group cannot change its topology "
@@ -189,8 +189,8 @@ class DeploymentCheck:
             raise OperationTimedOut(f"instances of {self._settings.application_id} are still running; stop all of them first") from error
 
 
-def _mentions(reason: str, deployed: Deployed, name: str) -> bool:
-    return f'"{name}"' in reason or any(f"{topic} " in reason for topic in (deployed.changelog(name), f"{deployed.application_id}-{name}"))
+def _concerns(reason: Incompatibility, deployed: Deployed, name: str) -> bool:
+    return any(topic in reason.topics for topic in (deployed.changelog(name), f"{deployed.application_id}-{name}"))
 
 
 def _merge(values: dict[str, int], others: Mapping[str, int]) -> None:

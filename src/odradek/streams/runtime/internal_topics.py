@@ -20,6 +20,7 @@ from odradek.streams.assignment.partitions import (
 )
 from odradek.streams.assignment.topology_change import (
     ExistingTopics,
+    Incompatibility,
     IncompatibleTopology,
     find_incompatibilities,
     store_name,
@@ -59,10 +60,10 @@ class InternalTopics:
         """Raise IncompatibleTopology if starting would lose state or records. Return None if a pattern matches no topic yet."""
         layout, reasons = await self.find_problems()
         for reason in reasons:
-            report_incompatibility(reason, self._settings)
+            report_incompatibility(reason.text, self._settings)
         return layout
 
-    async def find_problems(self) -> tuple[TaskLayout | None, list[str]]:
+    async def find_problems(self) -> tuple[TaskLayout | None, list[Incompatibility]]:
         """The layout, and the reasons for which `check_topology` raises."""
         counts = await self._counts(None)
         counts |= await self._wait_for_sources(counts)
@@ -156,7 +157,7 @@ class InternalTopics:
         topics = (await self._admin.describe_topics(None if names is None else sorted(names))).topics
         for name, topic in topics.items():
             if topic.error_code in (ErrorCode.TOPIC_AUTHORIZATION_FAILED, ErrorCode.INVALID_TOPIC_EXCEPTION):
-                raise AssignmentError(f"the topic {name} cannot be used: {BrokerError(topic.error_code)}")
+                raise AssignmentError(f"the topic {name} cannot be used: {BrokerError(topic.error_code)}", topics=[name])
         return {name: len(topic.partitions) for name, topic in topics.items() if topic.partitions and not topic.is_internal}
 
 
@@ -173,7 +174,8 @@ def _check_counts(topics: Mapping[str, InternalTopic], counts: Mapping[str, int]
             raise PartitionCountChanged(
                 f"the internal topic {name} has {count} partitions, but the topology needs {topics[name].partition_count}; "
                 "after a source topic has gained partitions, its keys no longer reach the tasks that have their state, so "
-                "reset the application (`odradek streams reset`) or use a new application id"
+                "reset the application (`odradek streams reset`) or use a new application id",
+                topics=[name],
             )
 
 

@@ -52,8 +52,8 @@ def signature_name(store: str) -> str:
     return f"{SIGNATURE_PREFIX}{zlib.crc32(store.encode()):08x}"
 
 
-def update_signatures(stores: Iterable[StoreSpec], metadata: MutableMapping[str, int]) -> list[str]:
-    """Replace the signatures in `metadata`, and describe the incompatible changes."""
+def update_signatures(stores: Iterable[StoreSpec], metadata: MutableMapping[str, int], type_advice: str = "") -> list[str]:
+    """Replace the signatures in `metadata`, and describe the incompatible changes. `type_advice` follows each change of a type."""
     changes, recorded = [], {name: metadata.pop(name) for name in list(metadata) if name.startswith(SIGNATURE_PREFIX)}
     for spec in stores:
         name = signature_name(spec.name)
@@ -65,7 +65,8 @@ def update_signatures(stores: Iterable[StoreSpec], metadata: MutableMapping[str,
             changes.append(f"the window size of the store {spec.name} has changed from {before >> 16} ms to {size_ms} ms")
         for part, old, new in (("key", before >> 8 & 0xFF, key), ("value", before & 0xFF, value)):
             if new and old != new and 0 < old < len(_FORMATS):
-                changes.append(f"the {part} type of the store {spec.name} has changed from {_FORMATS[old]} to {_FORMATS[new]}")
+                change = f"the {part} type of the store {spec.name} has changed from {_FORMATS[old]} to {_FORMATS[new]}"
+                changes.append(f"{change} {type_advice}".rstrip())
     return changes
 
 

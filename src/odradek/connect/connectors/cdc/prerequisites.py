@@ -19,12 +19,14 @@ class Obstacle(NamedTuple):
 
     problem: str
     remedy: str
+    # Whether it would end if the source omitted some tables.
+    concerns_tables: bool = False
 
     def __str__(self) -> str:
         return f"{self.problem}. {self.remedy}"
 
     def of_table(self, table: Table) -> Obstacle:
-        return self._replace(problem=f"{table} cannot be read, because {self.problem}")
+        return self._replace(problem=f"{table} cannot be read, because {self.problem}", concerns_tables=True)
 
 
 class Prerequisites(NamedTuple):
@@ -55,7 +57,7 @@ def _merged(group: Sequence[tuple[Table, Obstacle]]) -> Obstacle:
     problem = " ".join({"it": "them", "its": "their"}.get(word, word) for word in first.problem.split(" "))
     _, *other_remedies = dict.fromkeys(denial.remedy for _, denial in group)
     lines = [first.remedy, *(remedy.removeprefix("Run ") for remedy in other_remedies)]
-    return Obstacle(f"{names} cannot be read, because {problem}", "\n".join(lines))
+    return Obstacle(f"{names} cannot be read, because {problem}", "\n".join(lines), concerns_tables=True)
 
 
 def missing_tables(patterns: Sequence[str], tables: Sequence[Table]) -> list[Obstacle]:

@@ -20,6 +20,7 @@ from odradek.base.java.calendar import (
 from odradek.sql.functions.iso_time import UNIT_MS, finer_unit, sortable_time
 from odradek.sql.functions.java_numbers import divide_integers, integer_fitter, wrap_bigint
 from odradek.sql.functions.signatures import CallSite, Library
+from odradek.sql.sqlstates import OUT_OF_RANGE, DataError
 
 library: Final = Library("DATE / TIME")
 _as_int: Final = integer_fitter(32, wraps=False)
@@ -215,7 +216,7 @@ def _to_char(ms: int, template: str) -> str:
 def _from_seconds(seconds: float) -> int:
     """Converts seconds since 1970 to a timestamp."""
     if wrap_bigint(ms := round(seconds * 1000)) != ms:
-        raise ValueError("The timestamp is out of range")
+        raise DataError("The timestamp is out of range", sqlstate=OUT_OF_RANGE)
     return ms
 
 

@@ -13,6 +13,7 @@ from odradek.changes.source_types import GEOMETRIES, SourceType, description_id,
 from odradek.sql.functions.source import described_collations, letter_case
 from odradek.sql.functions.source.mysql_collations import collation_named
 from odradek.sql.functions.standard import documents
+from odradek.sql.sqlstates import INVALID_TEXT, DataError
 
 # Raises ValueError for a value that it cannot convert.
 Convert: TypeAlias = Callable[[str], str]
@@ -165,7 +166,7 @@ def _uuid(text: str) -> str:
     try:
         return str(UUID(text))
     except ValueError:
-        raise ValueError(f'invalid input syntax for type uuid: "{text[:100]}"') from None
+        raise DataError(f'invalid input syntax for type uuid: "{text[:100]}"', sqlstate=INVALID_TEXT) from None
 
 
 def _ranking(labels: tuple[str, ...]) -> Convert | None:
@@ -199,7 +200,7 @@ def _network_key(text: str) -> str:
     try:
         interface = ipaddress.ip_interface(text)
     except ValueError:
-        raise ValueError(f'invalid input syntax for type inet: "{text[:100]}"') from None
+        raise DataError(f'invalid input syntax for type inet: "{text[:100]}"', sqlstate=INVALID_TEXT) from None
     bits = f"{int(interface.ip):0{interface.max_prefixlen}b}"
     return f"{interface.version}{bits[: interface.network.prefixlen]}/{int(interface.ip):032x}"
 

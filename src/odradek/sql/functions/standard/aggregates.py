@@ -11,7 +11,7 @@ from functools import partial
 from typing import Any, Final
 
 from odradek.sql.dialect import Dialect
-from odradek.sql.errors import SqlError
+from odradek.sql.errors import NotSupported
 from odradek.sql.functions import exact_sums
 from odradek.sql.functions.accumulator import Accumulator
 from odradek.sql.functions.signatures import CallSite
@@ -125,7 +125,7 @@ def _collecting(result_type: SqlType, finish: Callable[[list[Any]], Any], *, acc
 
 def _array(site: CallSite) -> Accumulator:
     if isinstance(site.types[0], ArrayType):
-        raise SqlError("Arrays of several dimensions are not supported.", hint="Use jsonb_agg.")
+        raise NotSupported("Arrays of several dimensions are not supported.", hint="Use jsonb_agg.")
     return _collecting(ArrayType(site.types[0]), list)
 
 

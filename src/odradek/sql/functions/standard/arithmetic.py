@@ -16,12 +16,13 @@ from odradek.sql.functions.standard.decimals import EXACT
 from odradek.sql.functions.standard.intervals import split
 from odradek.sql.functions.standard.library import define, revise
 from odradek.sql.functions.standard.text_forms import fit_integer
+from odradek.sql.sqlstates import INVALID_LOGARITHM, INVALID_PARAMETER, INVALID_POWER, INVALID_WIDTH_BUCKET, OUT_OF_RANGE, DataError
 
 # Python has one message for all of these, but their SQLSTATEs differ.
 _DOMAIN_ERRORS: Final = {
-    **dict.fromkeys(("ln", "log"), "cannot take logarithm of zero or of a negative number"),
-    "sqrt": "cannot take square root of a negative number",
-    "^": "this power is undefined or a complex number",
+    **dict.fromkeys(("ln", "log"), ("cannot take logarithm of zero or of a negative number", INVALID_LOGARITHM)),
+    "sqrt": ("cannot take square root of a negative number", INVALID_POWER),
+    "^": ("this power is undefined or a complex number", INVALID_POWER),
 }
 
 
@@ -45,7 +46,8 @@ def _define_float(names: str, count: int, compute: Callable[..., float], *, can_
         try:
             result = compute(*values)
         except ValueError:
-            raise ValueError(_DOMAIN_ERRORS.get(names.partition(" ")[0], "input is out of range")) from None
+            message, sqlstate = _DOMAIN_ERRORS.get(names.partition(" ")[0], ("input is out of range", OUT_OF_RANGE))
+            raise DataError(message, sqlstate=sqlstate) from None
         if (math.isinf(result) or (can_underflow and not result and all(values))) and all(map(math.isfinite, values)):
             raise OverflowError(f"value out of range: {'overflow' if result else 'underflow'}")
         return result
@@ -65,13 +67,13 @@ def _whole(to_integer: Callable[[float], int], value: float) -> float:
 
 def _float_power(base: float, exponent: float) -> float:
     if (base == 0 and exponent < 0) or (base < 0 and math.isfinite(exponent) and not exponent.is_integer()):
-        raise ValueError("this power is undefined or a complex number")
+        raise DataError("this power is undefined or a complex number", sqlstate=INVALID_POWER)
     return math.pow(base, exponent)
 
 
 def _width_bucket(value: Any, low: Any, high: Any, count: int) -> int:
     if count <= 0 or low == high or math.isnan(value) or not math.isfinite(high - low):
-        raise ValueError("width_bucket needs a number, different finite bounds and a positive count")
+        raise DataError("width_bucket needs a number, different finite bounds and a positive count", sqlstate=INVALID_WIDTH_BUCKET)
     if value < low if low < high else value > low:
         return 0
     if value >= high if low < high else value <= high:
@@ -83,7 +85,7 @@ def _width_bucket(value: Any, low: Any, high: Any, count: int) -> int:
 
 def _series(start: Any, stop: Any, step: Any = 1) -> list[Any]:
     if not step:
-        raise ValueError("step size cannot equal zero")
+        raise DataError("step size cannot equal zero", sqlstate=INVALID_PARAMETER)
     if start > stop if step > 0 else start < stop:
         return []
     check_elements(count := int(EXACT.divide_int(EXACT.subtract(stop, start), step)) + 1)
@@ -94,7 +96,7 @@ def _series(start: Any, stop: Any, step: Any = 1) -> list[Any]:
 
 def _factorial(number: int) -> Decimal:
     if number < 0:
-        raise ValueError("the argument of factorial is out of range")
+        raise DataError("the argument of factorial is out of range", sqlstate=OUT_OF_RANGE)
     # The factorial of DIGITS_MAX is already too long, so a larger one need not be computed to fail.
     return decimals.checked(Decimal(math.factorial(min(number, decimals.DIGITS_MAX))))
 

@@ -14,6 +14,7 @@ from odradek.sql.functions.standard.library import define, revise
 from odradek.sql.functions.standard.ordering import member_key
 from odradek.sql.functions.standard.strings import joined
 from odradek.sql.functions.standard.text_forms import formatter
+from odradek.sql.sqlstates import NULL_NOT_ALLOWED, SUBSCRIPT_ERROR, DataError
 from odradek.sql.types.sql_types import BIGINT, ArrayType, Field, SqlType, StructType
 
 _Array: TypeAlias = list[Any] | None
@@ -55,19 +56,19 @@ def _position_from(key: _Key, array: _Array, value: Any, start: int | None) -> i
     if not array or (value is None and None not in array):
         return None
     if start is None:
-        raise ValueError("initial position must not be null")
+        raise DataError("initial position must not be null", sqlstate=NULL_NOT_ALLOWED)
     return next((index for index in _positions(key, array, value) or () if index >= start), None)
 
 
 def _bucket(key: _Key, value: Any, thresholds: list[Any]) -> int:
     if None in thresholds:
-        raise ValueError("a threshold must not be null")
+        raise DataError("a threshold must not be null", sqlstate=NULL_NOT_ALLOWED)
     return bisect_right(thresholds, key(value), key=key)
 
 
 def _trim(array: list[Any], count: int) -> list[Any]:
     if not 0 <= count <= len(array):
-        raise ValueError(f"number of elements to trim must be between 0 and {len(array)}")
+        raise DataError(f"number of elements to trim must be between 0 and {len(array)}", sqlstate=SUBSCRIPT_ERROR)
     return array[: len(array) - count]
 
 

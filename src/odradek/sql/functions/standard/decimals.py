@@ -9,6 +9,8 @@ from decimal import ROUND_DOWN, ROUND_HALF_UP, Context, Decimal
 from functools import cache
 from typing import Final
 
+from odradek.sql.sqlstates import INVALID_LOGARITHM, INVALID_POWER, NOT_SUPPORTED, DataError
+
 # The most digits on each side of the point.
 DIGITS_MAX: Final = 1000
 EXACT: Final = Context(prec=4 * DIGITS_MAX + 10, rounding=ROUND_HALF_UP)
@@ -28,7 +30,7 @@ def scale_of(value: Decimal) -> int:
 def checked(value: Decimal) -> Decimal:
     """Apply the limits, and remove an exponent and the sign of a zero."""
     if not value.is_finite():
-        raise ValueError("NaN and infinity are not supported for the type numeric")
+        raise DataError("NaN and infinity are not supported for the type numeric", sqlstate=NOT_SUPPORTED)
     exponent = EXACT.multiply(value, _ZERO).adjusted()
     if value.adjusted() >= DIGITS_MAX or exponent < -DIGITS_MAX:
         raise _overflow()
@@ -96,7 +98,7 @@ def _approximated(compute: Callable[[Context], Decimal], magnitude: float, scale
 
 def square_root(value: Decimal, scale: int | None = None) -> Decimal:
     if value < 0:
-        raise ValueError("cannot take square root of a negative number")
+        raise DataError("cannot take square root of a negative number", sqlstate=INVALID_POWER)
     magnitude = 2 * _leading_group(value)[0] + 1
     return _approximated(value.sqrt, magnitude, _result_scale(magnitude, value) if scale is None else scale)
 
@@ -108,7 +110,7 @@ def exponential(value: Decimal) -> Decimal:
 
 def _logarithm_magnitude(value: Decimal) -> int:
     if value <= 0:
-        raise ValueError("cannot take logarithm of zero or of a negative number")
+        raise DataError("cannot take logarithm of zero or of a negative number", sqlstate=INVALID_LOGARITHM)
     if Decimal("0.9") <= value <= Decimal("1.1"):
         return 0 if value == 1 else EXACT.subtract(value, 1).adjusted()
     return int(math.log10(abs(value.ln())))
@@ -135,7 +137,7 @@ def _power_magnitude(base: Decimal, exponent: Decimal) -> float:
 def power(base: Decimal, exponent: Decimal) -> Decimal:
     is_whole = exponent == int(exponent)
     if (not base and exponent < 0) or (base < 0 and not is_whole):
-        raise ValueError("this power is undefined or a complex number")
+        raise DataError("this power is undefined or a complex number", sqlstate=INVALID_POWER)
     magnitude = _power_magnitude(base.copy_abs(), exponent) if base else 0.0
     if is_whole and -(2**31) <= exponent < 2**31:
         scale = _result_scale(0, base)

@@ -10,13 +10,14 @@ from typing import Any, Final, NoReturn
 
 from odradek.sql.functions.limits import checked
 from odradek.sql.functions.standard import decimals
+from odradek.sql.sqlstates import INVALID_TEXT, UNTRANSLATABLE_CHARACTER, DataError
 
 quoted: Final = json.JSONEncoder(ensure_ascii=False).encode
 _ESCAPE: Final = re.compile(r"\\(?:ud[89ab]..\\ud[c-f]..|(?P<surrogate>ud[89a-f]..)|(?P<nul>u0000)|.)", re.IGNORECASE)
 
 
 def _reject(word: str) -> NoReturn:
-    raise ValueError(f"{word} is not a JSON value")
+    raise DataError(f"{word} is not a JSON value", sqlstate=INVALID_TEXT)
 
 
 _decode: Final = json.JSONDecoder(parse_float=Decimal, parse_int=Decimal, parse_constant=_reject).decode
@@ -26,7 +27,7 @@ def decoded(text: str) -> Any:
     try:
         return _decode(text)
     except (ValueError, RecursionError) as error:
-        raise ValueError(f"invalid input syntax for type json: {error}") from None
+        raise DataError(f"invalid input syntax for type json: {error}", sqlstate=INVALID_TEXT) from None
 
 
 def validated(text: str) -> str:
@@ -40,9 +41,9 @@ def with_valid_escapes(text: str) -> str:
         return text
     for escape in _ESCAPE.finditer(text):
         if escape["nul"]:
-            raise ValueError("unsupported Unicode escape sequence: \\u0000 cannot be converted to text")
+            raise DataError("unsupported Unicode escape sequence: \\u0000 cannot be converted to text", sqlstate=UNTRANSLATABLE_CHARACTER)
         if escape["surrogate"]:
-            raise ValueError("invalid input syntax for type json: a Unicode surrogate must be part of a pair")
+            raise DataError("invalid input syntax for type json: a Unicode surrogate must be part of a pair", sqlstate=INVALID_TEXT)
     return text
 
 

@@ -6,6 +6,8 @@ import re
 from functools import lru_cache
 from typing import Final
 
+from odradek.sql.sqlstates import INVALID_DATETIME, DataError, TimeOverflow
+
 SECOND: Final = 1_000_000
 MINUTE: Final = 60 * SECOND
 HOUR: Final = 60 * MINUTE
@@ -49,7 +51,7 @@ def clock_text(micros: int) -> str:
 
 def interval(months: int, days: int, micros: int) -> str:
     if not (-(2**31) <= months < 2**31 and -(2**31) <= days < 2**31 and abs(micros) < 2**63):
-        raise OverflowError("interval out of range")
+        raise TimeOverflow("interval out of range")
     words, follows_negative = [], False
     for amount, unit in zip((*split(months, 12), days), ("year", "mon", "day"), strict=True):
         if amount:
@@ -66,7 +68,7 @@ def parts(text: str) -> tuple[int, int, int]:
     quantities = _quantities(text) if len(text) <= 200 else []
     units = {unit for _, unit in quantities}
     if not units or len(units) < len(quantities) or "quarter" in units or not units <= _UNITS.keys():
-        raise ValueError(f'invalid input syntax for type interval: "{text[:100]}"')
+        raise DataError(f'invalid input syntax for type interval: "{text[:100]}"', sqlstate=INVALID_DATETIME)
     sign = -1 if text.rstrip().lower().endswith(" ago") else 1
     months, days, micros = (sign * sum(each) for each in zip(*(_quantity(*one) for one in quantities), strict=True))
     return months, days, micros

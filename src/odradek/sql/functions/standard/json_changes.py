@@ -8,6 +8,7 @@ from typing import Any, Final, TypeAlias
 
 from odradek.sql.functions.standard.documents import decoded, encoded
 from odradek.sql.functions.standard.library import revise
+from odradek.sql.sqlstates import INVALID_PARAMETER, INVALID_TEXT, NULL_NOT_ALLOWED, DataError
 
 _Path: TypeAlias = Sequence[str | None]
 # Changes an object or an array in place, at a key or an index. The index counts from the start, and can be outside the array.
@@ -17,13 +18,13 @@ _INDEX: Final = re.compile(r"\s*[+-]?[0-9]{1,18}", re.ASCII)
 
 def _container(text: str) -> Any:
     if text[0] not in "[{":
-        raise ValueError("a JSON container is required, but the value is a scalar")
+        raise DataError("a JSON container is required, but the value is a scalar", sqlstate=INVALID_PARAMETER)
     return decoded(text)
 
 
 def _index(array: list[Any], step: str, position: int) -> int:
     if not _INDEX.fullmatch(step) or not -(2**31) <= int(step) < 2**31:
-        raise ValueError(f'path element at position {position} is not an integer: "{step[:100]}"')
+        raise DataError(f'path element at position {position} is not an integer: "{step[:100]}"', sqlstate=INVALID_TEXT)
     index = int(step)
     return index + len(array) if index < 0 else index
 
@@ -41,7 +42,7 @@ def _changed(text: str, path: _Path, change: _Change, *, can_add: bool) -> str:
         return text
     for position, step in enumerate(path, 1):
         if step is None:
-            raise ValueError(f"path element at position {position} is null")
+            raise DataError(f"path element at position {position} is null", sqlstate=NULL_NOT_ALLOWED)
         if not isinstance(current, dict | list):
             break
         key: Any = step if isinstance(current, dict) else _index(current, step, position)
@@ -69,7 +70,7 @@ def _insert(text: str, path: _Path, value: str, is_after: bool = False) -> str:
         if isinstance(container, list):
             container.insert(max(key + is_after, 0), decoded(value))
         elif key in container:
-            raise ValueError("cannot replace existing key. Use jsonb_set")
+            raise DataError("cannot replace existing key. Use jsonb_set", sqlstate=INVALID_PARAMETER)
         else:
             container[key] = decoded(value)
 
@@ -82,7 +83,7 @@ def _delete(text: str, path: _Path) -> str:
 
 def _delete_element(text: str, index: int) -> str:
     if text[0] != "[":
-        raise ValueError("a JSON array is required to delete by an index")
+        raise DataError("a JSON array is required to delete by an index", sqlstate=INVALID_PARAMETER)
     return _delete(text, [str(index)])
 
 
@@ -98,8 +99,8 @@ def _set_lax(
     if treatment == "return_target":
         return text
     if treatment == "raise_exception":
-        raise ValueError("JSON value must not be null")
-    raise ValueError("null_value_treatment must be delete_key, return_target, use_json_null or raise_exception")
+        raise DataError("JSON value must not be null", sqlstate=NULL_NOT_ALLOWED)
+    raise DataError("null_value_treatment must be delete_key, return_target, use_json_null or raise_exception", sqlstate=INVALID_PARAMETER)
 
 
 revise("jsonb_set", "jsonb, text[], jsonb, bool? -> jsonb", _set)

@@ -14,6 +14,7 @@ from odradek.sql.functions.limits import checked
 from odradek.sql.functions.standard.documents import decoded, encoded, normalized, quoted, with_valid_escapes
 from odradek.sql.functions.standard.library import define, define_formatted, revise
 from odradek.sql.functions.standard.text_forms import json_formatter
+from odradek.sql.sqlstates import INVALID_PARAMETER, DataError
 from odradek.sql.types.sql_types import JSON, JSONB, STANDARD_TYPES, STRING, ArrayType, Field, SqlType, StructType
 
 _KINDS: Final = {"{": "object", "[": "array", '"': "string", "t": "boolean", "f": "boolean", "n": "null"}
@@ -27,7 +28,7 @@ def _kind(text: str) -> str:
 
 def required(kind: str, text: str) -> str:
     if _kind(text) != kind:
-        raise ValueError(f"a JSON {kind} is required, but the value is a JSON {_kind(text)}")
+        raise DataError(f"a JSON {kind} is required, but the value is a JSON {_kind(text)}", sqlstate=INVALID_PARAMETER)
     return text
 
 
@@ -103,7 +104,7 @@ def build_array(*items: str | None) -> str:
 
 def object_type(result: SqlType, pairs: Sequence[SqlType]) -> SqlType:
     if JSON in pairs[::2] or JSONB in pairs[::2]:
-        raise SqlError("The key of a JSON object cannot be a JSON value.")
+        raise SqlError("The key of a JSON object cannot be a JSON value.", sqlstate=INVALID_PARAMETER)
     return result
 
 
@@ -117,7 +118,9 @@ def _define_pairs(name: str, value_type: SqlType, convert: Callable[[str], str |
 def build_object(*items: str | None) -> str:
     keys = [key if key[0] == '"' else quoted(key) for key in items[::2] if key and key[0] not in "[{n"]
     if 2 * len(keys) != len(items):
-        raise ValueError("a JSON object needs pairs of a key and a value, and a key must be a scalar other than NULL")
+        raise DataError(
+            "a JSON object needs pairs of a key and a value, and a key must be a scalar other than NULL", sqlstate=INVALID_PARAMETER
+        )
     return checked("{" + ", ".join(f"{key} : {value or 'null'}" for key, value in zip(keys, items[1::2], strict=True)) + "}")
 
 

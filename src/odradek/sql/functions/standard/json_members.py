@@ -16,6 +16,7 @@ from odradek.sql.functions.standard.documents import decoded, normalized, quoted
 from odradek.sql.functions.standard.json_functions import as_text, build_object, elements, required
 from odradek.sql.functions.standard.library import revise
 from odradek.sql.functions.standard.text_forms import json_formatter, type_name
+from odradek.sql.sqlstates import NOT_SUPPORTED, NULL_NOT_ALLOWED, SUBSCRIPT_ERROR, UNDEFINED_FUNCTION, DataError
 from odradek.sql.types.sql_types import JSON, STRING, ArrayType, Field, SqlType, StructType
 
 _TOKEN: Final = re.compile(r'"(?:[^"\\]++|\\.)*+"|[][{}:,]|[^][{}:,"\s]++')
@@ -100,7 +101,7 @@ def _container_to_json(site: CallSite) -> Callable[..., str]:
 
 def _row_result(types: Sequence[SqlType]) -> SqlType:
     if not isinstance(types[0], StructType):
-        raise SqlError(f"Function row_to_json({type_name(types[0])}) does not exist.", hint="Use to_json.")
+        raise SqlError(f"Function row_to_json({type_name(types[0])}) does not exist.", hint="Use to_json.", sqlstate=UNDEFINED_FUNCTION)
     return JSON
 
 
@@ -108,9 +109,9 @@ def _object(finish: Callable[[str], str], keys: list[str | None], values: list[s
     if values is None:
         keys, values = keys[::2], keys[1::2]
     if len(keys) != len(values):
-        raise ValueError("mismatched array dimensions: a JSON object needs one value for each key")
+        raise DataError("mismatched array dimensions: a JSON object needs one value for each key", sqlstate=SUBSCRIPT_ERROR)
     if None in keys:
-        raise ValueError("the key of a JSON object must not be null")
+        raise DataError("the key of a JSON object must not be null", sqlstate=NULL_NOT_ALLOWED)
     return finish(build_object(*map(quoted, chain.from_iterable(zip(keys, values, strict=True)))))
 
 
@@ -122,7 +123,7 @@ def _record_field(text: str, key: str) -> str | None:
 def _record_items(text: str) -> list[str | None]:
     items = elements(text)
     if any(item.startswith("[") for item in items):
-        raise ValueError("arrays of several dimensions are not supported")
+        raise DataError("arrays of several dimensions are not supported", sqlstate=NOT_SUPPORTED)
     return list(map(as_text, items))
 
 

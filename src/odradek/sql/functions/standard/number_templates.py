@@ -12,6 +12,7 @@ from odradek.sql.functions.regexes import check_pattern_length
 from odradek.sql.functions.standard import decimals
 from odradek.sql.functions.standard.library import revise
 from odradek.sql.functions.standard.templates import ordinal_suffix, unsupported_pattern
+from odradek.sql.sqlstates import INVALID_TEXT, NOT_SUPPORTED, DataError
 
 _KEYS: Final = "EEEE|FM|MI|PL|PR|RN|SG|SP|TH|[BCDGLSV]"
 _PART: Final = re.compile(rf'({_KEYS}|{_KEYS.lower()}|[09.,\\])|"([^"\\]*)"|(")|(.)', re.DOTALL)
@@ -56,7 +57,9 @@ def _rounded_text(value: Decimal | float, scale: int) -> str:
     if not isinstance(value, float):
         return f"{decimals.rounded(Decimal(value), scale):f}"
     if not math.isfinite(value) or len(f"{abs(value):.0f}") + scale > _FLOAT_DIGITS_MAX:
-        raise ValueError(f"a float with more than {_FLOAT_DIGITS_MAX} digits is not supported in to_char. Cast it to numeric")
+        raise DataError(
+            f"a float with more than {_FLOAT_DIGITS_MAX} digits is not supported in to_char. Cast it to numeric", sqlstate=NOT_SUPPORTED
+        )
     return f"{value:.{scale}f}"
 
 
@@ -156,7 +159,7 @@ class _NumberReader:
         if key != "." and not self.sign and not self.digits.strip("."):
             self.sign = self._accept("+-<" if template.sign == "PR" else "+-").replace("<", "-")
         if not self._text[self._position : self._position + 1].isascii():
-            raise ValueError("to_number is not supported for a character outside ASCII in the place of a digit")
+            raise DataError("to_number is not supported for a character outside ASCII in the place of a digit", sqlstate=NOT_SUPPORTED)
         _, point, fraction = self.digits.partition(".")
         character = self._accept("0123456789." if template.fraction and not point else "0123456789")
         if character and point and len(fraction) == len(template.fraction):
@@ -178,7 +181,7 @@ def _to_number(text: str, written: str) -> Decimal | None:
     for key, spelling in template.parts:
         reader.read(key, spelling)
     if not reader.digits.strip("."):
-        raise ValueError(f'invalid input syntax for type numeric: "{text[:100]}"')
+        raise DataError(f'invalid input syntax for type numeric: "{text[:100]}"', sqlstate=INVALID_TEXT)
     scale = len(reader.digits.partition(".")[2])
     return decimals.fitted(Decimal(reader.sign + reader.digits), len(template.whole) + scale, scale)
 

@@ -8,13 +8,14 @@ from functools import lru_cache, partial
 from itertools import islice, pairwise
 from typing import Any, Final, Literal, NoReturn
 
-from odradek.sql.errors import SqlError
+from odradek.sql.errors import NotSupported
 from odradek.sql.functions.limits import check_length
 from odradek.sql.functions.regexes import check_pattern_length, compile_re2, like_matcher
 from odradek.sql.functions.signatures import CallSite
 from odradek.sql.functions.standard.library import define, latest_scalars, revise
 from odradek.sql.functions.standard.strings import lower
 from odradek.sql.functions.standard.word_boundaries import ALPHANUMERIC, ASSERTIONS, cell_pattern, matches_in_cells
+from odradek.sql.sqlstates import INVALID_ESCAPE, INVALID_PARAMETER, INVALID_REGULAR_EXPRESSION, DataError
 
 _SPACE: Final = r"\t-\r \x{1680}\x{2000}-\x{2006}\x{2008}-\x{200a}\x{2028}\x{2029}\x{205f}\x{3000}"
 _CLASSES: Final = {
@@ -43,7 +44,7 @@ class _WithBoundaries(str):
 
 
 def _unsupported(what: str) -> ValueError:
-    return ValueError(f"this regular expression is invalid or not supported: it has {what}")
+    return DataError(f"this regular expression is invalid or not supported: it has {what}", sqlstate=INVALID_REGULAR_EXPRESSION)
 
 
 def _member(token: str) -> str:
@@ -152,7 +153,7 @@ def _replace_matches(text: str, replacement: str, find: Callable[[Literal["span"
 
 def _check_parameter(name: str, value: int, lowest: int, highest: int = 2**31) -> None:
     if not lowest <= value <= highest:
-        raise ValueError(f"invalid value for parameter {name}: {value}")
+        raise DataError(f"invalid value for parameter {name}: {value}", sqlstate=INVALID_PARAMETER)
 
 
 def _matches_from(text: str, pattern: str, start: int, flags: str, use: Literal["span", "groups"]) -> Iterator[Any]:
@@ -221,7 +222,7 @@ def _similar(pattern: str) -> str:
 
 def _with_backslashes(pattern: str, escape: str) -> str:
     if len(escape) > 1:
-        raise ValueError("the escape string must be empty or one character")
+        raise DataError("the escape string must be empty or one character", sqlstate=INVALID_ESCAPE)
     if not escape:
         return pattern.replace("\\", "\\\\")
     return re.sub(rf"(?s){re.escape(escape)}(.?)|\\", lambda found: "\\" + ("\\" if found[1] is None else found[1]), pattern)
@@ -229,7 +230,7 @@ def _with_backslashes(pattern: str, escape: str) -> str:
 
 def _similar_substring(site: CallSite) -> NoReturn:
     """Without this overload, two string literals would be read as a start and a length."""
-    raise SqlError("substring with a SIMILAR pattern is not supported.", hint="Use substring(text FROM regular expression).")
+    raise NotSupported("substring with a SIMILAR pattern is not supported.", hint="Use substring(text FROM regular expression).")
 
 
 def _define_regex(names: str, declaration: str, function: Callable[..., Any], first: Callable[..., None] = define) -> None:

@@ -9,6 +9,7 @@ from odradek.sql.functions.limits import check_length
 from odradek.sql.functions.standard.library import define_formatted, revise, revised_scalars
 from odradek.sql.functions.standard.strings import quoted_literal
 from odradek.sql.functions.standard.text_forms import formatter
+from odradek.sql.sqlstates import INVALID_PARAMETER, NULL_NOT_ALLOWED, DataError
 
 # The key words of PostgreSQL 15 that cannot be every kind of name.
 _KEY_WORDS: Final = """
@@ -28,7 +29,7 @@ _SPECIFIER: Final = re.compile(r"%%|%(?:(?P<position>[0-9]{1,9})\$)?(?P<left>-*+
 
 def _quoted_name(name: str | None) -> str:
     if name is None:
-        raise ValueError("an SQL identifier must not be null")
+        raise DataError("an SQL identifier must not be null", sqlstate=NULL_NOT_ALLOWED)
     if re.fullmatch(r"[a-z_][a-z0-9_]*", name) and name not in _NEEDING_QUOTES:
         return name
     check_length(len(name) + name.count('"'))
@@ -42,7 +43,7 @@ def _styled(style: str, text: str | None) -> str:
         return quoted_literal(text)
     if style == "I":
         return _quoted_name(text)
-    raise ValueError("format() supports %s, %I and %L, with a position and a fixed width")
+    raise DataError("format() supports %s, %I and %L, with a position and a fixed width", sqlstate=INVALID_PARAMETER)
 
 
 def _format(template: str | None, *texts: str | None) -> str | None:
@@ -56,7 +57,7 @@ def _format(template: str | None, *texts: str | None) -> str | None:
             return "%"
         position = int(specifier["position"] or position + 1)
         if not 1 <= position <= len(texts):
-            raise ValueError("too few arguments for format()")
+            raise DataError("too few arguments for format()", sqlstate=INVALID_PARAMETER)
         text = _styled(specifier["style"], texts[position - 1])
         width = int(specifier["width"] or 0)
         length += max(width, len(text))

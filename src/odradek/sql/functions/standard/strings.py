@@ -13,6 +13,7 @@ from uuid import UUID
 from odradek.sql.functions.limits import check_length, checked
 from odradek.sql.functions.standard.library import define, define_formatted, revise
 from odradek.sql.functions.standard.text_forms import fit_integer, formatter
+from odradek.sql.sqlstates import INVALID_PARAMETER, SUBSCRIPT_ERROR, SUBSTRING_ERROR, DataError
 
 
 def lower(text: str) -> str:
@@ -30,7 +31,7 @@ def _initcap(text: str) -> str:
 
 def _substring(text: Any, start: int, length: int | None = None) -> Any:
     if length is not None and length < 0:
-        raise ValueError("negative substring length not allowed")
+        raise DataError("negative substring length not allowed", sqlstate=SUBSTRING_ERROR)
     return text[max(start - 1, 0) : None if length is None else max(start - 1 + length, 0)]
 
 
@@ -61,7 +62,7 @@ def _replace(text: str, old: str, new: str) -> str:
 
 def _split_part(text: str, separator: str, position: int) -> str:
     if not position:
-        raise ValueError("field position must not be zero")
+        raise DataError("field position must not be zero", sqlstate=INVALID_PARAMETER)
     pieces = text.split(separator) if separator else [text]
     return pieces[position - (position > 0)] if abs(position) <= len(pieces) else ""
 
@@ -103,7 +104,7 @@ def _format(template: str | None, *texts: str | None) -> str | None:
         if found[0] == "%%":
             return "%"
         if found[0] not in ("%s", "%L") or not remaining:
-            raise ValueError("format() supports %s, %L and %%, and needs an argument for each %s and %L")
+            raise DataError("format() supports %s, %L and %%, and needs an argument for each %s and %L", sqlstate=INVALID_PARAMETER)
         return quoted_literal(remaining.pop()) if found[0] == "%L" else remaining.pop() or ""
 
     return template and checked(re.sub("%.?", replacement, template))
@@ -132,7 +133,7 @@ def _utf8(encoding: str) -> str:
 
 def _byte(data: bytes, index: int) -> int:
     if not 0 <= index < len(data):
-        raise ValueError(f"index {index} out of valid range, 0..{len(data) - 1}")
+        raise DataError(f"index {index} out of valid range, 0..{len(data) - 1}", sqlstate=SUBSCRIPT_ERROR)
     return data[index]
 
 

@@ -18,6 +18,7 @@ from odradek.sql.functions.standard.library import define, define_zoned, latest_
 from odradek.sql.functions.standard.times import CALENDAR_FIELDS
 from odradek.sql.functions.standard.timestamps import EPOCH, INFINITY, MICROSECOND, as_datetime, in_zone, offset_text, to_instant
 from odradek.sql.functions.standard.written_dates import DAYS, MONTHS
+from odradek.sql.sqlstates import INVALID_DATETIME, NOT_SUPPORTED, DataError
 
 # The width and the value of each numeric pattern.
 _NUMBERS: Final[dict[str, tuple[int, Callable[[datetime], int]]]] = {
@@ -73,7 +74,7 @@ _PARSED_KEYS: Final = ("YYYY", "YY", "MM", "MON", "MONTH", "DD", *_CLOCK_KEYS)
 
 
 def unsupported_pattern(key: str) -> ValueError:
-    return ValueError(f"the template pattern {key[:100]} is not supported here")
+    return DataError(f"the template pattern {key[:100]} is not supported here", sqlstate=NOT_SUPPORTED)
 
 
 @lru_cache(maxsize=128)
@@ -175,7 +176,7 @@ def _fields(text: str, template: str) -> dict[str, str]:
     else:
         if not text[position : position + 1].isdigit():
             return fields
-    raise ValueError(f'the text does not match its template: "{text[:100]}" and "{template[:100]}"')
+    raise DataError(f'the text does not match its template: "{text[:100]}" and "{template[:100]}"', sqlstate=INVALID_DATETIME)
 
 
 def _parse(text: str, template: str, zone: tzinfo = UTC, default_year: int = 0) -> int:
@@ -192,7 +193,7 @@ def _parse(text: str, template: str, zone: tzinfo = UTC, default_year: int = 0) 
         year += 2000 if year < 70 else 1900
     if fields.keys() & {"HH", "HH12", "AM", "PM"}:
         if not 1 <= hour <= 12:
-            raise ValueError(f'hour "{hour}" is invalid for the 12-hour clock')
+            raise DataError(f'hour "{hour}" is invalid for the 12-hour clock', sqlstate=INVALID_DATETIME)
         hour = hour % 12 + 12 * (field("AM", "PM").upper() == "PM")
     number = int(month) if month.isdigit() else [one[:3] for one in MONTHS].index(month[:3].title()) + 1
     at = datetime(

@@ -15,6 +15,7 @@ from odradek.sql.functions.limits import checked
 from odradek.sql.functions.standard import decimals, documents, intervals, timestamps
 from odradek.sql.functions.standard.revisions import FIRST_REVISION, LATEST_REVISION
 from odradek.sql.functions.standard.written_dates import with_iso_date
+from odradek.sql.sqlstates import INTERVAL_OVERFLOW, INVALID_TEXT, DataError, TimeOverflow
 from odradek.sql.types.sql_types import JSON, JSONB, TIMESTAMP, TIMESTAMP_TZ, ArrayType, DecimalType, MapType, SqlType, StructType
 
 SPACES: Final = " \t\n\r\v\f"
@@ -43,7 +44,7 @@ def type_name(sql_type: SqlType | None) -> str:
 
 
 def _invalid(name: str, text: str) -> ValueError:
-    return ValueError(f'invalid input syntax for type {name}: "{text[:100]}"')
+    return DataError(f'invalid input syntax for type {name}: "{text[:100]}"', sqlstate=INVALID_TEXT)
 
 
 def fit_integer(bits: int, value: int) -> int:
@@ -104,7 +105,7 @@ def _interval(text: str) -> str:
     try:
         return intervals.interval(*intervals.parts(text))
     except OverflowError:
-        raise OverflowError(f'interval field value out of range: "{text[:100]}"') from None
+        raise TimeOverflow(f'interval field value out of range: "{text[:100]}"', sqlstate=INTERVAL_OVERFLOW) from None
 
 
 def whole_milliseconds(micros: int) -> int:

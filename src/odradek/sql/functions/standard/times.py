@@ -28,6 +28,7 @@ from odradek.sql.functions.standard.intervals import (
 )
 from odradek.sql.functions.standard.library import define, define_zoned, latest_scalars, revise
 from odradek.sql.functions.standard.timestamps import INFINITY, as_datetime, in_range, midnight, to_instant, to_local, zone_or_abbreviation
+from odradek.sql.sqlstates import DATETIME_OVERFLOW, INVALID_PARAMETER, NOT_SUPPORTED, DataError, TimeOverflow
 from odradek.sql.types.sql_types import TIME_US, TIMESTAMP_TZ, units_per_ms
 
 # The fields that EXTRACT returns with digits after the point. The functions below count them in microseconds.
@@ -50,8 +51,8 @@ CALENDAR_FIELDS: Final[dict[str, Callable[[datetime], int]]] = {
 
 def _unknown_unit(unit: str) -> ValueError:
     if unit not in (*CALENDAR_FIELDS, *MICROSECONDS_IN, "epoch", "julian") and not unit.startswith("timezone"):
-        return ValueError(f'unit "{unit[:100]}" not recognized')
-    return ValueError(f'unit "{unit[:100]}" is not supported for this type')
+        return DataError(f'unit "{unit[:100]}" not recognized', sqlstate=INVALID_PARAMETER)
+    return DataError(f'unit "{unit[:100]}" is not supported for this type', sqlstate=NOT_SUPPORTED)
 
 
 def _shift(micros: int, by: str, sign: int = 1, zone: tzinfo = UTC) -> int:
@@ -103,15 +104,15 @@ def _truncate_interval(written: str, value: str) -> str:
 
 def _bin(stride: str, micros: int, origin: int) -> int:
     if parts(stride)[0] or (size := intervals.span(stride)) <= 0:
-        raise ValueError("the stride must be positive, and cannot contain months or years")
+        raise DataError("the stride must be positive, and cannot contain months or years", sqlstate=DATETIME_OVERFLOW)
     return in_range(in_range(micros) - (micros - in_range(origin)) % size)
 
 
 def _checked_bin(stride: str, micros: int, origin: int) -> int:
     if parts(stride)[0]:
-        raise ValueError("a stride with months or years is not supported")
+        raise DataError("a stride with months or years is not supported", sqlstate=NOT_SUPPORTED)
     if intervals.span(stride) > INFINITY:
-        raise OverflowError("interval out of range")
+        raise TimeOverflow("interval out of range")
     return _bin(stride, micros, origin)
 
 
@@ -182,7 +183,7 @@ def _part(field: Callable[..., int], written: str, value: Any, **zone: tzinfo) -
 
 def _make_time(hour: int, minute: int, second: float) -> int:
     if not (0 <= hour < 24 and 0 <= minute < 60 and 0 <= round(second * SECOND) < MINUTE):
-        raise ValueError("time field value out of range")
+        raise DataError("time field value out of range", sqlstate=DATETIME_OVERFLOW)
     return hour * HOUR + minute * MINUTE + round(second * SECOND)
 
 
@@ -208,7 +209,7 @@ def _justify(value: str, *, has_hours: bool = True, has_days: bool = True) -> st
 
 def _series(current: int, stop: int, step: str, zone: tzinfo = UTC) -> list[int]:
     if not (size := intervals.span(step)):
-        raise ValueError("step size cannot equal zero")
+        raise DataError("step size cannot equal zero", sqlstate=INVALID_PARAMETER)
     check_elements((stop - current) // size)
     values: list[int] = []
     while (current <= stop if size > 0 else current >= stop) and len(values) <= ELEMENTS_MAX:
@@ -241,7 +242,7 @@ def _round_timestamp(micros: int, digits: int) -> int:
 def _round_time(micros: int, digits: int) -> int:
     rounded = _round_fraction(micros, digits)
     if rounded == DAY:
-        raise ValueError("the time 24:00:00 is not supported")
+        raise DataError("the time 24:00:00 is not supported", sqlstate=NOT_SUPPORTED)
     return rounded
 
 

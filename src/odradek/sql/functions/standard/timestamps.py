@@ -9,6 +9,7 @@ from typing import Final
 
 from odradek.sql.dialect import zone_named
 from odradek.sql.functions.standard.intervals import DAY, HOUR, MINUTE, SECOND, clock_text
+from odradek.sql.sqlstates import DATETIME_OVERFLOW, INVALID_DATETIME, DataError, TimeOverflow
 
 # It can be stored and compared. Calculations with it are out of range.
 INFINITY: Final = 2**63 - 1
@@ -50,7 +51,7 @@ _TEXT: Final = re.compile(
 
 def in_range(micros: int) -> int:
     if not FIRST <= micros <= LAST:
-        raise OverflowError("timestamp out of range: the years 1 to 9999 are supported")
+        raise TimeOverflow("timestamp out of range: the years 1 to 9999 are supported")
     return micros
 
 
@@ -89,12 +90,14 @@ def _parsed(text: str, type_name: str) -> tuple[int, int, tzinfo | None]:
     """Return the start of the day, the time of day and the zone."""
     found = _TEXT.fullmatch(text.strip(" \t\r\n"))
     if found is None or not found["hour" if type_name == "time" else "year"] or (type_name == "time" and re.search(r"\d[Tt]\d", text)):
-        raise ValueError(f'invalid input syntax for type {type_name}: "{text[:100]}". Use ISO 8601, as in 2024-05-02 12:30:00')
+        raise DataError(
+            f'invalid input syntax for type {type_name}: "{text[:100]}". Use ISO 8601, as in 2024-05-02 12:30:00', sqlstate=INVALID_DATETIME
+        )
     year, month, day, hour, minute, second = (int(one or 0) for one in found.group("year", "month", "day", "hour", "minute", "second"))
     clock = (hour % 12 + 12 * (found["half"].upper() == "PM") if found["half"] else hour) * HOUR
     clock += minute * MINUTE + second * SECOND + round(float(found["fraction"] or 0) * SECOND)
     if clock > DAY - (type_name == "time") or (found["half"] and hour > 12):
-        raise ValueError(f'date/time field value out of range: "{text[:100]}"')
+        raise DataError(f'date/time field value out of range: "{text[:100]}"', sqlstate=DATETIME_OVERFLOW)
     zone = zone_or_abbreviation(found["zone"]) if found["zone"] else None
     if found["sign"]:
         offset = timedelta(hours=int(found["hours"]), minutes=int(found["minutes"] or 0), seconds=int(found["seconds"] or 0))

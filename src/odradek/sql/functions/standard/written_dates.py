@@ -5,6 +5,8 @@ from __future__ import annotations
 import re
 from typing import Final
 
+from odradek.sql.sqlstates import DATETIME_OVERFLOW, DataError
+
 MONTHS: Final = ("January", "February", "March", "April", "May", "June", "July", "August", "September", "October", "November", "December")
 DAYS: Final = ("Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday", "Sunday")
 _MONTH_NUMBERS: Final = {spelling.lower(): number for number, name in enumerate(MONTHS, 1) for spelling in (name, name[:3])}
@@ -34,7 +36,9 @@ def with_iso_date(text: str, date_order: str) -> str:
         if found is not None:
             fields = found.groupdict("")
             if fields["month"].isdigit() and date_order == "YMD":
-                raise ValueError(f'date/time field value out of range: "{text[:100]}". The DateStyle expects the year first')
+                raise DataError(
+                    f'date/time field value out of range: "{text[:100]}". The DateStyle expects the year first', sqlstate=DATETIME_OVERFLOW
+                )
             if fields["month"].isdigit() and date_order == "DMY":
                 fields["day"], fields["month"] = fields["month"], fields["day"]
             month = _MONTH_NUMBERS.get(fields["month"].lower(), fields["month"])

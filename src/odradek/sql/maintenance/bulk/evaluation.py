@@ -16,7 +16,8 @@ import pyarrow as pa
 
 from odradek.sql.adhoc.sources import ColumnBatch
 from odradek.sql.adhoc.text_times import MACRO
-from odradek.sql.duck.jobs import Callback, Job, JobFailed, run_job
+from odradek.sql.duck.failures import JobFailed
+from odradek.sql.duck.jobs import Callback, Job, run_job
 from odradek.sql.errors import SqlError
 from odradek.sql.maintenance.bulk.aggregates import StateQuery, can_group_by, order_text, values_query
 from odradek.sql.maintenance.bulk.spool import Spool, batch_of

@@ -146,7 +146,7 @@ class Accumulators:
         function: Callable[[Row, Sequence[Any], int], Change] = writer.finish(name)
         return function
 
-    def result(self, call: Call, on_error: Callable[[str, None, None], None]) -> Callable[[Sequence[Any]], Any]:
+    def result(self, call: Call, on_error: Callable[[str, BaseException, None], None]) -> Callable[[Sequence[Any]], Any]:
         slot = self.slots[call]
         if call.function == "COUNT":
             return itemgetter(slot)
@@ -171,12 +171,12 @@ class Accumulators:
             if -(2**63) <= (value := state[slot + 1]) < 2**63 or call.function == "PARTIAL_SUM":
                 return value if state[slot] > 0 else None
             message = f"Error computing aggregate SUM({call.arguments[0].name}): {value} is out of range for BIGINT."
-            on_error(f"{message} Cast the argument to DECIMAL(38, 0).", None, None)
+            on_error(f"{message} Cast the argument to DECIMAL(38, 0).", OverflowError(message), None)
             return None
 
         return total
 
-    def _standard_result(self, call: Call, on_error: Callable[[str, None, None], None]) -> Callable[[Sequence[Any]], Any]:
+    def _standard_result(self, call: Call, on_error: Callable[[str, BaseException, None], None]) -> Callable[[Sequence[Any]], Any]:
         slot, width, finish = self.slots[call], len(_slot_types(call)), partial(standard_sums.of_exact_values, call)
         if call.arguments[0].type == DOUBLE:
             finish = partial(standard_sums.of_doubles, call, OF_DOUBLES[call.function][0])
@@ -185,7 +185,7 @@ class Accumulators:
             try:
                 return finish(state[slot : slot + width]) if state[slot] > 0 else None
             except ArithmeticError as error:
-                on_error(f"Error computing aggregate {call.function}({call.arguments[0].name}): {error}", None, None)
+                on_error(f"Error computing aggregate {call.function}({call.arguments[0].name}): {error}", error, None)
                 return None
 
         return result

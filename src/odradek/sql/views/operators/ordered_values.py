@@ -180,7 +180,7 @@ class Collection(OrderedValues):
         try:
             return self._fold(chain.from_iterable(repeat(self.values.arguments(entry), copies) for entry, copies in entries))
         except (ValueError, ArithmeticError) as error:
-            self._problems.on_error(f"Error computing the collection of {self._call.arguments[0].name}: {error}", None, None)
+            self._problems.on_error(f"Error computing the collection of {self._call.arguments[0].name}: {error}", error, None)
             return None
 
 

@@ -13,6 +13,9 @@ from bisect import bisect_left
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Final, final
 
+from odradek.sql.errors import SqlError
+from odradek.sql.released_errors import window_sqlstate
+from odradek.sql.sqlstates import sqlstate_of, tagged, untagged
 from odradek.sql.types.sql_types import Row
 from odradek.sql.views.encoding import END, Change, pack, row_decoder, unpack
 from odradek.sql.views.operators.base import PAGE_ROWS, Operator, Resources, cost_of
@@ -266,7 +269,7 @@ def results_at(results: Sequence[Results], index: int, count: int) -> tuple[list
         try:
             values[number] = result(index)
         except (ValueError, ArithmeticError) as error:
-            problem = str(error)
+            problem = tagged(str(error), sqlstate_of(error))
     return values, problem
 
 
@@ -275,4 +278,5 @@ def report(problems: RowProblems, problem: str, weight: int) -> None:
         problems.count(OVER_LIMIT, weight)
     else:
         problems.weight = weight
-        problems.on_error(problem, None, None)
+        message, sqlstate = untagged(problem)
+        problems.on_error(message, SqlError(message, sqlstate=sqlstate or window_sqlstate(message)), None)

@@ -14,6 +14,7 @@ from itertools import chain
 from typing import Any, NoReturn, TypeAlias, final
 
 from odradek.sql.functions.registry import Functions
+from odradek.sql.sqlstates import INVALID_NTH_VALUE, INVALID_NTILE, DataError
 from odradek.sql.types.sql_types import Row
 from odradek.sql.views.encoding import key_getter, pack, row_decoder
 from odradek.sql.views.operators.accumulators import Accumulators
@@ -257,7 +258,7 @@ class _NthValue(_Picking):
         def result(index: int) -> Any:
             number = rows[index][self.columns[1]] if self.call.function == "NTH_VALUE" else 1
             if self.call.is_standard and number is not None and number < 1:
-                raise ValueError("The argument of NTH_VALUE must be greater than zero.")
+                raise DataError("The argument of NTH_VALUE must be greater than zero.", sqlstate=INVALID_NTH_VALUE)
             for part in frames(index)[::direction] if number is not None and number > 0 else ():
                 ranks = range(bisect_left(candidates, part.start), bisect_left(candidates, part.stop))[::direction]
                 if number <= len(ranks):
@@ -285,7 +286,7 @@ def tile_of(index: int, count: int, tiles: int | None) -> int | None:
     if tiles is None:
         return None
     if tiles < 1:
-        raise ValueError("The argument of NTILE must be greater than zero.")
+        raise DataError("The argument of NTILE must be greater than zero.", sqlstate=INVALID_NTILE)
     size, larger = divmod(count, tiles)
     return 1 + (index // (size + 1) if index < larger * (size + 1) else (index - larger) // size)
 
