@@ -5,6 +5,8 @@ import json
 import pytest
 
 from odradek.changes.source_config import SourceScope
+from odradek.connect.connectors.cdc.gaps import Gap
+from odradek.connect.connectors.mysql_changes.source import MySqlChanges
 from odradek.connect.repair.known_exclusions import KnownExclusions
 from odradek.connect.repair.state import digests, partition_of
 from tests.connect.catalog.test_table_catalog import registry as registry
@@ -13,6 +15,7 @@ from tests.connect.catalog.test_table_catalog import worker as worker
 from tests.connect.connectors.test_cdc_recovery import both, only_mariadb, only_postgres
 from tests.connect.connectors.test_cdc_recovery import server as server
 from tests.connect.connectors.test_cdc_recovery import servers as servers
+from tests.support.polling import wait_until
 
 pytestmark = [pytest.mark.timeout(240)]
 
@@ -126,6 +129,38 @@ def test_a_migration_that_the_binlog_omits_blocks_its_table(shop):
     shop.sql("ALTER TABLE accounts ADD n int", "ALTER TABLE cards ADD n int")
     tables = shop.settled()
     assert (tables["accounts"].status, tables["cards"].status) == ("blocked", "blocked")
+    assert "s3cret" not in published(shop)
+
+
+def once_before(monkeypatch, owner, method, action):
+    original, pending = getattr(owner, method), [action]
+
+    def wrapper(self, *arguments):
+        while pending:
+            pending.pop()()
+        return original(self, *arguments)
+
+    monkeypatch.setattr(owner, method, wrapper)
+
+
+@only_mariadb
+@pytest.mark.parametrize("step", ["_snapshot_batch", "_recover"])
+def test_a_migration_between_a_check_and_the_start_of_the_stream_blocks_its_table(shop, monkeypatch, step):
+    def migrate():
+        shop.sql("ALTER TABLE users RENAME COLUMN hash TO digest")
+        once_before(monkeypatch, MySqlChanges, "_read_binlog", lambda: shop.sql("RENAME TABLE users TO accounts"))
+
+    def lose_position():
+        raise Gap("the test has lost it")
+
+    shop.sql(*USERS)
+    once_before(monkeypatch, MySqlChanges, step, migrate)
+    if step == "_recover":
+        once_before(monkeypatch, MySqlChanges, "_read_binlog", lose_position)
+    shop.start(scope=scope(shop, "users.hash"))
+
+    tables = wait_until(shop.settled, accept=lambda tables: "accounts" in tables)
+    assert "digest" in tables["accounts"].problem
     assert "s3cret" not in published(shop)
 
 

@@ -292,6 +292,10 @@ class ExclusionGuard:
         if identity in self.known and self.known[identity].doubt:
             self.update({identity: replace(self.known[identity], is_explained=True)})
 
+    def forget_logged(self) -> None:
+        """After a gap, the DDL that was read does not explain the tables."""
+        self._logged.clear()
+
     def resolve_doubts(self, *, has_gap: bool = False) -> None:
         """Call it when the stream has passed the last survey, or has skipped a part of the binlog."""
         resolved = {}

@@ -128,6 +128,14 @@ class MySqlCapture(Capture):
         guard.survey(list(versions.values()), uncaptured)
         return {table: guard.check(version).problem for table, version in versions.items()}
 
+    def survey_after_gap(self) -> None:
+        """Let the guard see what the skipped DDL has done, before later DDL seems to explain it."""
+        guard = self.selection.guard
+        if guard.is_enabled:
+            guard.forget_logged()
+            tables = [table for table in self._chunks.tables() if not self.selection.is_signal_table(table)]
+            self._survey(TableTraits(self._server, self.selection, tables))
+
     def _read_bounds(self, shapes: Sequence[Shape]) -> None:
         if self._bounds_connection != self.connection_count:
             self._migrations.bounds.forget()

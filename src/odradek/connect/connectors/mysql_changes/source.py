@@ -153,6 +153,7 @@ class MySqlChanges(CdcSource[MySqlSettings]):
         self.capture = MySqlCapture(self.settings, self._selection, self._server, self._records, self._captured_tables, self._in_thread)
         self.capture.starts_with_snapshot = not self._offset
         self._has_idle_offset = False
+        self._start_position: Position | None = None
         await self._in_thread(self._prepare)
         self._signal_topic = SignalTopic(self.settings, self._offset)
         await self._signal_topic.open()
@@ -162,6 +163,9 @@ class MySqlChanges(CdcSource[MySqlSettings]):
         check_server(self._server, captured)
         if self.settings.signal_table and not any(map(self._selection.is_signal_table, captured)):
             log.warning("the signal table does not exist", extra={"table": self.settings.signal_data_collection})
+        if self._selection.guard.is_enabled and not self._offset:
+            # The guard's first survey comes next, and the stream must have all DDL after it.
+            self._start_position = self._current_position()
 
     async def close(self) -> None:
         """Close the connections."""
@@ -296,6 +300,15 @@ class MySqlChanges(CdcSource[MySqlSettings]):
             self.capture.on_undecodable(table, ConnectError(str(error)))
 
     def _first_position(self) -> Position:
+        """Where a new stream starts. The DDL before that is never read."""
+        position, self._start_position = self._start_position, None
+        if position is None:
+            position = self._current_position()
+            self.capture.survey_after_gap()
+        self._selection.guard.resolve_doubts(has_gap=True)
+        return position
+
+    def _current_position(self) -> Position:
         tables = self._captured_tables() if self._mode in _SNAPSHOT_MODES and not self.is_dry_run else []
         position, is_exact = (self._server.oldest_position(), True) if self._mode == "never" else self._server.current_position(tables)
         if self.is_dry_run or self._mode == "initial_only":
@@ -323,7 +336,6 @@ class MySqlChanges(CdcSource[MySqlSettings]):
         # A repair reads the tables while streaming.
         self._offset = self._first_position().as_offset() if self.settings.topic_repair else {}
         self.capture.news.note_gap()
-        self._selection.guard.resolve_doubts(has_gap=True)
         self._has_idle_offset = self.settings.topic_repair
 
     def _read_binlog(self) -> list[ConnectRecord]:
