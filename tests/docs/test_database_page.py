@@ -179,7 +179,9 @@ def test_command_takes_names_as_they_are_and_fails_for_a_table_that_cannot_be_re
 
 
 def test_console_form_follows_a_database_and_hides_its_password(pipeline):
-    url = new_database(pipeline, "crm", "CREATE TABLE deals (id int PRIMARY KEY, name text); INSERT INTO deals VALUES (1, 'desk')")
+    url = new_database(
+        pipeline, "crm", "CREATE TABLE deals (id int PRIMARY KEY, name text, pin text); INSERT INTO deals VALUES (1, 'desk', 'p1n')"
+    )
     with chromium() as browser, tab(browser, f"{pipeline.url(CONSOLE)}/c/local/") as page:
         page.goto("sources")
         click(page, "Follow a database")
@@ -188,15 +190,16 @@ def test_console_form_follows_a_database_and_hides_its_password(pipeline):
         expect(page.locator("dialog[open] .result")).to_contain_text("public.nothing")
         assert "s3cret" not in page.inner_text("body")
 
-        fill(page, {"Tables": ""})
+        fill(page, {"Tables": "", "Excluded columns": "deals.pin"})
         click(page, "Follow")
-        assert done(page, "Following the database as crm.").startswith(f"odradek follow {url} --name crm")
+        assert done(page, "Following the database as crm.").startswith(f"odradek follow {url} --name crm --exclude-columns deals.pin")
         expect(page.get_by_role("row", name="crm.deals")).to_contain_text("Ready")
         assert "s3cret" not in page.content()
 
         click(page, "crm.deals", "link")
         click(page, "Run")
         expect(page.get_by_role("region", name="Rows")).to_contain_text("desk")
+        assert "p1n" not in page.content()
         check_sink_form(pipeline, page, url)
     pipeline.run("odradek sql -e 'DROP SOURCE crm CASCADE'")
 

@@ -11,6 +11,7 @@ from starlette.responses import Response
 
 from odradek.base.errors import SettingError
 from odradek.changes.database_url import DatabaseUrl, parse_url
+from odradek.changes.source_config import SourceScope
 from odradek.console.errors import Failure
 from odradek.console.http.page import Change, Page, Routes, command_line, option
 from odradek.console.pages.sql import sql_server, unconfigured
@@ -18,7 +19,7 @@ from odradek.console.redaction import hiding
 from odradek.sql.errors import SqlError
 from odradek.sql.syntax.formatting import format_statement
 from odradek.sql.syntax.sink_parser import new_sink
-from odradek.sql.syntax.source_statement import create_source, default_name, describe_source, table_names
+from odradek.sql.syntax.source_statement import column_names, default_name, describe_source, new_source, table_names
 from odradek.sql.types.sql_types import backquoted
 
 routes: Final = Routes()
@@ -103,14 +104,20 @@ def follow(page: Page) -> Change:
     name = page.form.text("name") or default_name(url)
     tables = table_names(page.form.text("tables"))
     topic_prefix = page.form.text("topic_prefix") or None
+    excluded = ",".join(table_names(page.form.text("excluded_columns")))
 
     async def run() -> str:
+        try:
+            statement = new_source(name, url, tables, topic_prefix, SourceScope(excluded_columns=column_names(excluded, url)))
+        except SettingError as error:
+            raise Failure("A name is invalid", str(error)) from None
         with hiding([secret for secret in (url.password, url.key_password) if secret]):
-            await server.call("POST", "ksql", body={"ksql": create_source(name, url, tables, topic_prefix)})
-        return f"Following the database as {name}."
+            (created,) = await server.call("POST", "ksql", body={"ksql": format_statement(statement)})
+        return " ".join([f"Following the database as {name}.", *(warning["message"] for warning in created.get("warnings", ()))])
 
     # The URL's text has no password, for which the command prompts.
     options = [*option("--name", name), *option("--tables", ",".join(tables)), *option("--topic-prefix", topic_prefix)]
+    options += option("--exclude-columns", excluded)
     return Change(
         command=command_line("follow", url, *options, "--server", server.url),
         audit=("EXECUTE", "SQL", f"CreateDatabaseSource {name}"),

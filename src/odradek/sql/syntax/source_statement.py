@@ -11,7 +11,6 @@ from odradek.base.errors import SettingError
 from odradek.changes.database_url import DatabaseUrl
 from odradek.changes.source_config import WHOLE_DATABASE, SourceScope
 from odradek.sql.syntax.expressions import Literal
-from odradek.sql.syntax.formatting import format_statement
 from odradek.sql.syntax.statements import CreateDatabaseSource
 from odradek.sql.types.sql_types import STRING, backquoted
 
@@ -55,11 +54,6 @@ def new_source(
 def with_properties(statement: CreateDatabaseSource, **texts: str | None) -> CreateDatabaseSource:
     added = {name: Literal(text, STRING) for name, text in texts.items() if text is not None}
     return replace(statement, properties={**statement.properties, **added})
-
-
-def create_source(name: str, url: DatabaseUrl, tables: Sequence[str] = (), topic_prefix: str | None = None) -> str:
-    """The text of `new_source`, with the password."""
-    return format_statement(new_source(name, url, tables, topic_prefix))
 
 
 def describe_source(name: str) -> str:
