@@ -126,6 +126,21 @@ def test_wrong_result_is_an_error_or_a_warning_that_ends(server, sql, table):
     sql.execute(f"DROP MATERIALIZED VIEW {name}")
 
 
+def test_wrong_batch_has_its_warning(server, sql, table):
+    """A view with several threads cannot keep a wrong result out of its topic."""
+    name = f"{table.name}_shares"
+    sql.execute("SET 'num.stream.threads' = '2'")
+    sql.execute(f"CREATE MATERIALIZED VIEW {name} AS SELECT id, 100 / n AS share FROM {table.name}")
+    with subscribe(server.url, name, allow_incomplete=True) as subscription:
+        next_batch(subscription)
+        for n in (5, 0, 4, 0, 2, 0):
+            table.commit({1: {"team": "a", "n": n}})
+            while not any(changes(batch := next_batch(subscription))):
+                pass
+            assert batch.warnings or n != 0, batch
+    sql.execute(f"DROP MATERIALIZED VIEW {name}")
+
+
 def test_dropped_view_is_an_error(server, sql, view):
     with subscribe(server.url, view) as subscription:
         next_batch(subscription)

@@ -156,6 +156,9 @@ class Subscriber:
                 with suppress(TimeoutError):
                     async with asyncio.timeout(_CIRCUIT_WAIT_S):
                         await self._engine.queries.catch_up([self._name])
+        if self._settings[ALLOW_INCOMPLETE]:
+            # Warnings are cached for a second, but a wrong batch must not arrive before its own.
+            await self._session.reads.warnings.refresh([self._name], force=True)
         rows = Rows.of((), [])
         rows.is_push = True
         check = self._new_check()
