@@ -7,6 +7,7 @@ import httpx
 import psycopg
 
 from odradek.security.acl import CLUSTER_NAME, ResourceKind
+from odradek.security.authorizer import super_users_of
 from odradek.web.access.settings import AccessSettings
 from tests.access.cluster import acl, login
 from tests.support.polling import TIMEOUT_S, wait_until
@@ -33,9 +34,9 @@ class SqlService:
     def queries(self, user):
         return self.run(user, "SHOW QUERIES")[0]["queries"]
 
-    def postgres(self, user, password=None):
+    def postgres(self, user, password=None, **options):
         port = self.server.postgres_port
-        return psycopg.connect(host="127.0.0.1", port=port, user=user, password=password or login(user)[1], autocommit=True)
+        return psycopg.connect(host="127.0.0.1", port=port, user=user, password=password or login(user)[1], autocommit=True, **options)
 
     def wait_for_acls(self, cluster):
         expected = frozenset(cluster.admin.acls.list())
@@ -67,9 +68,10 @@ def add_service_user(cluster):
 
 
 @contextmanager
-def sql_service(cluster, directory, settings=None, users=None):
+def sql_service(cluster, directory, settings=None, users=None, super_users=None):
     directory.mkdir(exist_ok=True)
-    access = AccessSettings(has_acls=users is None, users=users, audit_file=str(directory / "audit.jsonl"))
+    known = super_users and super_users_of(super_users)
+    access = AccessSettings(has_acls=users is None, users=users, super_users=known, audit_file=str(directory / "audit.jsonl"))
     given = cluster.client("sql") | (settings or {})
     with sql_server(cluster.bootstrap, directory / "state", given, access=access, postgres_port=0) as server:
         service = SqlService(server, directory / "audit.jsonl")

@@ -1,7 +1,7 @@
 """With random ACLs, SQL succeeds exactly where the broker tells a Kafka client of the same user that it may do the equivalent.
 
 The team `zebra` has its name in all its topics, sources, columns, values, types, schemas and errors. No response may contain that name,
-unless the request has it too.
+unless the request has it too, or it is the owner of a shared view in PostgreSQL's catalog.
 """
 
 import json
@@ -138,7 +138,7 @@ POSTGRES = {
     "SELECT * FROM totals WHERE k = 'a'": "READ:totals",
     "SELECT * FROM cards": "NEVER:orders",
     "SELECT table_name, column_name FROM information_schema.columns": "",
-    "SELECT * FROM pg_catalog.pg_matviews": "",
+    "SELECT matviewname, definition FROM pg_catalog.pg_matviews": "",
 }
 
 

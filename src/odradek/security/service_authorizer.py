@@ -5,7 +5,7 @@ The service does not know `allow.everyone.if.no.acl.found`, or the address from 
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from functools import cached_property, lru_cache
 from typing import Final, final
@@ -34,6 +34,26 @@ class ServiceAuthorizer:
         """The kind None is a subject of the schema registry."""
         return (self._cached if len(name) <= CACHED_NAME_LENGTH_MAX else self._decide)(principal, operation, kind, name)
 
+    def allows_from_any_host(self, principal: str, operation: AclOperation, kind: ResourceKind, name: str) -> bool:
+        """Whether the ACLs allow it to a Kafka client at some address. This is for reports, and never for a decision."""
+        hosts = {WILDCARD, *self._hosts_by_grantee.get(principal, ()), *self._hosts_by_grantee.get(EVERYBODY, ())}
+        return any(self._exact.verdict(principal, host, operation, kind, name).is_allowed for host in hosts)
+
+    def entries_on(self, topic: str) -> Iterator[Acl]:
+        """The ACLs of all principals and hosts that apply to a topic."""
+        return self._exact.entries_on(ResourceKind.TOPIC, topic)
+
+    def has_entries(self, topic: str) -> bool:
+        return any(True for _ in self.entries_on(topic))
+
+    def grantees(self, topic: str) -> set[str]:
+        """The principals that have an allow ACL on a topic."""
+        return {acl.principal for acl in self._grants.entries_on(ResourceKind.TOPIC, topic)}
+
+    @property
+    def principals(self) -> set[str]:
+        return {acl.principal for acl in self.acls}
+
     def has_grants(self, principal: str) -> bool:
         return principal in self._grantees or EVERYBODY in self._grantees
 
@@ -59,6 +79,18 @@ class ServiceAuthorizer:
     @cached_property
     def _grants(self) -> Authorizer:
         return Authorizer(acl for acl in self.acls if acl.permission is Permission.ALLOW)
+
+    @cached_property
+    def _exact(self) -> Authorizer:
+        return Authorizer(self.acls)
+
+    @cached_property
+    def _hosts_by_grantee(self) -> dict[str, set[str]]:
+        hosts: dict[str, set[str]] = {}
+        for acl in self.acls:
+            if acl.permission is Permission.ALLOW:
+                hosts.setdefault(acl.principal, set()).add(acl.host)
+        return hosts
 
     def _denies(self, principal: str, operation: AclOperation, topic: str) -> bool:
         verdict = self._authorizer.verdict(principal, WILDCARD, operation, ResourceKind.TOPIC, topic)

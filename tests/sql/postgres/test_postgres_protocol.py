@@ -49,7 +49,7 @@ class EndlessSession:
     settings = SqlSettings({"bootstrap.servers": "127.0.0.1:1"})
     parse = staticmethod(parse_statement)
     types = ()
-    reads = SimpleNamespace(state=SimpleNamespace(catalog=catalog), reusable_plan=lambda *_: None)
+    reads = SimpleNamespace(state=SimpleNamespace(catalog=catalog), reusable_plan=lambda *_: None, functions=lambda _: None)
 
     def __init__(self):
         self.variables, self.properties, self.may_write = {}, {}, []
@@ -58,7 +58,7 @@ class EndlessSession:
 
     def open(self, caller):
         self.may_write.append(caller.meets(Need.WRITE))
-        self.permissions = Permissions(SimpleNamespace(access=None), caller)
+        self.permissions = Permissions(SimpleNamespace(access=Access()), caller)
         return self
 
     def new_transaction(self):

@@ -51,10 +51,13 @@ from odradek.sql.postgres.catalog_parsing import (
     unsupported,
 )
 from odradek.sql.postgres.catalog_relations import Listing, Mentions
+from odradek.sql.postgres.catalog_roles import Roles
 from odradek.sql.postgres.catalog_rows import catalog_rows
 from odradek.sql.postgres.catalog_tables import TABLE_NAMES, VECTOR_COLUMNS, TableSetup, named_row, table_setup
 from odradek.sql.postgres.commands import SetSetting, name_of
 from odradek.sql.postgres.messages import LIMIT_EXCEEDED, PostgresError
+from odradek.sql.postgres.privilege_needs import PrivilegeNeeds
+from odradek.sql.postgres.privilege_rows import privilege_tables
 from odradek.sql.postgres.result_values import DeclaredColumn, DeclaredType
 from odradek.sql.postgres.search_path import SearchPath
 from odradek.sql.postgres.temporary_views import TemporaryView
@@ -74,6 +77,7 @@ RESULT_BYTES_MAX: Final = 32 << 20
 _RELATION_WORD: Final = re.compile(
     r"pg_(class|attribute|tables|(mat)?views|index(es)?|constraint|depend|get_\w+def|my_temp_schema)|information_schema|(to_)?regclass"
     r"|pg_(am|attrdef|collation|description|inherits|opclass|sequences?|get_serial_sequence)|(col|obj)_description"
+    r"|has_(table|column|any_column|sequence)_privilege"
 )
 _ZONED_WORD: Final = re.compile(r"now|(current_|local)(date|time|timestamp)|timestamptz|to_timestamp|zone")
 # SQLAlchemy looks up the items of this result column by number. Other arrays of numbers are text, as `_column_type` explains.
@@ -119,18 +123,28 @@ async def query_catalog(
         wanted = TABLE_NAMES.intersection(map(table_name, tree.find_all(exp.Table)))
         if "pg_sequences" in wanted and ("last_value" in words or tree.is_star):
             warnings.append("The last_value of a sequence is NULL here, because a source does not follow it. Query it in its database.")
+        roles = Roles(identity.user, session.permissions.access.needs_login)
+        needs = PrivilegeNeeds.of(tree, wanted)
+        privileges = await needs.current_privileges(session.permissions, roles, objects)
+        warnings += needs.omissions(privileges)
+        tables: dict[str, TableSetup] = {}
+        if of_privileges := needs.tables(privileges):
+            tables = await loop.run_in_executor(_THREADS, privilege_tables, of_privileges, objects, privileges, identity.database)
         known: dict[str, TableSetup] = cache.get(("tables", needs_relations), objects, dict)
-        tables = {name: known[name] for name in wanted if name in known and name != _SETTINGS_TABLE}
+        tables |= {name: known[name] for name in wanted - tables.keys() if name in known and name != _SETTINGS_TABLE}
         if missing := wanted - tables.keys():
-            tables |= await loop.run_in_executor(_THREADS, _table_setups, objects, identity, settings, missing)
-            known |= tables
+            made = await loop.run_in_executor(_THREADS, _table_setups, objects, roles, identity.database, settings, missing)
+            known |= made
+            tables |= made
         if reads_activity:
-            sessions = list_sessions(session, identity.user, identity.database)
+            sessions = list_sessions(session, roles, identity.database)
             activity = await loop.run_in_executor(_THREADS, activity_rows, sessions)
             tables[ACTIVITY_TABLE] = table_setup(ACTIVITY_TABLE, [named_row(ACTIVITY_TABLE, row) for row in activity])
-        functions = CatalogFunctions(objects, identity, settings)
+        engine_functions = session.reads.functions(session.settings)
+        functions = CatalogFunctions(objects, identity, settings, privileges, engine_functions, only_describes=only_describes)
         principal = session.permissions.caller.principal
         columns, rows = await loop.run_in_executor(_THREADS, _run, tree, tables, functions, principal, is_abandoned.is_set)
+        warnings += privileges.warnings
     except (JobFailed, SqlglotError, RecursionError, ValueError) as error:
         raise unsupported(str(error).partition("\n")[0]) from None
     finally:
@@ -145,9 +159,9 @@ async def query_catalog(
 
 
 def _table_setups(
-    objects: CatalogObjects, identity: Identity, settings: Mapping[str, str], names: Collection[str]
+    objects: CatalogObjects, roles: Roles, database: str, settings: Mapping[str, str], names: Collection[str]
 ) -> dict[str, TableSetup]:
-    tables = catalog_rows(objects, identity.user, identity.database, settings, names)
+    tables = catalog_rows(objects, roles, database, settings, names)
     return {name: table_setup(name, rows) for name, rows in tables.items()}
 
 

@@ -17,7 +17,8 @@ from sqlglot import exp
 
 from odradek.sql.engine.session import EngineSession
 from odradek.sql.postgres.catalog_parsing import function_name, uncast, unsupported
-from odradek.sql.postgres.catalog_tables import DATABASE_OID, OWNER_OID
+from odradek.sql.postgres.catalog_roles import Roles
+from odradek.sql.postgres.catalog_tables import DATABASE_OID
 from odradek.sql.postgres.result_values import postgres_type
 from odradek.sql.results import Answer
 from odradek.sql.server.activity import Client, ClientStatus, Session
@@ -54,11 +55,11 @@ class Signal(NamedTuple):
     is_counted: bool
 
 
-def list_sessions(session: EngineSession, user: str, database: str) -> list[ListedSession]:
+def list_sessions(session: EngineSession, roles: Roles, database: str) -> list[ListedSession]:
     """The sessions that the user may see. Call this on the event loop."""
     queued = {query.session for query in session.activity.queries.values() if query.is_queued}
     return [
-        ListedSession(_row(listed, status, user, database, is_queued=listed in queued), status.text[:_SEARCHED_LENGTH_MAX])
+        ListedSession(_row(listed, status, roles, database, is_queued=listed in queued), status.text[:_SEARCHED_LENGTH_MAX])
         for listed, status in session.activity.visible_sessions(session.permissions.caller)
     ]
 
@@ -68,7 +69,7 @@ def activity_rows(sessions: Sequence[ListedSession]) -> list[Row]:
     return [(*row, None, None, None, without_secrets(text)[:TEXT_LENGTH_MAX], "client backend") for row, text in sessions]
 
 
-def _row(session: Session, status: ClientStatus, user: str, database: str, *, is_queued: bool) -> Row:
+def _row(session: Session, status: ClientStatus, roles: Roles, database: str, *, is_queued: bool) -> Row:
     query_start_us = None if session.statement_started_s is None else session.epoch_us(session.statement_started_s)
     transaction_start_us = status.transaction_start_us
     wait_event: tuple[str | None, str | None] = ("Client", "ClientRead")
@@ -81,7 +82,7 @@ def _row(session: Session, status: ClientStatus, user: str, database: str, *, is
         session.database,
         session.process_id,
         None,
-        OWNER_OID if session.user == user else _other_oid(session.user),
+        None if session.user is None else roles.oid(session.user),
         session.user,
         status.application_name,
         session.client_host,
@@ -94,7 +95,7 @@ def _row(session: Session, status: ClientStatus, user: str, database: str, *, is
 
 
 def _other_oid(name: str | None) -> int | None:
-    """`pg_database` and `pg_roles` list only those of the session that reads them."""
+    """`pg_database` lists only the database of the session that reads it."""
     return None if name is None else _FIRST_OTHER_OID + zlib.crc32(name.encode()) % _FIRST_OTHER_OID
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, Final, final
 
 import pyarrow as pa
@@ -12,11 +13,14 @@ from sqlglot import exp
 
 from odradek.sql.duck.jobs import Callback
 from odradek.sql.duck.storage import rows_of, storage_of
+from odradek.sql.functions.registry import Functions
 from odradek.sql.postgres.catalog_objects import TEMPORARY_SCHEMA_OID, CatalogObjects, Relation, quoted, schema_oid
 from odradek.sql.postgres.catalog_parsing import unsupported
+from odradek.sql.postgres.catalog_privileges import Privileges
 from odradek.sql.postgres.catalog_rows import collation_oid
 from odradek.sql.postgres.catalog_tables import SYSTEM_RELATIONS
 from odradek.sql.postgres.commands import name_of
+from odradek.sql.postgres.privilege_functions import PRIVILEGE_FUNCTIONS, ObjectLookups, PrivilegeFunctions
 from odradek.sql.postgres.settings import SERVER_VERSION
 from odradek.sql.syntax.formatting import string_literal
 from odradek.sql.syntax.tokens import RESERVED, scan
@@ -24,10 +28,6 @@ from odradek.sql.types.sql_types import BIGINT, BOOLEAN, STRING, ArrayType, SqlT
 
 ARGUMENT_LENGTH_MAX: Final = 16 << 10
 
-_ALWAYS_TRUE: Final = (
-    "pg_function_is_visible",
-    *(f"has_{kind}_privilege" for kind in ("table", "schema", "column", "any_column", "database", "tablespace")),
-)
 # These describe objects or properties that do not exist here.
 _ALWAYS_NULL: Final = (
     "pg_get_partkeydef",
@@ -48,7 +48,7 @@ class Identity:
     def function_results(self, schemas: Sequence[str]) -> dict[str, str | int | None]:
         """Return the results of the functions that describe the connection. `schemas` is its search path."""
         return {
-            **dict.fromkeys(("current_user", "session_user", "current_role", "user", "pg_get_userbyid"), self.user),
+            **dict.fromkeys(("current_user", "session_user", "current_role", "user"), self.user),
             **dict.fromkeys(("current_database", "current_catalog"), self.database),
             "current_schema": next(iter(schemas), None),
             "version": f"PostgreSQL {SERVER_VERSION} (Odradek SQL)",
@@ -58,15 +58,26 @@ class Identity:
 
 @final
 class CatalogFunctions:
-    def __init__(self, objects: CatalogObjects, identity: Identity, settings: Mapping[str, str]) -> None:
+    """`functions` are the engine's. With `only_describes`, the arguments are placeholders, for which no privilege is checked."""
+
+    def __init__(
+        self,
+        objects: CatalogObjects,
+        identity: Identity,
+        settings: Mapping[str, str],
+        privileges: Privileges,
+        functions: Functions,
+        *,
+        only_describes: bool,
+    ) -> None:
         self._objects, path = objects, objects.path
         self.callbacks: list[Callback] = []
         self._constants: dict[str, object] = {
-            **dict.fromkeys(_ALWAYS_TRUE, True),
             **dict.fromkeys(_ALWAYS_NULL),
             **identity.function_results(path),
             "pg_blocking_pids": [],
             "pg_encoding_to_char": "UTF8",
+            "pg_function_is_visible": True,
             "pg_get_keywords": sorted(word.lower() for word in RESERVED),
             "pg_is_in_recovery": False,
             "pg_is_other_temp_schema": False,
@@ -84,6 +95,7 @@ class CatalogFunctions:
             "obj_description": (STRING, self._object_comment),
             "col_description": (STRING, self._column_comment),
             "pg_get_expr": (STRING, lambda text, _, is_pretty: objects.pretty_defaults.get(text, text) if is_pretty == "true" else text),
+            "pg_get_userbyid": (STRING, lambda oid: privileges.role_names.get(int(oid), f"unknown (OID={oid})")),
             "pg_get_viewdef": (STRING, self._view_definition),
             "pg_get_indexdef": (STRING, self._index_definition),
             "pg_get_constraintdef": (STRING, self._constraint_definition),
@@ -104,6 +116,16 @@ class CatalogFunctions:
                 lambda text: next((name for name in objects.schemas if schema_oid(name) == self._schema_oid(text)), None),
             ),
         }
+        lookups = ObjectLookups(
+            relation=self._class_oid,
+            schema=self._schema_oid,
+            data_type=self._type_oid,
+            has_function=lambda name: name in self._constants or name in self._computed or functions.kind(name) is not None,
+            has_setting=lambda name: name.lower() in settings,
+        )
+        checks = PrivilegeFunctions(objects, privileges, lookups)
+        for name in PRIVILEGE_FUNCTIONS:
+            self._computed[name] = BOOLEAN, (lambda *_: None) if only_describes else partial(checks.call, name)
 
     def _class_oid(self, text: str) -> int | None:
         name, oids = text.replace('"', "").removeprefix("pg_catalog."), self._objects.class_oids

@@ -95,6 +95,18 @@ class Relation(NamedTuple):
     children: Sequence[int] = ()
     # Other full names that mean it.
     aliases: Sequence[str] = ()
+    # The principal that owns it, if any.
+    owner: str | None = None
+    # The topic that stores it, and whether a record replaces the row with its key.
+    topic: str | None = None
+    is_keyed: bool = False
+    # A query of it needs Read on these topics. If it includes a view without topics, it also needs that view's owner or an administrator.
+    read_topics: Sequence[str] = ()
+    private_to: frozenset[str | None] = frozenset()
+
+    @property
+    def is_temporary(self) -> bool:
+        return self.schema == "pg_temp"
 
     def numbers(self, columns: Iterable[str]) -> list[int]:
         """An expression has an empty name, and the number 0."""
@@ -109,6 +121,8 @@ class SequenceRelation(NamedTuple):
     schema: str
     options: SequenceOptions
     owner: tuple[Relation, int] | None = None
+    # The owner of its source.
+    principal: str | None = None
 
     @property
     def is_identity(self) -> bool:
@@ -159,17 +173,21 @@ def action_name(letter: str) -> str:
 
 @final
 class CatalogObjects:
-    """`path` is the search path. `schemas`, `types` and the `unowned` sequences are those that a source adds."""
+    """`path` is the search path. `schemas`, `types` and the `unowned` sequences are those that a source adds.
+
+    `schemas` has the principal that owns each, if any.
+    """
 
     def __init__(
         self,
         relations: Sequence[Relation],
-        schemas: Iterable[str],
+        schemas: Mapping[str, str | None],
         types: Iterable[DataType],
         unowned: Sequence[SequenceRelation],
         path: Sequence[str],
     ) -> None:
         self.relations, self.path, self._unowned = relations, path, unowned
+        self.schema_owners = {name: owner for name, owner in schemas.items() if name not in _SCHEMA_OIDS}
         self.types = {described.oid: described for described in (*_OWN_TYPES, *types)}
         for element in list(self.types.values()):
             if element.array_oid:
@@ -195,7 +213,7 @@ class CatalogObjects:
     @cached_property
     def sequences(self) -> list[SequenceRelation]:
         owned = [
-            SequenceRelation(relation.sequences[column.name], relation.schema, column.sequence, (relation, number))
+            SequenceRelation(relation.sequences[column.name], relation.schema, column.sequence, (relation, number), relation.owner)
             for relation in self.relations
             for number, column in enumerate(relation.columns, 1)
             if column.sequence is not None and column.name in relation.sequences

@@ -184,6 +184,20 @@ def named_columns(tree: exp.Query) -> set[str] | None:
     return {identifier.name.lower() for identifier in tree.find_all(exp.Identifier)}
 
 
+def selects_all_of(tree: exp.Query, name: str) -> bool:
+    """Whether a query reads all columns of a table, with a star or as a whole row."""
+    for table in tree.find_all(exp.Table):
+        if table_name(table) != name or (select := table.parent_select) is None:
+            continue
+        alias = table.alias_or_name
+        if table.alias_column_names or any(isinstance(item, exp.Star) for item in select.expressions):
+            return True
+        for column in select.find_all(exp.Column):
+            if (column.table, column.name) in ((alias, "*"), ("", alias)):
+                return True
+    return False
+
+
 def json_columns(tree: exp.Query) -> set[str]:
     """The result columns whose type is `json`. DuckDB returns them as text."""
     return {item.alias_or_name for item in tree.selects if _is_json(item)}

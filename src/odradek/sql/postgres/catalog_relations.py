@@ -17,15 +17,18 @@ from odradek.sql.functions.standard.text_forms import is_document
 from odradek.sql.postgres.catalog_cache import CatalogCache, Same
 from odradek.sql.postgres.catalog_objects import CatalogObjects, Index, Key, Oids, Relation, SequenceRelation, schema_oid
 from odradek.sql.postgres.home_source import HomeSource
+from odradek.sql.postgres.relation_access import with_access
 from odradek.sql.postgres.result_values import column_name, postgres_type, type_modifier
 from odradek.sql.postgres.search_path import SearchPath
 from odradek.sql.postgres.source_relations import SchemaNames, SourceRelations, shown_schemas
 from odradek.sql.postgres.temporary_views import TemporaryView
 from odradek.sql.rows.source_rows import query_columns
+from odradek.sql.server.state import State
 from odradek.sql.syntax.queries import AllColumns, Select, SourceRef
 from odradek.sql.syntax.statements import QueryStatement
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import unfolded
+from odradek.web.access.caller import principal_of
 
 T = TypeVar("T")
 
@@ -114,25 +117,30 @@ class Listing:
         listed = {name: relation for name, relation in others.items() if self._is_like_postgres(name) or names.is_asked(relation.schema)}
         listed |= {name: relation for name, relation in {**others, **topics}.items() if self._is_named(relation)}
         listed = {name: relation for name, relation in listed.items() if (relation.schema, relation.name) not in source.full_names}
-        schemas = {*source.schemas, *filter(names.is_asked, released)}
+        schemas = {name: owner for name, owner in released.items() if names.is_asked(name)} | dict.fromkeys(source.schemas, home.owner)
         return await self._objects(listed, schemas, shown_schemas(path, names), source, declared.oids)
 
     def _cached(self, name: str, inputs: object, make: Callable[[], T]) -> T:
         """A query without relations has its own entries, so that it does not displace those of the others."""
         return self._cache.get((name, self._mentions.needs_relations), inputs, make)
 
+    @property
+    def _state(self) -> State:
+        """It includes what the user may not see."""
+        draft = self._session.permissions.draft
+        return self._session.reads.state if draft is None else draft.state
+
     @cached_property
     def _visible(self) -> object:
         """It changes with the part of the SQL catalog that the user sees."""
-        session, draft = self._session, self._session.permissions.draft
-        state = Same(session.reads.state if draft is None else draft.state)
+        session, state = self._session, Same(self._state)
         if not session.permissions.caller.has_acls:
             return state
         catalog = session.catalog
         return state, list(catalog.sources.values()), list(catalog.plain_views), list(catalog.databases)
 
-    def _source_schemas(self) -> set[str]:
-        return self._cached("schemas", self._visible, lambda: source_schemas(self._session.catalog))
+    def _source_schemas(self) -> dict[str, str | None]:
+        return self._cached("schemas", self._visible, lambda: _schema_owners(self._session.catalog, self._state))
 
     def _declared(self) -> _Declared:
         if not self._mentions.needs_relations:
@@ -141,7 +149,8 @@ class Listing:
 
         def describe() -> _Declared:
             oids = Oids()
-            relations = dict(_declared(catalog, dialect, oids))
+            state, access = self._state, self._session.permissions.access
+            relations = {name: with_access(relation, name, state, access) for name, relation in _declared(catalog, dialect, oids)}
             hidden = {source.topic for source in catalog.sources.values() if source.view or source.is_plain_table or source.upstream}
             hidden.update(map(unfolded, relations))
             hidden.update(topic for database in catalog.databases.values() for topic in database.topics)
@@ -182,7 +191,7 @@ class Listing:
     def _topics(self, names: Sequence[str], declared: _Declared) -> dict[str, Relation]:
         catalog = self._session.catalog
         shown = [topic for topic in names if topic not in declared.hidden_topics and catalog.noun(topic.upper()) is None]
-        return {topic: Relation(declared.oids.of(topic), topic, "topic") for topic in shown}
+        return {topic: Relation(declared.oids.of(topic), topic, "topic", topic=topic, read_topics=[topic]) for topic in shown}
 
     def _is_like_postgres(self, name: str) -> bool:
         """Whether a tool such as dbt could have created the relation, and so expects to find it in a listing."""
@@ -197,14 +206,13 @@ class Listing:
         return {relation.schema, relation.name} <= constants or str(relation.oid) in constants
 
     async def _objects(
-        self, own: Mapping[str, Relation], schemas: set[str], path: Sequence[str], source: _Followed, oids: Oids
+        self, own: Mapping[str, Relation], schemas: Mapping[str, str | None], path: Sequence[str], source: _Followed, oids: Oids
     ) -> CatalogObjects:
         relations = list((await self._with_sampled_columns(own, source)).values())
         for name, view in self._temporary.items() if self._mentions.needs_relations else ():
             columns = _described(view.columns, self._session.settings.dialect)
-            relations.append(
-                Relation(oids.of(f"pg_temp {name}"), unfolded(name), "temporary view", "v", columns, view.text, schema="pg_temp")
-            )
+            relation = Relation(oids.of(f"pg_temp {name}"), unfolded(name), "temporary view", "v", columns, view.text, schema="pg_temp")
+            relations.append(relation._replace(owner=principal_of(self._session.permissions.caller.owner)))
 
         def combine() -> CatalogObjects:
             ordered = sorted([*relations, *source.relations], key=lambda relation: relation.name)
@@ -215,7 +223,7 @@ class Listing:
     async def _with_sampled_columns(self, own: Mapping[str, Relation], source: _Followed) -> dict[str, Relation]:
         """Only the topics whose columns a query may read are sampled: those that it requires, or else all."""
         relations, words, required = dict(own), self._mentions.words, self._mentions.required
-        if words.isdisjoint(("pg_attribute", "columns")):
+        if words.isdisjoint(("pg_attribute", "columns", "column_privileges", "role_column_grants")):
             return relations
         wanted = [name for name, relation in own.items() if not required.isdisjoint(_spellings(relation))]
         if not wanted and required.isdisjoint(map(unfolded, self._temporary)) and required.isdisjoint(source.spellings):
@@ -274,10 +282,11 @@ def _declared(catalog: Catalog, dialect: Dialect, oids: Oids) -> Iterator[tuple[
         yield name, relation
 
 
-def source_schemas(catalog: Catalog) -> set[str]:
-    """A database source is a schema, even without tables."""
-    tables = [name for name, source in catalog.sources.items() if source.upstream]
-    return {*map(unfolded, catalog.databases), *(_schema_and_name(name)[0] for name in tables)}
+def _schema_owners(catalog: Catalog, state: State) -> dict[str, str | None]:
+    """The principal that owns each schema of the sources in `catalog`. A database source is a schema, even without tables."""
+    owners = {unfolded(name): state.database_owners.get(name) for name in catalog.databases}
+    owners |= {_schema_and_name(name)[0]: state.source_owners.get(name) for name, source in catalog.sources.items() if source.upstream}
+    return {schema: principal_of(owner) for schema, owner in owners.items()}
 
 
 def _schema_and_name(name: str) -> tuple[str, str]:

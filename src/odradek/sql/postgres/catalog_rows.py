@@ -17,6 +17,7 @@ from odradek.sql.postgres.catalog_objects import (
     named_oid,
     schema_oid,
 )
+from odradek.sql.postgres.catalog_roles import Roles
 from odradek.sql.postgres.catalog_tables import (
     DEFAULT_COLLATION_OID,
     PG_CLASS_OID,
@@ -40,11 +41,11 @@ _MATCH_OPTIONS: Final = {"f": "FULL", "p": "PARTIAL"}
 
 
 def catalog_rows(
-    objects: CatalogObjects, user: str, database: str, settings: Mapping[str, str], wanted: Collection[str]
+    objects: CatalogObjects, roles: Roles, database: str, settings: Mapping[str, str], wanted: Collection[str]
 ) -> dict[str, list[CatalogRow]]:
     """Return the rows of the `wanted` tables."""
     tables: dict[str, list[CatalogRow]] = {table: [] for table in wanted if table in TABLE_NAMES}
-    for table, row in _CatalogRows(objects, user, database, settings).of(tables):
+    for table, row in _CatalogRows(objects, roles, database, settings).of(tables):
         if table in tables:
             tables[table].append(row)
     return tables
@@ -52,8 +53,8 @@ def catalog_rows(
 
 @final
 class _CatalogRows:
-    def __init__(self, objects: CatalogObjects, user: str, database: str, settings: Mapping[str, str]) -> None:
-        self._objects, self._user, self._database, self._settings = objects, user, database, settings
+    def __init__(self, objects: CatalogObjects, roles: Roles, database: str, settings: Mapping[str, str]) -> None:
+        self._objects, self._roles, self._database, self._settings = objects, roles, database, settings
 
     def of(self, tables: Collection[str]) -> _Rows:
         """The rows of these tables, and some others. Each kind of row is made only if it is needed, because a schema can be large."""
@@ -86,11 +87,11 @@ class _CatalogRows:
 
     def _server_rows(self) -> _Rows:
         for name in self._objects.schemas:
-            yield "pg_namespace", {"oid": schema_oid(name), "nspname": name}
-            yield "information_schema.schemata", {"catalog_name": self._database, "schema_name": name, "schema_owner": self._user}
+            owner = self._roles.owner(self._objects.schema_owners.get(name))
+            yield "pg_namespace", {"oid": schema_oid(name), "nspname": name, "nspowner": self._roles.oid(owner)}
+            yield "information_schema.schemata", {"catalog_name": self._database, "schema_name": name, "schema_owner": owner}
         yield "pg_database", {"datname": self._database}
         yield "pg_tablespace", {"oid": TABLESPACE_OID, "spcname": "pg_default"}
-        yield "pg_roles", {"rolname": self._user}
         yield "pg_am", {"oid": _BTREE_OID, "amname": "btree"}
         yield from (("pg_settings", {"name": name, "setting": value}) for name, value in self._settings.items())
         if any(described.is_collatable for described in self._objects.types.values()):
@@ -121,20 +122,22 @@ class _CatalogRows:
     def _relation_rows(self, relation: Relation) -> _Rows:
         oid, schema, name, is_table = relation.oid, relation.schema, relation.name, relation.kind in "rp"
         kinds = [key.described.kind for key in relation.keys]
-        row = _class_row(oid, name, relation.kind, schema) | {"relhasindex": bool(relation.indexes), "relchecks": kinds.count("c")}
+        owner = self._roles.owner(relation.owner)
+        row = _class_row(oid, name, relation.kind, schema, self._roles.oid(owner))
+        row |= {"relhasindex": bool(relation.indexes), "relchecks": kinds.count("c")}
         # psql lists foreign keys only for a table with triggers, which implement them in PostgreSQL.
         row |= {"relhastriggers": "f" in kinds or oid in self._objects.referenced_oids, "relhassubclass": bool(relation.children)}
         yield "pg_class", row
         yield "information_schema.tables", self._table(relation) | {"table_type": "BASE TABLE" if is_table else "VIEW"}
         yield from (("pg_inherits", {"inhrelid": child, "inhparent": oid}) for child in relation.children)
         if is_table:
-            yield "pg_tables", {"schemaname": schema, "tablename": name, "tableowner": self._user, "hasindexes": bool(relation.indexes)}
+            yield "pg_tables", {"schemaname": schema, "tablename": name, "tableowner": owner, "hasindexes": bool(relation.indexes)}
             return
         if relation.kind == "v":
-            yield "pg_views", {"schemaname": schema, "viewname": name, "viewowner": self._user, "definition": relation.definition}
+            yield "pg_views", {"schemaname": schema, "viewname": name, "viewowner": owner, "definition": relation.definition}
             yield "information_schema.views", self._table(relation) | {"view_definition": relation.definition}
         else:
-            yield "pg_matviews", {"schemaname": schema, "matviewname": name, "matviewowner": self._user, "definition": relation.definition}
+            yield "pg_matviews", {"schemaname": schema, "matviewname": name, "matviewowner": owner, "definition": relation.definition}
         # In PostgreSQL, a view depends on other relations through its rewrite rule. dbt reads these rows to predict CASCADE.
         yield "pg_depend", {"objid": oid, "refobjid": oid, "deptype": "i"}
         for parent in relation.parents:
@@ -179,11 +182,12 @@ class _CatalogRows:
     def _sequence_rows(self, sequence: SequenceRelation) -> _Rows:
         oid, schema, options = sequence.oid, sequence.schema, sequence.options
         described = self._objects.types[options.type_oid]
-        yield "pg_class", _class_row(oid, options.name, "S", schema)
+        owner_name = self._roles.owner(sequence.principal)
+        yield "pg_class", _class_row(oid, options.name, "S", schema, self._roles.oid(owner_name))
         bounds = options.minimum, options.maximum
         stored = oid, options.type_oid, options.start, options.increment, options.maximum, options.minimum, options.cache, options.cycles
         yield "pg_sequence", named_row("pg_sequence", stored)
-        listed = schema, options.name, self._user, described.sql_name, options.start, *bounds, options.increment, options.cycles
+        listed = schema, options.name, owner_name, described.sql_name, options.start, *bounds, options.increment, options.cycles
         yield "pg_sequences", named_row("pg_sequences", (*listed, options.cache))
         if not sequence.is_identity:
             row: dict[str, object] = {"sequence_catalog": self._database, "sequence_schema": schema, "sequence_name": options.name}
@@ -197,7 +201,7 @@ class _CatalogRows:
 
     def _index_class_rows(self, relation: Relation) -> _Rows:
         for oid, index in relation.indexes:
-            row = _class_row(oid, index.name, "I" if relation.kind == "p" else "i", relation.schema)
+            row = _class_row(oid, index.name, "I" if relation.kind == "p" else "i", relation.schema, self._roles.owner_oid(relation.owner))
             yield "pg_class", row | {"relam": _method_oid(index.method), "reloptions": list(index.options) or None}
             if index.method != "btree":
                 yield "pg_am", {"oid": _method_oid(index.method), "amname": index.method}
@@ -299,8 +303,8 @@ def _operator_class_oid(method: str, name: str) -> int:
     return named_oid(f"{method} {name}") if name else 0
 
 
-def _class_row(oid: int, name: str, kind: str, schema: str) -> dict[str, object]:
-    return {"oid": oid, "relname": name, "relkind": kind, "relnamespace": schema_oid(schema)}
+def _class_row(oid: int, name: str, kind: str, schema: str, owner_oid: int) -> dict[str, object]:
+    return {"oid": oid, "relname": name, "relkind": kind, "relnamespace": schema_oid(schema), "relowner": owner_oid}
 
 
 def _constraint_row(key: Key, namespace: int) -> dict[str, object]:

@@ -34,6 +34,8 @@ VECTOR_COLUMNS: Final = ("indkey", "indoption", "indclass", "indcollation")
 
 _CONSTRAINT: Final = "constraint_catalog constraint_schema constraint_name"
 _TABLE: Final = "table_catalog table_schema table_name"
+_TABLE_GRANT: Final = f"grantor grantee {_TABLE} privilege_type is_grantable with_hierarchy"
+_COLUMN_GRANT: Final = f"grantor grantee {_TABLE} column_name privilege_type is_grantable"
 # A column is `name` for text that is NULL by default, or `name=default`, whose type follows from the default. `#` is a NULL number,
 # `%` a NULL integer of 32 bits, `@` a NULL time in UTC, `?` a NULL boolean and `[]` a NULL array.
 _FILLED: Final = {
@@ -53,6 +55,11 @@ _FILLED: Final = {
     f"datistemplate=false datallowconn=true datconnlimit=-1 dattablespace={TABLESPACE_OID} daticulocale datacl=[]",
     "pg_roles": f"rolname oid={OWNER_OID} rolsuper=false rolinherit=true rolcreaterole=false rolcreatedb=false rolcanlogin=true "
     "rolreplication=false rolbypassrls=false rolconnlimit=-1 rolvaliduntil",
+    "pg_user": "usename usesysid=# usecreatedb=false usesuper=? userepl=false usebypassrls=false passwd='********' valuntil useconfig=[]",
+    "information_schema.table_privileges": _TABLE_GRANT,
+    "information_schema.role_table_grants": _TABLE_GRANT,
+    "information_schema.column_privileges": _COLUMN_GRANT,
+    "information_schema.role_column_grants": _COLUMN_GRANT,
     "pg_matviews": "schemaname matviewname matviewowner definition tablespace hasindexes=false ispopulated=true",
     "pg_settings": "name setting",
     "pg_stat_activity": "datid=# datname pid=% leader_pid=% usesysid=# usename application_name client_addr client_hostname client_port=% "
@@ -115,7 +122,6 @@ _EMPTY: Final = {
     "pg_policies": "schemaname tablename policyname",
     **dict.fromkeys(("pg_conversion", "pg_default_acl", "pg_event_trigger", "pg_foreign_server", "pg_language"), "oid=#"),
     "information_schema.routine_privileges": "grantor grantee routine_catalog routine_schema routine_name privilege_type",
-    "information_schema.table_privileges": "grantor grantee table_catalog table_schema table_name privilege_type",
 }
 _NULL_TYPES: Final = {"": "TEXT", "#": "BIGINT", "%": "INTEGER", "@": "TIMESTAMP", "?": "BOOLEAN", "[]": "TEXT[]", "#[]": "BIGINT[]"}
 TABLE_NAMES: Final = frozenset([*_FILLED, *_EMPTY])

@@ -31,6 +31,7 @@ _LISTINGS: Final = frozenset(
 _SYSTEM_FUNCTIONS: Final = frozenset(
     ["VERSION", "CURRENT_DATABASE", "CURRENT_SCHEMAS", "CURRENT_SETTING", "TO_REGCLASS", "TO_REGTYPE", "SET_CONFIG"]
 )
+_SYSTEM_FUNCTION_NAME: Final = re.compile(r"pg_(?!typeof$).*|has_\w+_privilege")
 # The tables, functions and types that the catalog has and the standard dialect lacks.
 _CATALOG_ONLY: Final = re.compile(
     r"information_schema|pg_(?!catalog$|backend_pid$)\w+|(to_)?reg(class|type|namespace|proc)|has_\w+_privilege"
@@ -318,7 +319,7 @@ def _reads_catalog(tokens: Sequence[Token]) -> bool:
             return True
         if (name in TABLE_NAMES and before in ("FROM", "JOIN")) or (token.key in SESSION_WORDS and before not in (".", "->", "AS")):
             return True
-        if after == "(" and (token.key in _SYSTEM_FUNCTIONS or (name.startswith("pg_") and name != "pg_typeof")):
+        if after == "(" and (token.key in _SYSTEM_FUNCTIONS or _SYSTEM_FUNCTION_NAME.fullmatch(name)):
             return True
     return False
 

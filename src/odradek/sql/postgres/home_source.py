@@ -18,6 +18,7 @@ from odradek.sql.server.cluster import as_sql_errors
 from odradek.sql.server.settings import OWN_WRITES
 from odradek.sql.server.visibility import reads_all, uses
 from odradek.sql.syntax.queries import Select
+from odradek.web.access.caller import principal_of
 
 
 class _Views(NamedTuple):
@@ -38,6 +39,11 @@ class HomeSource:
     @property
     def database(self) -> DatabaseSource:
         return self._session.reads.state.catalog.databases.get(self._initial.name, self._initial)
+
+    @property
+    def owner(self) -> str | None:
+        """The principal that owns the source, and so everything in it."""
+        return principal_of(self._session.reads.state.database_owners.get(self._initial.name))
 
     @property
     def published(self) -> Catalog:

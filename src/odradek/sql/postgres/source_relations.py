@@ -65,7 +65,7 @@ class SourceRelations:
     """`catalog` is what the user sees."""
 
     def __init__(self, home: HomeSource, catalog: Catalog, names: SchemaNames) -> None:
-        self._database, self._names = home.database, names
+        self._database, self._owner, self._names = home.database, home.owner, names
         # By the name under which each is declared.
         self.tables = {table.name: described for table in catalog.tables_of(home.database.name) if (described := home.described(table))}
         self._views = [view for view in home.published.views.values() if home.sees(view)]
@@ -99,7 +99,7 @@ class SourceRelations:
         found = []
         for sequence in self._sequences:
             oid = oids.of(f"{self._database.name} sequence {sequence.collection}")
-            found.append(SequenceRelation(oid, self._names.of(sequence.schema), sequence.options))
+            found.append(SequenceRelation(oid, self._names.of(sequence.schema), sequence.options, principal=self._owner))
         return found
 
     def _named(self, relation: Relation, described: CatalogTable | CatalogView) -> Relation:
@@ -137,6 +137,10 @@ class SourceRelations:
         )
 
     def _view(self, view: CatalogView, tables: Mapping[str, Relation], oids: Oids) -> Relation:
+        followed = self._database.tables
+        is_shared = view.tables and not view.reads_others and all(collection in followed for collection in view.tables)
+        topics = {followed[collection].topic for collection in view.tables if collection in followed}
+        topics.update(topic for collection in view.tables if collection in tables for topic in tables[collection].read_topics)
         relation = Relation(
             oid=oids.of(f"{self._database.name} view {view.collection}"),
             name=view.name,
@@ -146,6 +150,9 @@ class SourceRelations:
             definition=view.definition or None,
             pretty_definition=view.pretty_definition or None,
             parents=[tables[collection].oid for collection in view.tables if collection in tables],
+            owner=self._owner,
+            read_topics=sorted(topics),
+            private_to=frozenset() if is_shared else frozenset([self._owner]),
         )
         return self._named(relation, view)
 

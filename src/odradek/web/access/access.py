@@ -21,9 +21,16 @@ class Access:
     has_acls = False
     # The service's own Kafka user, if it authenticates with a password.
     principal: str | None = None
+    # The brokers' super users, if the service knows them.
+    super_users: frozenset[str] | None = None
 
     def __init__(self, audit: Audit | None = None) -> None:
         self.audit = audit or Audit(is_enabled=False)
+
+    @property
+    def scram_users(self) -> frozenset[str]:
+        """The principals that have a SCRAM password at the brokers."""
+        return frozenset()
 
     async def authenticate(self, authorization: str, address: str, owner: str | None = None) -> Caller:
         """Return a new `Caller` for an Authorization header. `owner` is the value of OWNER_HEADER. Raises HttpRefusal."""

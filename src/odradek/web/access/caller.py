@@ -95,6 +95,11 @@ class Caller:
     def is_admin(self) -> bool:
         return self.meets(Need.ADMIN)
 
+    @property
+    def is_super_user(self) -> bool:
+        """Whether the brokers exempt this user from their ACLs."""
+        return False
+
     def check_login(self) -> None:
         """Raises HttpRefusal: 401 once the credentials are revoked, and 503 while they cannot be confirmed. Streams call it regularly."""
 

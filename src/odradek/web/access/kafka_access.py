@@ -38,11 +38,15 @@ class KafkaAccess(Access):
         super().__init__(audit)
         self._admin = admin
         self._bootstrap = parse_addresses(client["bootstrap.servers"])
-        self._super_users = super_users
+        self.super_users = super_users
         self._known_owners: set[str] = set()
         self.now_s = now_s
         self.acls = AclCopy(admin, now_s)
         self.logins = KafkaLogins(client, self._addresses, self.acls, super_users, now_s)
+
+    @property
+    def scram_users(self) -> frozenset[str]:
+        return self.acls.scram_users
 
     def _addresses(self) -> list[Address]:
         brokers = filter(None, map(self._admin.broker, self._admin.requester.pool.node_ids))
@@ -58,7 +62,7 @@ class KafkaAccess(Access):
         identity = self._identity(owner)
         if not caller.allows(AclOperation.CREATE_TOKENS, ResourceKind.USER, identity.principal):
             raise HttpRefusal(403, f"Forbidden: {caller.principal} needs CreateTokens on {identity.principal} to act for that user")
-        if self._super_users is None and not login.identity.is_super_user:
+        if self.super_users is None and not login.identity.is_super_user:
             identity = replace(identity, is_super_user=False)
         if owner not in self._known_owners:
             # As at a first login, the user and the ACLs may be newer than the copy.
@@ -81,7 +85,7 @@ class KafkaAccess(Access):
 
     def _identity(self, stored: str) -> Identity:
         identity = Identity.decode(stored)
-        return identity if self._super_users is None else replace(identity, is_super_user=identity.principal in self._super_users)
+        return identity if self.super_users is None else replace(identity, is_super_user=identity.principal in self.super_users)
 
     async def refresh(self) -> None:
         await self.acls.read()
@@ -111,6 +115,10 @@ class _KafkaCaller(Caller):
     @property
     def acls(self) -> ServiceAuthorizer | None:
         return None if self._is_revoked() else self._access.acls.authorizer
+
+    @property
+    def is_super_user(self) -> bool:
+        return self._identity.is_super_user
 
     def _is_revoked(self) -> bool:
         if self._login is not None:
