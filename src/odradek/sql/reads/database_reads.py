@@ -254,6 +254,11 @@ class DatabaseReads:
         source, inputs = self._services.state.catalog.sources.get(name), self.lineage(name).inputs
         return bool(source and source.view and inputs and self._caught_up.get(source.topic) != self.readiness(inputs))
 
+    def is_suspended(self, name: str) -> bool:
+        """Its reads then have that fault, and waiting would not help."""
+        runners = (self._queries.runners.get(deployment.query.id) for deployment in self._queries.upstream([name]))
+        return any(runner is not None and runner.denial is not None for runner in runners)
+
     def lineage(self, name: str) -> _Lineage:
         if self._state is not self._services.state:
             self._state, self._lineages = self._services.state, {}
@@ -335,7 +340,7 @@ class TableWatch:
     def __init__(self, reads: DatabaseReads, names: Sequence[str], inputs: Sequence[_Input], caller: Caller) -> None:
         self._reads, self._names, self._inputs, self._caller = reads, names, inputs, caller
         self._at_start = reads.readiness(self._inputs)
-        self._behind = [name for name in names if reads.is_catching_up(name)]
+        self._behind = [name for name in names if reads.is_catching_up(name) and not reads.is_suspended(name)]
         # By name, the record of each table in the version that is read.
         self._in_version: dict[str, CatalogTable] = {}
 

@@ -223,10 +223,15 @@ class QueryWarnings:
                 for example in self._services.processing_log.examples(query_id):
                     if example.is_failure:
                         faults.append(Finding(example.text, INCOMPLETE if runner.view else example.sqlstate or INCOMPLETE))
-            if faults and not _sees_details(caller, runner.deployment):
-                found.append(Finding(_HIDDEN.format("has errors"), INCOMPLETE))
-            else:
+            if not faults or _sees_details(caller, runner.deployment):
                 found += [fault._replace(text=f"{query_id}: {fault.text}") for fault in faults]
+            elif runner.denial is None:
+                found.append(Finding(_HIDDEN.format("has errors"), INCOMPLETE))
+            elif sees_query(caller, runner.deployment):
+                # It names ACLs that the query needs, and quotes no record.
+                found.append(Finding(f"{query_id}: {runner.denial}", INCOMPLETE))
+            else:
+                found.append(Finding(_HIDDEN.format("is not running"), INCOMPLETE))
         return found
 
     def shown_faults(self, view: str, faults: Sequence[Finding], caller: Caller) -> list[Finding]:

@@ -8,6 +8,7 @@ from typing import Final, NamedTuple
 from odradek.changes.catalog import catalog_topic
 from odradek.security.acl import AclOperation
 from odradek.sql.catalog.catalog import Catalog
+from odradek.sql.catalog.model import CREATE_PLAIN_TABLE
 from odradek.sql.errors import LimitExceeded, SqlError
 from odradek.sql.server.errors import Forbidden, Unavailable
 from odradek.sql.server.permissions import Permissions
@@ -200,12 +201,16 @@ def _check_topic_first(permissions: Permissions, statement: s.Statement, visible
     if not isinstance(statement, s.CreateSource | s.CreateAsSelect | s.CreateView) or statement.name in visible.catalog.sources:
         return
     is_declaration = isinstance(statement, s.CreateSource)
+    setting, name = "ksql.output.topic.name.prefix", statement.name.lower()
+    prefix = permissions.caller.principal.removeprefix("User:") + "-"
+    prefix = prefix if allows(permissions.caller, AclOperation.WRITE, prefix + name) else "PREFIX-"
     if (topic := statement.properties.get("KAFKA_TOPIC")) is not None:
         if not uses(permissions.caller, str(topic.value)):
-            permissions.require(AclOperation.READ if is_declaration else AclOperation.WRITE, str(topic.value))
+            # The server has chosen the topic of a plain table.
+            is_plain_table = statement.text.startswith(CREATE_PLAIN_TABLE)
+            hint = f"To use a topic of yours, run SET {setting} = '{prefix}'; first."
+            needed = AclOperation.READ if is_declaration and not is_plain_table else AclOperation.WRITE
+            permissions.require(needed, str(topic.value), hint if is_plain_table else None)
     elif not is_declaration:
-        setting, name = "ksql.output.topic.name.prefix", statement.name.lower()
-        prefix = permissions.caller.principal.removeprefix("User:") + "-"
-        prefix = prefix if allows(permissions.caller, AclOperation.WRITE, prefix + name) else "PREFIX-"
         hint = f"To use a topic of yours, add WITH (KAFKA_TOPIC='{prefix}{name}') before AS, or run SET '{setting}'='{prefix}'; first."
         permissions.require(AclOperation.WRITE, settings.planning[setting] + statement.name, hint)

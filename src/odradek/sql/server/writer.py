@@ -32,6 +32,7 @@ from odradek.sql.server.change_rules import audit_change, audit_transfer, author
 from odradek.sql.server.cluster import Cluster, as_sql_errors
 from odradek.sql.server.command_log import is_fenced
 from odradek.sql.server.dropped_sinks import delete_connectors
+from odradek.sql.server.earlier_grants import grant_notices
 from odradek.sql.server.errors import Unavailable
 from odradek.sql.server.other_readers import blocking_readers, with_detached
 from odradek.sql.server.ownership import check_owner_acls, check_owners_kept, intended_owner, recorded_owner
@@ -204,11 +205,13 @@ def plan_change(state: State, change: Change, number: int, environment: Environm
             if MOVES_VIEW in outcome.command.facts:
                 version = REPLAN_RECORD_VERSION
             record = msgspec.structs.replace(record, odradek_version=max(version, record.odradek_version), facts=outcome.command.facts)
+            notices = grant_notices(before, outcome, owner, change.permissions)
             if not readers.is_empty:
                 version = max(TRANSFER_RECORD_VERSION, record.odradek_version)
                 record = msgspec.structs.replace(record, odradek_version=version, detached=readers.definitions, suspended=readers.queries)
                 record = msgspec.structs.replace(record, detached_sinks=readers.sinks)
-                outcome = replace(outcome, command=replace(outcome.command, notices=(*outcome.command.notices, _DETACHED_NOTICE)))
+                notices.append(_DETACHED_NOTICE)
+            outcome = replace(outcome, command=replace(outcome.command, notices=(*outcome.command.notices, *notices)))
     # A record that cannot be replayed would stop every server, so it is tried in its serialized form first.
     record = msgspec.json.decode(msgspec.json.encode(record), type=CommandRecord)
     replayed = replay(state, record, environment, settings.topic_prefix)
