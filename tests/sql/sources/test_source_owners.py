@@ -1,5 +1,6 @@
 """A team's source and sinks on a secured platform: who sees them, who may change them, and where their passwords go."""
 
+import json
 import re
 from pathlib import Path
 
@@ -93,14 +94,59 @@ def check_sinks(target):
     wait_until(lambda: run_line(f'odradek sql --context shop -e "{borrowed}"').code == 0)
 
 
+def check_catalog(port):
+    """The reader of one table sees the source's owner, and exports none of its indexes."""
+    sql("shop", "CREATE INDEX by_id ON db.orders (id)")
+    assert "BY_ID" in succeeds("export of-reader --context ads")
+    assert not Path("of-reader/sql/by_id.sql").exists()
+    login = {"user": "ads", "password": "team-password", "sslmode": "require"}
+    for database in ("db", "standard"):
+        with psycopg.connect(host="localhost", port=port, dbname=database, **login) as reader:
+            query = """
+                SELECT pg_get_userbyid(relowner), has_table_privilege(oid, 'SELECT'), has_table_privilege(oid, 'INSERT')
+                FROM pg_class WHERE relname = 'orders'"""
+            assert reader.execute(query).fetchall() == [("shop", True, False)]
+    sql("shop", "DROP INDEX by_id")
+
+
+def check_revocation(url):
+    """The team shop loses its source and its view, which the team ads reads."""
+    succeeds("acl create --context admin --user ads --read shop-total --yes")
+    created = sql("shop", f"CREATE SOURCE db FROM '{url}' WITH (TOPIC_PREFIX = 'shop-db')")
+    assert "already let other users read topics that start with shop-db." in created
+    sql("shop", "CREATE MATERIALIZED VIEW total WITH (KAFKA_TOPIC = 'shop-total') AS SELECT count(*) AS n FROM db.orders")
+    feed = {"connector.class": "sample-source", "kafka.topic": "shop-feed", "iterations": "1"}
+    Path("shop-feed.json").write_text(json.dumps({"name": "shop-feed", "config": feed}))
+    succeeds("connect create shop-feed.json --context shop")
+    sql("ads", "CREATE MATERIALIZED VIEW twice WITH (KAFKA_TOPIC = 'ads-twice', CONSISTENCY = 'EVENTUAL') AS SELECT 2 * n AS n FROM total")
+
+    ran = run_line("odradek user revoke shop --yes -o json")
+    assert [tuple(work.values()) for work in json.loads(ran.out)["stops"]] == [
+        ("source", "DB", "User:shop"),
+        ("materialized view", "TOTAL", "User:shop"),
+        ("materialized view", "TWICE", "User:ads"),
+        ("connector", "shop-feed", "User:shop"),
+    ], ran
+    assert "stops the source DB; its replication slot retains" in ran.err
+
+    listed = wait_until(lambda: sql("admin", "DESCRIBE SOURCE db"), accept=lambda text: "FAILED" in text)
+    assert "bytes of WAL retained" in listed
+    error = rejection("admin", "SET 'ksql.dialect' = 'standard'; SELECT * FROM total")
+    assert ["its owner shop was deleted" in error, "REFRESH" in error] == [True, False], error
+
+
 def test_source_belongs_to_its_team(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
     port, ports = free_port(), {name: free_port() for name in ("registry", "connect", "sql")}
+    postgres_port = free_port()
     urls = "".join(f" --{name} {'http' if name == 'connect' else 'https'}://localhost:{number}" for name, number in ports.items())
     words = [f"--port={port}", *(f"--{name}-port={number}" for name, number in ports.items()), "--set=odradek.audit.file=audit.jsonl"]
     ready = r"(?s:(?=.*serves SQL)(?=.*moves data)).*"
-    with DatabaseServer("postgresql") as server, started(tmp_path, "up", "--secure", "--data=kafka", "--kafka-acls", *words, ready=ready):
+    with (
+        DatabaseServer("postgresql") as server,
+        started(tmp_path, "up", "--secure", "--data=kafka", "--kafka-acls", f"--postgres-port={postgres_port}", *words, ready=ready),
+    ):
         url = f"postgresql://{server.user}:s3cret@127.0.0.1:{server.port}/postgres"
         with psycopg.connect(url) as database:
             database.execute("CREATE TABLE orders (id int PRIMARY KEY); INSERT INTO orders VALUES (4711)")
@@ -122,6 +168,7 @@ def test_source_belongs_to_its_team(tmp_path, monkeypatch):
 
         succeeds("acl create --context admin --user ads --read shop-db.public.orders --yes")
         wait_until(lambda: "4711" in run_line('odradek sql --context ads -e "SELECT * FROM db.orders"').out)
+        check_catalog(postgres_port)
         view = "CREATE MATERIALIZED VIEW ids WITH (KAFKA_TOPIC = 'ads-ids'{}) AS SELECT id FROM db.orders"
         assert "EVENTUAL" in rejection("ads", view.format(""))
         sql("ads", view.format(", CONSISTENCY = 'EVENTUAL'"))
@@ -139,6 +186,7 @@ def test_source_belongs_to_its_team(tmp_path, monkeypatch):
         sql("admin", "ALTER SOURCE db OWNER TO ads")
         assert "shop-db-source" not in succeeds("connect list --context shop") + sql("shop", "SHOW SOURCES")
         sql("ads", "DROP SOURCE db")
+        check_revocation(url)
     audit = Path("audit.jsonl").read_text()
     assert '"SOURCE"' in audit
     assert '"SINK"' in audit

@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import asyncio
 import secrets
+import sys
 from collections.abc import Mapping, Sequence
 from itertools import product
 from typing import Final
@@ -14,6 +15,7 @@ from odradek.cli.common.cluster_command import Report, add_change_arguments, add
 from odradek.cli.output.table import lines_of
 from odradek.cli.problems import CommandFailed
 from odradek.cli.user.arguments import user_name
+from odradek.cli.user.stopped_work import stopped_work
 from odradek.client.admin.admin import Admin
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.core.credential_calls import MECHANISM_BY_NAME
@@ -46,8 +48,11 @@ def run(options: argparse.Namespace) -> int:
         if not (credentials or acls or tokens):
             return Report(failures=[CommandFailed(f"user {name} has no SCRAM credentials, ACLs or delegation tokens")])
         failures = []
+        stopped = await asyncio.to_thread(stopped_work, options, f"User:{name}")
+        for line in stopped.lines:
+            print(line, file=sys.stderr)
         if not options.dry_run:
-            if not is_wanted(options, f"Delete the credentials, ACLs and tokens of {name}? Its connectors and queries will stop."):
+            if not is_wanted(options, f"Delete the credentials, ACLs and tokens of {name}?"):
                 return not_wanted()
             if acls:
                 await admin.acls.delete(grants)
@@ -60,6 +65,7 @@ def run(options: argparse.Namespace) -> int:
                 failures.append(failed(f"cannot end all logins of {name}", error, "run the command again"))
         result = "would be revoked" if options.dry_run else "partly revoked" if failures else "revoked"
         row = dict(zip(COLUMNS, (name, len(credentials), len(acls), len(tokens or ()), result), strict=True))
+        row["stops"] = stopped.rows
         return Report(lines_of(options.output, COLUMNS, [row]), failures, notes=await _notes(admin, name, is_scram=bool(credentials)))
 
     return change(options, effect)

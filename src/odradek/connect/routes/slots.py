@@ -18,6 +18,7 @@ from odradek.connect.routes.route import Endpoint
 from odradek.connect.worker.connectors import Connectors
 from odradek.connect.worker.isolated import isolated
 from odradek.web.access.caller import Need
+from odradek.web.host import caller_of
 from odradek.web.refusal import HttpRefusal
 
 QUERY_S: Final = 5.0
@@ -48,7 +49,9 @@ class SlotRoutes:
         connector = self._connectors.catalog.of(config)
         if connector is None or not hasattr(connector, "slot_status"):
             raise HttpRefusal(400, f"The connector {name} is not a PostgreSQL CDC source, so it has no replication slot")
-        if denial := self._connectors.admission.rights.denial(config):
+        rights = self._connectors.admission.rights
+        # The slot of a revoked owner's source keeps retaining WAL, which an administrator has to see.
+        if denial := rights.unapproved(config) if caller_of(request).is_admin else rights.denial(config):
             return {"problem": f"the connector's owner may not {denial.what}"}
         now_s = time.monotonic()
         self._readings = {known: reading for known, reading in self._readings.items() if reading.expiry_s > now_s}

@@ -25,6 +25,7 @@ from odradek.sql.syntax.queries import SourceRef
 from odradek.sql.syntax.tokens import StatementText
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import INTEGER, STRING
+from odradek.web.access.caller import principal_of
 
 _DIFFERS = "-- This statement no longer gives the existing definition, because its sources have changed. `odradek apply` shows how.\n"
 
@@ -78,10 +79,13 @@ def _foreign_keys(definitions: list[Definition], trial: Trial) -> set[Key]:
     if not caller.has_acls or caller.is_admin:
         return set()
     foreign = {definition.key for definition in definitions if definition.owner not in (None, caller.principal)}
+    # An index belongs to the owner of its view or followed table.
+    owners = trial.state.source_owners
     indexes = {
         definition.key
         for definition in definitions
-        if isinstance(definition.statement, s.CreateIndex) and ("relation", definition.statement.view) in foreign
+        if isinstance(definition.statement, s.CreateIndex)
+        and principal_of(owners[definition.statement.view]) not in (None, caller.principal)
     }
     return foreign | indexes
 
