@@ -1,4 +1,7 @@
-"""dbt-postgres builds the project of docs/dbt.md, then this larger one, also after changes, and runs its tests and documentation."""
+"""dbt-postgres builds the project of docs/dbt.md, then this larger one, also after changes, and runs its tests and documentation.
+
+A team then builds the project on a secured node.
+"""
 
 import json
 import os
@@ -24,8 +27,9 @@ def dbt(*words):
     return {one.node.name: one.message for one in getattr(outcome.result, "results", ()) if one.status in ("error", "fail")}
 
 
-def rows(text):
-    with closing(psycopg2.connect(host="127.0.0.1", user="dbt", dbname="standard")) as connection, connection.cursor() as cursor:
+def rows(text, user="dbt", password=""):
+    connection = psycopg2.connect(host="127.0.0.1", user=user, password=password, dbname="standard")
+    with closing(connection), connection.cursor() as cursor:
         cursor.execute(text)
         return cursor.fetchall()
 
@@ -58,9 +62,34 @@ def run_guide_command(kafka, command, output):
             raise SystemExit(f"FAILED: the guide has an unknown command: {command}")
 
 
+def build_as_team(kafka):
+    """Follow "Run as a team" in the guide, with the ACLs of docs/teams.md."""
+    os.environ["PGPORT"] = kafka.printed_address("PostgreSQL port:")
+    kafka.run("user", "create", "payments", "--password-stdin", stdin="secret")
+    names = ("payments-*", "group:payments-*", "group:connect-payments-*", "transactional-id:payments-*")
+    kafka.run("acl", "create", "--user", "payments", *(word for name in names for word in ("--all", name)), "--yes")
+    kafka.produce("payments-orders", orders(0, 300))
+    os.chdir(shutil.copytree(Path(__file__).parent, kafka.directory / "project"))
+    replace("profiles.yml", 'user: dbt\n      password: ""', "user: payments\n      password: secret")
+    replace("models/schema.yml", "- name: orders\n", "- name: orders\n        identifier: payments-orders\n")
+    Path("models/as_table.sql").write_text("{{ config(materialized='table') }} select * from {{ ref('revenue') }}")
+    os.environ["PGOPTIONS"] = re.search(r"PGOPTIONS='(.*?)'", GUIDE.read_text(encoding="utf-8"))[1]
+
+    for words in (["build"], ["build", "--exclude-resource-type", "test"], ["build", "--full-refresh", "--exclude-resource-type", "test"]):
+        check(f"a team runs dbt {' '.join(words)}", dbt(*words), {})
+    login = {"user": "payments", "password": "secret"}
+    check("its table model has the rows", dict(rows("SELECT shop, cents FROM as_table", **login)), revenue(orders(0, 300)))
+    dbt("docs", "generate")
+    owners = {node["metadata"]["owner"] for node in json.loads(Path("target/catalog.json").read_text())["nodes"].values()}
+    check("its documentation names it as the owner", owners, {"payments"})
+
+
+def replace(file, old, new):
+    Path(file).write_text(Path(file).read_text().replace(old, new))
+
+
 def edit(model, old, new):
-    path = Path("models", f"{model}.sql")
-    path.write_text(path.read_text().replace(old, new))
+    replace(f"models/{model}.sql", old, new)
 
 
 # Odradek must not import dbt's versions of their common libraries.
@@ -104,3 +133,7 @@ with cluster("--sql-port", "0", "--postgres-port", "0") as kafka:
     dbt("run", "-s", "as_incremental")
     errors = dbt("run", "-s", "as_incremental").values()
     check("an incremental model names the alternative", ["view or materialized_view" in error for error in errors], [True])
+    os.chdir(GUIDE.parent)
+
+with cluster("--secure", "--sql-port", "0", "--postgres-port", "0") as kafka:
+    build_as_team(kafka)
