@@ -184,6 +184,26 @@ def test_avro_schema_is_the_one_that_java_writes(registry: ScriptedRegistry) -> 
     )
 
 
+def avro_precisions(registry, part, schemas):
+    """Write a value of each schema with a new converter, as a restarted task would."""
+    for precision in schemas:
+        writer = converter_for(part, {f"{part}.converter": AVRO, f"{part}.converter.schema.registry.url": registry.url}, {})
+        writer.write(
+            "t", {"amount": Decimal("1.25")}, struct_of({"amount": logical.decimal_schema(2, precision=precision)}, name="Row"), []
+        )
+    return [json.loads(version.body["schema"])["fields"][0]["type"]["precision"] for version in registry.versions]
+
+
+@pytest.mark.parametrize(("part", "expected"), [("value", [12, 14, 50]), ("key", [38, 50])])
+def test_new_avro_subject_declares_the_precision_of_its_source(registry, part, expected):
+    assert avro_precisions(registry, part, [12, 14, 50]) == expected
+
+
+@pytest.mark.parametrize("part", ["key", "value"])
+def test_avro_subject_of_an_earlier_release_keeps_its_precision(registry, part):
+    assert avro_precisions(registry, part, [None, 12, 14]) == [64]
+
+
 def test_avro_of_others_is_read_with_enums_and_without_a_schema_when_connect_has_none(registry: ScriptedRegistry) -> None:
     colour = {"type": "enum", "name": "Colour", "symbols": ["RED"]}
     fields = [{"name": "colour", "type": colour}, {"name": "id", "type": {"type": "string", "logicalType": "uuid"}}]

@@ -13,6 +13,7 @@ from odradek.connect.converters.json_payload import PayloadRules, writer_of
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.logical_types import (
     LOGICAL_NAMES,
+    PRECISION,
     SCALE,
     TIME_NAME,
     TIMESTAMP_NAME,
@@ -34,14 +35,28 @@ _TIMES: Final = (TIME_NAME, TIMESTAMP_NAME)
 _MAP_ENTRY: Final = {"connect.internal.type": "MapEntry"}
 
 
-def avro_of(schema: Schema) -> Any:
-    """Return the Avro schema as JSON data."""
-    return avro.schema_of(_type_of(schema))
+def avro_of(schema: Schema, precision_min: int = DEFAULT_PRECISION) -> Any:
+    """Return the Avro schema as JSON data. A decimal has its declared precision, but at least `precision_min`."""
+    return avro.schema_of(_type_of(schema, precision_min))
 
 
-def _type_of(schema: Schema, name: str = DEFAULT_NAME) -> Type:
+def declares_precision(schema: Schema) -> bool:
+    """Whether any decimal in it does."""
+    parts = [field.schema for field in schema.fields] + [part for part in (schema.keys, schema.items) if part is not None]
+    return PRECISION in schema.parameters or any(map(declares_precision, parts))
+
+
+def has_only_wide_decimals(root: Type) -> bool:
+    """Whether a schema has decimals, and none with less than the default precision. Release 0.5 registered no others."""
+    precisions: list[int] = []
+    # This visits each part once, even in a type that contains itself.
+    conversion(root, lambda part: precisions.append(part.precision or DEFAULT_PRECISION) if part.kind == "decimal" else None)
+    return min(precisions, default=0) >= DEFAULT_PRECISION
+
+
+def _type_of(schema: Schema, precision_min: int, name: str = DEFAULT_NAME) -> Type:
     """`name` is used for an unnamed struct."""
-    present = _present_type(schema, schema.name or name)
+    present = _present_type(schema, precision_min, schema.name or name)
     properties = {**present.properties, "connect.default": _json_default(schema)}
     return replace(present, is_nullable=schema.is_optional, properties={key: one for key, one in properties.items() if one is not None})
 
@@ -62,17 +77,20 @@ def _field_default(schema: Schema) -> Any:
     return _json_default(schema)
 
 
-def _present_type(schema: Schema, name: str) -> Type:
+def _present_type(schema: Schema, precision_min: int, name: str) -> Type:
+    def part(inner: Schema, inner_name: str = DEFAULT_NAME) -> Type:
+        return _type_of(inner, precision_min, inner_name)
+
     if schema.type == "struct":
-        fields = [model.Field(one.name, _type_of(one.schema, f"{name}_{one.name}"), _field_default(one.schema)) for one in schema.fields]
+        fields = [model.Field(one.name, part(one.schema, f"{name}_{one.name}"), _field_default(one.schema)) for one in schema.fields]
         own = {"connect.version": schema.version, "connect.doc": schema.doc, "connect.name": schema.name}
         return Type("struct", fields=fields, name=name, properties=own)
     if schema.items is not None:
         if schema.keys is None:
-            return Type("list", parts=(_type_of(schema.items, f"{name}Item"),))
+            return Type("list", parts=(part(schema.items, f"{name}Item"),))
         if schema.keys.type == "string" and not schema.keys.is_optional:
-            return Type("map", parts=(model.STRING, _type_of(schema.items, f"{name}Value")))
-        fields = [model.Field("key", _type_of(schema.keys)), model.Field("value", _type_of(schema.items))]
+            return Type("map", parts=(model.STRING, part(schema.items, f"{name}Value")))
+        fields = [model.Field("key", part(schema.keys)), model.Field("value", part(schema.items))]
         return Type("list", parts=(Type("struct", fields=fields, name=avro.MAP_ENTRY, properties=_MAP_ENTRY),))
     scalar = scalar_type(schema)
     properties = {
@@ -81,7 +99,7 @@ def _present_type(schema: Schema, name: str) -> Type:
         "connect.parameters": None if scalar.scale is None else {SCALE: str(scalar.scale)},
         "connect.name": schema.name,
     }
-    precision = None if scalar.scale is None else max(DEFAULT_PRECISION, scalar.scale, scalar.precision or 0)
+    precision = None if scalar.scale is None else max(precision_min, scalar.scale, scalar.precision or DEFAULT_PRECISION)
     return replace(scalar, precision=precision, properties=properties)
 
 

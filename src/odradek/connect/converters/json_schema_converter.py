@@ -94,7 +94,7 @@ class JsonSchemaConverter(RegistryConverter):
         converter._rules = PayloadRules(None if keeps is None else not keeps)
         return converter
 
-    def _serde(self, schema: Schema) -> Serde:
+    def _serde(self, topic: str, schema: Schema) -> Serde:
         return JsonSchemaSerde(self._registry, json_schema_of(schema), self._settings)
 
     def _schema_of(self, codec: Decoding) -> Schema | None:

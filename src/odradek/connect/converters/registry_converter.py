@@ -52,8 +52,8 @@ class RegistryConverter(ABC):
         self._registry, self._settings = settings
         self._is_key = is_key
         self._reader = RecordReader(self._registry, self._decoder, is_key=is_key, settings=self._settings, only=self.schema_type)
-        self._writers: BoundedCache[Schema, tuple[Serde, Convert]] = BoundedCache(SCHEMAS_MAX)
-        self._last: tuple[Schema, Serde, Convert] | None = None
+        self._writers: BoundedCache[tuple[str, Schema], tuple[Serde, Convert]] = BoundedCache(SCHEMAS_MAX)
+        self._last: tuple[Schema, str, Serde, Convert] | None = None
         self._choice = SchemaChoice(self._registry, self._settings, subject=None, rules=None)
         self._types = RegisteredTypes(self._choice, self._connect_schema, is_key=is_key)
 
@@ -71,8 +71,8 @@ class RegistryConverter(ABC):
         return cls(registry_settings(config), is_key=is_key)
 
     @abstractmethod
-    def _serde(self, schema: Schema) -> Serde:
-        """Create a serde that writes values of `schema`."""
+    def _serde(self, topic: str, schema: Schema) -> Serde:
+        """Return a serde that writes values of `schema` to the topic."""
 
     @abstractmethod
     def _schema_of(self, codec: Decoding) -> Schema | None:
@@ -110,10 +110,10 @@ class RegistryConverter(ABC):
             raise converter_error(error) from error
 
     def _serialize(self, topic: str, headers: list[Header], value: Any, schema: Schema) -> bytes | None:
-        if self._last is None or self._last[0] is not schema:
-            self._last = schema, *self._writers.get(schema, partial(self._writer, schema))
-        _, serde, change = self._last
+        if self._last is None or self._last[0] is not schema or self._last[1] != topic:
+            self._last = schema, topic, *self._writers.get((topic, schema), partial(self._writer, topic, schema))
+        _, _, serde, change = self._last
         return serde.serialize(topic, change(value), is_key=self._is_key, headers=headers)
 
-    def _writer(self, schema: Schema) -> tuple[Serde, Convert]:
-        return self._serde(schema), self._change_for_writing(schema)
+    def _writer(self, topic: str, schema: Schema) -> tuple[Serde, Convert]:
+        return self._serde(topic, schema), self._change_for_writing(schema)
