@@ -17,6 +17,8 @@ class ViewColumn(msgspec.Struct, frozen=True, omit_defaults=True):
     is_hidden: bool = False
     # The text of its `SourceType`, if its values compare or print unlike those of `type`.
     source_type: str = ""
+    # Its name in the key, if that differs from `field`.
+    key_field: str = ""
 
 
 class ViewDescription(msgspec.Struct, frozen=True, omit_defaults=True):

@@ -75,17 +75,18 @@ class Stack:
             cursor = connection.execute(statement)
             return cursor.fetchall() if cursor.description else []
 
-    def record_keys(self, topic):
+    def records(self, topic):
         async def read():
-            partition, keys = TopicPartition(topic, 0), set()
             async with Admin(self.bootstrap) as admin:
-                reader = PartitionReader(admin.requester, WAIT_S)
-                end = (await reader.ends([partition]))[partition]
-                async for batches in reader.read(ReadingPlan({partition: OffsetRange(0, end)})):
-                    keys.update(record.key for record in batches.records())
-            return keys
+                reader, described = PartitionReader(admin.requester, WAIT_S), (await admin.describe_topics([topic])).topics[topic]
+                ends = await reader.ends([TopicPartition(topic, index) for index in described.partitions])
+                plan = ReadingPlan({partition: OffsetRange(0, end) for partition, end in ends.items()})
+                return [record async for batches in reader.read(plan) for record in batches.records()]
 
         return asyncio.run(read())
+
+    def record_keys(self, topic):
+        return {record.key for record in self.records(topic)}
 
     def database(self, kind):
         if kind not in self._servers:

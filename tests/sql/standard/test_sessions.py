@@ -188,7 +188,7 @@ def test_declaring_a_type_that_postgresql_rounds_warns(session):
     notices = []
     session.add_notice_handler(lambda notice: notices.append(notice.message_primary))
     session.execute("CREATE STREAM wide (a TIMESTAMP(0), b REAL, c CHAR(3), d TIME, e UUID) WITH (KAFKA_TOPIC = 'events', FORMAT = 'JSON')")
-    assert [one.split()[2] for one in notices if "not rounded" in one] == ["a", "b", "c", "e"]
+    assert [one.split()[2] for one in notices if "not rounded" in one] == ["a", "c", "e"]
 
 
 def test_debezium_table_warns_of_types_that_change_events_lack(session):

@@ -127,9 +127,7 @@ def test_query_fails_if_it_would_miss_uncommitted_rows(connection):
         connection.execute("ROLLBACK")
 
 
-@pytest.mark.parametrize(
-    "columns", ["a int, k int PRIMARY KEY", "k int PRIMARY KEY", "a int NOT NULL", "a int DEFAULT 1", "a int, UNIQUE (a)"]
-)
+@pytest.mark.parametrize("columns", ["a int, k int PRIMARY KEY", "k int PRIMARY KEY", "a int DEFAULT 1", "a int, UNIQUE (a)"])
 def test_table_that_would_behave_differently_is_rejected(connection, columns):
     assert outcome(connection, f"CREATE TABLE rejected ({columns})") == "0A000"
 
@@ -265,7 +263,7 @@ def test_catalog_query_warns_if_it_computes_values(connection, notices, query, w
 def test_plain_table_warns_of_each_widened_column(connection, notices):
     connection.execute("CREATE TABLE widened (a smallint, b varchar(6), c varchar, d uuid, e real, f int, g timestamp(6))")
     connection.execute("DROP TABLE widened")
-    assert [one.split()[2] for one in notices] == ["a", "b", "d", "e"]
+    assert [one.split()[2] for one in notices] == ["a", "b", "d"]
 
 
 def test_cascade_reports_what_it_drops(connection, notices):
@@ -273,3 +271,38 @@ def test_cascade_reports_what_it_drops(connection, notices):
     connection.execute("CREATE VIEW twig AS SELECT n FROM branch; CREATE VIEW leaf AS SELECT n FROM twig")
     connection.execute("DROP VIEW twig CASCADE; DROP TABLE root CASCADE")
     assert [one for one in notices if "CASCADE" in one] == ["CASCADE dropped the view LEAF.", "CASCADE dropped the view BRANCH."]
+
+
+def test_table_as_spark_writes_it(same):
+    def work(uri):
+        script = (
+            'CREATE TABLE sparked ("id" BIGINT NOT NULL, "ratio" FLOAT4 , "note" TEXT NULL)',
+            "INSERT INTO sparked VALUES (1, 0.5, 'old')",
+            "INSERT INTO sparked VALUES (2, 1, 'a'), (NULL, 1, 'b')",
+            "INSERT INTO sparked (note) VALUES ('c')",
+            "SELECT count(*) FROM sparked",
+            "TRUNCATE TABLE ONLY sparked",
+            "TRUNCATE TABLE ONLY sparked CASCADE",
+            "INSERT INTO sparked VALUES (3, 0.123456789012, NULL)",
+            "SELECT column_name, data_type, is_nullable FROM information_schema.columns WHERE table_name = 'sparked' ORDER BY 1",
+            "SELECT id, ratio, ratio::float8, note FROM sparked",
+        )
+        with psycopg.connect(uri, autocommit=True) as connection:
+            outcomes = [outcome(connection, text) for text in script]
+            with pytest.raises(psycopg.errors.NotNullViolation), connection.cursor().copy("COPY sparked FROM STDIN") as copy:
+                copy.write_row((None, 1, "d"))
+            return outcomes, [column.type_code for column in connection.execute("SELECT * FROM sparked").description]
+
+    same(work)
+
+
+def test_table_sample(connection):
+    connection.execute("CREATE TABLE numbers AS SELECT n, 'x' AS note FROM generate_series(1, 1000) n")
+    query = "SELECT n FROM numbers {} ORDER BY n"
+    first, again, other = (outcome(connection, query.format(f"TABLESAMPLE BERNOULLI (10.0) REPEATABLE ({seed})")) for seed in (-1, -1, 2))
+    assert first == again != other
+    assert 60 < len(first) < 140
+    counts = [len(outcome(connection, query.format(f"AS t TABLESAMPLE SYSTEM ({percent})"))) for percent in (0, 50, 100)]
+    assert counts == [0, pytest.approx(500, abs=150), 1000]
+    with pytest.raises(psycopg.Error, match="between 0 and 100"):
+        connection.execute(query.format("TABLESAMPLE BERNOULLI (101)"))

@@ -95,7 +95,8 @@ class ViewDecoder(Decoder):
         super().__init__(shape.table)
         self._registry, self._description = registry, description
         columns = description.columns
-        self._read_keys = self._reader(description.key_format, [column for column in columns if column.is_key], is_key=True)
+        keys = [replace(column, field=column.key_field or column.field) for column in columns if column.is_key]
+        self._read_keys = self._reader(description.key_format, keys, is_key=True)
         self._read_values = self._reader(description.value_format, [column for column in columns if not column.is_hidden], is_key=False)
 
     def _keys(self, records: Sequence[ConsumerRecord]) -> Sequence[Key]:

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import Final, NamedTuple, final
 
 import pyarrow as pa
+import pyarrow.compute as pc
 
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
 from odradek.client.consumer.partition_reader import ReadBatches
@@ -31,7 +32,8 @@ _RAW_NAMES: Final = {"ROWTIME": "timestamp", "ROWPARTITION": "partition", "ROWOF
 
 def stream_decoding(source: Source, used: Sequence[Column], formats: Formats, on_skip: OnSkip) -> Decoding:
     lookups = SchemaLookups(formats)
-    stream = fingerprint(source.schema, source.key_format, source.value_format, source.window, source.timestamp, formats.truncates)
+    checks = formats.truncates, source.key_format.checks_keys
+    stream = fingerprint(source.schema, source.key_format, source.value_format, source.window, source.timestamp, *checks)
     return Decoding(
         decode=_StreamDecoder(source, used, lookups.formats, on_skip).decode,
         columns=[(stream, column.name) for column in used],
@@ -49,7 +51,7 @@ class _BulkDecoder(NamedTuple):
 
 def _bulk_decoder(source: Source, used: Sequence[Column], formats: Formats) -> _BulkDecoder | None:
     spec, values = source.value_format, source.schema.values
-    if spec.unwrap or not values or source.key_format.uses_registry or source.window or source.timestamp:
+    if spec.unwrap or not values or source.key_format.uses_registry or source.window or source.timestamp or spec.has_standard_encoding:
         return None
     if any(column in source.schema.headers for column in used):
         return None
@@ -62,6 +64,10 @@ def _bulk_decoder(source: Source, used: Sequence[Column], formats: Formats) -> _
         reader = RegisteredColumns(formats, spec, values, source.topic, indexes, is_key=False, on_misfit=lambda _: None, checks_unused=True)
         return _BulkDecoder([values[index].name for index in indexes], reader.decode_regular)
     return None
+
+
+def _may_have_records(keys: pa.Array) -> bool:
+    return any(pc.any(pc.starts_with(keys, start)).as_py() for start in ("{", "\0"))
 
 
 @final
@@ -117,7 +123,8 @@ class _StreamDecoder:
         columns = self._source.schema.keys
         if not columns:
             return {}
-        if self._source.key_format.name == "KAFKA" and columns[0].type == STRING:
+        spec = self._source.key_format
+        if spec.name == "KAFKA" and columns[0].type == STRING and not (spec.checks_keys and _may_have_records(keys)):
             return {columns[0].name: keys.cast(pa.string())}
         read_key = key_reader(self._source, self._formats)
         rows = [read_key(key, ()) for key in byte_strings(keys)]

@@ -16,6 +16,7 @@ from odradek.sql.ddl.command import Command, command_id, id_part
 from odradek.sql.ddl.declarations import check_column_names, declared_source
 from odradek.sql.ddl.dropping import drop, listed_ids
 from odradek.sql.ddl.index_commands import create_index, drop_index
+from odradek.sql.ddl.key_layout import key_notices
 from odradek.sql.ddl.plain_views import create_plain_view
 from odradek.sql.ddl.renaming import rename_view
 from odradek.sql.ddl.repeats import repeated
@@ -151,7 +152,7 @@ def _create(statement: CreateSource, text: str, catalog: Catalog, facts: Facts, 
     clause = WithClause(statement.properties, CREATE_PROPERTIES)
     if skipped := _skipped(statement, catalog):
         return skipped
-    source = with_stored_types(facts.with_time_units(declared_source(statement, clause, text, facts)))
+    source = with_stored_types(facts.with_time_units(declared_source(statement, clause, text, facts, catalog.sources.get(statement.name))))
     topic = topic_to_create(source, clause, facts)
     if source.name in catalog.sources:
         if source.is_view_or_captured:
@@ -164,10 +165,11 @@ def _create(statement: CreateSource, text: str, catalog: Catalog, facts: Facts, 
         query = PersistentQuery(query_id, "SOURCE_TABLE", text, (source.name,), None, plan_source_table(source))
     message = f"{source.kind.capitalize()} created" if query is None else f"Created query with ID {query.id}"
     identifier = command_id(source.kind, source.name, "create")
-    notices = tuple(
+    reals = {column.name for column in source.schema.columns if column.source_type == "real"}
+    notices = key_notices(facts) + tuple(
         f"The column {one.label} has the type {one.type}. Unlike in PostgreSQL, its values are not rounded, padded, limited or normalized."
         for one in statement.columns
-        if one.is_widened
+        if one.is_widened and one.name not in reals
     )
     if source.value_format.is_debezium:
         table = facts.source_table(source.topic)

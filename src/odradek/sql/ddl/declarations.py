@@ -9,9 +9,10 @@ from dataclasses import replace
 from odradek.changes.differences import is_same_key
 from odradek.sql.analysis.names import located
 from odradek.sql.catalog.model import RESERVED_NAMES, Source
+from odradek.sql.ddl.key_layout import key_layout
 from odradek.sql.errors import SqlError
 from odradek.sql.formats.spec import FormatSpec
-from odradek.sql.planner.environment import Facts
+from odradek.sql.planner.environment import HAS_NEW_FORMAT, Facts
 from odradek.sql.planner.keys import check_key_types
 from odradek.sql.planner.properties import WithClause, part_name
 from odradek.sql.syntax.statements import ColumnDefinition, CreateSource
@@ -19,12 +20,14 @@ from odradek.sql.types.schema import Column, Schema
 from odradek.sql.types.sql_types import BYTES, HEADERS_TYPE, StructType, backquoted
 
 
-def declared_source(statement: CreateSource, clause: WithClause, text: str, facts: Facts) -> Source:
-    """Return the source that a statement declares. Columns that it omits are read from the schema registry."""
+def declared_source(statement: CreateSource, clause: WithClause, text: str, facts: Facts, old: Source | None = None) -> Source:
+    """Return the source that a statement declares in place of `old`. Columns that it omits are read from the schema registry."""
     topic, window = clause.text("KAFKA_TOPIC"), clause.window()
     if topic is None:
         raise SqlError('Missing required property "KAFKA_TOPIC" which has no default value.', statement.position)
-    declared = declared_schema(statement.columns, statement.kind)
+    declared = _with_reals(declared_schema(statement.columns, statement.kind), statement, clause, facts)
+    if statement.has_key_constraint or any(column.is_required for column in statement.columns):
+        facts.recorded[HAS_NEW_FORMAT] = True
     value_name = clause.format_name(False) or facts.setting("ksql.persistence.default.format.value")
     if value_name is None:
         raise SqlError(
@@ -40,8 +43,9 @@ def declared_source(statement: CreateSource, clause: WithClause, text: str, fact
             positions = {column.name: position for position, column in enumerate(values)}
         values = declared.values or tuple(one for one in values if all(one.name != key.name.upper() for key in keys))
     else:
-        key_name = clause.format_name(True) or facts.default_key_format()
-        keys, key_format = _part(statement.name, topic, declared.keys, key_name, True, clause, facts)
+        layout = key_layout(topic, declared.keys, value_name.upper(), clause, facts, old)
+        keys, key_format = _part(statement.name, topic, declared.keys, layout.format_name, True, clause, facts)
+        key_format = layout.applied(key_format)
         values, value_format = _part(statement.name, topic, declared.values, value_name.upper(), False, clause, facts)
     is_inferred = (keys, values) != (declared.keys, declared.values)
     schema = Schema((*declared.headers, *keys, *values)) if is_inferred else declared
@@ -87,6 +91,14 @@ def declared_source(statement: CreateSource, clause: WithClause, text: str, fact
     )
 
 
+def _with_reals(declared: Schema, statement: CreateSource, clause: WithClause, facts: Facts) -> Schema:
+    """Such a value is rounded when it is read, like that of a captured table."""
+    reals = {column.name for column in statement.columns if column.is_real and column.constraint is None}
+    if not reals or "ENVELOPE" in clause or not facts.keeps_reals():
+        return declared
+    return Schema(tuple(replace(column, source_type="real") if column.name in reals else column for column in declared.columns))
+
+
 def _part(
     name: str, topic: str, columns: tuple[Column, ...], format_name: str, is_key: bool, clause: WithClause, facts: Facts
 ) -> tuple[tuple[Column, ...], FormatSpec]:
@@ -102,6 +114,8 @@ def _part(
 def _check_change_table(statement: CreateSource, clause: WithClause) -> None:
     if statement.kind != "TABLE" or statement.is_source:
         raise clause.error("ENVELOPE", "ENVELOPE applies only to CREATE TABLE.", "To read the events themselves, query their topic.")
+    if required := [column for column in statement.columns if column.is_required and column.constraint is None]:
+        raise SqlError("NOT NULL cannot be combined with ENVELOPE, because only the database writes the rows.", required[0].position)
     allowed = {"ENVELOPE", "KAFKA_TOPIC", "PARTITIONS", "REPLICAS", "FORMAT", "KEY_FORMAT", "VALUE_FORMAT", "TIMESTAMP", "TIMESTAMP_FORMAT"}
     if others := sorted(statement.properties.keys() - allowed):
         raise clause.error(others[0], f"{others[0]} cannot be combined with ENVELOPE.")
@@ -134,7 +148,9 @@ def _change_part(
 
 
 def declared_schema(definitions: Sequence[ColumnDefinition], kind: str) -> Schema:
-    columns = tuple(replace(_column(definition, kind), label=definition.label) for definition in definitions)
+    columns = tuple(
+        replace(_column(definition, kind), label=definition.label, is_required=definition.is_required) for definition in definitions
+    )
     headers = [column for column in columns if column.part == "headers"]
     for index, column in enumerate(headers):
         for earlier in headers[:index]:

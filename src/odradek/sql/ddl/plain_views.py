@@ -22,6 +22,7 @@ from odradek.sql.types.sql_types import backquoted
 from odradek.sql.views.planning import result_columns
 
 _COLUMNS: Final = "plan/columns"
+_SOURCE_TYPES: Final = "plan/source-types"
 _TEXTS: Final = "plan/literals"
 _BINDS_IDENTITIES: Final = "plan/binds-identities"
 
@@ -36,9 +37,16 @@ def create_plain_view(statement: CreatePlainView, catalog: Catalog, facts: Facts
     if _COLUMNS not in facts.recorded:
         facts.recorded[_BINDS_IDENTITIES] = True
         texts = facts.recorded[_TEXTS] = texts_with_offsets(statement.query, check, facts.dialect)
-        facts.recorded[_COLUMNS] = [[one.name, str(one.type), one.label] for one in check(with_texts(statement.query, texts))]
+        checked = check(with_texts(statement.query, texts))
+        facts.recorded[_COLUMNS] = [[one.name, str(one.type), one.label] for one in checked]
+        if source_types := {column.name: column.source_type for column in checked if column.source_type}:
+            facts.recorded[_SOURCE_TYPES] = source_types
     query = sources.pin(with_texts(statement.query, facts.recorded.get(_TEXTS, {})))
-    columns = tuple(Column(column, parse_type(text), label=label) for column, text, label in facts.recorded[_COLUMNS])
+    source_types = facts.recorded.get(_SOURCE_TYPES, {})
+    columns = tuple(
+        Column(column, parse_type(text), label=label, source_type=source_types.get(column))
+        for column, text, label in facts.recorded[_COLUMNS]
+    )
     follows_names = _BINDS_IDENTITIES not in facts.recorded
     view = PlainView(name, query, columns, tuple(sorted(sources.topics)), facts.dialect, follows_names=follows_names)
     if (old := catalog.plain_views.get(name)) is not None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Final
@@ -14,6 +15,7 @@ from odradek.sql.ddl.view_query import ViewQueryPlan, view_plan_of
 from odradek.sql.dialect import Dialect
 from odradek.sql.errors import SqlError
 from odradek.sql.expressions.coercion import common_type
+from odradek.sql.formats.spec import PRECISIONS, FormatSpec
 from odradek.sql.planner.environment import Environment, TopicHistory
 from odradek.sql.planner.properties import WithClause
 from odradek.sql.syntax.statements import DropSource
@@ -32,6 +34,9 @@ def topic_conflict(old: Source, new: Source, partitions: int, *, follows_input_t
     """
     if new.schema.keys != old.schema.keys and not (follows_input_types and _may_retype_key(old, new, partitions)):
         return f"the key of {old.name} from {_key(old.schema.keys)} to {_key(new.schema.keys)}"
+    old_fields, new_fields = ([column.standard_name for column in source.schema.keys] for source in (old, new))
+    if old.key_format.has_standard_encoding and old_fields != new_fields:
+        return f"the key's fields from ({', '.join(old_fields)}) to ({', '.join(new_fields)})"
     for before in () if follows_input_types else old.visible_columns:
         if (after := new.schema.column(before.name)) is not None and not _is_compatible(before, after, old.value_format.name):
             return f"the type of {before.name} from {before.type} to {after.type}"
@@ -44,7 +49,27 @@ def inherited_sink(old: Source, new: Source, clause: WithClause) -> Source:
     for name, value in (("KEY_FORMAT", key_format), ("VALUE_FORMAT", value_format), ("FORMAT", key_format), ("FORMAT", value_format)):
         if (clause.text(name) or value).upper() != value:
             raise clause.error(name, f"A replacement cannot change {name}, which is '{value}', in the same topic.", _NEW_TOPIC_HINT)
-    return replace(new, topic=old.topic, key_format=old.key_format, value_format=old.value_format)
+    if states_standard_encoding(clause) not in (None, old.value_format.has_standard_encoding):
+        message = f"A replacement cannot change ENCODING, which is '{encoding_name(old)}', in the same topic."
+        raise clause.error("ENCODING", message, _NEW_TOPIC_HINT)
+    key_spec = old.key_format if new.schema.keys == old.schema.keys else _with_precisions(old.key_format, new.key_format)
+    return replace(new, topic=old.topic, key_format=key_spec, value_format=_with_precisions(old.value_format, new.value_format))
+
+
+def _with_precisions(old: FormatSpec, new: FormatSpec) -> FormatSpec:
+    if PRECISIONS not in old.properties:
+        return old
+    return replace(old, properties={**old.properties, PRECISIONS: json.dumps(new.precisions)})
+
+
+def states_standard_encoding(clause: WithClause) -> bool | None:
+    """None if the statement has no ENCODING."""
+    stated = clause.choice("ENCODING", ("STANDARD", "KSQLDB"))
+    return None if stated is None else stated == "STANDARD"
+
+
+def encoding_name(view: Source) -> str:
+    return "STANDARD" if view.value_format.has_standard_encoding else "KSQLDB"
 
 
 def _may_retype_key(old: Source, new: Source, partitions: int) -> bool:

@@ -66,6 +66,9 @@ def fitted_to(sink: Source, result: Project) -> Project:
         raise SqlError(
             f"Incompatible data sink and query result. Data sink ({sink.name}) type is KSTREAM but select query result is KTABLE."
         )
+    if required := [column.standard_name for column in values if column.is_required]:
+        message = f"A persistent query cannot insert into {sink.name}, because it would not enforce NOT NULL on {', '.join(required)}."
+        raise SqlError(message, hint="Declare the stream without NOT NULL.")
     is_compatible = (
         shape.keys == sink.schema.keys
         and len(shape.columns) == len(values)

@@ -23,8 +23,8 @@ from odradek.sql.types.schema import Schema
 from odradek.sql.views.planning import result_columns
 
 _COMMENT: Final = re.compile(re.escape(CREATE_PLAIN_TABLE) + r"(?: /\*[^*]*\*/)? /\* source types ([^*]*) \*/")
-# The source would store any text of these types unchanged.
-_FREE_TEXT: Final = ("text", "nondeterministic text", "citext", "mysql text")
+# The source would store any text of these types unchanged, and a real is rounded when it is read.
+_INSERTABLE: Final = ("text", "nondeterministic text", "citext", "mysql text", "real")
 
 
 def types_comment(query: Query, catalog: Catalog, environment: Environment) -> str:
@@ -62,6 +62,6 @@ def check_insertable(source: Source | None) -> None:
         return
     for column in source.schema.columns:
         source_type, _ = split_database_collation(column.source_type)
-        if source_type is not None and parse_source_type(source_type).name not in _FREE_TEXT:
+        if source_type is not None and parse_source_type(source_type).name not in _INSERTABLE:
             message = f"Rows cannot be added to this table, because its column {column.standard_name} has a type of a source database."
             raise SqlError(message, hint="Cast the column to a standard type, such as text, in CREATE TABLE AS.")

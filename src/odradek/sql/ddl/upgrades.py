@@ -32,6 +32,9 @@ def check_source_upgrade(old: Source, new: Source) -> None:
         problems.append(
             f"{problem('schema', old.schema, new.schema)}. (The following columns are changed, missing or reordered: [{values}])"
         )
+    was_required = {column.name for column in old.schema.values if column.is_required}
+    if required := [column.name for column in new.schema.values if column.is_required and column.name not in was_required]:
+        problems.append(f"The existing rows may have NULL in {', '.join(required)}, so NOT NULL cannot be added")
     if problems:
         raise SqlError("Cannot upgrade data source: " + "\n\tAND ".join(problems))
 

@@ -20,11 +20,13 @@ from odradek.sql.ddl.view_circuits import circuit_database
 from odradek.sql.ddl.view_consistency import with_consistency
 from odradek.sql.ddl.view_inputs import has_other_input_types, has_wider_topic_column, read_steps, retyped_columns
 from odradek.sql.ddl.view_migrations import input_changes, is_outdated
+from odradek.sql.ddl.view_precisions import declared_precisions
 from odradek.sql.ddl.view_query import ViewQueryPlan, view_plan_of
 from odradek.sql.ddl.view_sinks import new_view_sink, placed, replacing_sink, with_topic_of
 from odradek.sql.ddl.view_sources import ViewSources
 from odradek.sql.dialect import Dialect
 from odradek.sql.errors import SqlError
+from odradek.sql.formats.spec import PRECISIONS
 from odradek.sql.planner.environment import FOLLOWS_INPUT_TYPES, VIEW_PLAN, Facts, TopicInfo
 from odradek.sql.planner.properties import VIEW_PROPERTIES, WithClause
 from odradek.sql.planner.queries import plan_source_table
@@ -259,6 +261,7 @@ def _new_plan(statement: CreateView, clause: WithClause, catalog: Catalog, facts
         stored[_BINDS_IDENTITIES] = True
     if source_types := {column.name: column.source_type for column in view.columns if column.source_type}:
         stored["source_types"] = source_types
+    stored[PRECISIONS] = declared_precisions(sources.pin(statement.query) if facts.replanned is None else statement.query, view, catalog)
     return stored
 
 

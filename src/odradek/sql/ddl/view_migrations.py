@@ -19,6 +19,7 @@ from odradek.sql.catalog.catalog import Catalog, PersistentQuery
 from odradek.sql.catalog.model import Source
 from odradek.sql.ddl.source_collations import superseded_collations
 from odradek.sql.ddl.view_circuits import circuit_database, view_database
+from odradek.sql.ddl.view_precisions import outgrown_columns
 from odradek.sql.ddl.view_query import ViewQueryPlan
 from odradek.sql.syntax.queries import BoundColumn, TableBinding
 from odradek.sql.types.schema import Column
@@ -108,6 +109,8 @@ def input_changes(query: PersistentQuery, catalog: Catalog) -> Iterator[InputCha
             yield from _view_changes(planned, current, plan.used_columns(name))
             if plan.database not in (None, view_database(name, catalog)):
                 yield InputChange(Effect.CHANGED, f"{name} no longer reads only the source {plan.database}", is_migration=False)
+    for column in outgrown_columns(plan, catalog):
+        yield InputChange(Effect.WIDENED, f"the column {column.standard_name} needs more digits than its Avro schema declares")
     if plan.database is None and _may_join_circuit(plan, catalog):
         yield InputChange(Effect.WIDENED, "all of its inputs belong to one source now", is_migration=False)
 

@@ -30,6 +30,9 @@ def check_used_columns(catalog: Catalog) -> None:
             kept = new.schema.column(used.name)
             # A reader follows a new type with its own replacement, but does not notice another unit.
             has_other_unit = kept is not None and kept.type == used.type and units_per_ms(kept.type) != units_per_ms(used.type)
+            if kept is not None and new.value_format.has_standard_encoding and kept.standard_name != used.standard_name:
+                # Its records would have another field.
+                kept = None
             if kept is None or (has_other_unit and not plan.follows_input_types):
                 change = "removes it" if kept is None else "changes its unit of time"
                 message = f"The {user} uses the column {used.name} of {new.name}, but the replacement of {new.name} {change}."

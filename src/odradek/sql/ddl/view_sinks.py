@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Sequence
 from dataclasses import replace
 
@@ -9,12 +10,13 @@ from odradek.sql.catalog.catalog import Catalog
 from odradek.sql.catalog.model import PSEUDO_NAMES, Source, ViewInfo
 from odradek.sql.ddl.command import NewTopic
 from odradek.sql.ddl.declarations import check_column_names
-from odradek.sql.ddl.replacing import inherited_sink, topic_conflict
+from odradek.sql.ddl.replacing import inherited_sink, states_standard_encoding, topic_conflict
 from odradek.sql.ddl.view_query import view_plan_of
 from odradek.sql.errors import NeedsOtherStatement, SqlError
 from odradek.sql.formats.codecs import QUOTES_DOCUMENTS
-from odradek.sql.formats.spec import FormatSpec
-from odradek.sql.planner.environment import FOLLOWS_INPUT_TYPES, MOVES_VIEW, Facts
+from odradek.sql.formats.spec import ENCODING, PRECISIONS, FormatSpec
+from odradek.sql.formats.view_encoding import PORTABLE_PRECISION
+from odradek.sql.planner.environment import FOLLOWS_INPUT_TYPES, MOVES_VIEW, VIEW_PLAN, Facts
 from odradek.sql.planner.properties import WithClause, part_name
 from odradek.sql.syntax.formatting import format_query
 from odradek.sql.syntax.statements import CreateView
@@ -25,6 +27,10 @@ from odradek.sql.views.plan import ViewPlan
 
 def new_view_sink(statement: CreateView, view: ViewPlan, clause: WithClause, text: str, facts: Facts, old: Source | None = None) -> Source:
     """`old` has the default formats."""
+    is_standard = states_standard_encoding(clause)
+    if is_standard is None:
+        is_standard = old is not None and old.value_format.has_standard_encoding
+    precisions: dict[str, int] | None = facts.recorded[VIEW_PLAN].get(PRECISIONS)
 
     def spec(columns: Sequence[Column], is_key: bool) -> FormatSpec:
         """These formats keep NULL. A key is always a record, because its only column can be NULL too."""
@@ -32,8 +38,16 @@ def new_view_sink(statement: CreateView, view: ViewPlan, clause: WithClause, tex
         if name is None and old is not None:
             name = (old.key_format if is_key else old.value_format).name
         name = name or "JSON"
-        quoting = {QUOTES_DOCUMENTS: "true"} if name == "JSON" and any(is_standard_only(one.type) for one in columns) else {}
-        found = FormatSpec(name, {**clause.format_properties(name, is_key, statement.name), **quoting})
+        properties = clause.format_properties(name, is_key, statement.name)
+        if name == "JSON" and (is_standard or any(is_standard_only(one.type) for one in columns)):
+            properties[QUOTES_DOCUMENTS] = "true"
+        if is_standard:
+            properties[ENCODING] = "standard"
+        if name == "AVRO" and precisions is not None:
+            # A key contains the id of its schema, so that schema must outlast a migration that raises a precision.
+            least = PORTABLE_PRECISION if is_key else 1
+            properties[PRECISIONS] = json.dumps({column: max(precision, least) for column, precision in precisions.items()})
+        found = FormatSpec(name, properties)
         facts.formats.validate(found, columns, is_key)
         return found
 
@@ -71,7 +85,7 @@ def replacing_sink(
         may_move = any(
             planned.view and name in catalog.sources and catalog.sources[name].topic != planned.topic for name, planned in inputs
         )
-    new, topic, stated = new_view_sink(statement, view, clause, text, facts), facts.topic(old.topic), clause.text("KAFKA_TOPIC")
+    new, topic, stated = new_view_sink(statement, view, clause, text, facts, old), facts.topic(old.topic), clause.text("KAFKA_TOPIC")
     conflict = topic_conflict(old, new, topic.partitions if topic else 1, follows_input_types=FOLLOWS_INPUT_TYPES in facts.recorded)
     if current.topic in view.topics:
         raise SqlError(f"The view {new.name} cannot read its own topic, because it would depend on itself.")
@@ -81,7 +95,6 @@ def replacing_sink(
     if conflict is None and stated in (None, old.topic):
         new = inherited_sink(old, new, clause)
     else:
-        new = new_view_sink(statement, view, clause, text, facts, old)
         new = replace(new, topic=stated or f"{new.topic}_{number}")
         _check_topic_unused(new, view, catalog)
         followers = {new.name, *(query.sink for query in catalog.readers(new.name))}

@@ -10,6 +10,7 @@ from odradek.sql.catalog.model import Source
 from odradek.sql.catalog.plan import Read
 from odradek.sql.catalog.references import spelled_out
 from odradek.sql.ddl.commands import plan_command
+from odradek.sql.ddl.replacing import encoding_name
 from odradek.sql.ddl.view_commands import replanning_reason
 from odradek.sql.ddl.view_sources import ViewSources
 from odradek.sql.dialect import KSQLDB
@@ -28,7 +29,7 @@ _TOPIC_PREFIX: Final = "ksql.output.topic.name.prefix"
 _CREATION_SETTINGS: Final = (SERVICE_ID.name, OFFSET_RESET, _TOPIC_PREFIX, "ksql.persistence.default.")
 # These are compared with the topic, and not with the earlier statement.
 TOPIC_PROPERTIES: Final = ("PARTITIONS", "REPLICAS", "RETENTION_MS")
-_UNCOMPARED_VIEW_PROPERTIES: Final = ("KAFKA_TOPIC", "FORMAT", "KEY_FORMAT", "VALUE_FORMAT", "FORCE")
+_UNCOMPARED_VIEW_PROPERTIES: Final = ("KAFKA_TOPIC", "FORMAT", "KEY_FORMAT", "VALUE_FORMAT", "ENCODING", "FORCE")
 
 
 def difference(wanted: Definition, existing: Definition, trial: Trial) -> str | None:
@@ -39,7 +40,11 @@ def difference(wanted: Definition, existing: Definition, trial: Trial) -> str | 
         return "kind"
     if isinstance(new, s.CreateSource):
         fresh = plan_command(new, "", catalog.without_source(new.name), environment, 0)
-        return "declaration" if fresh.create_topic or fresh.created != replace(catalog.sources[new.name], statement="") else None
+        declared, created = replace(catalog.sources[new.name], statement=""), fresh.created
+        if created is not None and isinstance(old, s.CreateSource) and new.properties == old.properties:
+            # A declaration has followed the keys that its topic had at the time.
+            created = replace(created, key_format=declared.key_format)
+        return "declaration" if fresh.create_topic or created != declared else None
     if isinstance(new, s.CreatePlainView):
         return None if plan_command(replace(new, or_replace=True), "", catalog, environment, 0).warning else "query"
     if isinstance(new, s.CreateIndex):
@@ -79,6 +84,8 @@ def unstated_properties(statement: s.CreateAsSelect | s.CreateView, sink: Source
     topic = given.get("KAFKA_TOPIC", settings.planning[_TOPIC_PREFIX] + statement.name)
     formats = {"KEY_FORMAT": sink.key_format.name, "VALUE_FORMAT": sink.value_format.name} if sink.view else {}
     found = {name: actual for name, actual in formats.items() if given.get("FORMAT", given.get(name, "JSON")).upper() != actual}
+    if sink.view and given.get("ENCODING", "KSQLDB").strip().upper() != encoding_name(sink):
+        found["ENCODING"] = encoding_name(sink)
     return found if topic == sink.topic else found | {"KAFKA_TOPIC": sink.topic}
 
 

@@ -146,4 +146,6 @@ def _spellings(statement: Defining, trial: Trial, settings: SqlSettings) -> Iter
 def _declared(column: Column, kind: str) -> s.ColumnDefinition:
     if column.part == "headers":
         return s.ColumnDefinition(column.name, column.type, "HEADERS", column.header_key)
-    return s.ColumnDefinition(column.name, column.type, None if column.part == "value" else "KEY" if kind == "STREAM" else "PRIMARY KEY")
+    if column.part == "value":
+        return s.ColumnDefinition(column.name, column.type, is_required=column.is_required)
+    return s.ColumnDefinition(column.name, column.type, "KEY" if kind == "STREAM" else "PRIMARY KEY")

@@ -22,6 +22,7 @@ from odradek.sql.errors import FormatError, SqlError
 from odradek.sql.formats.adaptation import EMBEDDED, MICROSECOND_TIMES, adapter
 from odradek.sql.formats.generated_schemas import generated_schema
 from odradek.sql.formats.json_format import bare_json_reader, decode_json, json_reader, json_writer
+from odradek.sql.formats.key_checks import check_json_key, check_raw_key
 from odradek.sql.formats.marked_text import DURATION_TEXT, has_marked_duration
 from odradek.sql.formats.plain_formats import delimited_reader, delimited_writer, kafka_reader, kafka_writer, text_reader, text_writer
 from odradek.sql.formats.registered_formats import RegisteredFormat, subject_of
@@ -30,6 +31,7 @@ from odradek.sql.formats.schema_types import decoder_of, encoder_of
 from odradek.sql.formats.spec import AS_WRITTEN, CONTAINER_TYPES, KAFKA_TYPES, FormatSpec
 from odradek.sql.formats.standard_values import with_leaves
 from odradek.sql.formats.time_counts import with_parts
+from odradek.sql.formats.view_encoding import exact_field, plain_format, record_columns, record_conversion, row_conversion
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import (
     BIGINT,
@@ -91,7 +93,7 @@ class Formats:
     def validate(self, spec: FormatSpec, columns: Sequence[Column], is_key: bool) -> None:
         """Raise `SqlError` if the format cannot represent the columns."""
         try:
-            _check_columns(spec, columns)
+            _check_columns(spec, record_columns(spec, columns))
         except SqlError as error:
             features = "UNWRAP_SINGLES" if spec.unwrap else ""
             raise SqlError(
@@ -126,7 +128,8 @@ class Formats:
     ) -> None:
         """Register the schema of the columns. With `if_absent`, a subject that exists is left alone, as for a declared source."""
         if spec.uses_registry and columns:
-            self._registered(spec, topic, is_key).register(_record_type(spec, columns), dry_run=dry_run, if_absent=if_absent)
+            record_type = _record_type(spec, record_columns(spec, columns))
+            self._registered(spec, topic, is_key).register(record_type, dry_run=dry_run, if_absent=if_absent)
 
     def _has_durations_of_class(self, spec: FormatSpec, types: Sequence[SqlType], topic: str, is_key: bool) -> bool:
         """Other producers and earlier releases write such a duration as pydantic does, with years of 365 days."""
@@ -139,6 +142,10 @@ class Formats:
         fail = partial(_read_error, topic, is_key)
         if not columns:
             return lambda data, headers=(): ()
+        if spec.has_standard_encoding:
+            return self._standard_reader(spec, columns, topic, is_key, used)
+        if spec.checks_keys and is_key:
+            return _checking_keys(self.reader(replace(spec, checks_keys=False), columns, topic, is_key, used), spec, columns[0], fail)
         types = [column.type for column in columns]
         if spec.name in ("JSON", "JSON_SR"):
             quoted = [replace(one, type=with_leaves(one.type, lambda part: STRING if part in (JSON, JSONB) else part)) for one in columns]
@@ -174,6 +181,18 @@ class Formats:
 
         return _guarded(read_row, fail, takes_headers=True)
 
+    def _standard_reader(
+        self, spec: FormatSpec, columns: Sequence[Column], topic: str, is_key: bool, used: Collection[str] | None
+    ) -> Reader:
+        # A name in upper case matches a field in any case.
+        fields = [replace(field, name=field.name.upper()) for field in map(partial(exact_field, spec), columns)]
+        used_fields = {field.name for field, column in zip(fields, columns, strict=True) if used is None or column.name in used}
+        read_fields, to_row = self.reader(plain_format(spec), fields, topic, is_key, used_fields), row_conversion(spec, columns)
+        if to_row is None:
+            return read_fields
+        convert = _guarded(nullable(to_row), partial(_read_error, topic, is_key))
+        return lambda data, headers=(): convert(read_fields(data, headers))
+
     def part_reader(self, spec: FormatSpec, topic: str, is_key: bool) -> Callable[[bytes, Sequence[Header]], Part]:
         """Return the function that decodes a change event or its key, with the type that it was written with."""
         decode = self._registered(spec, topic, is_key).part_decoder() if spec.uses_registry else JsonParts(decode_json).decode
@@ -191,6 +210,12 @@ class Formats:
 
         if not columns:
             return lambda _: None
+        if (plain := plain_format(spec)) != spec:
+            write_fields = self.writer(plain, record_columns(spec, columns), topic, is_key, use_latest)
+            if (to_fields := record_conversion(spec, columns)) is None:
+                return write_fields
+            convert_row = _guarded(to_fields, fail)
+            return lambda row: write_fields(convert_row(row))
         types = [column.type for column in columns]
         stored = [replace(one, type=with_leaves(one.type, partial(_stored_type, spec))) for one in columns]
         if spec.name in ("JSON", "DELIMITED") and stored != list(columns):
@@ -257,6 +282,20 @@ def _guarded(convert: Callable[..., Any], fail: Callable[[Exception], Exception]
             raise fail(error) from error
 
     return guarded
+
+
+def _checking_keys(read: Reader, spec: FormatSpec, column: Column, fail: Callable[[Exception], Exception]) -> Reader:
+    def read_checked(data: bytes, headers: Sequence[Header] = ()) -> Row | None:
+        try:
+            if spec.name == "KAFKA":
+                check_raw_key(data, column.name)
+            elif spec.name in ("JSON", "JSON_SR"):
+                check_json_key(payload_of(data, headers, True) if spec.uses_registry else data)
+        except (ValueError, SerdeError) as error:
+            raise fail(error) from None
+        return read(data, headers)
+
+    return read_checked
 
 
 def _after_schema_id(read: Reader, is_key: bool, fail: Callable[[Exception], Exception]) -> Reader:

@@ -34,6 +34,10 @@ AS_WRITTEN: Final = 0
 DESCRIBED: Final = "described"
 # Another one. It is a JSON object with the text of each column's `MissingValue`.
 MISSING_VALUES: Final = "missingValues"
+# Properties of a view's formats; see `view_encoding`. The first marks the standard encoding, which the keys of a table can have too.
+ENCODING: Final = "encoding"
+# A JSON object with the precision of the Avro decimals in each column. A view of release 0.5 lacks it, and keeps its internal precisions.
+PRECISIONS: Final = "precisions"
 _NAMED_DELIMITERS: Final = {"TAB": "\t", "SPACE": " "}
 KAFKA_TYPES: Final = ("INTEGER", "BIGINT", "DOUBLE", "STRING", "BYTES")
 CONTAINER_TYPES: Final = ("ARRAY", "MAP", "STRUCT")
@@ -50,6 +54,8 @@ class FormatSpec:
     reader_id: int | None = field(default=None, compare=False)
     # Whether the records are Debezium's change events, which `ChangeRows` reads.
     is_debezium: bool = False
+    # Whether a text key is an error if it is a record; see `key_checks`.
+    checks_keys: bool = field(default=False, compare=False, repr=False)
 
     @property
     def uses_registry(self) -> bool:
@@ -67,6 +73,15 @@ class FormatSpec:
     def missing_values(self) -> Mapping[str, str]:
         texts: dict[str, str] = json.loads(self.properties.get(MISSING_VALUES, "{}"))
         return texts
+
+    @property
+    def has_standard_encoding(self) -> bool:
+        return ENCODING in self.properties
+
+    @property
+    def precisions(self) -> Mapping[str, int]:
+        by_column: dict[str, int] = json.loads(self.properties[PRECISIONS]) if PRECISIONS in self.properties else {}
+        return by_column
 
     def supports_wrapping(self, wrap: bool) -> bool:
         return wrap in _WRAPPING[self.name]

@@ -27,6 +27,8 @@ VIEW_PLAN: Final = "plan/view"
 FOLLOWS_INPUT_TYPES: Final = "plan/follows-input-types"
 # Set for a replacement that moves its view to another topic.
 MOVES_VIEW: Final = "plan/moves-view"
+# Set for a declaration that a server of an earlier release could not parse, or would read differently.
+HAS_NEW_FORMAT: Final = "plan/has-new-format"
 
 Offsets: TypeAlias = Mapping[TopicPartition, Sequence[int]]
 
@@ -79,6 +81,8 @@ class Environment:
     infer_stream_with: Callable[[str, Offsets], Source | None] = lambda name, offsets: None
     # Whether a view without a stored plan may have state from a release that stored none.
     has_views_without_plans: bool = False
+    # Returns the keys of a topic's last records, or none if the user may not read them.
+    newest_keys: Callable[[str], Sequence[bytes]] = lambda name: ()
 
 
 def is_true(value: object) -> bool:
@@ -101,6 +105,7 @@ class Facts:
         self.dialect = Dialect.of(env.settings)
         # The records are not recorded, so only a plan that is stored may depend on them.
         self.newest_records = env.newest_records
+        self.newest_keys = env.newest_keys
         self.view_health = cache(env.view_health)
         self.replanned = env.replanned
         self.is_replay = recorded is not None
@@ -152,6 +157,10 @@ class Facts:
         found: dict[str, str] = self.recorded.get(question, {})
         return found
 
+    def keeps_reals(self) -> bool:
+        """False for a table whose `real` columns an earlier release has declared as doubles. Call this only if it has one."""
+        return bool(self._answer("reals", lambda: not self.is_replay))
+
     def keeps_source_order(self) -> bool:
         """False for a table that an earlier release has declared with its key first. Call this only where the two orders differ."""
         return bool(self._answer("source-order", lambda: not self.is_replay))
@@ -199,7 +208,7 @@ class Facts:
             return {
                 "topic": source.topic,
                 "columns": columns,
-                "formats": [asdict(source.key_format), asdict(source.value_format)],
+                "formats": [_format_fields(source.key_format), _format_fields(source.value_format)],
             } | _labels(source.schema.columns)
 
         if (found := self._answer(f"stream/{name}", read)) is None:
@@ -225,6 +234,11 @@ class Facts:
             types = {path: Primitive("BIGINT", units_per_ms=count) for path, count in self.recorded.get(question, {}).items()}
             columns |= {column.name: column for column in retyped(spec, own, types)}
         return replace(source, schema=Schema(tuple(columns.values())))
+
+
+def _format_fields(spec: FormatSpec) -> dict[str, Any]:
+    """An inferred stream never checks its keys, and an earlier release does not know that field."""
+    return {name: value for name, value in asdict(spec).items() if name != "checks_keys"}
 
 
 def _labels(columns: Collection[Column]) -> dict[str, Any]:

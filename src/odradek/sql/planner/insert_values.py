@@ -29,7 +29,7 @@ _TIME_FORMATS: Final[dict[SqlType, str]] = {
 
 
 class NullKey(SqlError):
-    """A row has no value for its table's primary key."""
+    """A row has no value for its table's primary key, or for a column that is NOT NULL."""
 
 
 class InsertRecord(NamedTuple):
@@ -146,10 +146,14 @@ def row_encoder(source: Source, env: Environment) -> Callable[[Mapping[str, Any]
     keys, values, topic = source.schema.keys, source.schema.values, source.topic
     write_key = env.formats.writer(source.key_format, keys, topic, True, use_latest=True) if keys else None
     write_value = env.formats.writer(source.value_format, values, topic, False, use_latest=True)
+    required = [column for column in source.schema.columns if column.is_required]
 
     def encode(row: Mapping[str, Any]) -> InsertRecord:
         if source.kind == "TABLE" and (missing := [key.name for key in keys if key.name not in row]):
             raise SqlError(f"Value for primary key column(s) {', '.join(missing)} is required for tables")
+        for column in required:
+            if row.get(column.name) is None:
+                raise NullKey(f'The column "{column.standard_name}" is NOT NULL, but the row has no value for it.')
         timestamp = row.get(ROWTIME.name)
         if timestamp is not None and timestamp < 0:
             raise SqlError(f"Invalid timestamp: {timestamp}. Timestamp should always be non-negative or null.")

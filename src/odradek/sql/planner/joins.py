@@ -227,7 +227,8 @@ class JoinPlanner:
     def _foreign_key_join(self, join: JoinCondition, name: str) -> Step:
         left, right = join.left.step, join.right.step
         key = right.shape.keys[0]
-        if right.shape.key_format.uses_registry:
+        is_wrapped = right.shape.key_format.name == "JSON" and not right.shape.key_format.unwrap
+        if right.shape.key_format.uses_registry or is_wrapped:
             key_format = internal_key_format(right.shape.key_format, [key], self._facts)
             right = self._keyed(right, join.right_expression, True, True, key.type, key_format, f"{name}RightSourceKeyed")
         shape = replace(left.shape, columns=left.shape.columns + right.shape.columns)

@@ -123,7 +123,7 @@ class Backend:
         # The source that the connection's database names.
         self._home: HomeSource | None = None
         self._source_views: SourceViews | None = None
-        self._declared_types: DeclaredTypes | None = None
+        self._declared_types = DeclaredTypes(session)
         session.now_us = self.transactions.start_us
 
     async def apply_startup(self, parameters: dict[str, str]) -> None:
@@ -174,8 +174,6 @@ class Backend:
 
     def result_columns(self, query: Query, columns: Sequence[Column]) -> tuple[Column, ...]:
         """The columns of a query as the client sees them."""
-        if self._declared_types is None or not self.settings.dialect.is_standard:
-            return tuple(columns)
         return self._declared_types.applied(query, columns)
 
     def repeatable_query(self, text: str, values: Sequence[Expression], oids: Sequence[int]) -> Query | None:
@@ -575,10 +573,8 @@ class Backend:
             yield statement if self._names_version() == names_version else await parse()
 
     def _names_version(self) -> object:
-        """It changes with the relations that a name can mean."""
-        state = self._session.reads.state
-        # Equal ids spare the comparison of two catalogs, and the state keeps its id from being used again.
-        return id(state), state, None if self._home is None else self._home.version
+        """It changes with the relations that a name can mean, and with their types."""
+        return self._declared_types.version
 
     def _searched_sources(self, statement: statements.Statement) -> list[DatabaseSource]:
         if not isinstance(statement, _WITH_OWN_WRITES) or not any(isinstance(node, SourceRef) for node in nodes_of(statement.query)):
@@ -635,7 +631,7 @@ class Backend:
             async with self.transactions.rows.reading(is_repeatable=is_repeatable):
                 if isinstance(result := await self._with_source_views(statement, self._session.execute), Rows):
                     on_failure.push_async_callback(result.close)
-            if self._home is not None and isinstance(result, Rows) and isinstance(statement, statements.QueryStatement):
+            if isinstance(result, Rows) and isinstance(statement, statements.QueryStatement):
                 result.columns = self.result_columns(statement.query, result.columns)
             on_failure.pop_all()
         return result if isinstance(statement, _WITH_ROWS) or isinstance(result, Rows) else replace(result, columns=(), rows=[])

@@ -14,20 +14,16 @@ from typing import Final, NamedTuple, final
 from odradek.changes.catalog import CatalogIndex, IndexColumn
 from odradek.changes.structure import ColumnStructure, Constraint, ConstraintKind, DataType, SequenceOptions
 from odradek.sql.postgres.catalog_tables import SYSTEM_RELATIONS
-from odradek.sql.postgres.result_values import SCALAR_TYPES, UUID, PostgresType
+from odradek.sql.postgres.column_facts import declaration
+from odradek.sql.postgres.result_values import BUILT_IN_TYPES
 
 TEMPORARY_SCHEMA_OID: Final = 13_001
 _SCHEMA_OIDS: Final = {"pg_catalog": 11, "public": 2200, "information_schema": 13_000, "pg_temp": TEMPORARY_SCHEMA_OID}
 _FIRST_RELATION_OID: Final = 16_384
 # Relations have lower OIDs.
 _FIRST_NAMED_OID: Final = 3 << 29
-# No column of this server has these types, but ADBC looks them up before it writes such values.
-_NARROW_TYPES: Final = (PostgresType("int2", "smallint", 21, 1005, 2, "N"), PostgresType("float4", "real", 700, 1021, 4, "N"))
 _OWN_TYPES: Final = (
-    *(
-        DataType(own.oid, "pg_catalog", own.name, own.sql_name, own.category, own.size, array_oid=own.array_oid)
-        for own in (*dict.fromkeys(SCALAR_TYPES.values()), *_NARROW_TYPES, UUID)
-    ),
+    *BUILT_IN_TYPES,
     # The JDBC driver reads the maximum length of a name from this type.
     DataType(19, "pg_catalog", "name", "name", "S", 256),
     # asyncpg looks this up when it reads `pg_index`.
@@ -95,6 +91,8 @@ class Relation(NamedTuple):
     children: Sequence[int] = ()
     # Other full names that mean it.
     aliases: Sequence[str] = ()
+    # The types of a view's columns. The user may not see the tables that have them too.
+    types: Sequence[DataType] = ()
     # The principal that owns it, if any.
     owner: str | None = None
     # The topic that stores it, and whether a record replaces the row with its key.
@@ -188,7 +186,8 @@ class CatalogObjects:
     ) -> None:
         self.relations, self.path, self._unowned = relations, path, unowned
         self.schema_owners = {name: owner for name, owner in schemas.items() if name not in _SCHEMA_OIDS}
-        self.types = {described.oid: described for described in (*_OWN_TYPES, *types)}
+        view_types = (described for relation in relations for described in relation.types)
+        self.types = {described.oid: described for described in (*_OWN_TYPES, *view_types, *types)}
         for element in list(self.types.values()):
             if element.array_oid:
                 self.types.setdefault(element.array_oid, _array_of(element))
@@ -279,9 +278,7 @@ class CatalogObjects:
         described = self.types.get(oid)
         if described is None:
             return None
-        name = self._declarations.get((oid, modifier), described.sql_name)
-        if name == "numeric" and modifier > 4:
-            return f"numeric({(modifier - 4) >> 16},{(modifier - 4) & 0xFFFF})"
+        name = self._declarations.get((oid, modifier)) or declaration(described.sql_name, modifier)
         if described.schema == "pg_catalog":
             return name
         name = _QUALIFIER.sub("", name)

@@ -16,9 +16,10 @@ from odradek.sql.errors import SqlError
 from odradek.sql.functions.standard.text_forms import is_document
 from odradek.sql.postgres.catalog_cache import CatalogCache, Same
 from odradek.sql.postgres.catalog_objects import CatalogObjects, Index, Key, Oids, Relation, SequenceRelation, schema_oid
+from odradek.sql.postgres.declared_types import DeclaredTypes
 from odradek.sql.postgres.home_source import HomeSource
 from odradek.sql.postgres.relation_access import with_access
-from odradek.sql.postgres.result_values import column_name, postgres_type, type_modifier
+from odradek.sql.postgres.result_values import column_name, result_type
 from odradek.sql.postgres.search_path import SearchPath
 from odradek.sql.postgres.source_relations import SchemaNames, SourceRelations, shown_schemas
 from odradek.sql.postgres.temporary_views import TemporaryView
@@ -103,12 +104,12 @@ class Listing:
         session, mentions, home = self._session, self._mentions, path.home
         if home is None or not session.settings.dialect.is_standard:
             topic_names = await session.topics() if mentions.needs_relations else []
-            declared = self._declared()
+            declared = self._declared(None)
             own = {**declared.relations, **self._topics(topic_names, declared)}
             return await self._objects(own, self._source_schemas(), path.schemas, _Followed(), declared.oids)
         if mentions.needs_relations or not mentions.words.isdisjoint(_OTHER_SOURCE_TABLES):
             await home.catch_up()
-        released, declared = self._source_schemas(), self._declared()
+        released, declared = self._source_schemas(), self._declared(home)
         by_oid = {name.lower() for name in released if str(schema_oid(name)) in mentions.constants}
         names = SchemaNames(home, {*path.written_schemas, *mentions.schemas, *by_oid})
         source = self._followed(home, names, declared)
@@ -142,21 +143,22 @@ class Listing:
     def _source_schemas(self) -> dict[str, str | None]:
         return self._cached("schemas", self._visible, lambda: _schema_owners(self._session.catalog, self._state))
 
-    def _declared(self) -> _Declared:
+    def _declared(self, home: HomeSource | None) -> _Declared:
         if not self._mentions.needs_relations:
             return _Declared({}, set(), Oids())
         catalog, dialect = self._session.catalog, self._session.settings.dialect
+        types = DeclaredTypes(self._session, home)
 
         def describe() -> _Declared:
             oids = Oids()
             state, access = self._state, self._session.permissions.access
-            relations = {name: with_access(relation, name, state, access) for name, relation in _declared(catalog, dialect, oids)}
+            relations = {name: with_access(relation, name, state, access) for name, relation in _declared(catalog, dialect, oids, types)}
             hidden = {source.topic for source in catalog.sources.values() if source.view or source.is_plain_table or source.upstream}
             hidden.update(map(unfolded, relations))
             hidden.update(topic for database in catalog.databases.values() for topic in database.topics)
             return _Declared(relations, hidden, oids)
 
-        return self._cached("declared", (self._visible, dialect), describe)
+        return self._cached("declared", (self._visible, dialect, types.version), describe)
 
     def _followed(self, home: HomeSource, names: SchemaNames, declared: _Declared) -> _Followed:
         def describe() -> _Followed:
@@ -176,7 +178,8 @@ class Listing:
                 warnings=source.warnings,
             )
 
-        inputs = self._visible, self._session.settings.dialect, home.version, home.visible_others, names.asked_released
+        relations = Same(declared) if self._mentions.needs_relations else None
+        inputs = self._visible, self._session.settings.dialect, home.version, relations, home.visible_others, names.asked_released
         return self._cached("followed", inputs, describe)
 
     async def _named_topics(self, source: _Followed) -> list[str]:
@@ -246,13 +249,14 @@ def _spellings(relation: Relation) -> tuple[str, ...]:
     return relation.name, f"{relation.schema}.{relation.name}", str(relation.oid)
 
 
-def _declared(catalog: Catalog, dialect: Dialect, oids: Oids) -> Iterator[tuple[str, Relation]]:
+def _declared(catalog: Catalog, dialect: Dialect, oids: Oids, types: DeclaredTypes) -> Iterator[tuple[str, Relation]]:
     for name in sorted([*catalog.sources, *catalog.plain_views]):
         schema, shown = _schema_and_name(name)
         parents = [oids.of(_path(parent)) for parent in catalog.parents.get(name, ())]
         oid = oids.of(_path(name))
         if (view := catalog.plain_views.get(name)) is not None:
-            yield name, Relation(oid, shown, "view", "v", _described(view.columns, dialect), view.definition, parents=parents)
+            described = _described(types.of_relation(name, view.columns), dialect)
+            yield name, Relation(oid, shown, "view", "v", described, view.definition, parents=parents, types=types.used_by(described))
             continue
         source = catalog.sources[name]
         names = {one.name: column_name(one, dialect) for one in source.visible_columns}
@@ -267,12 +271,14 @@ def _declared(catalog: Catalog, dialect: Dialect, oids: Oids) -> Iterator[tuple[
             indexes.append(Index.on_columns(oids.of(f"key {name}"), f"{shown}_pkey", key_names, is_unique=True, is_primary=True))
             keys.append(Key.of_primary(indexes[-1]))
         columns = () if source.window else star_columns(source) if dialect.is_standard else source.visible_columns
+        described = _described(types.of_relation(name, columns), dialect, keys[0].described.columns if keys else ())
         relation = Relation(
             oid=oid,
             name=shown,
             comment=f"{source.noun} on topic {source.topic}",
             kind="m" if source.view else "r",
-            columns=_described(columns, dialect, keys[0].described.columns if keys else ()),
+            columns=described,
+            types=types.used_by(described) if source.view else (),
             definition=source.view.definition if source.view else None,
             parents=parents,
             indexes=indexes,
@@ -302,9 +308,8 @@ def _path(name: str) -> str:
 def _described(columns: Sequence[Column], dialect: Dialect, primary_key: Sequence[str] = ()) -> list[ColumnStructure]:
     described = []
     for column in columns:
-        name, type_oid = column_name(column, dialect), postgres_type(column.type).oid
+        name, declared = column_name(column, dialect), result_type(column, dialect)
         comment = " ".join([*[str(column.type)] * is_document(column.type), *["KEY"] * (column.part == "key")])
-        described.append(
-            ColumnStructure(name, type_oid, type_modifier(column.type), is_required=name in primary_key, comment=comment or None)
-        )
+        is_required = column.is_required or name in primary_key
+        described.append(ColumnStructure(name, declared.oid, declared.modifier, is_required=is_required, comment=comment or None))
     return described

@@ -11,7 +11,7 @@ from odradek.sql.catalog.model import ROWTIME, Source
 from odradek.sql.dialect import Dialect
 from odradek.sql.errors import SqlError, nearest
 from odradek.sql.planner.environment import Environment
-from odradek.sql.planner.insert_values import InsertRecord, row_encoder
+from odradek.sql.planner.insert_values import InsertRecord, NullKey, row_encoder
 from odradek.sql.postgres import messages
 from odradek.sql.postgres.catalog_relations import star_columns
 from odradek.sql.postgres.commands import CopyIn, stored_name
@@ -42,6 +42,7 @@ class CopyLoader:
             return [self._encode(self._row(fields)) for fields in self._reader.rows(data, is_last=is_last)]
         except (PostgresError, SqlError) as error:
             code, reason = (error.code, str(error)) if isinstance(error, PostgresError) else (messages.DATA_EXCEPTION, error.message)
+            code = messages.NOT_NULL_VIOLATION if isinstance(error, NullKey) else code
             raise PostgresError(code, f"COPY failed at line {self._reader.line} and wrote no rows: {reason}", hint=error.hint) from None
 
     def _row(self, fields: Fields) -> dict[str, Any]:

@@ -16,6 +16,8 @@ from decimal import Decimal
 from typing import Any, Final, NamedTuple
 
 from odradek.changes.source_types import split_database_collation
+from odradek.changes.structure import DataType
+from odradek.sql.ddl.column_origins import BPCHAR_OID, FLOAT4_OID, INT2_OID, VARCHAR_OID, numeric_modifier
 from odradek.sql.dialect import Dialect
 from odradek.sql.functions.standard import intervals, text_forms
 from odradek.sql.functions.standard.infinite_dates import DAYS_BY_TEXT, TEXT_BY_DAYS, with_infinite
@@ -61,7 +63,8 @@ class DeclaredColumn(Column):
 
     @classmethod
     def of(cls, column: Column, declared: DeclaredType) -> DeclaredColumn:
-        return cls(column.name, column.type, column.part, label=column.label, source_type=column.source_type, declared=declared)
+        label, source_type, is_required = column.label, column.source_type, column.is_required
+        return cls(column.name, column.type, column.part, label=label, source_type=source_type, is_required=is_required, declared=declared)
 
 
 JSON: Final = PostgresType("json", "json", 114, 199, -1, "U")
@@ -84,6 +87,18 @@ SCALAR_TYPES: Final = {
 SCALAR_TYPES.update(DECFLOAT=SCALAR_TYPES["DECIMAL"], TIME_US=SCALAR_TYPES["TIME"], TIMESTAMP_US=SCALAR_TYPES["TIMESTAMP"])
 UUID: Final = PostgresType("uuid", "uuid", 2950, 2951, 16, "U")
 _WITH_UUID: Final = SCALAR_TYPES | {"STRING": UUID}
+# The engine holds their values in a wider type.
+_NARROW_TYPES: Final = (
+    PostgresType("int2", "smallint", INT2_OID, 1005, 2, "N"),
+    PostgresType("float4", "real", FLOAT4_OID, 1021, 4, "N"),
+    PostgresType("bpchar", "character", BPCHAR_OID, 1014, -1, "S"),
+    PostgresType("varchar", "character varying", VARCHAR_OID, 1015, -1, "S"),
+)
+# The types that every session has.
+BUILT_IN_TYPES: Final = tuple(
+    DataType(own.oid, "pg_catalog", own.name, own.sql_name, own.category, own.size, array_oid=own.array_oid)
+    for own in (*dict.fromkeys(SCALAR_TYPES.values()), *_NARROW_TYPES, UUID)
+)
 
 
 def postgres_type(sql_type: SqlType, *, is_uuid: bool = False) -> PostgresType:
@@ -120,7 +135,7 @@ def column_encoder(column: Column, dialect: Dialect, *, is_binary: bool) -> Enco
 
 
 def type_modifier(sql_type: SqlType) -> int:
-    return (sql_type.precision << 16 | sql_type.scale) + 4 if isinstance(sql_type, DecimalType) else -1
+    return numeric_modifier(sql_type) if isinstance(sql_type, DecimalType) else -1
 
 
 def column_name(column: Column, dialect: Dialect) -> str:

@@ -28,7 +28,7 @@ from odradek.sql.syntax.statements import CreateAsSelect, QueryStatement
 from odradek.sql.syntax.tokens import StatementText, Token, tokenize
 from odradek.sql.types.sql_types import backquoted, unfolded
 
-_CONSTRAINT_WORDS: Final = ("NOT", "DEFAULT", "UNIQUE", "CHECK", "REFERENCES", "FOREIGN")
+_CONSTRAINT_WORDS: Final = ("DEFAULT", "UNIQUE", "CHECK", "REFERENCES", "FOREIGN")
 _NARROW_TYPE: Final = re.compile(
     r" (real|float4|float \( (1?\d|2[0-4]) \)|(char|character|varchar|varying|time\w*) \( \d+ \))(?!\w)", re.IGNORECASE
 )
@@ -188,7 +188,12 @@ class PlainTables:
                 NOT_SUPPORTED, "TRUNCATE could not be rolled back in this dialect", hint="Connect to the database standard."
             )
         cursor.accept("TABLE")
-        if (source := self._plain_table(cursor)) is None or source.kind != "STREAM" or cursor.peek().kind != "end":
+        # No table inherits from such a table or refers to it, so these options change nothing.
+        cursor.accept("ONLY")
+        source = self._plain_table(cursor)
+        if not cursor.accept("CASCADE"):
+            cursor.accept("RESTRICT")
+        if source is None or source.kind != "STREAM" or cursor.peek().kind != "end":
             raise PostgresError(NOT_SUPPORTED, "TRUNCATE takes one table that was created without a primary key and without a WITH clause")
         await self._session.insert_target(source.name)
         await self._transactions.rows.truncate(source.topic)
@@ -214,10 +219,12 @@ def _columns(elements: Sequence[list[Token]]) -> tuple[str, bool]:
     for name, *rest in (one for one in elements if one not in constraints):
         is_key = stored_name(name) in unused_keys or any(token.key == "PRIMARY" for token in rest)
         unused_keys.discard(stored_name(name))
-        type_tokens = [token for token in rest if token.key not in (("PRIMARY", "KEY", "NOT", "NULL") if is_key else ("NULL",))]
+        type_tokens = [token for token in rest if token.key not in (("PRIMARY", "KEY", "NOT", "NULL") if is_key else ())]
+        if [token.key for token in type_tokens[-2:]] != ["NOT", "NULL"]:
+            type_tokens = [token for token in type_tokens if token.key != "NULL"]
         if word := next((token.key for token in (name, *type_tokens) if token.key in _CONSTRAINT_WORDS), None):
             hint = "Any producer can write to the table's topic, so it could not be enforced. Remove it."
-            raise PostgresError(NOT_SUPPORTED, f"{word.replace('NOT', 'NOT NULL')} is not supported in CREATE TABLE", hint=hint)
+            raise PostgresError(NOT_SUPPORTED, f"{word} is not supported in CREATE TABLE", hint=hint)
         columns.append(" ".join(token.text for token in (name, *type_tokens)) + " PRIMARY KEY" * is_key)
         are_keys.append(is_key)
     if unused_keys:

@@ -131,7 +131,13 @@ class Permissions(TopicGuard):
             with as_sql_errors():
                 return asyncio.run_coroutine_threadsafe(read_newest(name), loop).result()
 
-        return replace(whole, formats=formats, topic=topic, infer_stream=inferred, infer_stream_with=inferred, newest_records=newest)
+        def newest_keys(name: str) -> list[bytes]:
+            if not asyncio.run_coroutine_threadsafe(self.may_read([name]), loop).result():
+                return []
+            return [record.key for record in newest(name) if record.key is not None]
+
+        own = replace(whole, formats=formats, topic=topic, infer_stream=inferred, infer_stream_with=inferred)
+        return replace(own, newest_records=newest, newest_keys=newest_keys)
 
     def source_identity(self, database: DatabaseSource) -> str:
         """It waits for the event loop. The result is only for comparisons, so it needs no permission."""

@@ -15,8 +15,10 @@ from odradek.sql.catalog.model import Source
 from odradek.sql.ddl.view_query import view_plan_of
 from odradek.sql.errors import LimitExceeded
 from odradek.sql.formats.codecs import QUOTES_DOCUMENTS
+from odradek.sql.formats.view_encoding import exact_field, with_shown_names
 from odradek.sql.server.services import Services
 from odradek.sql.server.state import Deployment, State
+from odradek.sql.types.schema import Column
 
 log = logging.getLogger("odradek.sql")
 
@@ -30,11 +32,13 @@ def description_of(view: Source) -> ViewDescription:
     visible = {column.name: column for column in view.visible_columns}
     hidden = [column for column in view.schema.keys if column.name not in visible]
     keys = {column.name for column in view.schema.keys}
+    is_standard = view.value_format.has_standard_encoding
     columns = tuple(
         ViewColumn(
             name=column.standard_name,
-            field=column.name,
-            type=str(column.type),
+            field=exact_field(view.value_format, column).name,
+            key_field=_other_key_field(view, column) if column.name in keys else "",
+            type=str(with_shown_names(column.type) if is_standard else column.type),
             is_key=column.name in keys,
             is_hidden=column.name not in visible,
             source_type=column.source_type or "",
@@ -43,6 +47,11 @@ def description_of(view: Source) -> ViewDescription:
     )
     quotes_documents = QUOTES_DOCUMENTS in view.value_format.properties
     return ViewDescription(view.topic, view.key_format.name, view.value_format.name, columns, quotes_documents)
+
+
+def _other_key_field(view: Source, column: Column) -> str:
+    in_key, in_value = (exact_field(spec, column).name for spec in (view.key_format, view.value_format))
+    return "" if in_key == in_value else in_key
 
 
 async def send_with_switch(producer: Producer, state: State, replacement: Deployment) -> None:

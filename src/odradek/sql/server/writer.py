@@ -27,7 +27,7 @@ from odradek.sql.ddl.sink_commands import is_sink_statement
 from odradek.sql.ddl.sink_options import stored_sink
 from odradek.sql.ddl.view_query import view_plan_of
 from odradek.sql.errors import LimitExceeded, SqlError
-from odradek.sql.planner.environment import EXACT_PLAN, FOLLOWS_INPUT_TYPES, MOVES_VIEW, Environment
+from odradek.sql.planner.environment import EXACT_PLAN, FOLLOWS_INPUT_TYPES, HAS_NEW_FORMAT, MOVES_VIEW, Environment
 from odradek.sql.server.change_rules import audit_change, audit_transfer, authorized_outcome
 from odradek.sql.server.cluster import Cluster, as_sql_errors
 from odradek.sql.server.command_log import is_fenced
@@ -51,6 +51,7 @@ from odradek.sql.server.sink_cycles import check_no_new_cycle
 from odradek.sql.server.sink_warnings import sink_warnings
 from odradek.sql.server.state import (
     DATABASE_RECORD_VERSION,
+    ENCODING_RECORD_VERSION,
     EXACT_RECORD_VERSION,
     OWNED_RECORD_VERSION,
     RECORD_VERSION,
@@ -73,7 +74,16 @@ from odradek.sql.server.state import (
     written_topic,
 )
 from odradek.sql.syntax.formatting import format_statement
-from odradek.sql.syntax.statements import ControlQuery, CreateDatabaseSource, CreateIndex, CreateSink, DropSink, Statement, TransferOwner
+from odradek.sql.syntax.statements import (
+    ControlQuery,
+    CreateDatabaseSource,
+    CreateIndex,
+    CreateSink,
+    CreateView,
+    DropSink,
+    Statement,
+    TransferOwner,
+)
 from odradek.web.access.caller import principal_of
 
 if TYPE_CHECKING:
@@ -204,6 +214,10 @@ def plan_change(state: State, change: Change, number: int, environment: Environm
                 version = SOURCE_NAMES_RECORD_VERSION
             if MOVES_VIEW in outcome.command.facts:
                 version = REPLAN_RECORD_VERSION
+            if isinstance(change.statement, CreateView) and created is not None and _has_new_encoding(change.statement, created):
+                version = ENCODING_RECORD_VERSION
+            if HAS_NEW_FORMAT in outcome.command.facts:
+                version = ENCODING_RECORD_VERSION
             record = msgspec.structs.replace(record, odradek_version=max(version, record.odradek_version), facts=outcome.command.facts)
             notices = grant_notices(before, outcome, owner, change.permissions)
             if not readers.is_empty:
@@ -216,6 +230,11 @@ def plan_change(state: State, change: Change, number: int, environment: Environm
     record = msgspec.json.decode(msgspec.json.encode(record), type=CommandRecord)
     replayed = replay(state, record, environment, settings.topic_prefix)
     return record, replayed if change.statement is None else replace(replayed, command=outcome.command)
+
+
+def _has_new_encoding(statement: CreateView, view: Source) -> bool:
+    formats = view.key_format, view.value_format
+    return "ENCODING" in statement.properties or any(spec.has_standard_encoding or spec.precisions for spec in formats)
 
 
 def _check_view_settings(change: Change) -> None:

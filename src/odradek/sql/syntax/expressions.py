@@ -174,6 +174,9 @@ class Cast(Expression):
     type: SqlType
     # Whether the type is written as `text`. Unlike a varchar, its trailing spaces count in a comparison with a source's char.
     is_text: bool = field(default=False, compare=False, repr=False, kw_only=True)
+    # Whether it is written as `varchar`, and the length of that or the precision of a time. A call around the cast applies it.
+    is_varchar: bool = field(default=False, compare=False, repr=False, kw_only=True)
+    size: int | None = field(default=None, compare=False, repr=False, kw_only=True)
 
 
 @dataclass(frozen=True)

@@ -274,7 +274,7 @@ def _create(statement: s.CreateSource | s.CreateAsSelect, source: str, quote: Qu
 
 def _column(column: s.ColumnDefinition, quote: Quote) -> str:
     constraint = column.constraint if column.header_key is None else f"HEADER({string_literal(column.header_key)})"
-    return " ".join(filter(None, (quote(column.name), column.type.format(quote), constraint)))
+    return " ".join(filter(None, (quote(column.name), column.type.format(quote), "NOT NULL" * column.is_required, constraint)))
 
 
 def format_properties(properties: s.Properties) -> str:

@@ -19,6 +19,7 @@ from odradek.sql.syntax.row_counts import row_count
 from odradek.sql.syntax.row_forms import as_filter
 from odradek.sql.syntax.standard_parser import PAIR_FUNCTIONS, SET_FUNCTIONS, StandardParser
 from odradek.sql.syntax.standard_types import at_narrow_type
+from odradek.sql.syntax.table_samples import SAMPLING_METHODS, parse_sample
 from odradek.sql.types.sql_types import INTEGER, SqlType
 
 MAX_JOINS: Final = 32
@@ -32,6 +33,7 @@ _CLAUSE_STARTS: Final = (
     *(("EMIT", "CHANGES"), ("EMIT", "FINAL"), ("PARTITION", "BY"), ("ORDER", "BY"), ("CROSS", "JOIN")),
     *((operator, word) for operator in ("UNION", "EXCEPT", "INTERSECT") for word in ("ALL", "SELECT", "DISTINCT", "VALUES", "TABLE", "(")),
     *((kind, word) for kind in ("ASOF", "NATURAL") for word in _JOIN_STARTS),
+    *(("TABLESAMPLE", method) for method in SAMPLING_METHODS),
     *(("USING", "("), ("FETCH", "FIRST"), ("FETCH", "NEXT"), *(("QUALIFY", word) for word in ("(", "NOT", "CASE", "CAST"))),
 )
 
@@ -304,6 +306,8 @@ class QueryParser:
         if cursor.at_name() and cursor.peek(1).key == "(":
             return self._standard_function() if cursor.is_standard else self._table_function()
         table = self._table()
+        if cursor.is_standard and cursor.accept("TABLESAMPLE"):
+            return parse_sample(cursor, table)
         if cursor.is_standard and table.alias and cursor.at("("):
             return self._aliased(_all_of(table), table.alias, position, is_lateral=False)
         return table

@@ -287,7 +287,8 @@ class StandardParser(ExpressionParser):
             length = sizes[0] if sizes else 1 if is_one_character else None
             kind = SourceType("char" if name == "bpchar" else name, length, is_array=isinstance(target, t.ArrayType))
             return self._source_cast(operand, name, str(kind))
-        result: Expression = ast.Cast(operand, target, is_text=name == "text", position=position)
+        size = sizes[0] if sizes else None
+        result: Expression = ast.Cast(operand, target, is_text=name == "text", is_varchar=name == "varchar", size=size, position=position)
         if name == "varchar" and sizes:
             truncation = ast.TRUNCATE_EACH if isinstance(target, t.ArrayType) else "LEFT"
             result = FunctionCall(truncation, (result, _integer(sizes[0])), position=position)

@@ -61,6 +61,13 @@ def declared_type(name: str, sizes: tuple[int, ...]) -> t.SqlType:
     return t.DecimalType(*(*sizes, 0)[:2]) if name == "numeric" and sizes else SPELLINGS[name.upper()][1]
 
 
+def at_real(cursor: Cursor) -> bool:
+    start, (name, _) = cursor.index, type_name(cursor) or ("", ())
+    is_array = cursor.at("[") or cursor.at("ARRAY")
+    cursor.index = start
+    return name == "float4" and not is_array
+
+
 def at_narrow_type(cursor: Cursor) -> bool:
     start, (name, sizes) = cursor.index, type_name(cursor) or ("", ())
     cursor.index = start

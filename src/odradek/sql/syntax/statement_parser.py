@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import re
 import typing
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import replace
-from typing import cast
+from typing import NamedTuple, cast
 
 from odradek.sql.errors import Position, SqlError, SqlSyntaxError, nearest
 from odradek.sql.syntax import statements as ast
@@ -17,9 +17,28 @@ from odradek.sql.syntax.expressions import Expression, Literal
 from odradek.sql.syntax.queries import AllColumns, Duration, Select, Subquery
 from odradek.sql.syntax.query_parser import QueryParser
 from odradek.sql.syntax.sink_parser import at_sink, parse_sink
-from odradek.sql.syntax.standard_types import at_narrow_type
+from odradek.sql.syntax.standard_types import at_narrow_type, at_real
 from odradek.sql.syntax.statements import SourceKind, Statement
 from odradek.sql.types import sql_types
+
+
+class _KeyConstraint(NamedTuple):
+    """`PRIMARY KEY (names)` in a list of columns."""
+
+    names: tuple[str, ...]
+    position: Position
+
+
+def _with_primary_key(elements: Sequence[ast.ColumnDefinition | _KeyConstraint]) -> tuple[ast.ColumnDefinition, ...]:
+    columns = tuple(element for element in elements if isinstance(element, ast.ColumnDefinition))
+    for names, position in (element for element in elements if isinstance(element, _KeyConstraint)):
+        if any(column.constraint == "PRIMARY KEY" for column in columns):
+            raise SqlError("A table can have only one PRIMARY KEY.", position)
+        plain_names = {column.name for column in columns if column.constraint is None}
+        if unknown := [name for name in names if name not in plain_names]:
+            raise SqlError(f"The PRIMARY KEY names the column {unknown[0]}, which the statement does not declare.", position)
+        columns = tuple(replace(column, constraint="PRIMARY KEY") if column.name in names else column for column in columns)
+    return columns
 
 
 class StatementParser:
@@ -117,7 +136,21 @@ class StatementParser:
         cursor = self._cursor
         position, name, label = cursor.position, cursor.name(), cursor.label() if cursor.is_standard else None
         is_widened = cursor.is_standard and at_narrow_type(cursor)
-        return replace(self._constrained(name, cursor.sql_type(), position), label=label, is_widened=is_widened)
+        is_real = cursor.is_standard and at_real(cursor)
+        sql_type, is_required = cursor.sql_type(), cursor.accept("NOT", "NULL")
+        column = self._constrained(name, sql_type, position)
+        is_required = is_required or cursor.accept("NOT", "NULL")
+        return replace(column, label=label, is_widened=is_widened, is_real=is_real, is_required=is_required)
+
+    def _table_element(self) -> ast.ColumnDefinition | _KeyConstraint:
+        cursor = self._cursor
+        if cursor.at("CONSTRAINT") and (cursor.peek(2).key, cursor.peek(3).key, cursor.peek(4).key) == ("PRIMARY", "KEY", "("):
+            cursor.index += 2
+        if not cursor.at("PRIMARY", "KEY", "("):
+            return self._column()
+        position = cursor.position
+        cursor.accept("PRIMARY", "KEY")
+        return _KeyConstraint(cursor.enclosed(cursor.name), position)
 
     def _constrained(self, name: str, sql_type: sql_types.SqlType, position: Position) -> ast.ColumnDefinition:
         cursor = self._cursor
@@ -161,11 +194,14 @@ class StatementParser:
         kind = cast("SourceKind", cursor.one_of("STREAM", "TABLE"))
         if_not_exists = cursor.accept("IF", "NOT", "EXISTS")
         name = self._source_name()
-        columns = cursor.enclosed(self._column) if cursor.at("(") else ()
-        properties = self._properties()
+        elements = cursor.enclosed(self._table_element) if cursor.at("(") else ()
+        columns, properties = _with_primary_key(elements), self._properties()
         if not columns and not is_source and cursor.accept("AS"):
             return ast.CreateAsSelect(kind, name, self._queries.query(), properties, or_replace, if_not_exists)
-        return ast.CreateSource(kind, name, columns, properties, or_replace, if_not_exists, is_source)
+        has_key_constraint = len(columns) < len(elements)
+        return ast.CreateSource(
+            kind, name, columns, properties, or_replace, if_not_exists, is_source, has_key_constraint=has_key_constraint
+        )
 
     def _accept_view(self) -> bool:
         cursor = self._cursor

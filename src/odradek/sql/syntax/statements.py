@@ -34,6 +34,8 @@ class ColumnDefinition(Node):
     label: str | None = field(default=None, compare=False, kw_only=True)
     # Whether PostgreSQL would round, pad or limit the values of the type that was written.
     is_widened: bool = field(default=False, compare=False, kw_only=True)
+    is_real: bool = field(default=False, compare=False, kw_only=True)
+    is_required: bool = field(default=False, kw_only=True)
 
 
 @dataclass(frozen=True)
@@ -52,6 +54,8 @@ class CreateSource(Statement):
     or_replace: bool = False
     if_not_exists: bool = False
     is_source: bool = False
+    # Whether its key is written as `PRIMARY KEY (names)`.
+    has_key_constraint: bool = field(default=False, compare=False, kw_only=True)
 
 
 @dataclass(frozen=True)

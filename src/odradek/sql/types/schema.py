@@ -22,6 +22,8 @@ class Column:
     source_type: str | None = field(default=None, compare=False, repr=False, kw_only=True)
     # Whether `source_type` follows the labels that its database adds to an enum.
     has_all_labels: bool = field(default=False, compare=False, repr=False, kw_only=True)
+    # Whether it is declared NOT NULL, which binds only the rows that SQL inserts.
+    is_required: bool = field(default=False, compare=False, repr=False, kw_only=True)
 
     @property
     def standard_name(self) -> str:

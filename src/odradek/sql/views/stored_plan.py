@@ -95,8 +95,8 @@ CLASSES: Final[Mapping[str, type]] = {
 }
 _NOT_STORED: Final[Mapping[type, tuple[str, ...]]] = {
     model.Source: ("is_detached", "staleness_limit_ms", "has_source_order", "upstream", "other_topics"),
-    schema.Column: ("source_type", "has_all_labels"),
-    expressions.Cast: ("is_text",),
+    schema.Column: ("source_type", "has_all_labels", "is_required"),
+    expressions.Cast: ("is_text", "is_varchar", "size"),
     expressions.ColumnRef: ("may_be_row",),
 }
 _NAMES: Final = {cls: name for name, cls in CLASSES.items()}
@@ -159,6 +159,8 @@ class _Encoder:
             if fields.get("function_revision") == FIRST_REVISION:
                 # A server of a release without revisions can then run the plan.
                 del fields["function_revision"]
+            if fields.get("checks_keys") is False:
+                del fields["checks_keys"]
             self._indexes[id(value)] = len(self.objects)
             self.objects.append((_NAMES[cls], fields))
         return ["object", self._indexes[id(value)]]

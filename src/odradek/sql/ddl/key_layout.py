@@ -1,0 +1,163 @@
+"""Decides how a new stream or table reads the keys of its topic.
+
+ksqlDB reads a single key column as a bare value, by default in the KAFKA format. Flink, Debezium and materialized views write a record with
+one field instead. In the standard dialect, a declaration therefore follows the keys that its topic already has.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import replace
+from typing import Any, Final, NamedTuple
+
+import msgspec
+
+from odradek.serde.errors import RegistryRefused
+from odradek.sql.catalog.model import Source
+from odradek.sql.errors import SqlError
+from odradek.sql.formats.json_format import decode_json
+from odradek.sql.formats.registered_formats import FORMAT_NAMES, subject_of
+from odradek.sql.formats.spec import CONTAINER_TYPES, ENCODING, FormatSpec, format_spec
+from odradek.sql.planner.environment import HAS_NEW_FORMAT, Facts
+from odradek.sql.planner.properties import WithClause
+from odradek.sql.types.schema import Column
+from odradek.sql.types.sql_types import BIGINT, INTEGER, JSON, JSONB, STRING, StructType
+
+_FACT: Final = "key-layout"
+_NOTICE_FACT: Final = "key-notice"
+_WRAP: Final = "WRAP_SINGLE_KEY"
+_NAMED_FIELDS_MAX: Final = 10
+
+
+class KeyLayout(NamedTuple):
+    """It is recorded as a list. With `is_checked`, a later key of another layout is an error instead of text."""
+
+    format_name: str
+    is_wrapped: bool = False
+    has_shown_names: bool = False
+    is_checked: bool = False
+
+    def applied(self, spec: FormatSpec) -> FormatSpec:
+        properties = {**spec.properties, ENCODING: "standard"} if self.has_shown_names else spec.properties
+        return replace(spec, properties=properties, unwrap=spec.unwrap and not self.is_wrapped, checks_keys=self.is_checked)
+
+
+class _FoundKeys(NamedTuple):
+    """`fields` is None for bare values. `counted` has the upper-case names of the JSON fields that hold numbers."""
+
+    format_name: str
+    fields: Sequence[str] | None = None
+    counted: frozenset[str] = frozenset()
+
+
+def key_layout(topic: str, keys: Sequence[Column], value_format: str, clause: WithClause, facts: Facts, old: Source | None) -> KeyLayout:
+    """`old` is the source that the statement replaces, whose keys stay as they are. Raises SqlError."""
+    stated_format, wrap = clause.format_name(True), clause.choice(_WRAP, ("TRUE", "FALSE"))
+    layout = KeyLayout(stated_format or facts.default_key_format(), is_wrapped=wrap == "TRUE")
+    if wrap is not None:
+        facts.recorded[HAS_NEW_FORMAT] = True
+        if len(keys) != 1 or not format_spec(layout.format_name, is_key=True).unwrap:
+            raise clause.error(_WRAP, f"{_WRAP} needs one key column, and the KEY_FORMAT JSON, JSON_SR or AVRO.")
+    if facts.is_replay:
+        return KeyLayout(*facts.recorded.get(_FACT, layout))
+    if old is not None:
+        decided = _kept(layout, old, is_stated=stated_format is not None, states_wrap=wrap is not None)
+    elif keys and wrap != "FALSE" and clause.window() is None:
+        decided = _decided(layout, topic, keys, value_format, facts, is_stated=stated_format is not None)
+    else:
+        decided = layout
+    if decided != layout:
+        facts.recorded[_FACT] = list(decided)
+    if decided._replace(is_checked=False) != layout:
+        facts.recorded[HAS_NEW_FORMAT] = True
+    return decided
+
+
+def key_notices(facts: Facts) -> tuple[str, ...]:
+    return (facts.recorded[_NOTICE_FACT],) if _NOTICE_FACT in facts.recorded else ()
+
+
+def _kept(layout: KeyLayout, old: Source, *, is_stated: bool, states_wrap: bool) -> KeyLayout:
+    spec = old.key_format
+    was_wrapped = len(old.schema.keys) == 1 and format_spec(spec.name, is_key=True).unwrap and not spec.unwrap
+    name = layout.format_name if is_stated else spec.name
+    return KeyLayout(name, layout.is_wrapped if states_wrap else was_wrapped, spec.has_standard_encoding, spec.checks_keys)
+
+
+def _decided(layout: KeyLayout, topic: str, keys: Sequence[Column], value_format: str, facts: Facts, *, is_stated: bool) -> KeyLayout:
+    is_standard = facts.dialect.is_standard
+    is_scalar = len(keys) == 1 and keys[0].type.base not in CONTAINER_TYPES and keys[0].type not in (JSON, JSONB)
+    # Any other column fails on a record, which is reported.
+    reads_any_key = is_scalar and keys[0].type == STRING and (layout.format_name in ("JSON", "JSON_SR") or not is_stated)
+    if (is_stated and layout.format_name == "KAFKA") or not (is_standard or reads_any_key):
+        return layout
+    found = _found_keys(topic, keys, layout.format_name if is_stated else value_format, facts)
+    if found is not None and is_stated and found.format_name != layout.format_name:
+        found = None
+    if not is_standard:
+        if found is not None and found.fields is not None and not layout.is_wrapped:
+            facts.recorded[_NOTICE_FACT] = (
+                f"The keys of {topic} are records, so {keys[0].name} has each whole key as its text. To read a key's only field, "
+                f"declare it with KEY_FORMAT = '{found.format_name}', {_WRAP} = TRUE."
+            )
+        return layout
+    if found is None:
+        has_shown_names = layout.is_wrapped and layout.format_name == "JSON"
+        return layout._replace(has_shown_names=has_shown_names, is_checked=reads_any_key and not layout.is_wrapped)
+    if found.fields is None or (len(keys) == 1 and not is_scalar and not layout.is_wrapped):
+        return layout._replace(format_name=found.format_name, is_checked=reads_any_key and not layout.is_wrapped)
+    _check_fields(topic, keys, found.fields)
+    # A written key must have the same bytes as the others, because they choose its partition.
+    has_shown_names = found.format_name == "JSON" and set(found.fields) == {key.standard_name for key in keys}
+    has_counted_time = any(key.type.base.startswith(("DATE", "TIME")) and key.name.upper() in found.counted for key in keys)
+    return KeyLayout(found.format_name, is_wrapped=len(keys) == 1, has_shown_names=has_shown_names and not has_counted_time)
+
+
+def _check_fields(topic: str, keys: Sequence[Column], fields: Sequence[str]) -> None:
+    """Keys that differ only in an undeclared field would be one row. A producer may omit a field that is null."""
+    if {field.upper() for field in fields} <= {key.name.upper() for key in keys}:
+        return
+    listed = ", ".join(field[:100] for field in fields[:_NAMED_FIELDS_MAX])
+    raise SqlError(
+        f"The keys of the topic {topic} have the fields ({listed}), but the key columns are "
+        f"({', '.join(key.standard_name for key in keys)}).",
+        hint="Declare exactly those fields as key columns. To read each key as its text, set KEY_FORMAT = 'KAFKA'.",
+    )
+
+
+def _found_keys(topic: str, keys: Sequence[Column], likely_format: str, facts: Facts) -> _FoundKeys | None:
+    samples = facts.newest_keys(topic) if facts.topic(topic) is not None else ()
+    if likely_format in FORMAT_NAMES.values() and all(sample[:1] == b"\0" for sample in samples):
+        return _registered_keys(topic, facts)
+    try:
+        documents = list(map(decode_json, samples))
+    except (ValueError, msgspec.DecodeError, ArithmeticError, RecursionError):
+        return None
+    return _json_keys(documents, keys) if documents else None
+
+
+def _registered_keys(topic: str, facts: Facts) -> _FoundKeys | None:
+    """A user who may not read the subject can still declare the topic."""
+    registry = facts.formats.registry
+    with suppress(RegistryRefused, SqlError):
+        latest = None if registry is None else registry.latest(subject_of(topic, True))
+        if latest is None:
+            return None
+        name = FORMAT_NAMES[latest.schema.schema_type]
+        columns, spec = facts.formats.infer(FormatSpec(name), topic, True, latest.schema)
+        if not spec.unwrap:
+            return _FoundKeys(name, [column.name for column in columns])
+        key_type = columns[0].type
+        return _FoundKeys(name, [field.name for field in key_type.fields] if isinstance(key_type, StructType) else None)
+    return None
+
+
+def _json_keys(documents: Sequence[Any], keys: Sequence[Column]) -> _FoundKeys | None:
+    kinds = set(map(type, documents))
+    if kinds == {dict}:
+        counted = frozenset(name.upper() for document in documents for name, value in document.items() if type(value) is int)
+        return _FoundKeys("JSON", list(dict.fromkeys(name for document in documents for name in document)), counted)
+    is_quoted_text = kinds == {str} and keys[0].type == STRING
+    is_number = kinds == {int} and keys[0].type in (INTEGER, BIGINT)
+    return _FoundKeys("JSON") if len(keys) == 1 and (is_quoted_text or is_number) else None
