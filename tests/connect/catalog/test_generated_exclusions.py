@@ -112,9 +112,13 @@ def test_no_migration_publishes_a_secret(shop, broker, caplog, first):
     tables = shop.settled()
     for history in histories:
         assert not (history.is_harmless and tables[history.tables[0].name].problem), script(history)
-    shop.stop()
-    shop.reconfigure(scope=decided(shop, scope, histories, tables))
-    shop.resume()
-    shop.settled()
+    # A new exclusion can make another table look like a copy, which needs a second decision.
+    for _ in range(2):
+        if (decision := decided(shop, scope, histories, tables)) != scope:
+            scope = decision
+            shop.stop()
+            shop.reconfigure(scope=scope)
+            shop.resume()
+            tables = shop.settled()
     assert_no_secret(shop, histories, broker, caplog)
     shop.assert_equal(*(table.name for history in histories for table in history.tables))
