@@ -1,20 +1,24 @@
 """Compares text in many collations with PostgreSQL and with MariaDB or MySQL, on generated strings of many scripts.
 
-    python -m tests.sql.collations.comparison [--seed N] [--texts N] [--rows N] [--all]
+    python -m tests.sql.collations.comparison [--seed N] [--texts N] [--rows N] [--queries N] [--all]
 
 First it checks the keys of `--texts` strings for each collation against the database's comparisons. Then it follows a table of `--rows`
 rows, and runs the same queries there and here, ad hoc and as views. Every result must be equal: an error counts as a difference.
+Finally it runs `--queries` generated queries of computed text on MySQL, in connections of both default collations. A result must equal
+both of MySQL's, unless the query fails or warns of its labels.
 """
 
 import argparse
 import os
 import random
+import re
 import subprocess
 import sys
 import tempfile
 import unicodedata
-from contextlib import ExitStack, closing, contextmanager, suppress
-from itertools import count, pairwise
+from collections import Counter
+from contextlib import ExitStack, closing, contextmanager, nullcontext, suppress
+from itertools import count, cycle, islice, pairwise
 from pathlib import Path
 from unittest import mock
 
@@ -25,8 +29,10 @@ from odradek.connect.connectors.mysql_changes import collations as mysql_collati
 from odradek.connect.connectors.postgres_changes import collations as postgres_collations
 from odradek.sql.collations.known import remember
 from odradek.sql.functions.source.behaviors import behavior_of
+from odradek.sql.sqlstates import NOT_SUPPORTED
 from tests.connect.copies.statement.services import database_server, running
 from tests.connect.differential.servers import wait
+from tests.sql.collations import computed_text
 from tests.sql.reads.small_tables import scanning_in_duckdb
 
 LOCALE_SOURCES = Path("/usr/share/i18n/locales")
@@ -62,6 +68,12 @@ MARIADB = ["utf8mb4_uca1400_ai_ci", "utf8mb4_unicode_ci"]
 MORE_MARIADB = ["utf8mb4_uca1400_as_cs", "utf8mb4_unicode_520_nopad_ci", "utf8mb4_uca1400_czech_ai_ci", "utf8mb3_unicode_ci"]
 MYSQL = ["utf8mb4_0900_ai_ci", "utf8mb4_unicode_ci"]
 MORE_MYSQL = ["utf8mb4_0900_as_cs", "utf8mb4_0900_as_ci", "utf8mb4_unicode_520_ci", "utf8mb4_hu_0900_ai_ci", "latin1_general_ci"]
+
+# The text columns of the table `names`, and the collations that a connection has by default.
+NAME_COLUMNS = {"general": "utf8mb4_general_ci", "unicode": "utf8mb4_unicode_ci", "swedish": "latin1_swedish_ci", "exact": "utf8mb4_bin"}
+CONNECTION_COLLATIONS = ["utf8mb4_general_ci", "utf8mb4_0900_ai_ci" if os.environ.get("ODRADEK_MYSQLD") else "utf8mb4_uca1400_nopad_ai_ci"]
+LABEL_WARNING = "the collation of its connection"
+FAULTS = ("different", "failed")
 
 # {t} is the table, {c} the column, and {a} and {b} are constants. They return ids, because equal values can have different text.
 QUERIES = {
@@ -186,11 +198,20 @@ class Comparison:
         self.sql.prepare_threshold = None
         self.sql.execute("SET ksql.query.read.your.writes = true")
         self._row_count, self._texts = row_count, {}
+        self._generator = computed_text.Generator(self.random, [f"in_{name}" for name in NAME_COLUMNS])
+        self._write_names()
         for database, server in services.databases.items():
             self.write(database, range(row_count))
             self.sql.execute(f"CREATE SOURCE {database}_db FROM '{database}://{server.user}@127.0.0.1:{server.port}/texts'")
         for database in services.databases:
             wait(lambda database=database: self._is_followed(database), f"the snapshot of {database}", 120)
+
+    def _write_names(self):
+        declared = ", ".join(f"in_{name} varchar(40) COLLATE {collation}" for name, collation in NAME_COLUMNS.items())
+        rows = self._generator.rows()
+        with self.connections["mysql"].cursor() as cursor:
+            cursor.execute(f"CREATE TABLE names (id int PRIMARY KEY, g int, day date, {declared})")
+            cursor.executemany(f"INSERT INTO names VALUES ({', '.join(['%s'] * len(rows[0]))})", rows)
 
     def _is_followed(self, database):
         with suppress(psycopg.Error):
@@ -248,6 +269,64 @@ class Comparison:
             self.sql.execute(f"DROP MATERIALIZED VIEW {view}")
         return {name: difference for name, difference in found.items() if difference}
 
+    def rows_and_label_warnings(self, statement):
+        notices = []
+
+        def add(notice):
+            notices.append(notice.message_primary)
+
+        self.sql.add_notice_handler(add)
+        try:
+            rows = rows_of(self.sql, statement)
+        finally:
+            self.sql.remove_notice_handler(add)
+        return rows, [notice for notice in notices if LABEL_WARNING in notice]
+
+    def computed_outcomes(self, query_count):
+        """Yield the executor, the query, and its verdict with the details. It skips the queries that MySQL rejects."""
+        executors = islice(cycle(["ad hoc", "DuckDB"] * 7 + ["view"]), query_count)
+        for executor in executors:
+            expected = None
+            while expected is None:
+                query = self._generator.query()
+                expected = self._mysql_results(query)
+            yield executor, query, *self._verdict(executor, query, expected)
+
+    def _mysql_results(self, query):
+        connection, results = self.connections["mysql"], []
+        try:
+            for collation in CONNECTION_COLLATIONS:
+                rows_of(connection, f"SET NAMES utf8mb4 COLLATE {collation}")
+                results.append(rows_of(connection, query.replace("<table>", "names").replace("<text>", "CHAR(40)")))
+        except connection.Error:
+            return None
+        finally:
+            rows_of(connection, "SET NAMES utf8mb4")
+        return results
+
+    def _verdict(self, executor, query, expected):
+        try:
+            found, warnings = self._run(executor, query.replace("<table>", "mysql_db.names").replace("<text>", "varchar(40)"))
+        except psycopg.Error as error:
+            return "rejected" if error.sqlstate == NOT_SUPPORTED or executor == "view" else "failed", str(error)
+        if executor == "view" or not re.search(r"LIMIT \d+$", query):
+            found, expected = sorted(found), list(map(sorted, expected))
+        is_equal = all(rows == found for rows in expected)
+        if warnings:
+            return "equal, with a warning" if is_equal else "warned", warnings[0]
+        return ("equal", "") if is_equal else ("different", f"ours: {found[:9]}, MySQL's: {[rows[:9] for rows in expected]}")
+
+    def _run(self, executor, query):
+        if executor != "view":
+            with scanning_in_duckdb(self.sql) if executor == "DuckDB" else nullcontext():
+                return self.rows_and_label_warnings(query)
+        view = f"view_{next(self._numbers)}"
+        _, warnings = self.rows_and_label_warnings(f"CREATE MATERIALIZED VIEW {view} AS {query}")
+        try:
+            return rows_of(self.sql, f"SELECT * FROM {view}"), warnings
+        finally:
+            self.sql.execute(f"DROP MATERIALIZED VIEW {view}")
+
 
 @contextmanager
 def comparing(seed, row_count, *, with_all=False, log=None):
@@ -272,6 +351,8 @@ def main():
     parser.add_argument("--seed", type=int, default=random.randrange(1 << 31))
     parser.add_argument("--texts", type=int, default=20_000, help="the strings for each collation's keys, or 0")
     parser.add_argument("--rows", type=int, default=300, help="the rows for the queries, or 0")
+    parser.add_argument("--queries", type=int, default=2_000, help="the generated queries of computed text")
+    parser.add_argument("--refusals", action="store_true", help="also print those of them that fail or warn")
     parser.add_argument("--all", action="store_true", help="also use the less common collations")
     parser.add_argument("--log", help="a file for the servers' output")
     options = parser.parse_args()
@@ -281,14 +362,21 @@ def main():
         for name, mismatches in compare_keys(random.Random(options.seed), options.texts, with_all=options.all):
             print(f"keys | {name} | {len(mismatches)} mismatches {mismatches[:4]!a}", flush=True)
             has_differences |= bool(mismatches)
-    if options.rows:
-        with comparing(options.seed, options.rows, with_all=options.all, log=options.log) as comparison:
-            for database, names in comparison.collations.items():
+    if options.rows or options.queries:
+        with comparing(options.seed, options.rows or 1, with_all=options.all, log=options.log) as comparison:
+            for database, names in comparison.collations.items() if options.rows else ():
                 for name in names:
                     for executor, differences in (("ad hoc", comparison.ad_hoc_differences), ("views", comparison.view_differences)):
                         found = differences(database, name)
                         print(f"{executor} | {name} | {found or 'equal'}", flush=True)
                         has_differences |= bool(found)
+            totals = Counter()
+            for executor, query, verdict, details in comparison.computed_outcomes(options.queries):
+                totals[verdict] += 1
+                if verdict in FAULTS or (options.refusals and verdict != "equal"):
+                    print(verdict, executor, query, details.replace("\n", " "), sep=" | ", flush=True)
+            print(f"computed text | {dict(sorted(totals.items()))}")
+            has_differences |= not totals.keys().isdisjoint(FAULTS)
     return has_differences
 
 

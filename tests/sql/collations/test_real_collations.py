@@ -5,6 +5,7 @@ import shutil
 import pytest
 
 from tests.sql.collations.comparison import (
+    FAULTS,
     LOCALE_SOURCES,
     POSTGRES,
     chosen_collations,
@@ -14,6 +15,7 @@ from tests.sql.collations.comparison import (
     postgres_mismatches,
     rows_of,
 )
+from tests.sql.reads.small_tables import scanning_in_duckdb
 from tests.support.database_server import missing_reason
 
 HAS_LOCALES = shutil.which("localedef") and LOCALE_SOURCES.exists()
@@ -73,21 +75,11 @@ LABEL_QUERIES = [
 
 
 def rows_and_label_warnings(comparison, statement, source="mysql_db"):
-    notices = []
-
-    def add(notice):
-        notices.append(notice.message_primary)
-
-    comparison.sql.add_notice_handler(add)
-    try:
-        cursor = comparison.sql.execute(statement.replace("<table>", f"{source}.words"))
-        return cursor.description and cursor.fetchall(), [notice for notice in notices if "only from constants" in notice]
-    finally:
-        comparison.sql.remove_notice_handler(add)
+    return comparison.rows_and_label_warnings(statement.replace("<table>", f"{source}.words"))
 
 
 @pytest.mark.parametrize("template", LABEL_QUERIES)
-def test_labels_give_the_rows_of_mysql_or_a_warning(comparison, template):
+def test_labels_give_the_rows_of_mysql(comparison, template):
     def outcome(a, b, c):
         query = template.format(label=label(a, b), a=a, b=b, c=c)
         rows, warnings = rows_and_label_warnings(comparison, query)
@@ -95,9 +87,8 @@ def test_labels_give_the_rows_of_mysql_or_a_warning(comparison, template):
 
     # The later queries can reuse this one's plan.
     assert outcome("Yes", "No", "Yes") == (True, False)
-    others = {outcome(*texts) for texts in [("Yes", "No", "yes"), ("Yes", "no", "Yes"), ("yes", "Yes", "yes"), ("é", "f", "e")]}
-    assert (False, True) in others
-    assert (False, False) not in others
+    for texts in [("Yes", "No", "yes"), ("Yes", "no", "Yes"), ("yes", "Yes", "yes"), ("é", "f", "e")]:
+        assert outcome(*texts) == (True, False), texts
     assert outcome("Yes", "No", "Yes") == (True, False)
 
 
@@ -114,7 +105,29 @@ def test_labels_with_a_known_collation_get_no_warning(comparison, source, query)
     assert rows_and_label_warnings(comparison, query, source)[1] == []
 
 
-def test_new_view_warns_of_its_labels(comparison):
-    statement = f"CREATE MATERIALIZED VIEW labelled AS SELECT id FROM <table> WHERE {label('Yes', 'No')} = 'yes'"
+def test_reused_plan_warns_only_for_the_constants_that_need_it(comparison):
+    def has_warning(constant):
+        return bool(rows_and_label_warnings(comparison, f"SELECT count(*) FROM <table> WHERE {label('Yes', 'No')} = '{constant}'")[1])
+
+    constants = ["Yes", "Yes ", "Yes", "Yes "]
+    assert list(map(has_warning, constants)) == [False, True, False, True]
+    with scanning_in_duckdb(comparison.sql):
+        assert list(map(has_warning, constants)) == [False, True, False, True]
+
+
+def test_new_view_warns_of_labels_whose_order_depends_on_the_connection(comparison):
+    statement = f"CREATE MATERIALIZED VIEW labelled AS SELECT id FROM <table> WHERE {label('<10', '10+')} < '5'"
     _, (warning,) = rows_and_label_warnings(comparison, statement)
-    assert "'Yes' usually equals 'yes'" in warning
+    assert "'<10'" in warning
+
+
+def test_window_can_be_partitioned_by_a_constant_that_python_computes(comparison):
+    query = "SELECT DISTINCT count(*) OVER (PARTITION BY concat(CASE WHEN greatest('é', 'é') = 'é' THEN 'a' END)) FROM mysql_db.words"
+    with scanning_in_duckdb(comparison.sql):
+        assert rows_of(comparison.sql, query) == [(60,)]
+
+
+def test_generated_computed_text_gives_the_rows_of_mysql_or_a_warning(comparison):
+    outcomes = list(comparison.computed_outcomes(60))
+    assert [outcome for outcome in outcomes if outcome[2] in FAULTS] == [], f"seed {SEED}"
+    assert sum(verdict == "equal" for _, _, verdict, _ in outcomes) > 40, f"seed {SEED}"

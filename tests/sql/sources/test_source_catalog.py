@@ -348,7 +348,7 @@ def test_own_writes_are_read_through_views_and_after_a_local_wait(platform):
 
 
 @pytest.mark.skipif(missing_reason("mariadb") is not None, reason="MariaDB is not installed")
-def test_mysql_source_shows_its_keys_and_warns_of_computed_text(platform):
+def test_mysql_source_shows_its_keys_and_compares_computed_text_as_mysql(platform):
     statements = (
         "CREATE DATABASE books",
         "CREATE TABLE books.a (id int PRIMARY KEY)",
@@ -367,12 +367,11 @@ def test_mysql_source_shows_its_keys_and_warns_of_computed_text(platform):
         assert [key["column_names"] for key in inspector.get_unique_constraints("b")] == [["n"]]
         assert inspector.get_pk_constraint("b")["name"] == "b_pkey"
 
-        def is_warned(condition):
-            result = platform.sql.execute(f"SELECT id FROM books.a WHERE {condition}")
-            list(result)
-            return any("only from constants" in warning for warning in result.warnings)
+        def is_true(condition):
+            """The table has no text, so only its source shows that it is MySQL's."""
+            return list(platform.sql.execute(f"SELECT {condition} FROM (SELECT 1 AS id, count(*) FROM books.a) t")) == [(True,)]
 
-        differing = ("concat('INV-', id) = 'inv-1'", "'INV-' || id LIKE 'inv%'", "CASE id WHEN 1 THEN 'Yes' END = 'yes'")
-        assert all(map(is_warned, differing))
-        assert not any(map(is_warned, ("concat('INV-', id) = 'INV-1'", "lower(concat('INV-', id)) = 'inv-1'", "id = 1")))
+        conditions = ("concat('INV-', id) = 'inv-1'", "'INV-' || id LIKE 'inv%'", "CASE id WHEN 1 THEN 'Yes' END = 'yes'")
+        assert all(map(is_true, conditions))
+        assert not is_true("""concat('INV-', id) = 'inv-1' COLLATE "C" """)
         platform.sql.execute("DROP SOURCE books")

@@ -15,8 +15,8 @@ from odradek.sql.adhoc.standard_native import StandardWriter, numeric_key
 from odradek.sql.adhoc.text_times import once, sortable
 from odradek.sql.binder import tree
 from odradek.sql.binder.comparable import compared_types, is_comparable, is_container
-from odradek.sql.binder.conditions import conjuncts, is_volatile
-from odradek.sql.binder.scalars import field_value
+from odradek.sql.binder.conditions import is_volatile
+from odradek.sql.binder.scalars import conjunct_scalars, field_value
 from odradek.sql.codegen.compiler import ErrorHandler, compile_predicate, compile_value
 from odradek.sql.codegen.table_functions import compile_table_functions
 from odradek.sql.duck.storage import literal, rows_of
@@ -81,9 +81,9 @@ class Scalars:
     def _collation_key(self, scalar: tree.Scalar) -> Sql | None:
         call, functions = scalar.expression, self.program.functions
         kind = collated_type(call)
-        if kind is None or not isinstance(call, FunctionCall) or len(call.arguments) != 2 or call in scalar.inputs:
+        if kind is None or not isinstance(call, FunctionCall) or len(scalar.root.operands) != 2:
             return None
-        operand = scalar.part(call.arguments[0], functions)
+        operand = scalar.part(scalar.root.operands[0])
         if operand.type != STRING:
             return None
         of_text = field_value(ColumnRef("VALUE"), tree.Field(STRING))
@@ -139,8 +139,7 @@ class Scalars:
 
     def condition(self, conditions: Sequence[tree.Scalar], clause: str) -> str:
         """Return text that is true for the rows that pass. ANDs and comparisons stay visible, so that DuckDB can join on them."""
-        tests = [replace(condition, expression=part) for condition in conditions for part in conjuncts(condition.expression)]
-        return " AND ".join(self._comparison(test) or self._test(test, clause) for test in tests)
+        return " AND ".join(self._comparison(test) or self._test(test, clause) for test in conjunct_scalars(conditions))
 
     def probed_sort_key(self, key: tree.SortKey, value: Sql) -> str:
         """DuckDB does not accept such a key in a window."""
@@ -154,7 +153,7 @@ class Scalars:
         call, array = bound.value.expression, ArrayType(bound.result.type)
         assert isinstance(call, FunctionCall)
         if call.name in ("EXPLODE", "UNNEST") and self.program.functions.get(call.name).path == "internal":
-            values = self.value(bound.value.part(call.arguments[0], self.program.functions), array)
+            values = self.value(bound.value.part(bound.value.root.operands[0]), array)
         else:
             scope, inputs = self._scope(bound.value)
             values = self._python(partial(_compile_table_function, call, scope), inputs, array, call)
@@ -228,9 +227,9 @@ class Scalars:
     def _comparison(self, condition: tree.Scalar) -> str | None:
         """Translate each side separately. A side that fails is NULL, which drops the row just as a failed condition does."""
         test = condition.expression
-        if not isinstance(test, Comparison) or test.operator.startswith("IS") or test in condition.inputs:
+        if not isinstance(test, Comparison) or test.operator.startswith("IS") or condition.root.input is not None:
             return None
-        sides = [condition.part(side, self.program.functions) for side in (test.left, test.right)]
+        sides = list(map(condition.part, condition.root.operands))
         if (types := compared_types(sides[0].type, sides[1].type)) is None:
             return None
         if not is_comparable(types[0]):

@@ -5,6 +5,7 @@ from __future__ import annotations
 from odradek.sql.adhoc.aggregates import AggregateWriter
 from odradek.sql.adhoc.program import Sql
 from odradek.sql.adhoc.scalars import Scalars
+from odradek.sql.binder.conditions import is_volatile
 from odradek.sql.binder.tree import AggregateCall, FrameBound, Scalar, WindowCall
 from odradek.sql.duck.failures import raising
 from odradek.sql.duck.storage import DECIMAL_DIGITS_MAX, literal, storage_of
@@ -31,8 +32,10 @@ def window_call(window: WindowCall, scalars: Scalars) -> Sql:
 def _over(window: WindowCall, scalars: Scalars) -> str:
     if window.unit == "RANGE":
         _check_range(window)
+    # A constant divides no rows. If Python computes it, DuckDB takes it for volatile, and rejects it here.
+    keys = [key for key in window.partition_by if key.inputs or is_volatile(key.expression, scalars.program.functions)]
     clauses = {
-        "PARTITION BY": ", ".join(scalars.comparable(scalars.value(key)) for key in window.partition_by),
+        "PARTITION BY": ", ".join(scalars.comparable(scalars.value(key)) for key in keys),
         "ORDER BY": ", ".join(scalars.sort_key(key, scalars.value(key.value, window.sort_type)) for key in window.order_by),
         f"{window.unit} BETWEEN": " AND ".join(_bound(bound, scalars) for bound in window.bounds),
         "EXCLUDE": window.exclusion,

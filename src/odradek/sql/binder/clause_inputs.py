@@ -13,6 +13,7 @@ from odradek.sql.binder import tree
 from odradek.sql.binder.comparable import require_comparable
 from odradek.sql.binder.converted_columns import as_projection, column_operand, with_outputs
 from odradek.sql.binder.from_clause import FromClause
+from odradek.sql.binder.label_terms import labels_of_column
 from odradek.sql.binder.references import Outer, References
 from odradek.sql.binder.scalars import ScalarBinder, operand_of
 from odradek.sql.errors import SqlError
@@ -21,6 +22,7 @@ from odradek.sql.functions.registry import Functions
 from odradek.sql.source_types.calls import with_arrays
 from odradek.sql.source_types.comparisons import DOCUMENTS, compared
 from odradek.sql.source_types.expressions import BINDER_FUNCTIONS, ORDERING_OPERATORS
+from odradek.sql.source_types.labels import CONNECTION_TEXT
 from odradek.sql.sqlstates import GROUPING_ERROR, NOT_SUPPORTED, SYNTAX_ERROR, UNDEFINED_FUNCTION, WINDOWING_ERROR
 from odradek.sql.syntax import queries as ast
 from odradek.sql.syntax.expressions import Cast, ColumnRef, Expression, FunctionCall, walk
@@ -153,7 +155,12 @@ class ClauseInputs:
             )
         if isinstance(node, ast.ScalarSubquery):
             return tree.ScalarSubquery(
-                query.columns[0].type, query, node.position, source_type=query.source_types[0], depends_on_row=depends_on_row
+                query.columns[0].type,
+                query,
+                node.position,
+                source_type=query.source_types[0],
+                labels=labels_of_column(query, 0),
+                depends_on_row=depends_on_row,
             )
         operand, query = self._compared(scalars.value(node.operand), node.operator, query, scalars)
         compared_type = common_type(operand.type, query.types[0])
@@ -172,8 +179,11 @@ class ClauseInputs:
 
     def _compared(self, operand: tree.Scalar, operator: str, query: tree.Query, scalars: ScalarBinder) -> tuple[tree.Scalar, tree.Query]:
         """Return both sides of `operand = ANY (query)` in forms whose plain comparison gives the source's result."""
-        orders_documents = operator in ORDERING_OPERATORS and query.types[0] in DOCUMENTS and bool(scalars.default_collation)
-        if operand.source_type is None and query.source_types[0] is None and not orders_documents:
+        is_ordering = operator in ORDERING_OPERATORS
+        orders_documents = is_ordering and query.types[0] in DOCUMENTS and bool(scalars.default_collation)
+        labels = operand.labels, labels_of_column(query, 0)
+        collates_labels = self._sources.databases.labels.needs_collation(labels, is_ordering=is_ordering)
+        if operand.source_type is None and query.source_types[0] is None and not (orders_documents or collates_labels):
             return operand, query
         projection = as_projection(query)
         column = column_operand(projection, 0)
@@ -181,7 +191,9 @@ class ClauseInputs:
             # A subquery's column is never an unknown literal.
             column = column._replace(node=Cast(column.node, STRING), is_varchar=False)
         value, column = with_arrays(operator, [operand_of(operand), column])
-        left, right = compared(value, column, scalars.default_collation, is_ordering=operator in ORDERING_OPERATORS)
+        if collates_labels:
+            value, column = value._replace(type=CONNECTION_TEXT), column._replace(type=CONNECTION_TEXT)
+        left, right = compared(value, column, scalars.default_collation, is_ordering=is_ordering)
         keyed = with_outputs(query, projection, [right], self._functions)
         self._correlated[keyed] = self._correlated[query]
         return scalars.derived(operand, left), keyed

@@ -8,6 +8,7 @@ from typing import Final
 
 from odradek.changes.source_types import SourceType
 from odradek.sql.binder import tree
+from odradek.sql.binder.label_terms import labels_of_column
 from odradek.sql.binder.scalars import ScalarBinder, field_value, operand_of
 from odradek.sql.functions.registry import Functions
 from odradek.sql.source_types.calls import with_arrays
@@ -21,11 +22,17 @@ from odradek.sql.types.sql_types import STRING
 _ALIAS: Final = "(converted)"
 
 
+def fields_of(query: tree.Query) -> list[tree.Field]:
+    """New fields for a reader of the query."""
+    typed_columns = enumerate(zip(query.columns, query.source_types, strict=True))
+    return [tree.Field(column.type, source_type=kind, labels=labels_of_column(query, index)) for index, (column, kind) in typed_columns]
+
+
 def as_projection(query: tree.Query) -> tree.Select:
     """Return a SELECT with the same rows, whose outputs can be replaced without affecting another clause."""
     if isinstance(query, tree.Select) and not query.distinct:
         return query
-    fields = [tree.Field(column.type, source_type=kind) for column, kind in zip(query.columns, query.source_types, strict=True)]
+    fields = fields_of(query)
     return tree.Select(
         columns=query.columns,
         types=query.types,
@@ -35,6 +42,7 @@ def as_projection(query: tree.Query) -> tree.Select:
         position=query.position,
         ordered_text=tree.OrderedText((), ()),
         sources=[tree.FromItem(alias=_ALIAS, relation=query, fields=fields)],
+        starred=[_ALIAS],
         outputs=[field_value(ColumnRef(column.name, _ALIAS), field) for column, field in zip(query.columns, fields, strict=True)],
     )
 

@@ -8,6 +8,7 @@ from typing import NamedTuple, final
 
 from odradek.changes.source_types import SourceType
 from odradek.sql.binder.conditions import conjuncts
+from odradek.sql.binder.converted_columns import fields_of
 from odradek.sql.binder.names import NamedColumns, Namespace
 from odradek.sql.binder.row_order import order_of_source
 from odradek.sql.binder.scalars import ScalarBinder
@@ -59,6 +60,8 @@ class FromClause:
     def __init__(self, functions: Functions, databases: SourceDatabases) -> None:
         self.names = Namespace([])
         self.databases = databases
+        # The aliases of the sources whose whole rows the SELECT uses, as a NATURAL JOIN does.
+        self.read_whole: set[str] = set()
         self._functions = functions
         self._by_alias: dict[str | None, _Entry] = {}
 
@@ -70,8 +73,7 @@ class FromClause:
     def add(self, source: NamedRelation, join: Join | None) -> None:
         alias, columns = source.names.alias, source.all_columns or source.names.columns
         relation, names = source.relation, [column.name for column in columns]
-        kinds = list(map(self.databases.add_column, columns)) if isinstance(relation, Scan) else relation.source_types
-        fields = [Field(column.type, source_type=kind) for column, kind in zip(columns, kinds, strict=True)]
+        fields = self._table_fields(relation, columns) if isinstance(relation, Scan) else fields_of(relation)
         order = [] if isinstance(relation, Scan) else order_of_source(relation, alias, names, fields)
         item = FromItem(alias=alias, relation=relation, fields=fields, is_lateral=source.is_lateral, order=order)
         merged: dict[str, Expression] = {}
@@ -85,12 +87,19 @@ class FromClause:
                 raise SqlError(
                     f"FROM has two sources named `{alias}`.", join.right.position, "Give one of them an alias.", sqlstate=DUPLICATE_ALIAS
                 )
+            if join.using == ():
+                self.read_whole.update([alias, *filter(None, self._by_alias)])
             if join.using is not None:
                 merged, using = self._using(source.names, dict(zip(names, fields, strict=True)), join)
             item = replace(item, join_kind=join.kind, is_asof=join.is_asof)
             on = join.condition
         self.names = self.names.joined(source.names, merged, using)
         self._by_alias[alias] = _Entry(item, names, using, on, self.names)
+
+    def _table_fields(self, scan: Scan, columns: Sequence[Column]) -> list[Field]:
+        upstream = getattr(scan.table, "upstream", None)
+        kinds = self.databases.add_table(columns, is_mysql=None if upstream is None else upstream.is_mysql)
+        return [Field(column.type, source_type=kind) for column, kind in zip(columns, kinds, strict=True)]
 
     def _using(self, source: NamedColumns, fields: Mapping[str, Field], join: Join) -> tuple[dict[str, Expression], list[Comparison]]:
         """Like `using_columns`. In PostgreSQL, the column that replaces a pair has the wider of their types."""

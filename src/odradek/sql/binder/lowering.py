@@ -24,8 +24,9 @@ _TypeOf: TypeAlias = Callable[[Expression], SqlType | None]
 _TIME_ARGUMENTS: Final = {"DATE_TRUNC": (1,), "DATE_PART": (1,), "DATE_DIFF": (1, 2), "TO_CHAR": (0,), "CONVERT_TZ": (0,)}
 
 
-def lowered(expression: Expression, scope: Scope, *, converts_text_times: bool) -> Expression:
-    checker = Checker(scope)
+def lowered(expression: Expression, scope: Scope, *, converts_text_times: bool, known: Checker | None = None) -> Expression:
+    """`known` is a checker for this scope that the caller also uses."""
+    checker = known or Checker(scope)
 
     def type_of(node: Expression) -> SqlType | None:
         try:

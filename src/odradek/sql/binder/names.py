@@ -80,6 +80,11 @@ class Namespace:
         result._replaced = self._replaced.union(*map(children, equalities))
         return result
 
+    def aliases(self, qualifier: str | None) -> list[str]:
+        """Those of the sources that a qualifier names, or of all."""
+        aliases = [source.alias for source in self._sources]
+        return aliases if qualifier is None else matching(qualifier, aliases)
+
     def visible(self) -> list[tuple[str, Expression]]:
         return self.expand(AllColumns())
 
@@ -91,7 +96,7 @@ class Namespace:
         """Raises UnknownColumn, or SqlError if the name is ambiguous."""
         candidates = self._by_folded_name.get(reference.name.upper(), [])
         if reference.source is not None:
-            aliases = matching(reference.source, (source.alias for source in self._sources))
+            aliases = self.aliases(reference.source)
             if not aliases:
                 return self._field_of_column(reference.source, reference)
             candidates = [one for one in candidates if one.source in aliases]
@@ -124,7 +129,7 @@ class Namespace:
     def expand(self, star: AllColumns) -> list[tuple[str, Expression]]:
         sources = self._sources
         if star.source is not None:
-            aliases = matching(star.source, (source.alias for source in sources))
+            aliases = self.aliases(star.source)
             if not aliases:
                 hint = nearest(star.source, (source.alias for source in sources))
                 raise SqlError(f"'{star.source}' is not a valid stream/table name or alias.", star.position, hint, sqlstate=UNDEFINED_TABLE)

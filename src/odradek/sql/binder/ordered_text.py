@@ -10,6 +10,7 @@ from odradek.sql.binder.conditions import is_volatile
 from odradek.sql.binder.scalars import ScalarBinder, operand_of
 from odradek.sql.binder.tree import Scalar
 from odradek.sql.errors import SqlError
+from odradek.sql.expressions.checker import type_of
 from odradek.sql.expressions.text_order import DURATION, NUMBER
 from odradek.sql.functions.registry import Functions
 from odradek.sql.syntax.expressions import Between, ColumnRef, Comparison, Expression, FunctionCall, Literal, walk
@@ -33,7 +34,7 @@ def unprobed_text(value: Scalar, functions: Functions) -> list[Expression]:
     found = []
     for operand in compared_operands(value.written, needs_literal=True):
         with suppress(SqlError):
-            if not _is_repeatable(operand, functions) and value.part(operand, functions).type == STRING:
+            if not _is_repeatable(operand, functions) and type_of(operand, value.scope(functions)) == STRING:
                 found.append(operand)
     return found
 

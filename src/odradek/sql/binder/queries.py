@@ -14,6 +14,7 @@ from odradek.sql.binder import row_order, tree
 from odradek.sql.binder.comparable import require_comparable
 from odradek.sql.binder.converted_columns import with_common_types
 from odradek.sql.binder.from_clause import NamedRelation, with_former_names
+from odradek.sql.binder.label_terms import labels_of_column
 from odradek.sql.binder.names import NamedColumns, matching, unique_names
 from odradek.sql.binder.references import Outer, ordinal
 from odradek.sql.binder.row_order import Need
@@ -27,6 +28,7 @@ from odradek.sql.functions.registry import Functions
 from odradek.sql.source_types import comparisons
 from odradek.sql.source_types.casts import require_printable
 from odradek.sql.source_types.columns import Observer, SourceDatabases
+from odradek.sql.source_types.labels import ANY_TEXT, LabelRules, either
 from odradek.sql.source_types.operands import Value, unsupported
 from odradek.sql.sqlstates import (
     DUPLICATE_ALIAS,
@@ -82,11 +84,17 @@ class Binder:
         self._part_count = 0
         self._subquery_numbers = count(1)
 
+    @property
+    def labels(self) -> LabelRules:
+        """After `bind`, it has the warnings about the query's labels."""
+        return self._databases.labels
+
     def bind(self, query: Query) -> tree.Query:
         """Raises SqlError if the query is invalid. The columns of the result have their source types."""
         bound = self._query({}, query, None, Need.SORTED, is_outermost=True)
         if self._databases.has_late_collation:
             self.scans.clear()
+            self.labels.warnings.clear()
             self._part_count, self._subquery_numbers = 0, count(1)
             bound = self._query({}, query, None, Need.SORTED, is_outermost=True)
         return self._with_source_types(bound)
@@ -195,7 +203,10 @@ class Binder:
             parts = with_typed_literals(parts, self._functions)
         types = _union_types(union, parts, self._functions)
         columns = _columns(parts[0].columns, types)
-        fields = [tree.Field(column.type, source_type=kind) for column, kind in zip(columns, kinds, strict=True)]
+        fields = [
+            tree.Field(column.type, source_type=kind, labels=either(labels_of_column(part, index) for part in parts))
+            for index, (column, kind) in enumerate(zip(columns, kinds, strict=True))
+        ]
         order_by, order_columns = [], []
         for item in union.order_by:
             index = union_position(item.expression, [column.name for column in columns])
@@ -230,7 +241,15 @@ class Binder:
         keyed = [value for value in values if compares_rows and comparisons.group_key(value, default) is not value.node]
         if keyed and union.operator != "UNION":
             raise unsupported(keyed[0], f"used in {union.operator}")
-        if not keyed and not any(comparisons.sorted_type(values[key.column], default) for key in union.order_columns):
+        needs_collation, fields = self.labels.needs_collation, union.fields
+        if compares_rows:
+            needs = [needs_collation([field.labels], is_ordering=False, is_supported=union.operator == "UNION") for field in fields]
+            keyed += [value for value, is_needed in zip(values, needs, strict=True) if is_needed]
+        has_sort_keys = any(
+            comparisons.sorted_type(values[key.column], default) or needs_collation([fields[key.column].labels], is_ordering=True)
+            for key in union.order_columns
+        )
+        if not (keyed or has_sort_keys):
             return union
         order_by = tuple(OrderItem(Literal(key.column + 1, INTEGER), key.descending, key.nulls_first) for key in union.order_columns)
         select = Select((AllColumns(),), None, distinct=bool(keyed), order_by=order_by, limit=union.limit, offset=union.offset)
@@ -247,10 +266,13 @@ class Binder:
         assert not isinstance(first, tree.Scan)
         scan_count = len(self.scans)
         types, kinds = list(first.types), first.source_types
+        # The first rows decide the collation, and the later ones can have any text.
+        is_label = [labels_of_column(first, index) is not None and sql_type == STRING for index, sql_type in enumerate(types)]
         for _attempt in range(_WIDENINGS_MAX + 1):
             del self.scans[scan_count:]
+            labels = [ANY_TEXT if is_known and kind is None else None for is_known, kind in zip(is_label, kinds, strict=True)]
             previous = tree.PreviousRows(
-                columns=_columns(names.columns, types), types=types, source_types=kinds, is_declared=first.is_declared
+                columns=_columns(names.columns, types), types=types, source_types=kinds, labels=labels, is_declared=first.is_declared
             )
             step = self._query({**cte.visible, name: replace(cte, previous=previous)}, union.parts[1], cte.outer)
             (first, step), kinds = with_common_types([first, step], self._databases, self._functions)
@@ -269,6 +291,8 @@ class Binder:
         for value in values if union.distinct else ():
             if comparisons.group_key(value, self._databases.default_collation()) is not value.node:
                 raise unsupported(value, "used in a recursive UNION")
+        for column_labels in previous.labels if union.distinct else ():
+            self.labels.needs_collation([column_labels], is_ordering=False, is_supported=False)
         return tree.Recursion(
             columns=previous.columns,
             types=previous.types,

@@ -40,6 +40,8 @@ class Output(NamedTuple):
 class References:
     def __init__(self, functions: Functions, sources: FromClause, outer: Outer, select: Select) -> None:
         self.outputs: list[Output] = []
+        # The aliases of the sources whose columns `*` selects.
+        self.starred: set[str] = set()
         self.outer_values: dict[Expression, OuterValue] = {}
         # The bounds of a time window, which no source provides.
         self.window_bounds: dict[ColumnRef, Field] = {}
@@ -69,7 +71,7 @@ class References:
                 return visible.bind(node)
             except UnknownColumn:
                 if row_source(node, self._relation) is not None:
-                    return self._outside(replace(node, may_be_row=False)) or whole_row(node, self._relation, visible)
+                    return self._outside(replace(node, may_be_row=False)) or self._whole_row(node, visible)
                 # PostgreSQL does not see aliases inside an expression, so an outer column must take precedence there.
                 if self._functions.dialect.is_standard and node is not expression and (found := self._outside(node)) is not None:
                     return found
@@ -78,6 +80,10 @@ class References:
                 return found
 
         return rewrite(expression, replacement)
+
+    def _whole_row(self, reference: ColumnRef, visible: Namespace) -> Expression | None:
+        self._sources.read_whole.update(visible.aliases(reference.source or reference.name))
+        return whole_row(reference, self._relation, visible)
 
     def column(self, bound: ColumnRef) -> Input:
         return self.outer_values.get(bound) or self.window_bounds.get(bound) or self._sources.field(bound)
@@ -124,6 +130,7 @@ class References:
         for item in select.items:
             if isinstance(item, AllColumns):
                 outputs += [Output(name, one, self._label(one)) for name, one in self._sources.names.expand(item)]
+                self.starred.update(self._sources.names.aliases(item.source))
             elif isinstance(item, AllFields):
                 base = self.bind(item.base)
                 if not isinstance(struct := type_of(base), StructType):
@@ -154,7 +161,7 @@ class References:
             with suppress(UnknownColumn):
                 bound = replace(reference, source=f"(outer) {reference.source or ''}".strip())
                 value = self._outer(reference)
-                self.outer_values[bound] = OuterValue(value.type or STRING, value, source_type=value.source_type)
+                self.outer_values[bound] = OuterValue(value.type or STRING, value, source_type=value.source_type, labels=value.labels)
                 return bound
         is_function = reference.source is None and reference.name in WITHOUT_PARENTHESES
         return FunctionCall(reference.name, (), position=reference.position) if is_function else None

@@ -149,7 +149,7 @@ def with_part_numbers(union: tree.SetOperation) -> tree.SetOperation:
     numbered = []
     for number, part in enumerate(parts):
         literal = Literal(number, INTEGER)
-        key = tree.SortKey(tree.Scalar(expression=literal, written=literal, type=INTEGER, inputs={}), False, None)
+        key = tree.SortKey(tree.Scalar(root=tree.Term(literal, INTEGER), written=literal, inputs={}), False, None)
         numbered.append(with_order_columns(part, [key], are_positions=True))
     first = numbered[0]
     return replace(
@@ -169,7 +169,6 @@ def order_of_source(relation: tree.Query, alias: str, names: Sequence[str], fiel
     keys = []
     for index, descending, nulls_first, _ in relation.order_columns:
         name, field = ColumnRef(names[index], alias), fields[index]
-        keys.append(
-            tree.SortKey(tree.Scalar(expression=name, written=name, type=field.type, inputs={name: field}), descending, nulls_first)
-        )
+        value = tree.Scalar(root=tree.Term(name, field.type, input=field), written=name, inputs={name: field})
+        keys.append(tree.SortKey(value, descending, nulls_first))
     return keys

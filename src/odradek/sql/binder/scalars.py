@@ -10,17 +10,21 @@ from typing import Generic, TypeVar, final
 from odradek.changes.source_types import SourceType
 from odradek.sql.binder.comparable import require_sortable
 from odradek.sql.binder.conditions import all_of, is_volatile
+from odradek.sql.binder.label_terms import LabelTerms, may_have_labels
 from odradek.sql.binder.lowering import lowered
-from odradek.sql.binder.tree import Field, Input, Origin, OuterValue, Scalar, SortKey, Subquery
+from odradek.sql.binder.terms import cast_term, conjunct_terms, typed_term
+from odradek.sql.binder.tree import Field, Input, Origin, OuterValue, Scalar, SortKey, Subquery, Term
 from odradek.sql.errors import SqlError
-from odradek.sql.expressions.checker import Checker, check_predicate, type_of
+from odradek.sql.expressions.checker import Checker, check_predicate, check_value
+from odradek.sql.expressions.scope import Scope
 from odradek.sql.functions.registry import Functions
 from odradek.sql.source_types import comparisons
 from odradek.sql.source_types.collations import final_type, fitted
 from odradek.sql.source_types.columns import SourceDatabases
 from odradek.sql.source_types.expressions import SourceTyper, is_binder_function
+from odradek.sql.source_types.labels import CONNECTION_TEXT, LabelRules, Labels
 from odradek.sql.source_types.operands import Value, call
-from odradek.sql.syntax.expressions import Cast, ColumnRef, Expression, FunctionCall, Literal, children
+from odradek.sql.syntax.expressions import ColumnRef, Expression, FunctionCall, Literal, children
 from odradek.sql.syntax.queries import AnalyticCall, OrderItem
 from odradek.sql.types.sql_types import BOOLEAN, STRING, SqlType
 
@@ -35,10 +39,12 @@ class LoweredCall(Generic[_Call]):
     source_type: SourceType | None = None
     is_ranked: bool = False
     explicit_collation: str = ""
+    labels: Labels | None = None
 
     def result(self, sql_type: SqlType) -> Field:
         kind = fitted(self.source_type, sql_type)
-        return Field(sql_type, source_type=kind, explicit_collation=self.explicit_collation if kind else "", is_ranked=self.is_ranked)
+        collation = self.explicit_collation if kind else ""
+        return Field(sql_type, source_type=kind, explicit_collation=collation, is_ranked=self.is_ranked, labels=self.labels)
 
 
 @final
@@ -66,16 +72,24 @@ class ScalarBinder:
     def default_collation(self) -> str:
         return "" if self.databases is None else self.databases.default_collation()
 
-    def value(self, resolved: Expression) -> Scalar:
-        scalar = self._lowered(resolved)
-        return replace(scalar, type=type_of(scalar.expression, scalar.scope(self.functions)))
+    @property
+    def _label_rules(self) -> LabelRules | None:
+        """None unless the query reads a MySQL table."""
+        return self.databases.labels if self.databases is not None and self.databases.labels.is_active else None
 
-    def conditions(self, resolved: Sequence[Expression], clause: str) -> list[Scalar]:
+    def value(self, resolved: Expression) -> Scalar:
+        clause = _Clause(self)
+        scalar = self._lowered(resolved, clause)
+        check_value(scalar.expression, clause.scope, clause.checker)
+        return scalar
+
+    def conditions(self, resolved: Sequence[Expression], clause_name: str) -> list[Scalar]:
         """Bind conditions that must all be true."""
-        parts = [self._condition(condition) for condition in resolved]
-        if parts:
-            whole = self._combined(all_of([part.written for part in parts]), all_of([part.expression for part in parts]), parts)
-            check_predicate(whole.expression, whole.scope(self.functions), clause)
+        if not resolved:
+            return []
+        clause = _Clause(self)
+        parts = [self._condition(condition, clause) for condition in resolved]
+        check_predicate(all_of([part.expression for part in parts]), clause.scope, clause_name, clause.checker)
         return parts
 
     def sort_keys(self, items: Iterable[OrderItem]) -> list[SortKey]:
@@ -83,11 +97,18 @@ class ScalarBinder:
 
     def sorted_by(self, scalar: Scalar) -> Scalar:
         """The key that has the source's order of a value. It is the scalar itself if that has this order."""
-        return self.derived(scalar, comparisons.sort_key(operand_of(scalar), self.default_collation))
+        return self.derived(scalar, comparisons.sort_key(self._key_operand(scalar, is_ordering=True), self.default_collation))
 
-    def grouped_by(self, scalar: Scalar) -> Scalar:
+    def grouped_by(self, scalar: Scalar, *, supports_labels: bool = True) -> Scalar:
         """Like `sorted_by`, for the source's equality."""
-        return self.derived(scalar, comparisons.group_key(operand_of(scalar), self.default_collation))
+        operand = self._key_operand(scalar, is_ordering=False, is_supported=supports_labels)
+        return self.derived(scalar, comparisons.group_key(operand, self.default_collation))
+
+    def _key_operand(self, scalar: Scalar, *, is_ordering: bool, is_supported: bool = True) -> Value:
+        rules = self._label_rules
+        if rules is not None and rules.needs_collation([scalar.labels], is_ordering=is_ordering, is_supported=is_supported):
+            return operand_of(scalar)._replace(type=CONNECTION_TEXT)
+        return operand_of(scalar)
 
     def derived(self, scalar: Scalar, written: Expression) -> Scalar:
         """Bind a lowered expression that contains `scalar.written`."""
@@ -95,37 +116,60 @@ class ScalarBinder:
 
     def lowered_call(self, resolved: _Call) -> LoweredCall[_Call]:
         """Apply the source types of an aggregate, window or table function."""
+        clause = _Clause(self)
         inputs, has_source_types = self._inputs(children(resolved))
-        if not has_source_types:
-            return LoweredCall(resolved)
-        value, is_ranked = self._typer(inputs).call(resolved)
+        clause.inputs.update(inputs)
+        marked, labels = self._with_labels(resolved, clause)
+        assert isinstance(marked, type(resolved))
+        if not has_source_types and marked is resolved:
+            return LoweredCall(resolved, labels=labels)
+        value, is_ranked = self._typer(clause).call(marked)
         assert isinstance(value.node, type(resolved))
-        return LoweredCall(value.node, value.type, is_ranked, value.explicit_collation)
+        return LoweredCall(value.node, value.type, is_ranked, value.explicit_collation, labels)
 
     def unchecked_call(self, written: FunctionCall) -> Scalar:
         """Bind the arguments of an aggregate or a table function. The caller resolves the overload, which checks them."""
-        arguments = [self._lowered(argument) for argument in written.arguments]
-        expression = replace(written, arguments=tuple(argument.expression for argument in arguments))
-        return self._combined(written, expression, arguments)
+        clause = _Clause(self)
+        arguments = [self._lowered(argument, clause).root for argument in written.arguments]
+        form = replace(written, arguments=tuple(argument.form for argument in arguments))
+        return self._scalar(Term(form, None, arguments), written, clause.inputs)
 
-    def _condition(self, resolved: Expression) -> Scalar:
-        scalar = self._lowered(resolved)
+    def _condition(self, resolved: Expression, clause: _Clause) -> Scalar:
+        comparison_count = self._label_comparison_count()
+        scalar = self._lowered(resolved, clause)
         if scalar.source_type is not None:
             scalar = self.derived(scalar, comparisons.condition(operand_of(scalar)))
-        scalar = replace(scalar, type=BOOLEAN, source_type=None, origin=Origin(resolved, self.databases))
+        root = scalar.root
         if self.functions.dialect.is_standard and isinstance(resolved, Literal) and resolved.type == STRING:
-            return replace(scalar, expression=Cast(resolved, BOOLEAN, position=resolved.position))
-        return scalar
+            root = cast_term(root, BOOLEAN)
+        elif root.type != BOOLEAN:
+            # It is NULL, or else the check of the whole clause fails.
+            root = replace(root, type=BOOLEAN)
+        origin = Origin(resolved, self.databases, compares_labels=self._label_comparison_count() > comparison_count)
+        return replace(scalar, root=root, source_type=None, origin=origin)
 
-    def _lowered(self, resolved: Expression) -> Scalar:
+    def _label_comparison_count(self) -> int:
+        return 0 if self.databases is None else self.databases.labels.comparison_count
+
+    def _lowered(self, resolved: Expression, clause: _Clause) -> Scalar:
+        """The caller checks the result."""
         inputs, has_source_types = self._inputs([resolved])
-        scalar = self._untyped(resolved, resolved, inputs)
-        if has_source_types:
-            value = self._typer(inputs).value(resolved)
-            kind = final_type(value, self.default_collation)
-            scalar = replace(scalar, written=value.node, source_type=kind, explicit_collation=value.explicit_collation)
-        expression = lowered(scalar.written, scalar.scope(self.functions), converts_text_times=self.converts_text_times)
-        return replace(scalar, expression=expression)
+        clause.inputs.update(inputs)
+        written, labels = self._with_labels(resolved, clause)
+        kind, collation = None, ""
+        if has_source_types or written is not resolved:
+            value = self._typer(clause).value(written)
+            written, kind, collation = value.node, final_type(value, self.default_collation), value.explicit_collation
+        form = lowered(written, clause.scope, converts_text_times=self.converts_text_times, known=clause.checker)
+        return self._scalar(typed_term(form, inputs, clause.checker), written, inputs, kind, collation, labels)
+
+    def _with_labels(self, resolved: Expression, clause: _Clause) -> tuple[Expression, Labels | None]:
+        """Return the expression with the marks that its labels need, and its own labels."""
+        rules = self._label_rules
+        if rules is None or not may_have_labels(resolved, clause.inputs):
+            return resolved, None
+        term, terms = typed_term(resolved, clause.inputs, clause.checker), LabelTerms(rules, self.functions)
+        return terms.marked(term), terms.labels_of(term)
 
     def _inputs(self, roots: Iterable[Expression]) -> tuple[dict[Expression, Input], bool]:
         """Also return whether the rules for source types could change anything."""
@@ -145,10 +189,9 @@ class ScalarBinder:
                 has_source_types = has_source_types or found.source_type is not None or found.is_ranked
         return inputs, has_source_types and self.databases is not None
 
-    def _typer(self, inputs: Mapping[Expression, Input]) -> SourceTyper:
+    def _typer(self, clause: _Clause) -> SourceTyper:
         assert self.databases is not None
-        scope = self._untyped(Literal(None, None), Literal(None, None), inputs).scope(self.functions)
-        checker = Checker(scope)
+        inputs, scope, checker = clause.inputs, clause.scope, clause.checker
 
         def input_value(node: Expression) -> Value | None:
             found = inputs.get(node)
@@ -169,19 +212,41 @@ class ScalarBinder:
 
         return SourceTyper(self.functions, self.databases, input_value, sql_type_of)
 
-    def _combined(self, written: Expression, expression: Expression, parts: Sequence[Scalar]) -> Scalar:
-        inputs = {node: found for part in parts for node, found in part.inputs.items()}
-        return self._untyped(written, expression, inputs)
-
-    def _untyped(self, written: Expression, expression: Expression, inputs: Mapping[Expression, Input]) -> Scalar:
+    def _scalar(
+        self,
+        root: Term,
+        written: Expression,
+        inputs: Mapping[Expression, Input],
+        source_type: SourceType | None = None,
+        explicit_collation: str = "",
+        labels: Labels | None = None,
+    ) -> Scalar:
         return Scalar(
-            expression=expression,
+            root=root,
             written=written,
-            type=None,
+            source_type=source_type,
+            explicit_collation=explicit_collation,
+            labels=labels,
             inputs=inputs,
             is_three_valued=self.is_three_valued,
             converts_text_times=self.converts_text_times,
         )
+
+
+@final
+class _Clause:
+    """The inputs of the expressions that are checked together. All steps share one checker, so that each node is checked once."""
+
+    def __init__(self, binder: ScalarBinder) -> None:
+        inputs: dict[Expression, Input] = {}
+
+        def resolve(node: Expression) -> tuple[int, SqlType] | None:
+            found = inputs.get(node)
+            return None if found is None else (0, found.type)
+
+        self.inputs = inputs
+        self.scope = Scope(resolve, binder.functions, standard=binder.is_three_valued)
+        self.checker = Checker(self.scope)
 
 
 def resolved_form(condition: Scalar) -> Expression:
@@ -217,7 +282,19 @@ def require_repeatable(scalar: Scalar, key: Scalar, functions: Functions) -> Non
 
 
 def field_value(name: ColumnRef, field: Field) -> Scalar:
-    return Scalar(expression=name, written=name, type=field.type, source_type=field.source_type, inputs={name: field})
+    root = Term(name, field.type, input=field)
+    return Scalar(root=root, written=name, source_type=field.source_type, labels=field.labels, inputs={name: field})
+
+
+def conjunct_scalars(conditions: Sequence[Scalar]) -> list[Scalar]:
+    """The binder can turn one condition into several."""
+    return [replace(condition, root=part) for condition in conditions for part in conjunct_terms(condition.root)]
+
+
+def converted(value: Scalar, target: SqlType | None) -> Scalar:
+    if target is None or value.type in (None, target):
+        return value
+    return replace(value, root=cast_term(value.root, target))
 
 
 def sort_key(item: OrderItem, value: Scalar) -> SortKey:

@@ -128,6 +128,8 @@ class SelectBinder:
             limit=select.limit,
             offset=select.offset,
             position=select.position,
+            starred=references.starred,
+            read_whole=self.sources.read_whole | (references.starred if select.distinct else set()),
             has_subqueries=self.inputs.has_subqueries,
             ordered_text=ordered_text,
         )
@@ -138,7 +140,7 @@ class SelectBinder:
         scalars = self.inputs.scalars("SELECT")
 
         def key_of(value: Scalar, derive: Callable[[Scalar], Scalar]) -> Scalar:
-            key = value if value.source_type is None and value.type not in DOCUMENTS else derive(value)
+            key = derive(value) if _may_need_key(value) or value.type in DOCUMENTS else value
             if value.type in DOCUMENTS and key is not value:
                 self.sources.databases.observe(DOCUMENT_ORDER, ())
             if value in select.outputs:
@@ -237,9 +239,11 @@ class SelectBinder:
         spellings: dict[Expression, tree.AggregateCall] = {}
         for node, value in values.items():
             require_comparable(value.type)
-            key = value if value.source_type is None or self.sources.is_whole_key(node) else scalars.grouped_by(value)
+            key = value
+            if _may_need_key(value) and not self.sources.is_whole_key(node):
+                key = scalars.grouped_by(value, supports_labels=not select.grouping_sets)
             bound_keys[node] = Computed(
-                Field(key.type or STRING, source_type=key.source_type, explicit_collation=key.explicit_collation), key
+                Field(key.type or STRING, source_type=key.source_type, explicit_collation=key.explicit_collation, labels=key.labels), key
             )
             if key is not value:
                 spellings[node] = self._any_spelling(value, key)
@@ -270,7 +274,10 @@ class SelectBinder:
         require_repeatable(value, key, self._functions)
         bound = bind_aggregate(any_spelling(operand_of(value)), self.inputs.scalars("GROUP BY", is_argument=True).plain)
         return replace(
-            bound, result=Field(STRING, source_type=value.source_type, explicit_collation=value.explicit_collation, is_ranked=True)
+            bound,
+            result=Field(
+                STRING, source_type=value.source_type, explicit_collation=value.explicit_collation, is_ranked=True, labels=value.labels
+            ),
         )
 
     def _aggregate(self, call: ast.AnalyticCall, keys: Mapping[Expression, Computed]) -> tree.AggregateCall | tree.GroupingCall:
@@ -318,7 +325,7 @@ class SelectBinder:
             if overload.type is None:
                 raise SqlError(f"The argument of {call.name} is NULL and has no type.", call.position, "Cast it to an ARRAY type.")
             result = lowered.result(overload.type)
-            bound[call] = Computed(result, replace(value, type=result.type))
+            bound[call] = Computed(result, replace(value, root=replace(value.root, type=result.type)))
         self.inputs.add({node: call.result for node, call in bound.items()})
         return list(bound.values())
 
@@ -350,6 +357,10 @@ class SelectBinder:
                 label = output.label or unfolded(output.name)
             columns.append(Column(name, value.type or STRING, "key" if is_key else "value", label=label))
         return tuple(columns)
+
+
+def _may_need_key(value: Scalar) -> bool:
+    return value.source_type is not None or value.labels is not None
 
 
 def _casts_differ(expression: Expression, selected: Sequence[Expression]) -> bool:

@@ -1,25 +1,26 @@
 """The typed relational tree of a valid query.
 
-A *field* is a typed column that a source or a clause produces, and a *scalar* is a checked expression over fields. An executor keeps a
-map from each field to its own representation, such as a column name in DuckDB or a variable of a view, so it never resolves a name.
-Nodes compare by identity. Each use of a CTE has its own subtree.
+A *field* is a typed column that a source or a clause produces, and a *scalar* is a checked expression over fields, as a tree of typed
+*terms*. An executor keeps a map from each field to its own representation, such as a column name in DuckDB or a variable of a view, so it
+never resolves a name. Nodes compare by identity. Each use of a CTE has its own subtree.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import NamedTuple, Protocol, TypeAlias
 
 from odradek.changes.source_types import SourceType
 from odradek.sql.errors import Position
-from odradek.sql.expressions.checker import type_of
 from odradek.sql.expressions.scope import Scope
 from odradek.sql.expressions.typed import Typed
 from odradek.sql.functions.accumulator import Accumulator
 from odradek.sql.functions.aggregate_forms import AggregateForm
 from odradek.sql.functions.registry import Functions
 from odradek.sql.source_types.columns import SourceDatabases
+from odradek.sql.source_types.labels import Labels
+from odradek.sql.source_types.operands import with_children
 from odradek.sql.syntax import queries as ast
 from odradek.sql.syntax.expressions import Expression
 from odradek.sql.types.schema import Column
@@ -27,7 +28,7 @@ from odradek.sql.types.sql_types import SqlType
 
 
 class Table(Protocol):
-    """A topic, stream, table or view."""
+    """A topic, stream, table or view. A followed table also has `primary_key` and `upstream`, as in the catalog."""
 
     @property
     def columns(self) -> Sequence[Column]: ...
@@ -54,6 +55,8 @@ class Input:
     explicit_collation: str = field(default="", kw_only=True)
     # Whether it is text that `SOURCE_RANKED` has made from the value.
     is_ranked: bool = field(default=False, kw_only=True)
+    # Its possible values, if it is text to which MySQL gives the collation of the connection.
+    labels: Labels | None = field(default=None, kw_only=True)
 
 
 class Field(Input):
@@ -98,21 +101,55 @@ class Origin(NamedTuple):
 
     resolved: Expression
     databases: SourceDatabases | None
+    # If so, other literals may also need a warning.
+    compares_labels: bool
+
+
+@dataclass(frozen=True, eq=False, slots=True)
+class Term:
+    """A typed node of an expression: a constant, an input, or an operation with its operands."""
+
+    # The same as syntax, which is what the plan of a view stores and what the code generator reads. Its children are the operands' forms.
+    form: Expression
+    # None for an untyped NULL, and for a node that has no value alone, such as a WHEN or a use of a lambda's variable.
+    type: SqlType | None
+    operands: Sequence[Term] = ()
+    # Set if the executor provides the value. Such a term has no operands.
+    input: Input | None = None
+
+    def walk(self) -> Iterator[Term]:
+        pending = [self]
+        while pending:
+            term = pending.pop()
+            yield term
+            pending += reversed(term.operands)
+
+    def with_operands(self, operands: Sequence[Term]) -> Term:
+        """The new operands must not change the type."""
+        if all(new is old for new, old in zip(operands, self.operands, strict=True)):
+            return self
+        return Term(with_children(self.form, [operand.form for operand in operands]), self.type, operands)
+
+    def stored(self, replacement: Callable[[Term], Expression | None]) -> Expression:
+        """Return a new form, in which `replacement` can give an executor's own form for any term."""
+        replaced = replacement(self)
+        if replaced is not None:
+            return replaced
+        return with_children(self.form, [operand.stored(replacement) for operand in self.operands]) if self.operands else self.form
 
 
 @dataclass(frozen=True, eq=False, kw_only=True)
 class Scalar:
-    """A checked expression. It stays in the form of syntax, because that is what the plan of a view stores."""
+    """A checked expression."""
 
     # What to evaluate. It includes the conversions of `lowering`.
-    expression: Expression
-    # The same without those conversions, for messages and for finding bounds. Both have the `SOURCE_` calls that source types need.
+    root: Term
+    # Its form without those conversions, for messages and for finding bounds. Both have the `SOURCE_` calls that source types need.
     written: Expression
-    # None for an untyped NULL.
-    type: SqlType | None
     # The type and collation in the source database, unless `type` determines how the value compares.
     source_type: SourceType | None = None
     explicit_collation: str = ""
+    labels: Labels | None = None
     # The subexpressions that the executor provides: every column, grouping key, subquery, and call that is not scalar.
     inputs: Mapping[Expression, Input]
     # Whether a comparison with NULL is unknown. Under ksqlDB's rules, it is false.
@@ -122,13 +159,22 @@ class Scalar:
     # Set for a condition, so that it can be bound again with other literals.
     origin: Origin | None = None
 
+    @property
+    def type(self) -> SqlType | None:
+        """None for an untyped NULL."""
+        return self.root.type
+
+    @property
+    def expression(self) -> Expression:
+        return self.root.form
+
     def scope(self, functions: Functions, index_of: Callable[[Input], int] = lambda _: 0) -> Scope:
         """Return the scope in which to compile the expression. `index_of` gives the position of an input in the executor's row."""
         return shared_scope([self], functions, index_of)
 
-    def part(self, expression: Expression, functions: Functions) -> Scalar:
-        """Return a subexpression of `expression` as a scalar, so that an executor can evaluate it alone."""
-        return replace(self, expression=expression, written=expression, type=type_of(expression, self.scope(functions)))
+    def part(self, term: Term) -> Scalar:
+        """Return one of its terms as a scalar, so that an executor can evaluate it alone."""
+        return replace(self, root=term, written=term.form)
 
     @property
     def as_input(self) -> Input | None:
@@ -367,6 +413,9 @@ class Select(Result):
     distinct: bool = False
     distinct_on: Sequence[Scalar] = ()
 
+    # The aliases of the sources whose columns `*` selects, and of those whose whole rows are compared or converted.
+    starred: Collection[str] = ()
+    read_whole: Collection[str] = ()
     has_subqueries: bool = False
     ordered_text: OrderedText
 
@@ -381,8 +430,11 @@ class SetOperation(Result):
     fields: Sequence[Field]
 
 
+@dataclass(frozen=True, eq=False, kw_only=True)
 class PreviousRows(Result):
     """Within the step of a recursive CTE, the rows of the previous iteration."""
+
+    labels: Sequence[Labels | None]
 
 
 @dataclass(frozen=True, eq=False, kw_only=True)

@@ -7,7 +7,6 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
-from odradek.sql.analysis.mysql_labels import LabelCheck
 from odradek.sql.catalog.catalog import Catalog, PersistentQuery
 from odradek.sql.catalog.plan import Shape, Step
 from odradek.sql.catalog.references import spelled_out, with_former_columns
@@ -254,8 +253,6 @@ def _new_plan(statement: CreateView, clause: WithClause, catalog: Catalog, facts
     previous = None if facts.replanned is None else view_plan_of(catalog.queries[facts.replanned])
     if previous is None or previous.view.transactions or (previous.database and not circuit_database(view, catalog)):
         view = with_consistency(view, old, clause, catalog, facts)
-    labels = LabelCheck(query, [step.source.definition for step in reads], facts.functions)
-    view = replace(view, notices=(*view.notices, *labels.warnings))
     stored = dump_plan(view) | {"sources": list(sources.declared), _HAS_TYPED_BINDER: True}
     if facts.replanned is None or not view_plan_of(catalog.queries[facts.replanned]).follows_names:
         stored[_BINDS_IDENTITIES] = True

@@ -67,14 +67,15 @@ def type_of(expression: ast.Expression, scope: Scope) -> SqlType | None:
     return check_value(expression, scope).type
 
 
-def check_value(expression: ast.Expression, scope: Scope) -> Typed:
+def check_value(expression: ast.Expression, scope: Scope, checker: Checker | None = None) -> Typed:
+    """`checker` is one for this scope that may have checked parts of the expression."""
     with _prefixed(scope, "", "Invalid Select: "):
-        return Checker(scope).check(expression)
+        return (checker or Checker(scope)).check(expression)
 
 
-def check_predicate(expression: ast.Expression, scope: Scope, clause: str = "WHERE") -> Typed:
+def check_predicate(expression: ast.Expression, scope: Scope, clause: str = "WHERE", checker: Checker | None = None) -> Typed:
     with _prefixed(scope, f"Error in {clause} expression: ", "Invalid Predicate: "):
-        node = Checker(scope).check(expression)
+        node = (checker or Checker(scope)).check(expression)
     if scope.functions.dialect.is_standard and known_type(node) is None:
         node = convert(node, BOOLEAN, scope.functions.dialect)
     if node.type not in (BOOLEAN, None):

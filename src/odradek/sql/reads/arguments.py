@@ -15,6 +15,7 @@ from typing import Any, Final, NamedTuple, final
 
 from odradek.sql.binder import tree
 from odradek.sql.binder.conditions import is_volatile
+from odradek.sql.binder.terms import cast_term
 from odradek.sql.codegen.compiler import compile_value
 from odradek.sql.errors import SqlError
 from odradek.sql.expressions.checker import Checker
@@ -78,9 +79,17 @@ class Arguments:
             return None
         return (*values, *[None] * (self.width - len(values)))
 
-    def with_literals(self, expression: e.Expression, literals: Row) -> e.Expression:
-        """Return a bound expression as it would be for these values."""
+    def condition_for(self, condition: tree.Scalar, literals: Row) -> tree.Scalar:
+        """Return a bound condition as it would be for these values."""
 
+        def with_literals(term: tree.Term) -> tree.Term:
+            if isinstance(term.form, e.Literal):
+                return tree.Term(self._with_literals(term.form, literals), term.type)
+            return term.with_operands(list(map(with_literals, term.operands)))
+
+        return replace(condition, root=with_literals(condition.root), written=self._with_literals(condition.written, literals))
+
+    def _with_literals(self, expression: e.Expression, literals: Row) -> e.Expression:
         def replacement(node: e.Expression) -> e.Expression | None:
             index = self._indexes.get(id(node))
             return replace(node, value=literals[index]) if isinstance(node, e.Literal) and index is not None else None
@@ -94,7 +103,7 @@ class Arguments:
             position = int(placeholder[1]) - _FIRST_NUMBER
             if position >= len(self._arguments):
                 return placeholder[0]
-            return format_expression(self.with_literals(self._arguments[position].operand, literals))
+            return format_expression(self._with_literals(self._arguments[position].operand, literals))
 
         return _PLACEHOLDER.sub(operand, message)
 
@@ -117,86 +126,76 @@ class Arguments:
 
     def condition(self, condition: tree.Scalar) -> tree.Scalar:
         inputs = dict(condition.inputs)
-        return replace(condition, expression=self._lifted(condition.expression, condition, inputs), inputs=inputs)
+        return replace(condition, root=self._lifted(condition.root, Checker(condition.scope(self._functions)), inputs), inputs=inputs)
 
     def output(self, output: tree.Scalar) -> tree.Scalar:
         """For a constant in the select list of a query without a table."""
         inputs = dict(output.inputs)
-        return replace(output, expression=self._argument(output.expression, None, inputs), inputs=inputs)
+        return replace(output, root=self._argument(output.expression, None, inputs) or output.root, inputs=inputs)
 
-    def _lifted(self, node: e.Expression, condition: tree.Scalar, inputs: dict[e.Expression, tree.Input]) -> e.Expression:
-        def operand(value: e.Expression, other: e.Expression, target: SqlType | None, *, is_ordering: bool = False) -> e.Expression:
+    def _lifted(self, term: tree.Term, checker: Checker, inputs: dict[e.Expression, tree.Input]) -> tree.Term:
+        def operand(value: tree.Term, other: tree.Term, target: SqlType | None, *, is_ordering: bool = False) -> tree.Term:
             """`target` is the type that a quoted literal gets."""
-            kinds = _source_types(other, condition)
-            if not kinds <= {"text", "uuid"} or (is_time_column(other) and not _is_integer(value)):
+            kinds = _source_types(other)
+            if not kinds <= {"text", "uuid"} or (is_time_column(other.form) and not _is_integer(value.form)):
                 return value
             typed = value
-            if _is_quoted(value) and target != STRING:
+            if _is_quoted(value.form) and target != STRING:
                 if target is None or not self._functions.dialect.is_standard:
                     return value
-                typed = e.Cast(value, target, position=value.position)
+                typed = cast_term(value, target)
             guard: Callable[[Any], object] | None = None
             if "uuid" in kinds:
                 guard = _CANONICAL_UUID.fullmatch
-            elif is_ordering and checker.check(typed).type == STRING:
+            elif is_ordering and typed.type == STRING:
                 guard = _is_word
-            argument = self._argument(typed, guard, inputs)
-            return value if argument is typed else argument
+            return self._argument(typed.form, guard, inputs) or value
 
-        def type_for(other: e.Expression, *values: e.Expression) -> SqlType | None:
-            is_standard = self._functions.dialect.is_standard
-            return checker.rules.compared_type(other, *values) if is_standard else checker.check(other).type
+        def compared(value: tree.Term, other: tree.Term, *, is_ordering: bool = False) -> tree.Term:
+            needs_rules = self._functions.dialect.is_standard and _is_quoted(value.form)
+            target = checker.rules.compared_type(other.form, value.form) if needs_rules else other.type
+            return operand(value, other, target, is_ordering=is_ordering)
 
-        if node in condition.inputs:
-            return node
-        checker = Checker(condition.scope(self._functions))
-        match node:
-            case e.Logical(_, left, right):
-                return replace(node, left=self._lifted(left, condition, inputs), right=self._lifted(right, condition, inputs))
-            case e.Not(inner):
-                return replace(node, operand=self._lifted(inner, condition, inputs))
-            case e.Comparison(sign, e.FunctionCall("SORT_KEY", (left,)), e.FunctionCall("SORT_KEY", (right,))):
+        match term.form, term.operands:
+            case e.Logical() | e.Not(), parts:
+                return term.with_operands([self._lifted(part, checker, inputs) for part in parts])
+            case e.Comparison(_, e.FunctionCall("SORT_KEY"), e.FunctionCall("SORT_KEY")), [left, right] if left.operands and right.operands:
                 # Python compares the values themselves.
-                return self._lifted(e.Comparison(sign, left, right, position=node.position), condition, inputs)
-            case e.Comparison(sign, left, right):
-                is_ordering = sign not in _EQUALITIES
-                if _has_input(left, condition):
-                    return replace(node, right=operand(right, left, type_for(left, right), is_ordering=is_ordering))
-                if _has_input(right, condition):
-                    return replace(node, left=operand(left, right, type_for(right, left), is_ordering=is_ordering))
-            case e.Between(value, low, high) if _has_input(value, condition):
-                low, high = (operand(bound, value, type_for(value, bound), is_ordering=True) for bound in (low, high))
-                return replace(node, low=low, high=high)
-            case e.InList(value, items) if _has_input(value, condition) and self._has_one_type(value, items, checker):
-                return replace(node, values=tuple(operand(item, value, type_for(value, item)) for item in items))
-            case e.FunctionCall("ANY" | "ALL", (e.Literal("=" | "<>") as sign_literal, value, array)) if _has_input(value, condition):
-                target = ArrayType(postgres_type(checker.check(value).type or STRING))
-                return replace(node, arguments=(sign_literal, value, operand(array, value, target)))
-            case e.Arithmetic(sign, text, pattern) if sign in _PATTERN_OPERATORS and checker.check(text).type == STRING:
-                return replace(node, right=operand(pattern, text, STRING))
-        return node
+                return self._lifted(term.with_operands([left.operands[0], right.operands[0]]), checker, inputs)
+            case e.Comparison(sign), [left, right] if _has_input(left):
+                return term.with_operands([left, compared(right, left, is_ordering=sign not in _EQUALITIES)])
+            case e.Comparison(sign), [left, right] if _has_input(right):
+                return term.with_operands([compared(left, right, is_ordering=sign not in _EQUALITIES), right])
+            case e.Between(), [value, *bounds] if _has_input(value):
+                return term.with_operands([value, *(compared(bound, value, is_ordering=True) for bound in bounds)])
+            case e.InList(), [value, *items] if _has_input(value) and self._has_one_type(value, items):
+                return term.with_operands([value, *(compared(item, value) for item in items)])
+            case e.FunctionCall("ANY" | "ALL", (e.Literal("=" | "<>"), _, _)), [sign_term, value, array] if _has_input(value):
+                return term.with_operands([sign_term, value, operand(array, value, ArrayType(postgres_type(value.type or STRING)))])
+            case e.Arithmetic(sign), [text, pattern] if sign in _PATTERN_OPERATORS and text.type == STRING:
+                return term.with_operands([text, operand(pattern, text, STRING)])
+        return term
 
-    def _has_one_type(self, operand: e.Expression, items: Sequence[e.Expression], checker: Checker) -> bool:
+    def _has_one_type(self, operand: tree.Term, items: Sequence[tree.Term]) -> bool:
         """The constants of a list get a common type, but arguments are compared one by one."""
         if len(items) > self.width - len(self._arguments):
             return False
-        own = checker.check(operand).type
-        types = {checker.check(item).type for item in items}
-        is_untyped = self._functions.dialect.is_standard and all(map(_is_quoted, items))
-        return is_untyped or types == {own} or {own, *types} <= {*_INTEGERS}
+        types = {item.type for item in items}
+        is_untyped = self._functions.dialect.is_standard and all(_is_quoted(item.form) for item in items)
+        return is_untyped or types == {operand.type} or {operand.type, *types} <= {*_INTEGERS}
 
     def _argument(
         self, operand: e.Expression, guard: Callable[[Any], object] | None, inputs: dict[e.Expression, tree.Input]
-    ) -> e.Expression:
-        """Return the operand itself if it cannot be an argument."""
+    ) -> tree.Term | None:
+        """Return None if the operand cannot be an argument."""
         literals = {
             id(literal): (literal, index) for literal in _variable_literals(operand) if (index := self._index(literal, guard)) is not None
         }
         if not literals or len(self._arguments) >= self.width or is_volatile(operand, self._functions):
-            return operand
+            return None
         texts = [index for literal, index in literals.values() if literal.type == STRING]
         if guard is not None and not all(guard(self._shape.literals[index].value) for index in texts):
-            return operand
+            return None
 
         def resolve(node: e.Expression) -> tuple[int, SqlType] | None:
             literal, index = literals.get(id(node), (None, 0))
@@ -206,10 +205,10 @@ class Arguments:
             constant = Checker(Scope(lambda _: None, self._functions)).check(operand)
             scope = Scope(resolve, self._functions)
             if not isinstance(constant, Constant) or constant.type is None or Checker(scope).check(operand).type != constant.type:
-                return operand
+                return None
             evaluate = itemgetter(literals[id(operand)][1]) if id(operand) in literals else compile_value(operand, scope)
             if repr(evaluate(tuple(literal.value for literal in self._shape.literals))) != repr(constant.value):
-                return operand
+                return None
             for node in e.walk(operand):
                 if isinstance(node, e.Literal) and id(node) not in literals:
                     self.note_constants(node)
@@ -219,8 +218,8 @@ class Arguments:
             inputs[placeholder] = field = tree.Field(constant.type)
             self.positions[field] = len(self._arguments)
             self._arguments.append(_Argument(operand, evaluate))
-            return placeholder
-        return operand
+            return tree.Term(placeholder, constant.type, input=field)
+        return None
 
     def _index(self, literal: e.Literal, guard: object) -> int | None:
         """Find a literal of the bound tree in the query. The binder replaces a UUID with its canonical form."""
@@ -248,14 +247,14 @@ def _variable_literals(operand: e.Expression) -> list[e.Literal]:
     return []
 
 
-def _source_types(expression: e.Expression, condition: tree.Scalar) -> set[str]:
+def _source_types(term: tree.Term) -> set[str]:
     """The source types that an expression reads. The binder may check or convert a literal that is compared with one."""
-    inputs = filter(None, map(condition.inputs.get, e.walk(expression)))
-    return {found.source_type.name for found in inputs if found.source_type is not None}
+    kinds = (part.input.source_type for part in term.walk() if part.input is not None)
+    return {kind.name for kind in kinds if kind is not None}
 
 
-def _has_input(expression: e.Expression, condition: tree.Scalar) -> bool:
-    return any(node in condition.inputs for node in e.walk(expression))
+def _has_input(term: tree.Term) -> bool:
+    return any(part.input is not None for part in term.walk())
 
 
 def _is_quoted(expression: e.Expression) -> bool:

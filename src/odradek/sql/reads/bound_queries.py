@@ -2,18 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import NamedTuple, cast, final
+from typing import NamedTuple, TypeAlias, cast, final
 
 from odradek.sql.binder import tree
+from odradek.sql.binder.column_uses import column_uses
 from odradek.sql.binder.queries import Binder
-from odradek.sql.catalog.model import PSEUDO_NAMES, ROWTIME, WINDOW_COLUMNS, Source
+from odradek.sql.catalog.model import PSEUDO_NAMES, ROWTIME, WINDOW_COLUMNS, Source, Upstream
 from odradek.sql.functions.registry import Functions
 from odradek.sql.rows.source_rows import query_columns
 from odradek.sql.syntax.fingerprints import is_identical
 from odradek.sql.syntax.queries import Query, SourceRef
 from odradek.sql.types.schema import Column
+
+# By the name of each table, the upper-case names of the columns on which a result depends, or None for all. It omits an unread table.
+UsedColumns: TypeAlias = Mapping[str, frozenset[str] | None]
 
 
 @final
@@ -26,15 +30,17 @@ class BoundTable:
     hidden: frozenset[str]
     is_declared: bool
     primary_key: Sequence[Column]
+    upstream: Upstream | None = None
 
     @classmethod
     def of(cls, reference: SourceRef, table: tree.Table) -> BoundTable:
-        return cls(reference, tuple(table.columns), table.hidden, table.is_declared, getattr(table, "primary_key", ()))
+        primary_key, upstream = getattr(table, "primary_key", ()), getattr(table, "upstream", None)
+        return cls(reference, tuple(table.columns), table.hidden, table.is_declared, primary_key, upstream)
 
     @classmethod
     def declared(cls, reference: SourceRef, source: Source) -> BoundTable:
         primary_key = source.schema.keys if source.needs_every_key and source.view is None else ()
-        return cls(reference, query_columns(source), PSEUDO_NAMES, True, primary_key)
+        return cls(reference, query_columns(source), PSEUDO_NAMES, True, primary_key, source.upstream)
 
     def describes(self, table: tree.Table) -> bool:
         current = BoundTable.of(self.reference, table)
@@ -44,6 +50,9 @@ class BoundTable:
 class BoundQuery(NamedTuple):
     query: tree.Query
     scans: Sequence[tree.Scan]
+    # What its labels deserve a warning for, and whether other literals could change that or the tree.
+    warnings: Sequence[str] = ()
+    compares_labels: bool = False
 
 
 def bind_query(
@@ -57,7 +66,8 @@ def bind_query(
     """Raises SqlError. `on_scan` also receives the scans that the binder had reached before an error."""
     binder = Binder(find_table, functions, is_three_valued=is_three_valued)
     try:
-        return BoundQuery(binder.bind(query), binder.scans)
+        bound = binder.bind(query)
+        return BoundQuery(bound, binder.scans, binder.labels.warnings, binder.labels.comparison_count > 0)
     finally:
         for scan in binder.scans:
             on_scan(scan)
@@ -65,6 +75,23 @@ def bind_query(
 
 def table_of(scan: tree.Scan) -> BoundTable:
     return cast("BoundTable", scan.table)
+
+
+def used_columns(bound: BoundQuery) -> UsedColumns:
+    used: dict[str, frozenset[str] | None] = {table_of(scan).reference.full_name: frozenset() for scan in bound.scans}
+    for scan, indexes in column_uses(bound.query):
+        table = table_of(scan)
+        names = None if indexes is None else _upper_names([table.columns[index] for index in indexes])
+        used[table.reference.full_name] = combined_columns(used.get(table.reference.full_name, frozenset()), names)
+    return used
+
+
+def _upper_names(columns: Sequence[Column]) -> frozenset[str]:
+    return frozenset(name.upper() for column in columns for name in (column.name, column.label) if name)
+
+
+def combined_columns(first: frozenset[str] | None, second: frozenset[str] | None) -> frozenset[str] | None:
+    return None if first is None or second is None else first | second
 
 
 def stored_columns(source: Source) -> tuple[Column, ...]:

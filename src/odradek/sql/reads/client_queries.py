@@ -26,6 +26,7 @@ from odradek.sql.functions.registry import Functions
 from odradek.sql.planner.environment import Facts
 from odradek.sql.planner.preloading import awaited_tables
 from odradek.sql.planner.queries import plan_push
+from odradek.sql.reads.bound_queries import UsedColumns
 from odradek.sql.reads.clearances import Clearances
 from odradek.sql.reads.database_reads import DatabaseReads, TableWatch
 from odradek.sql.reads.declared_source import StateScan
@@ -100,6 +101,7 @@ class _Statement:
     planned: Planned | None = None
     state: State | None = None
     followed: StatementTables | None = None
+    watch: TableWatch | None = None
 
 
 @final
@@ -115,7 +117,7 @@ class ClientQueries:
         self._queries = queries
         self._tables = tables
         self.warnings = QueryWarnings(services, queries)
-        self.databases = DatabaseReads(services, queries, catalogs)
+        self.databases = DatabaseReads(services, queries, catalogs, self._find_used)
         self.fresh = FreshReads(services, queries, catalogs, self.databases)
         self.clearances = Clearances(services, queries, tables, self.warnings, self.databases)
         self._small_reads = SmallReads(tables)
@@ -177,22 +179,37 @@ class ClientQueries:
         is_light = self._planner(settings, reads.permissions).is_light(query)
         return _Statement(query=query, settings=settings, reads=reads, now_us=now_us or time.time_ns() // 1000, is_light=is_light)
 
-    async def _plan(self, statement: _Statement) -> Planned:
-        """Return a plan for the current catalog, and authorize the sources that it knows."""
+    async def _current_plan(self, statement: _Statement) -> Planned:
         permissions = statement.reads.permissions
         planner = self._planner(statement.settings, permissions)
         if statement.planned is None or statement.state is not self.state or not planner.is_current(statement.planned.plan):
-            statement.state = self.state
+            # A former plan must not outlive a failed attempt.
+            statement.planned, statement.state = None, self.state
             statement.planned = await permissions.thread.run_if(
                 not statement.is_light, partial(planner.plan, statement.query, statement.now_us)
             )
-        plan = statement.planned.plan
+            if statement.watch is not None:
+                statement.watch.require_columns(statement.planned.plan.used)
+        return statement.planned
+
+    async def _find_used(self, query: Query, permissions: Permissions, settings: SqlSettings) -> UsedColumns | None:
+        """An invalid query uses no column, so that it fails without waiting for one."""
+        statement = self._statement(replace(query, emit=None), settings, Reads(permissions), None)
+        try:
+            return (await self._current_plan(statement)).plan.used
+        except SqlError:
+            return {} if query.emit is None else None
+
+    async def _plan(self, statement: _Statement) -> Planned:
+        """Return a plan for the current catalog, and authorize the sources that it knows."""
+        planned = await self._current_plan(statement)
+        plan = planned.plan
         if plan.is_pull and statement.query.limit is not None and not statement.settings[PULL_LIMITS]:
             raise _limit_disabled()
         statement.reads.versioned.update(source.topic for source in plan.sources if source.name in plan.versioned)
         for source in plan.sources:
             await statement.reads.read(source.topic)
-        return statement.planned
+        return planned
 
     async def _ksqldb_source(self, statement: _Statement) -> Source | None:
         permissions = statement.reads.permissions
@@ -344,7 +361,13 @@ class ClientQueries:
 
     async def _checked_sources(self, statement: _Statement) -> ReadCheck:
         names = await self._names(statement)
-        check = ReadCheck(self.warnings, self.databases, names, statement.settings, statement.reads, statement.query)
+        used: UsedColumns | None = {}
+        # Planning reports its error again after the faults of the tables, which may have caused it.
+        with suppress(SqlError):
+            if self.databases.names_followed_table(names):
+                used = (await self._current_plan(statement)).plan.used
+        check = ReadCheck(self.warnings, self.databases, names, statement.settings, statement.reads, used)
+        statement.watch = check.watch
         check.add(await self._tables.prepare(names, statement.settings))
         await check.before_read()
         followed = self._new_followed(statement, names, check.watch, check.add)
@@ -377,7 +400,8 @@ class ClientQueries:
         if statement.followed is not None:
             return statement.followed
         names = await self._names(statement) if self.state.catalog.databases else []
-        watch = self.databases.watch(names, statement.reads.permissions.caller, statement.query)
+        used = None if statement.planned is None else statement.planned.plan.used
+        watch = self.databases.watch(names, statement.reads.permissions.caller, used)
         return self._new_followed(statement, names, watch, lambda _: None)
 
     async def _without_duckdb(self, statement: _Statement, planned: Planned, *, rejects_faults: bool) -> tuple[Route, Rows | None]:

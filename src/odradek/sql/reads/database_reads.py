@@ -9,7 +9,7 @@ A fill, which follows an added, dropped or renamed column, concerns only the rea
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterator, Sequence
 from contextlib import suppress
 from itertools import zip_longest
 from typing import Final, NamedTuple, TypeAlias, final
@@ -26,9 +26,9 @@ from odradek.sql.ddl.schema_names import name_taken
 from odradek.sql.ddl.view_migrations import outdated_columns
 from odradek.sql.ddl.view_query import view_plan_of
 from odradek.sql.errors import SqlError
-from odradek.sql.faults import INCOMPLETE, Finding
+from odradek.sql.faults import INCOMPLETE, Finding, IncompleteResult
 from odradek.sql.followed.versions import Version
-from odradek.sql.reads.used_columns import combined, used_columns
+from odradek.sql.reads.bound_queries import UsedColumns, combined_columns
 from odradek.sql.running.persistent import PersistentQueries
 from odradek.sql.server.permissions import Permissions
 from odradek.sql.server.services import Services
@@ -49,6 +49,7 @@ RESTART_WAIT_MS: Final = 30_000
 _REPLAN_WAIT_MS: Final = 30_000
 _REPLAN_POLLS_S: Final = Backoff(_POLL_S, 0.4)
 _HIDDEN: Final = "A table that feeds the result differs from its database. The owner of the view can see why."
+_CHANGED_COLUMNS: Final = "The columns of {} have changed during this query. Run the query again."
 _ACTIVITIES: Final = {
     TableStatus.SNAPSHOTTING: "its snapshot has not finished",
     TableStatus.CATCHING_UP: "its source is catching up after a restart",
@@ -57,6 +58,8 @@ _ACTIVITIES: Final = {
 
 # For each table, the end offsets with which it last became ready, or None if it is not ready.
 _Readiness: TypeAlias = dict[str, tuple[int, ...] | None]
+# Plans a query. The result is None if the columns are unknown.
+FindUsed: TypeAlias = Callable[[Query, Permissions, SqlSettings], Awaitable[UsedColumns | None]]
 
 
 class _Input(NamedTuple):
@@ -110,8 +113,9 @@ class _QueryNames:
 class DatabaseReads:
     """The methods raise SqlError and ClientError."""
 
-    def __init__(self, services: Services, queries: PersistentQueries, catalogs: SourceCatalogs) -> None:
+    def __init__(self, services: Services, queries: PersistentQueries, catalogs: SourceCatalogs, find_used: FindUsed) -> None:
         self._services, self._queries, self._catalogs = services, queries, catalogs
+        self._find_used = find_used
         self._state = services.state
         self._lineages: dict[str, _Lineage] = {}
         # By a view's topic, the readiness of its tables when it last caught up.
@@ -158,19 +162,33 @@ class DatabaseReads:
         # A lookup in a view relies on the records that have arrived, so that it needs no request.
         sources, declared = self._services.state.catalog.sources, names.declared
         reads_tables = not declared or any("." in name for name in names.written) or any(sources[name].upstream for name in declared)
+        planned_in, used = None, None
         while True:
             for catalog in map(self._catalogs.of, databases):
                 if reads_tables or not catalog.is_listed:
                     await catalog.catch_up()
                 await catalog.declare_tables()
-            inputs = self._read_inputs(names.declared, names.query)
-            is_settling = any(action_of(self.verdicts(table)) is Action.WAIT or self._is_restarting(table) for table in inputs)
+            is_settling = self._is_settling(names.declared, None)
+            if is_settling and self.names_followed_table(names.declared):
+                # A fill may concern only other columns.
+                if planned_in is not self._services.state:
+                    planned_in = self._services.state
+                    used = await self._find_used(names.query, permissions, settings)
+                is_settling = self._is_settling(names.declared, used)
             if not is_settling or settings[ALLOW_INCOMPLETE] or self._services.loop.time() > deadline_s:
                 break
             await asyncio.sleep(_POLL_S)
         self._check_declarable(names.written, permissions)
         for name in () if is_settling else names.declared:
             await self._await_view(name, 0 if settings[ALLOW_INCOMPLETE] else deadline_s)
+
+    def names_followed_table(self, names: Sequence[str]) -> bool:
+        sources = self._services.state.catalog.sources
+        return any(name in sources and sources[name].upstream is not None for name in names)
+
+    def _is_settling(self, names: Sequence[str], used: UsedColumns | None) -> bool:
+        inputs = self._read_inputs(names, used)
+        return any(action_of(self.verdicts(table)) is Action.WAIT or self._is_restarting(table) for table in inputs)
 
     def _is_restarting(self, table: _Input) -> bool:
         if not (self._services.followers.follows_all and 0 <= wall_clock_ms() - self._started_ms < RESTART_WAIT_MS):
@@ -185,30 +203,19 @@ class DatabaseReads:
         names = _QueryNames(query, self._services, permissions)
         return names.declared, self._databases(names)
 
-    def _read_inputs(self, names: Sequence[str], query: Query | None) -> list[_Input]:
-        """Each table behind a read, with the columns that its views and the query itself use."""
+    def _read_inputs(self, names: Sequence[str], of_query: UsedColumns | None) -> list[_Input]:
+        """Each table behind a read, with the columns that its views and the query itself use. By default, the query uses all."""
         found: dict[str, _Input] = {}
-        of_query, plain_views = None, self._services.state.catalog.plain_views
         for name in names:
             for table in self.lineage(name).inputs:
                 used = table.used
                 if table.table.name == name:
-                    if of_query is None:
-                        of_query = {} if query is None else used_columns(query, plain_views, self._table_columns)
-                    used = of_query.get(name.upper())
+                    used = None if of_query is None else of_query.get(name, frozenset())
                 known = found.get(table.table.name)
                 if known is not None:
-                    used = combined(used, known.used)
+                    used = combined_columns(used, known.used)
                 found[table.table.name] = table._replace(used=used)
         return list(found.values())
-
-    def _table_columns(self, name: str) -> tuple[str, ...] | None:
-        """Those of a source's table, which no CTE can hide because its name has a schema."""
-        sources = self._services.state.catalog.sources
-        tables = [sources[match] for match in matching(name, sources)]
-        if len(tables) != 1 or tables[0].upstream is None:
-            return None
-        return tuple(column.name.upper() for column in tables[0].schema.columns)
 
     def _databases(self, names: _QueryNames) -> list[DatabaseSource]:
         """A name can also be that of a table which is not declared yet."""
@@ -325,12 +332,12 @@ class DatabaseReads:
         """What the findings about a view derive from, other than the SQL catalog."""
         return [(self.catalog_of(table).problem, self.described(table)) for table in self.lineage(name).inputs]
 
-    def watch(self, names: Sequence[str], caller: Caller, query: Query | None) -> TableWatch | None:
+    def watch(self, names: Sequence[str], caller: Caller, used: UsedColumns | None) -> TableWatch | None:
         """Call this when a read starts. Returns None if it does not depend on a database source."""
         if not self._services.state.catalog.databases:
             return None
         fed = [name for name in dict.fromkeys(names) if self.lineage(name).inputs]
-        return TableWatch(self, fed, self._read_inputs(fed, query), caller) if fed else None
+        return TableWatch(self, fed, self._read_inputs(fed, used), caller) if fed else None
 
 
 @final
@@ -343,6 +350,14 @@ class TableWatch:
         self._behind = [name for name in names if reads.is_catching_up(name) and not reads.is_suspended(name)]
         # By name, the record of each table in the version that is read.
         self._in_version: dict[str, CatalogTable] = {}
+
+    def require_columns(self, used: UsedColumns | None) -> None:
+        """Call this with the columns of a later plan. Raises SqlError if a migration has made it use one that is not watched."""
+        for table in self._inputs:
+            name = table.table.name
+            needed = None if used is None else used.get(name, frozenset())
+            if name in self._names and combined_columns(table.used, needed) != table.used:
+                raise IncompleteResult(_CHANGED_COLUMNS.format(name))
 
     def table_reads(self) -> list[TableRead]:
         tables = (table for table in self._inputs if table.table.name in self._names)
@@ -395,7 +410,7 @@ class TableWatch:
                 yield topics, f"The state of {name} is unknown: {problem}.", False
             elif name in self._in_version:
                 if name in self._names and _uses_any(table, _changed_columns(table, self._in_version[name])):
-                    yield topics, f"The columns of {name} have changed during this query. Run the query again.", True
+                    yield topics, _CHANGED_COLUMNS.format(name), True
             elif verdicts or described is None:
                 yield from ((topics, verdict.text, verdict.action is Action.WAIT) for verdict in verdicts)
             elif table in recreated:
@@ -403,7 +418,7 @@ class TableWatch:
             elif described.offsets_for(table.used) != self._at_start[name]:
                 yield topics, f"{name} was read again during this query, as after a migration. Run the query again.", True
             elif name in self._names and _uses_any(table, _changed_columns(table, described)):
-                yield topics, f"The columns of {name} have changed during this query. Run the query again.", True
+                yield topics, _CHANGED_COLUMNS.format(name), True
 
 
 def _uses_any(table: _Input, columns: set[str]) -> bool:

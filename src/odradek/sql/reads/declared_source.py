@@ -74,6 +74,7 @@ class DeclaredSource:
         self._copies = copies
         self.columns = query_columns(source)
         self.primary_key = source.schema.keys if source.needs_every_key and source.view is None else ()
+        self.upstream = source.upstream
         self._source = source
         self._scan_state = scan_state
         self._topics = topics

@@ -31,6 +31,8 @@ class Translation:
     query: Translated
     program: Program
     filters: Sequence[Filter]
+    # Those of a tree that was bound for this translation, as for a query of a topic.
+    warnings: Sequence[str] = ()
 
     @property
     def tables(self) -> list[BoundTable]:
@@ -59,6 +61,8 @@ class Translation:
         return None
 
     def finished(self, program: Program, query: Query) -> Translated:
+        for warning in self.warnings:
+            program.run.warn(warning)
         for known in self.filters:
             program.setup += [statement for statement in known.setup if statement not in program.setup]
             for call in known.calls:
@@ -73,7 +77,7 @@ class Translation:
 def new_translation(query: Query, bound: BoundQuery | None, filters: Shape | None, sources: Sources, program: Program) -> Translation:
     """Bind the query unless `bound` is its tree. Raises SqlError; `program.uses` then has the columns that the binder had reached."""
     writer = None if filters is None else FilterWriter(filters)
-    kept = Program(program.functions, Run())
+    kept, is_planned = Program(program.functions, Run()), bound is not None
     try:
         if bound is None or not all(table_of(scan).describes(sources(table_of(scan).reference)) for scan in bound.scans):
             bound = bind_query(query, lambda name: BoundTable.of(name, sources(name)), program.functions, on_scan=program.use_of)
@@ -83,7 +87,7 @@ def new_translation(query: Query, bound: BoundQuery | None, filters: Shape | Non
         kept.copy_from(program)
     finally:
         _attach_sources(program, sources)
-    return Translation(translated, kept, () if writer is None else writer.filters)
+    return Translation(translated, kept, () if writer is None else writer.filters, () if is_planned else bound.warnings)
 
 
 def _attach_sources(program: Program, sources: Sources) -> None:

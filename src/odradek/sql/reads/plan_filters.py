@@ -76,6 +76,10 @@ class FilterWriter:
         nodes = list(walk(resolved_form(condition)))
         indexes = {id(node): self._shape.indexes[id(node)] for node in nodes if id(node) in self._shape.indexes}
         reads_clock = any(may_read_clock(node, functions) for node in nodes)
+        if condition.origin is not None and condition.origin.compares_labels:
+            # Its literals stay fixed, because only a new plan gets their warnings.
+            scalars.program.is_reusable &= not reads_clock
+            return scalars.condition([condition], "WHERE")
         if not indexes and not reads_clock:
             return scalars.condition([condition], "WHERE")
         if reads_clock and _reads_clock_elsewhere(condition, functions):

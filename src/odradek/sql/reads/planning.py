@@ -14,7 +14,6 @@ from typing import Final, NoReturn, final
 
 from odradek.sql.adhoc.program import Program, Translated
 from odradek.sql.adhoc.sources import Sources
-from odradek.sql.analysis.mysql_labels import LabelCheck
 from odradek.sql.analysis.null_rule import null_rule_warnings
 from odradek.sql.binder import tree
 from odradek.sql.catalog.catalog import Catalog
@@ -23,7 +22,15 @@ from odradek.sql.catalog.references import expand_views
 from odradek.sql.errors import LimitExceeded
 from odradek.sql.functions.registry import Functions
 from odradek.sql.reads.access_paths import StoredTable
-from odradek.sql.reads.bound_queries import BoundQuery, BoundTable, bind_query, is_filter_and_projection, stored_columns, table_of
+from odradek.sql.reads.bound_queries import (
+    BoundQuery,
+    BoundTable,
+    bind_query,
+    is_filter_and_projection,
+    stored_columns,
+    table_of,
+    used_columns,
+)
 from odradek.sql.reads.duckdb_plans import new_translation
 from odradek.sql.reads.index_reads import index_layouts
 from odradek.sql.reads.ksqldb_statements import for_binder, ksqldb_source, ksqldb_table, result_columns
@@ -136,8 +143,7 @@ class Planner:
             if plan.translation is None:
                 self.plans.reuse_count += 1
             else:
-                labels = LabelCheck(query, plan.sources, self.functions)
-                plan = replace(plan, warnings=self.warnings(written) + labels.warnings)
+                plan = replace(plan, warnings=[*self.warnings(written), *plan.label_warnings])
             return Planned(plan, query, shape, key, literals, arguments[0] or ())
         bound = self._bound(query, pulled)
         plan = self._new_plan(written, query, bound, shape, pulled)
@@ -181,10 +187,9 @@ class Planner:
         if isinstance(bound.query, tree.Select) and is_filter_and_projection(bound.query) and _has_stores(bound.scans[0], stored):
             scan = TableScan(bound.query, columns, sources[0], self.functions, shape, rows, is_pull=pulled is not None)
         executor = rows or scan
-        labels = LabelCheck(query, sources, self.functions)
-        warnings = self.warnings(written, pulled) + labels.warnings
+        warnings = [*self.warnings(written, pulled), *bound.warnings]
         # A warning quotes a condition, and other labels may need one.
-        keeps_literals = bool(warnings) or labels.compares_labels
+        keeps_literals = bool(warnings) or bound.compares_labels
         return ReadPlan(
             route=_route(rows, scan),
             columns=columns,
@@ -198,6 +203,8 @@ class Planner:
             is_light=is_light(query, self.functions),
             is_pull=scan is not None and (pulled is not None or self.functions.dialect.is_standard),
             warnings=warnings,
+            label_warnings=bound.warnings,
+            used=used_columns(bound) if any(source.upstream for source in sources) else None,
             rows=rows,
             scan=scan,
         )

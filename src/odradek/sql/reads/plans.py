@@ -16,7 +16,7 @@ from enum import StrEnum
 from typing import Final, NamedTuple, final
 
 from odradek.sql.catalog.model import Source
-from odradek.sql.reads.bound_queries import BoundQuery
+from odradek.sql.reads.bound_queries import BoundQuery, UsedColumns
 from odradek.sql.reads.duckdb_plans import Translation
 from odradek.sql.reads.query_shapes import Shape
 from odradek.sql.reads.row_plans import RowPlan
@@ -79,6 +79,10 @@ class ReadPlan:
     is_pull: bool = False
     # What the text of the query deserves a warning for.
     warnings: Sequence[str] = ()
+    # Those of them that concern its labels, which are fixed literals.
+    label_warnings: Sequence[str] = ()
+    # None if it reads no followed table, or if `columns` is None.
+    used: UsedColumns | None = None
     rows: RowPlan | None = None
     scan: TableScan | None = None
     translation: Translation | None = None

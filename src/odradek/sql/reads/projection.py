@@ -8,6 +8,7 @@ from typing import final
 
 from odradek.sql.binder import tree
 from odradek.sql.binder.conditions import all_of
+from odradek.sql.binder.terms import conjunction
 from odradek.sql.catalog.model import Source
 from odradek.sql.codegen.compiler import ErrorHandler, compile_predicate, compile_row
 from odradek.sql.expressions.scope import Scope
@@ -31,7 +32,7 @@ class Projection:
             field: positions[column.name] for field, column in fields if column.name in positions
         }
         # For each output, the position of the stored column that it repeats.
-        self.selected_positions = [self._positions.get(output.inputs.get(output.expression)) for output in select.outputs]
+        self.selected_positions = [self._positions.get(output.root.input) for output in select.outputs]
         self._functions = functions
         self._on_error = on_error
         scope = tree.shared_scope(select.outputs, functions, self._positions.__getitem__)
@@ -53,7 +54,7 @@ def combined(conditions: Sequence[tree.Scalar]) -> tree.Scalar | None:
         return None
     return replace(
         conditions[0],
-        expression=all_of([condition.expression for condition in conditions]),
+        root=conjunction([condition.root for condition in conditions]),
         written=all_of([condition.written for condition in conditions]),
         inputs={node: found for condition in conditions for node, found in condition.inputs.items()},
     )

@@ -8,13 +8,13 @@ from typing import Final, final
 
 from odradek.sql.errors import SqlError
 from odradek.sql.faults import Finding, reject_faults
+from odradek.sql.reads.bound_queries import UsedColumns
 from odradek.sql.reads.database_reads import DatabaseReads
 from odradek.sql.reads.query_warnings import QueryWarnings
 from odradek.sql.results import Rows
 from odradek.sql.server.permissions import Reads
 from odradek.sql.server.settings import ALLOW_INCOMPLETE, CATCH_UP_MS, OWN_WRITES, SqlSettings
 from odradek.sql.server.visibility import reads_all
-from odradek.sql.syntax.queries import Query
 
 _NOT_SUPPORTED: Final = "0A000"
 
@@ -30,7 +30,7 @@ class ReadCheck:
         sources: Sequence[str],
         settings: SqlSettings,
         reads: Reads,
-        query: Query | None = None,
+        used: UsedColumns | None = None,
     ) -> None:
         is_strict = settings.dialect.is_standard or warnings.staleness_limit_ms(sources) is not None
         self.rejects_faults = is_strict and not settings[ALLOW_INCOMPLETE]
@@ -41,7 +41,7 @@ class ReadCheck:
         self._found: list[Finding] = []
         # After `attach`, the warnings that any read of these sources would get now. None if there is a fault, or this read had to wait.
         self.lasting_warnings: list[str] | None = None
-        self.watch = databases.watch(sources, self._caller, query)
+        self.watch = databases.watch(sources, self._caller, used)
 
     def add(self, findings: Sequence[Finding]) -> None:
         self._found += findings

@@ -8,10 +8,11 @@ from typing import Any, Final, TypeAlias, final
 
 from odradek.sql.binder import tree
 from odradek.sql.binder.row_order import sources_in_order
+from odradek.sql.binder.scalars import converted
 from odradek.sql.codegen.writer import EvaluationError
 from odradek.sql.functions.accumulator import Accumulator
 from odradek.sql.functions.aggregate_forms import InDuckDb
-from odradek.sql.reads.row_expressions import Layout, NeedsDuckDb, RowCompiler, converted
+from odradek.sql.reads.row_expressions import Layout, NeedsDuckDb, RowCompiler
 from odradek.sql.reads.row_runs import RowRun
 from odradek.sql.reads.row_sorting import comparable, groups_of, identity_of, shown_row, sorter
 from odradek.sql.sqlstates import OUT_OF_RANGE

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import replace
 from typing import Any, NamedTuple, final
 
 from odradek.sql.adhoc.numeric_text import NumericText, advanced_sequences
@@ -19,7 +18,7 @@ from odradek.sql.expressions.text_order import TextSample
 from odradek.sql.functions.registry import Functions
 from odradek.sql.reads.arguments import Arguments
 from odradek.sql.reads.row_runs import RowRun, report_to_current_run
-from odradek.sql.syntax.expressions import Cast, Expression, FunctionCall, Literal
+from odradek.sql.syntax.expressions import Expression, FunctionCall, Literal
 from odradek.sql.types.sql_types import STRING, Row, SqlType
 
 
@@ -39,12 +38,6 @@ class Layout(NamedTuple):
         return Layout({**self.positions, **added}, self.width + len(inputs))
 
 
-def converted(value: tree.Scalar, target: SqlType | None) -> tree.Scalar:
-    if target is None or value.type in (None, target):
-        return value
-    return replace(value, expression=Cast(value.expression, target, position=value.expression.position), type=target)
-
-
 @final
 class RowCompiler:
     """The methods raise NeedsDuckDb and SqlError."""
@@ -58,7 +51,7 @@ class RowCompiler:
 
     def position(self, found: tree.Input | None, layout: Layout) -> int | None:
         if isinstance(found, tree.OuterValue) and found not in layout.positions:
-            return self.position(found.value.inputs.get(found.value.expression), layout)
+            return self.position(found.value.root.input, layout)
         return None if found is None else layout.positions.get(found, self.arguments.positions.get(found))
 
     def prefix_scope(self, scalar: tree.Scalar, layout: Layout) -> Scope:
@@ -84,7 +77,7 @@ class RowCompiler:
 
     def row(self, values: Sequence[tree.Scalar], layout: Layout, *, is_probe: bool = False) -> Callable[[Row], Row]:
         """The failures of a probe are not those of the query."""
-        positions = [self.position(value.inputs.get(value.expression), layout) for value in values]
+        positions = [self.position(value.root.input, layout) for value in values]
         if None not in positions:
             return picker([position for position in positions if position is not None])
         if len({value.is_three_valued for value in values}) > 1 or _has_conflicting_inputs(values):

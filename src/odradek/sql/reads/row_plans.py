@@ -15,7 +15,7 @@ from typing import Any, NamedTuple, assert_never, final
 from odradek.sql.adhoc.run import picker
 from odradek.sql.binder import tree
 from odradek.sql.binder.ordered_text import compared_operands, unprobed_text
-from odradek.sql.binder.scalars import field_value
+from odradek.sql.binder.scalars import converted, field_value
 from odradek.sql.errors import SqlError
 from odradek.sql.functions.registry import Functions
 from odradek.sql.reads import row_runs
@@ -24,7 +24,7 @@ from odradek.sql.reads.arguments import Arguments
 from odradek.sql.reads.bound_queries import is_filter_and_projection
 from odradek.sql.reads.query_shapes import Shape
 from odradek.sql.reads.row_aggregates import Groups
-from odradek.sql.reads.row_expressions import Layout, NeedsDuckDb, RowCompiler, converted
+from odradek.sql.reads.row_expressions import Layout, NeedsDuckDb, RowCompiler
 from odradek.sql.reads.row_runs import Page, RowRun
 from odradek.sql.reads.row_sorting import groups_of, identity_of, shown_row, sorter
 from odradek.sql.reads.row_sources import FirstOnly, Origins, Planned, Rows, Step, joining, plan_scan
@@ -131,7 +131,7 @@ class _Planner:
         rows = self.query(query, layout, ())
         fields = [tree.Field(column.type) for column in query.columns]
         values = [
-            converted(replace(field_value(ColumnRef(f"C{index}"), field), type=given), target)
+            converted(_column_value(ColumnRef(f"C{index}"), field, given), target)
             for index, (field, given, target) in enumerate(zip(fields, query.types, types, strict=True))
         ]
         convert = self.compiler.row(values, Layout({}, 0).extended(fields))
@@ -514,3 +514,8 @@ def _compared_rows(rows: list[Row], others: Counter[Row], identity: Callable[[Ro
         if is_matched == (query.operator == "INTERSECT"):
             kept.append(row)
     return kept
+
+
+def _column_value(name: ColumnRef, field: tree.Field, sql_type: SqlType | None) -> tree.Scalar:
+    """A field has a type even if its column is an untyped NULL."""
+    return replace(field_value(name, field), root=tree.Term(name, sql_type, input=field))

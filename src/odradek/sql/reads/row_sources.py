@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import replace
 from typing import NamedTuple, TypeAlias, final
 
 from odradek.sql.binder import tree
-from odradek.sql.binder.conditions import conjuncts
+from odradek.sql.binder.scalars import conjunct_scalars
 from odradek.sql.reads.access_paths import Access, StoredTable, choose_access
 from odradek.sql.reads.bound_queries import stored_columns, table_of
 from odradek.sql.reads.index_ranges import indexed_column
@@ -61,18 +60,13 @@ class Origins:
 
     def _repeat(self, fields: Sequence[tree.Field], values: Sequence[tree.Scalar]) -> None:
         for field, value in zip(fields, values, strict=True):
-            if value.expression in value.inputs:
-                self._repeated[field] = value.inputs[value.expression]
+            if value.root.input is not None:
+                self._repeated[field] = value.root.input
 
     def origin(self, found: tree.Input) -> tree.Input:
         while found in self._repeated:
             found = self._repeated[found]
         return found
-
-
-def separate(conditions: Sequence[tree.Scalar]) -> list[tree.Scalar]:
-    """The binder can turn one condition into several."""
-    return [replace(condition, expression=part) for condition in conditions for part in conjuncts(condition.expression)]
 
 
 def plan_scan(
@@ -114,7 +108,7 @@ def plan_scan(
     for condition in conditions:
         compiler.arguments.note_constants(condition.expression)
     wanted = None if first_only is None else Wanted(list(map(order_key, first_only.order_by)), first_only.is_first_source)
-    access = choose_access(table, list(used), list(map(condition_of, separate(conditions))), wanted, compares_bytes=compares_bytes)
+    access = choose_access(table, list(used), list(map(condition_of, conjunct_scalars(conditions))), wanted, compares_bytes=compares_bytes)
     if access is None:
         raise NeedsDuckDb
     return Planned(lambda run, prefix: run.read(access, prefix), [used.get(name) for name in stored], access)

@@ -10,11 +10,11 @@ from dataclasses import replace
 from typing import Any, Final, TypeVar, final
 
 from odradek.sql.binder import tree
+from odradek.sql.binder.scalars import conjunct_scalars
 from odradek.sql.errors import SqlError
 from odradek.sql.expressions.standard_rules import COMPARISONS
 from odradek.sql.reads.row_runs import RowRun
 from odradek.sql.reads.row_sorting import comparable
-from odradek.sql.reads.row_sources import separate
 from odradek.sql.sqlstates import CARDINALITY_VIOLATION
 from odradek.sql.syntax.expressions import ColumnRef, FunctionCall, Literal
 from odradek.sql.types.sql_types import BIGINT, BOOLEAN, INTEGER, STRING, ArrayType, Row
@@ -33,8 +33,8 @@ def subqueries_in(values: Iterable[tree.Scalar]) -> list[tree.Subquery]:
 def narrowing_subqueries(conditions: Sequence[tree.Scalar]) -> list[tree.Subquery]:
     """Those that are known before any row, and are a value in a condition, or are a whole condition of the form `IN (query)`."""
     found: list[tree.Subquery] = [subquery for subquery in subqueries_in(conditions) if isinstance(subquery, tree.ScalarSubquery)]
-    for condition in separate(conditions):
-        subquery = condition.inputs.get(condition.expression)
+    for condition in conjunct_scalars(conditions):
+        subquery = condition.root.input
         if isinstance(subquery, tree.AnySubquery) and subquery.operator == "=" and _keeps_operand(subquery):
             found.append(subquery)
     return [subquery for subquery in dict.fromkeys(found) if not subquery.depends_on_row]
@@ -50,8 +50,9 @@ def as_array_condition(subquery: tree.AnySubquery) -> tuple[tree.Field, tree.Sca
     """Return a field for the array of the subquery's values, and the condition `operand = ANY (that array)`."""
     assert subquery.compared_type is not None, "it is one of the narrowing subqueries"
     operand, array = subquery.operand, tree.Field(ArrayType(subquery.compared_type))
-    test = FunctionCall("ANY", (Literal("=", STRING), operand.expression, _ARRAY))
-    return array, replace(operand, expression=test, written=test, type=BOOLEAN, source_type=None, inputs={**operand.inputs, _ARRAY: array})
+    terms = tree.Term(Literal("=", STRING), STRING), operand.root, tree.Term(_ARRAY, array.type, input=array)
+    test = tree.Term(FunctionCall("ANY", tuple(term.form for term in terms)), BOOLEAN, terms)
+    return array, replace(operand, root=test, written=test.form, source_type=None, inputs={**operand.inputs, _ARRAY: array})
 
 
 def for_each_row(subquery: tree.Subquery, run: RowRun, rows: list[Row], compute: Callable[[Row], T]) -> Iterator[tuple[Row, T]]:

@@ -7,9 +7,10 @@ from itertools import groupby
 from typing import Any, Final, NamedTuple, final
 
 from odradek.sql.binder import tree
+from odradek.sql.binder.scalars import converted
 from odradek.sql.codegen.writer import EvaluationError
 from odradek.sql.reads.row_aggregates import Aggregate
-from odradek.sql.reads.row_expressions import Layout, NeedsDuckDb, RowCompiler, converted
+from odradek.sql.reads.row_expressions import Layout, NeedsDuckDb, RowCompiler
 from odradek.sql.reads.row_runs import NotSmall, RowRun
 from odradek.sql.reads.row_sorting import groups_of, identity_of, sorter
 from odradek.sql.sqlstates import INVALID_NTILE

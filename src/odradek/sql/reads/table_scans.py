@@ -6,7 +6,6 @@ import asyncio
 import math
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
 from contextlib import closing
-from dataclasses import replace
 from functools import partial
 from typing import Final, NamedTuple, NoReturn, final
 
@@ -103,8 +102,7 @@ class TableScan:
         where = combined(self._select.where)
         if where is None or not needs_filter:
             return _Compiled(projection, None, None)
-        expression, written = (self.arguments.with_literals(form, literals) for form in (where.expression, where.written))
-        where = replace(where, expression=expression, written=written)
+        where = self.arguments.condition_for(where, literals)
         return _Compiled(projection, where, projection.compile_filter(where))
 
     async def run(

@@ -10,6 +10,7 @@ from odradek.sql.dialect import DEFAULT_COLLATION_SETTING, keeps_collations
 from odradek.sql.errors import SqlError
 from odradek.sql.functions.registry import Functions
 from odradek.sql.source_types.collations import COLLATED_TEXTS, in_code_point_order, merged_collation
+from odradek.sql.source_types.labels import LabelRules
 from odradek.sql.source_types.operands import FLOAT4, Value, call, cast_node
 from odradek.sql.syntax.expressions import Expression, Literal
 from odradek.sql.types.schema import Column
@@ -31,7 +32,8 @@ class SourceDatabases:
 
     def __init__(self, functions: Functions, observe: Observer = lambda *_: None) -> None:
         self.observe = observe
-        # Set if a table has changed the default collation after an expression used it.
+        self.labels = LabelRules()
+        # Set if a table has changed the default collation, or the rules for labels, after an expression used them.
         self.has_late_collation = False
         self._collation = ""
         self._was_collation_used = False
@@ -55,7 +57,18 @@ class SourceDatabases:
             raise SqlError(f"The order of the collation {written} is unknown.", name.position, hint)
         return self._named[_plain_name(written)]
 
-    def add_column(self, column: Column) -> SourceType | None:
+    def add_table(self, columns: Sequence[Column], *, is_mysql: bool | None) -> list[SourceType | None]:
+        """Return the source types of its columns. `is_mysql` is None unless it is a table of CREATE SOURCE."""
+        kinds = list(map(self._add_column, columns))
+        labels = self.labels
+        is_active = labels.is_active or (self._keeps_collations and bool(is_mysql or any(kind and kind.is_mysql for kind in kinds)))
+        has_postgres = labels.has_postgres or is_mysql is False or bool(self._collation or self._session_collation)
+        if is_active and (is_active, has_postgres) != (labels.is_active, labels.has_postgres):
+            self.has_late_collation |= self._was_collation_used
+        labels.is_active, labels.has_postgres = is_active, has_postgres
+        return kinds
+
+    def _add_column(self, column: Column) -> SourceType | None:
         """Return the source type of a table's column, and take the default collation from it."""
         if column.source_type is None:
             return None

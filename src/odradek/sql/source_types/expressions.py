@@ -15,6 +15,7 @@ from odradek.sql.source_types import calls, casts, comparisons
 from odradek.sql.source_types.calls import Call, Lowered
 from odradek.sql.source_types.collations import case_collation, explicit_collation, fitted, holds_text, text_type, with_collate
 from odradek.sql.source_types.columns import STANDARD_COLLATION, UNROUNDED_REAL, SourceDatabases, read_column
+from odradek.sql.source_types.labels import CONNECTION_TEXT, prints_as_number
 from odradek.sql.source_types.locales import in_collation
 from odradek.sql.source_types.operands import FLOAT4, Value, as_array, call, cast_node, unsupported_among, with_children
 from odradek.sql.source_types.operators import CONCATENATED, FUNCTIONS, PLAIN_TEXT, STRINGS, UNKNOWN, name_of
@@ -23,6 +24,7 @@ from odradek.sql.syntax import expressions as ast
 from odradek.sql.syntax.expression_parser import chain
 from odradek.sql.syntax.expressions import (
     COLLATE_C,
+    COLLATE_CONNECTION,
     COLLATE_DEFAULT,
     COLLATE_IN,
     SOURCE_CAST,
@@ -36,7 +38,7 @@ from odradek.sql.syntax.queries import AnalyticCall, OrderItem
 from odradek.sql.types.sql_types import BOOLEAN, JSONB, STRING, ArrayType, SqlType
 
 # The calls that need these rules even in a query without a source type. They have no run-time function.
-BINDER_FUNCTIONS: Final = (COLLATE_C, COLLATE_DEFAULT, COLLATE_IN, SOURCE_CAST, "EVENT_VALUE", "PG_TYPEOF")
+BINDER_FUNCTIONS: Final = (COLLATE_C, COLLATE_CONNECTION, COLLATE_DEFAULT, COLLATE_IN, SOURCE_CAST, "EVENT_VALUE", "PG_TYPEOF")
 ORDERING_OPERATORS: Final = ("<", "<=", ">", ">=")
 _COMPARISONS: Final = ("=", "<>", *ORDERING_OPERATORS)
 _LIKE_OPERATORS: Final = ("~~", "!~~", "~~*", "!~~*")
@@ -66,6 +68,7 @@ class SourceTyper:
         self._default = databases.default_collation()
         self._named_collation = databases.named_collation
         self._observe = databases.observe
+        self._labels = databases.labels
         self._input_value = input_value
         self._sql_type_of = sql_type_of
 
@@ -84,6 +87,8 @@ class SourceTyper:
             names = set(map(name_of, values))
             values = [_without_unknown_cast(value, names) for value in values]
         result = self._function(node, values) if isinstance(node, FunctionCall) else self._operator(node, values)
+        if self._labels.is_active:
+            result = self._in_mysql(node, result, values)
         return self._completed(result, values, is_predicate=isinstance(node, _PREDICATES))
 
     def call(self, node: Call) -> Lowered:
@@ -101,7 +106,22 @@ class SourceTyper:
             self._observe(node.name, [ordered])
             return calls.ordered_set(call_node, ordered, self._default)
         value, is_ranked = calls.lowered_call(self._with_clauses(node), values, self._default)
+        if _has_collated_labels(node):
+            value = value._replace(type=None)
         return Lowered(value._replace(explicit_collation=explicit_collation(values)), is_ranked)
+
+    def _in_mysql(self, node: Expression, result: Value, operands: Sequence[Value]) -> Value:
+        """Apply the rules by which MySQL derives a collation, where they differ from PostgreSQL's."""
+        match node:
+            case FunctionCall("CONCAT" | "CONCAT_WS") | ast.Arithmetic("||") if not self._labels.has_postgres:
+                # Like a constant, text of constants and numbers takes the collation of the column that it meets.
+                if all(value.is_constant or (value.type is None and prints_as_number(value.sql_type)) for value in operands):
+                    return result._replace(is_constant=True)
+            case FunctionCall() if _has_collated_labels(node):
+                return result._replace(type=None, is_constant=all(value.is_constant for value in operands))
+            case FunctionCall("LEFT", (ast.Cast(is_text=False), _)) if name_of(operands[0]) == "mysql text":
+                self._labels.note_cast()
+        return result
 
     def _with_clauses(self, node: Call) -> Call:
         if isinstance(node, FunctionCall):
@@ -161,6 +181,8 @@ class SourceTyper:
     def _binder_function(self, node: FunctionCall, value: Value) -> Value:
         if node.name == COLLATE_C:
             return with_collate(value, "C")
+        if node.name == COLLATE_CONNECTION:
+            return value._replace(type=CONNECTION_TEXT) if value.sql_type == STRING else value
         if node.name == COLLATE_DEFAULT:
             return with_collate(value, self._default or STANDARD_COLLATION) if self._default or value.type else value
         if node.name == COLLATE_IN:
@@ -361,6 +383,11 @@ def is_binder_function(node: Expression, functions: Functions) -> bool:
     if not isinstance(node, FunctionCall) or node.name not in BINDER_FUNCTIONS:
         return False
     return functions.kind(node.name) is None or functions.get(node.name).path == "internal"
+
+
+def _has_collated_labels(node: Call) -> bool:
+    """The result of such a call, like that of MIN, is a label again."""
+    return any(isinstance(argument, FunctionCall) and argument.name == COLLATE_CONNECTION for argument in node.arguments)
 
 
 def _without_unknown_cast(value: Value, operand_types: set[str]) -> Value:

@@ -143,7 +143,7 @@ class Subscriber:
 
     def _new_check(self) -> ReadCheck:
         clients = self._session.reads
-        return ReadCheck(clients.warnings, clients.databases, [self._name], self._settings, self.reads, self._query)
+        return ReadCheck(clients.warnings, clients.databases, [self._name], self._settings, self.reads)
 
     async def _check(self, reader: SharedReader) -> list[str]:
         """Return the current warnings, or raise the error of a push query."""

@@ -16,6 +16,8 @@ COLLATE_C: Final = "COLLATE_C"
 # The same for "default", and for any other collation, whose name is the second argument.
 COLLATE_DEFAULT: Final = "COLLATE_DEFAULT"
 COLLATE_IN: Final = "COLLATE_IN"
+# The binder puts this around a label that needs the collation of a MySQL connection.
+COLLATE_CONNECTION: Final = "COLLATE_CONNECTION"
 # The function that a cast to a type of source databases becomes, such as `real`. Its second argument is a `SourceType` as text.
 SOURCE_CAST: Final = "CAST_TO"
 # The function that a cast to `varchar(n)[]` becomes. It truncates each element to its second argument.

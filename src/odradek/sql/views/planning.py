@@ -70,8 +70,9 @@ def plan_view(
     for node in nodes_of(query):
         _check_supported(node)
     find, shared = cache(sources), Shared(Algebra(functions, keeps_first_rules=keeps_first_rules), retention_ms)
+    binder = Binder(find, functions, is_three_valued=True)
     try:
-        bound = Binder(find, functions, is_three_valued=True).bind(query)
+        bound = binder.bind(query)
         plan = _plan(bound, shared, kept_key)
         _check_stages(plan, shared.algebra)
     except RecursionError:
@@ -81,7 +82,7 @@ def plan_view(
     if retention_ms is not None and not shared.uses_retention:
         hint = "Group by a TIMESTAMP or DATE such as DATE_TRUNC('hour', ROWTIME), or by a WINDOW without its own RETENTION."
         raise SqlError("The view's retention applies to nothing.", query.position, hint)
-    plan = replace(plan, function_revision=functions.revision)
+    plan = replace(plan, function_revision=functions.revision, notices=(*plan.notices, *binder.labels.warnings))
     pairs = zip(plan.columns, bound.columns, strict=True)
     return replace(plan, columns=tuple(replace(column, label=own.label, source_type=own.source_type) for column, own in pairs))
 

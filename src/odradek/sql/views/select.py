@@ -15,7 +15,7 @@ from odradek.sql.binder.conditions import VOLATILE, conjuncts
 from odradek.sql.binder.lowering import lowered
 from odradek.sql.binder.row_order import is_unsorted_collection, sources_in_order
 from odradek.sql.syntax import queries as ast
-from odradek.sql.syntax.expressions import ColumnRef, Expression, FunctionCall, Literal, rewrite, walk
+from odradek.sql.syntax.expressions import ColumnRef, Expression, FunctionCall, Literal, walk
 from odradek.sql.types.sql_types import BIGINT, DATE, TIMESTAMP, TIMESTAMP_TZ, TIMESTAMP_US
 from odradek.sql.views import grouping, subqueries, windowing
 from odradek.sql.views.algebra import NULL, Algebra
@@ -247,16 +247,16 @@ class SelectPlanner:
 
     def _argument(self, scalar: tree.Scalar) -> Expression:
         """Return a scalar as an expression over the variables of the rows. This joins its subqueries to them."""
-        return rewrite(scalar.expression, lambda node: self._replacement(node, scalar))
+        return scalar.root.stored(lambda term: self._replacement(term, scalar))
 
     def _value(self, scalar: tree.Scalar) -> Expression:
         return self._algebra.without_widening(self._argument(scalar))
 
-    def _replacement(self, node: Expression, scalar: tree.Scalar) -> Expression | None:
+    def _replacement(self, term: tree.Term, scalar: tree.Scalar) -> Expression | None:
+        node, found = term.form, term.input
         if isinstance(node, FunctionCall) and node.name in VOLATILE and not node.arguments:
             hint = "Apply it in the query that reads the view, or store the value in the source's records."
             raise unsupported(f"{node.name}(), whose value changes without a new record", hint, node.position)
-        found = scalar.inputs.get(node)
         if found is None:
             return None
         if isinstance(found, tree.Subquery):

@@ -9,7 +9,7 @@ from typing import Final
 
 from odradek.client import Header
 from odradek.sql.adhoc.run import picker
-from odradek.sql.catalog.model import PSEUDO_NAMES, WINDOW_COLUMNS, Source
+from odradek.sql.catalog.model import PSEUDO_NAMES, WINDOW_COLUMNS, Source, Upstream
 from odradek.sql.formats.codecs import Formats
 from odradek.sql.rows.source_rows import key_reader, record_reader, source_columns, topic_reader
 from odradek.sql.types.schema import Column
@@ -51,6 +51,10 @@ class ViewSource:
         """The columns that determine all others, for GROUP BY."""
         source = self.definition
         return source.schema.keys if source.needs_every_key and source.view is None else ()
+
+    @property
+    def upstream(self) -> Upstream | None:
+        return self.definition.upstream
 
     @property
     def captured(self) -> Source | None:

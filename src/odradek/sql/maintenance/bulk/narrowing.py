@@ -57,10 +57,11 @@ class Narrowing:
     def __init__(self, types: Mapping[Variable, SqlType], functions: Functions) -> None:
         self._types = types
         self._planned = Scope(lambda node: (0, node.type) if isinstance(node, Variable) else None, functions, standard=True)
-        self._actual = Scope(lambda node: (0, types[node]) if isinstance(node, Variable) else None, functions, standard=True)
+        # The scope of a narrowed expression.
+        self.scope = Scope(lambda node: (0, types[node]) if isinstance(node, Variable) else None, functions, standard=True)
 
     def type(self, rewritten: Expression) -> SqlType | None:
-        return type_of(rewritten, self._actual)
+        return type_of(rewritten, self.scope)
 
     def narrow(self, expression: Expression) -> Expression:
         """Return an equal expression whose type stands for the planned one."""

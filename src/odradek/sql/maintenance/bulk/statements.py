@@ -12,8 +12,10 @@ from odradek.sql.adhoc.run import Run
 from odradek.sql.adhoc.scalars import Scalars
 from odradek.sql.adhoc.sources import ColumnBatch
 from odradek.sql.binder import tree
+from odradek.sql.binder.terms import typed_term
 from odradek.sql.duck.jobs import Input
 from odradek.sql.duck.storage import storage_of
+from odradek.sql.expressions.checker import Checker, check_value
 from odradek.sql.maintenance.bulk.narrowing import Narrowing
 from odradek.sql.maintenance.columns import converted, is_wide, narrowest_type, slices_of
 from odradek.sql.maintenance.nodes.base import Node
@@ -120,8 +122,9 @@ class Statements:
         for variable, value in used.items():
             fields[variable] = tree.Field(value.type)
             self.program.values[fields[variable]] = Sql(*value)
-        sql_type = narrowing.type(expression)
-        scalar = tree.Scalar(expression=expression, written=expression, type=sql_type, inputs=fields)
+        checker = Checker(narrowing.scope)
+        sql_type = check_value(expression, narrowing.scope, checker).type
+        scalar = tree.Scalar(root=typed_term(expression, fields, checker), written=expression, inputs=fields)
         text = self._scalars.value(scalar, planned if sql_type is None else None).text
         if sql_type is None or storage_of(sql_type) == storage_of(planned):
             return Value(text, planned)
