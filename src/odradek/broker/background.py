@@ -5,7 +5,8 @@ survives a failed callback, which `report_failed_callback` logs. A callback's ro
 recurring callback reschedules itself before anything can fail. A test scans the sources for tasks and callbacks without a row.
 
 A node stops itself only when it can no longer keep its guarantees: it has lost its metadata log or all its log directories, or it could not
-report a failed directory to the controller in time (`log.dir.failure.timeout.ms`). The code that detects this raises `NodeMustEnd`.
+report a failed directory to the controller in time (`log.dir.failure.timeout.ms`), or it would expose a secured
+primary's data. The code that detects this raises `NodeMustEnd`.
 """
 
 from __future__ import annotations

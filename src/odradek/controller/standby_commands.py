@@ -68,6 +68,7 @@ class StandbyCommands:
             standby.FOLLOW: self._follow,
             standby.PROMOTE: self._promote,
             standby.CANCEL: self._cancel,
+            standby.REMOVE: self._remove,
             standby.ATTACH: self._attach,
             standby.RENEW: self._renew,
             standby.STOP: self._stop,
@@ -208,6 +209,12 @@ class StandbyCommands:
         cancelled = replace(state, request=stored.CANCEL if may_have_stopped else "", is_detaching=False, allows_inconsistent=False)
         return [cancelled.record()]
 
+    def _remove(self, command: Json) -> list[MetadataRecord]:
+        if self._state.role != stored.PRIMARY:
+            raise _rejected("Only a primary can remove a standby.")
+        standby_id = _cluster_id(command)
+        return [*lease_removal_records(self.image, standby_id)] if standby_id in leases_of(self.image) else []
+
     # A standby's commands
 
     def _attach(self, command: Json) -> list[MetadataRecord]:
@@ -215,7 +222,7 @@ class StandbyCommands:
         standby_id = self._sender(command)
         leases = leases_of(self.image)
         if standby_id not in leases and len(leases) >= STANDBYS_MAX:
-            raise _rejected(f"The primary already has {STANDBYS_MAX} standbys. A lease ends after odradek.standby.lease.ms.")
+            raise _rejected(f"The primary already has {STANDBYS_MAX} standbys. Remove one with `odradek standby remove`.")
         lease = leases.get(standby_id, Lease("", 0))._replace(id=str(command["lease"])[:CLUSTER_ID_LENGTH_MAX], renewed_ms=self.now_ms)
         return [lease.record(standby_id), *lease_offset_records(self.image, standby_id, {})]
 

@@ -52,6 +52,11 @@ class Lease(NamedTuple):
     renewed_ms: int
     cancelled_switch: int = 0
 
+    @property
+    def is_attached(self) -> bool:
+        """False for the lease of a predecessor that has not rejoined."""
+        return self.id not in ("", PROMOTION_LEASE)
+
     def record(self, cluster_id: str) -> ConfigRecord:
         return value_record(f"{LEASE}{cluster_id}", json.dumps(self._asdict()))
 

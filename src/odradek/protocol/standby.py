@@ -66,13 +66,14 @@ PROGRESS: Final = "progress"
 FOLLOW: Final = "follow"
 PROMOTE: Final = "promote"
 CANCEL: Final = "cancel"
+REMOVE: Final = "remove"
 # Commands of a standby to its primary.
 ATTACH: Final = "attach"
 RENEW: Final = "renew"
 STOP: Final = "stop"
 RESUME: Final = "resume"
 SYNC: Final = "sync"
-OPERATOR_COMMANDS: Final = (FOLLOW, PROMOTE, CANCEL)
+OPERATOR_COMMANDS: Final = (FOLLOW, PROMOTE, CANCEL, REMOVE)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -107,7 +108,9 @@ class StandbyStatus:
     is_predecessor_stopped: bool = False
     # When each standby of this cluster last renewed its lease, by cluster id.
     standbys: Mapping[str, int] | None = None
-    # Whether one of them has not done so since the queried node started.
+    # Whether one of them is the predecessor, and has not rejoined yet.
+    awaits_predecessor: bool = False
+    # Whether one of them has not renewed its lease since the queried node started.
     has_unheard_standby: bool = False
 
     @property

@@ -68,7 +68,7 @@ class Follower:
         if state.peer_id and snapshot.generation != state.peer_generation:
             return f"the primary has started a new history, as after a restore; only a new standby can follow it, and {KEEP_POINT}"
         if state.has_point and snapshot.lease_id != state.lease_id:
-            return f"this standby was away for longer than odradek.standby.lease.ms, and may have missed tombstones; {REMEDY}"
+            return f"this standby was removed, or away for longer than odradek.standby.lease.ms, and may have missed tombstones; {REMEDY}"
         shrunk = [key for key, point in recorded_point(image).items() if (now := snapshot.point_of(key)) and now.end < point.end]
         return _lost_by_primary(image, shrunk) if shrunk else None
 

@@ -7,7 +7,7 @@ from typing import Final
 from odradek.config.broker.standby_link import StandbyLink
 from odradek.metadata import standby_state as stored
 from odradek.metadata.image import MetadataImage
-from odradek.metadata.standby_offsets import PROMOTION_LEASE, leases_of
+from odradek.metadata.standby_offsets import leases_of
 from odradek.protocol.standby import StandbyStatus
 
 RESTORED: Final = "this cluster was restored from a standby's backup; `odradek standby promote --force` makes it accept writes"
@@ -17,7 +17,7 @@ def has_unheard_standby(image: MetadataImage, since_ms: int) -> bool:
     """Whether a standby may have been promoted without this primary knowing it. A predecessor that has not rejoined cannot be."""
     if stored.standby_state(image).role != stored.PRIMARY:
         return False
-    return any(lease.id not in ("", PROMOTION_LEASE) and lease.renewed_ms < since_ms for lease in leases_of(image).values())
+    return any(lease.is_attached and lease.renewed_ms < since_ms for lease in leases_of(image).values())
 
 
 def standby_status(image: MetadataImage, cluster_id: str, now_ms: int) -> StandbyStatus:
@@ -30,6 +30,7 @@ def standby_status(image: MetadataImage, cluster_id: str, now_ms: int) -> Standb
         warnings += (f"the primary recreated these topics after the point, which has them empty: {', '.join(state.emptied_topics)}",)
     is_primary = state.role == stored.PRIMARY
     is_restored = stored.is_restored_standby(image)
+    leases = leases_of(image)
     return StandbyStatus(
         cluster_id=cluster_id,
         role=state.role,
@@ -48,5 +49,6 @@ def standby_status(image: MetadataImage, cluster_id: str, now_ms: int) -> Standb
         promoted_ms=state.promoted_ms or None,
         was_planned=state.was_planned,
         is_predecessor_stopped=state.is_predecessor_stopped,
-        standbys={standby_id: lease.renewed_ms for standby_id, lease in leases_of(image).items()},
+        standbys={standby_id: lease.renewed_ms for standby_id, lease in leases.items()},
+        awaits_predecessor=not all(lease.is_attached for lease in leases.values()),
     )

@@ -18,6 +18,8 @@ from tests.simulator.machine.node import NodeFailed
 from tests.simulator.standby.region import Region
 
 USERS_PORT = 9094
+AUTHORIZER = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
+LINK_PROPERTIES = "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.username=link\nsasl.password=secret"
 ANNA_READS = Acl(resource=ResourceKind.TOPIC, name="ord", pattern=PatternType.PREFIXED, principal="User:anna", operation=AclOperation.READ)
 OPERATOR_ALTERS = Acl(resource=ResourceKind.CLUSTER, name="kafka-cluster", principal="User:operator", operation=AclOperation.ALTER)
 
@@ -27,7 +29,7 @@ def secured(name: str) -> dict[str, str]:
     return {
         "listeners": f"PLAINTEXT://{name}-1:9092,CONTROLLER://{name}-1:9093,USERS://{name}-1:{USERS_PORT}",
         "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,USERS:SASL_PLAINTEXT",
-        "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "authorizer.class.name": AUTHORIZER,
         "super.users": "User:ANONYMOUS;User:link;User:operator",
         "sasl.enabled.mechanisms": "PLAIN,SCRAM-SHA-512",
         "listener.name.users.plain.sasl.jaas.config": 'PlainLoginModule required user_link="secret" user_guest="guest";',
@@ -106,11 +108,25 @@ def test_cluster_without_authentication_does_not_follow_a_secured_one():
     pair.run(scenario)
 
 
-def test_node_without_authentication_does_not_start_as_the_standby_of_a_secured_cluster():
-    properties = "\n".join(f"{name}={value}" for name, value in link_settings("secret").items())
-    pair = Pair(east=secured("east"), west=following(properties))
+@pytest.mark.parametrize("settings", [{}, {"authorizer.class.name": AUTHORIZER, "allow.everyone.if.no.acl.found": "true"}])
+def test_node_without_authentication_does_not_start_as_the_standby_of_a_secured_cluster(settings):
+    pair = Pair(east=secured("east"), west=following(LINK_PROPERTIES) | settings)
 
     async def scenario():
+        with pytest.raises(NodeFailed, match="would serve its data to anyone"):
+            await pair.west.start()
+
+    pair.run(scenario)
+
+
+def test_standby_that_has_lost_its_security_settings_does_not_start():
+    pair = Pair(east=secured("east"), west=secured("west") | following(LINK_PROPERTIES))
+
+    async def scenario():
+        await pair.start()
+        await pair.west.stop()
+        pair.west.nodes[0].configure({"odradek.standby.of": "", "authorizer.class.name": ""})
+
         with pytest.raises(NodeFailed, match="would serve its data to anyone"):
             await pair.west.start()
 
@@ -137,7 +153,8 @@ def test_user_without_permissions_gets_only_the_status():
         assert await query_code(standby.STATUS) == ErrorCode.NONE
         queries = (standby.SNAPSHOT, standby.FORK, standby.HOLD, standby.PROGRESS, standby.SAVED)
         codes = [await query_code(operation) for operation in queries]
-        codes += [await command_code(operation) for operation in (standby.FOLLOW, standby.PROMOTE, standby.ATTACH, standby.STOP)]
+        commands = (standby.FOLLOW, standby.PROMOTE, standby.REMOVE, standby.ATTACH, standby.STOP)
+        codes += [await command_code(operation) for operation in commands]
         assert set(codes) == {ErrorCode.CLUSTER_AUTHORIZATION_FAILED}
 
     pair.run(scenario)

@@ -218,6 +218,28 @@ def test_connect_worker_of_a_restarted_primary_waits_until_its_standby_is_heard(
         worker.kill()
 
 
+def test_removed_standby_stops_following_until_it_rejoins(clusters):
+    west_id = status("west")["cluster_id"]
+    unknown = run_line("odradek standby remove other --yes --context east")
+    assert (unknown.code, f"its standbys are {west_id}" in unknown.err) == (1, True)
+    output_of("standby", "remove", west_id, "--dry-run", "--context", "east")
+    assert list(status("east")["standbys"]) == [west_id]
+
+    output_of("standby", "remove", west_id, "--yes", "--context", "east")
+
+    assert status("east")["standbys"] == {}
+    wait_until(lambda: "this standby was removed" in run_line("odradek standby status --context west").out, "the standby's halt")
+    output_of("standby", "rejoin", "east", "--context", "west", "--yes")
+    assert values("orders", "west") == ["first"]
+
+
+def test_promoted_cluster_does_not_call_its_old_primary_a_standby(clusters):
+    output_of("standby", "promote", "--context", "west", "--yes")
+    assert f"the old primary {status('east')['cluster_id']} has not rejoined" in output_of("standby", "status", "--context", "west")
+    output_of("standby", "rejoin", "west", "--context", "east", "--yes")
+    assert "last renewed its lease" in output_of("standby", "status", "--context", "west")
+
+
 def test_copy_cannot_be_deleted_or_written(clusters):
     deleted = run_line("odradek topic delete orders --yes --context west")
     written = run_line("odradek produce orders --context west", b"stray\n")

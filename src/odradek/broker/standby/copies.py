@@ -7,7 +7,7 @@ from functools import partial
 from typing import Final, final
 
 from odradek.base.error_codes import ErrorCode
-from odradek.base.errors import RequestRefused
+from odradek.base.errors import NodeMustEnd, RequestRefused, SettingError
 from odradek.broker.replicas.partition import Partition
 from odradek.broker.standby.fetcher import PrimaryFetcher
 from odradek.broker.standby.partition_copy import LOG_ERRORS, PartitionCopy
@@ -15,7 +15,7 @@ from odradek.broker.standby.parts import CALL_ERRORS, StandbyParts, reason_of, w
 from odradek.broker.standby.primary_client import QUICK_TIMEOUT_S, PrimaryClient
 from odradek.broker.standby.roles import ReplicaRoles
 from odradek.broker.standby.saved_records import save_from
-from odradek.config.broker.standby_link import StandbyLink
+from odradek.config.broker.standby_link import StandbyLink, require_protection
 from odradek.metadata import standby_state as stored
 from odradek.metadata.partition_registration import PartitionRegistration
 from odradek.metadata.standby_offsets import EMPTY_POINT, point_of
@@ -51,6 +51,7 @@ class Copies:
         self._change_token()
         # The link and the lease with which the copies were started, or None while nothing is fetched.
         self._terms: tuple[str, str] | None = None
+        self._protected_link = ""
         self._client: PrimaryClient | None = None
         # By address and connection number.
         self._fetchers: dict[tuple[Address, int], tuple[PrimaryFetcher, asyncio.Task[None]]] = {}
@@ -100,14 +101,27 @@ class Copies:
         self._copies, self._fetchers, self._leaders, self._client, self._terms = {}, {}, {}, None, None
 
     async def run(self) -> None:
-        """Keep the copies and fetchers in line with both clusters' leaders, until cancelled."""
+        """Keep the copies and fetchers in line with both clusters' leaders, until cancelled. Raises NodeMustEnd."""
         while True:
+            self._require_protection()
             if standby_state(self._parts.image).is_saving:
                 await self._save_divergent_records()
             elif (terms := self._current_terms()) is not None:
                 self._terms = terms
                 await self._follow(terms[0])
             await wait_for_event(self._wake, LOOKUP_MS_MIN / 1000 if self._is_outdated else CHECK_INTERVAL_S)
+
+    def _require_protection(self) -> None:
+        """The link is stored, so a node can have lost its security settings since the link was accepted. A backup follows nobody."""
+        image = self._parts.image
+        link_text = standby_values(image).get(stored.LINK)
+        if link_text is None or link_text == self._protected_link or is_restored_standby(image):
+            return
+        try:
+            require_protection(StandbyLink.from_text(link_text), self._parts.configuration.current)
+        except SettingError as error:
+            raise NodeMustEnd(str(error)) from error
+        self._protected_link = link_text
 
     # Fetching
 

@@ -29,7 +29,6 @@ NO_BROKER: Final = "is a broker running there? use -b for another address, or `o
 
 # The hint for an unknown topic.
 TOPIC_NAMES: Final = "`odradek topic list` shows the topics"
-# Error suffixes that suggest a listener with a different security protocol.
 
 
 def add_bootstrap_arguments(parser: argparse.ArgumentParser) -> None:

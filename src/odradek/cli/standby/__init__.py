@@ -22,6 +22,14 @@ COMMAND: Final = Entry(
             "odradek.cli.standby.rejoin",
             examples=("odradek standby rejoin west --context east --yes", "odradek standby rejoin west --context east --dry-run"),
         ),
+        "remove": Entry(
+            "make a primary forget a standby that will not return",
+            "odradek.cli.standby.remove",
+            examples=(
+                "odradek standby remove MkU3OEVBNTcwNTJENDM2Qg --yes",
+                "odradek standby remove MkU3OEVBNTcwNTJENDM2Qg --context east --dry-run",
+            ),
+        ),
         "saved": Entry(
             "list the divergent records that a rejoin has saved",
             "odradek.cli.standby.saved",

@@ -38,4 +38,9 @@ async def saved_report(admin: AdminClient, output: str) -> Report:
         return Report([] if failures else ["no divergent records are saved"], failures, len(outcomes.done))
     note = "Read a file on its broker's machine with `odradek log dump PATH`, and delete it when you no longer need it."
     # A path is useless if it is shortened, so the table is not fitted to the terminal.
-    return Report(["the divergent records are saved in these files:", *table_lines(_COLUMNS, rows)], failures, len(outcomes.done), [note])
+    return Report(
+        ["the divergent records of all rejoins so far are saved in these files:", *table_lines(_COLUMNS, rows)],
+        failures,
+        len(outcomes.done),
+        [note],
+    )

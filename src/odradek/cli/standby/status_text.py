@@ -26,7 +26,12 @@ def role_lines(status: StandbyStatus, now_ms: int) -> list[str]:
 def _primary_lines(status: StandbyStatus, now_ms: int) -> Iterator[str]:
     yield "role: primary" + ("" if status.promoted_ms is None else f", promoted at {time_text(status.promoted_ms)}")
     for standby_id, renewed_ms in sorted((status.standbys or {}).items()):
-        yield f"standby {standby_id} last renewed its lease {duration_text(max(0, now_ms - renewed_ms))} ago"
+        if status.awaits_predecessor and standby_id == status.peer_id:
+            yield f"the old primary {standby_id} has not rejoined"
+        else:
+            yield f"standby {standby_id} last renewed its lease {duration_text(max(0, now_ms - renewed_ms))} ago"
+    if status.has_unheard_standby:
+        yield "warning: a standby has not contacted this node since its start, so a Connect worker or a mirror that starts now waits for it"
     if is_predecessor_running(status):
         yield f"warning: the old primary at {status.peer_servers} has not learned of the promotion, and accepts writes if it runs"
 

@@ -68,6 +68,13 @@ class Standby:
         """
         await self._send({"op": standby.FOLLOW, "servers": servers, "settings": dict(settings)}, is_dry_run=is_dry_run)
 
+    async def remove(self, cluster_id: str, *, is_dry_run: bool = False) -> None:
+        """End the lease of one of this primary's standbys. If that standby still runs, it stops following. An unknown id changes nothing.
+
+        >>> await admin.standby.remove("MkU3OEVBNTcwNTJENDM2Qg")
+        """
+        await self._send({"op": standby.REMOVE, "cluster_id": cluster_id}, is_dry_run=is_dry_run)
+
     async def saved(self, broker_ids: Collection[int]) -> Outcomes[int, list[SavedRecords]]:
         """The divergent records that each broker saved when the cluster rejoined.
 

@@ -126,4 +126,5 @@ class Standby(_Part):
     promote = blocking(standby.Standby.promote)
     cancel_promotion = blocking(standby.Standby.cancel_promotion)
     follow = blocking(standby.Standby.follow)
+    remove = blocking(standby.Standby.remove)
     saved = blocking(standby.Standby.saved)

@@ -8,7 +8,7 @@ from typing import Any, Final, NamedTuple
 
 from odradek.base.errors import SettingError
 from odradek.config.broker.listeners import broker_listeners, requires_authentication
-from odradek.config.broker.own_settings import STANDBY_CLIENT_PROPERTIES, STANDBY_OF
+from odradek.config.broker.own_settings import ALLOW_EVERYONE_IF_NO_ACL_FOUND, STANDBY_CLIENT_PROPERTIES, STANDBY_OF
 from odradek.config.broker.security_settings import AUTHORIZER_CLASS_NAME
 from odradek.config.broker.table import BROKER_SETTINGS
 from odradek.config.properties import parse_properties
@@ -84,10 +84,11 @@ def configured_link(settings: Settings) -> StandbyLink | None:
 def require_protection(link: StandbyLink, settings: Settings) -> None:
     """Raises SettingError if any client could read a secured primary's data on a node with these settings."""
     is_authenticated = all(requires_authentication(settings, listener) for listener in broker_listeners(settings))
-    if link.has_credentials and not is_authenticated and not settings[AUTHORIZER_CLASS_NAME]:
+    denies_by_default = bool(settings[AUTHORIZER_CLASS_NAME]) and not settings[ALLOW_EVERYONE_IF_NO_ACL_FOUND]
+    if link.has_credentials and not is_authenticated and not denies_by_default:
         raise SettingError(
             "The primary requires authentication, but this cluster would serve its data to anyone. "
-            f"Require authentication on all of its listeners, or set {AUTHORIZER_CLASS_NAME.name}"
+            "Require authentication on all of its listeners. If you have moved the data of `up --secure`, move its .security folder too"
         )
 
 
