@@ -234,7 +234,15 @@ class SqlTarget(RowTarget):
         await asyncio.to_thread(closing.join, _CLOSE_WAIT_S)
 
     async def identity(self) -> str:
-        return await self.call(lambda: database_identity(self.connection))
+        return await self.call(partial(self._read_briefly, lambda: database_identity(self.connection)))
+
+    def _read_briefly(self, read: Callable[[], Result]) -> Result:
+        """End the transaction that `read` starts. A blocked sink would otherwise keep its locks, and nobody could drop the table."""
+        was_in_transaction = self.connection.in_transaction()
+        result = read()
+        if not was_in_transaction:
+            self.connection.rollback()
+        return result
 
     async def check(self, tables: Sequence[Table]) -> list[Obstacle]:
         by_problem: dict[str, list[str]] = {}
@@ -259,14 +267,8 @@ class SqlTarget(RowTarget):
             self.connection.rollback()
 
     async def inspect(self, name: TableName) -> StoredCopy | None:
-        def inspect() -> StoredCopy | None:
-            was_in_transaction = self.connection.in_transaction()
-            stored = self._inspect(name)
-            if not was_in_transaction:
-                self.connection.rollback()
-            return stored
-
-        return await self.call(inspect, f"{self.location(name)} cannot be read")
+        read = partial(self._inspect, name)
+        return await self.call(partial(self._read_briefly, read), f"{self.location(name)} cannot be read")
 
     async def other_columns(self, table: Table) -> list[str]:
         return await self.call(partial(self._other_columns, table), f"{self.location(table.name)} cannot be read")
