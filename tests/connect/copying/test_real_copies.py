@@ -9,7 +9,9 @@ from urllib.parse import urlsplit
 import psycopg
 import pytest
 
+from odradek.base.restored_history import EPOCH_JUMP_MIN
 from odradek.client.blocking import Admin
+from odradek.connect.copying.state import parse_state
 from tests.connect.copying.stack import WAIT_S, running_stack
 from tests.sampling import random_seed
 from tests.support.database_server import missing_reason
@@ -428,6 +430,28 @@ def test_check_names_a_loop_and_the_sink_that_has_a_table_before_it_advises_a_ta
         config |= {"copy.id": "other", "copy.table": "public.twins", "copy.name": "items", "copy.take.over": "true"}
         checked = stack.connect.post("/connector-plugins/debezium-jdbc-sink/config/check", json=config).json()
         assert (checked["problems"], [warning["problem"].rpartition(": ")[2] for warning in checked["warnings"]]) == ([], ["note"])
+
+
+def test_sink_does_not_write_a_copy_that_a_promoted_standby_has_advanced(stack):
+    source, target = stack.database("postgresql"), stack.database("postgresql")
+    source.run("CREATE TABLE items (id int PRIMARY KEY, note text)", "INSERT INTO items VALUES (1, 'first')")
+    with stack.following(source):
+        sink = stack.sink(f"{source.name}.items", target)
+        sink.await_equal(source, target, "SELECT * FROM items")
+        stack.connect.put(f"{sink.path}/pause").raise_for_status()
+        sink.await_pause()
+        state = parse_state(target.rows("SELECT state FROM odradek_sink_state")[0][0])
+        for number, position in state.log_positions.items():
+            landmarks = tuple(landmark._replace(leader_epoch=2 * EPOCH_JUMP_MIN) for landmark in position.landmarks)
+            state.positions[number] = (position.offset, position._replace(landmarks=landmarks).history)
+        target.run(f"UPDATE odradek_sink_state SET state = '{state.text}'", "UPDATE items SET note = 'from the standby'")
+        source.run("UPDATE items SET note = 'older'")
+        stack.connect.put(f"{sink.path}/resume").raise_for_status()
+
+        wait_until(lambda: "has taken over from this one" in str(sink.status()), "the sink's report", timeout_s=WAIT_S)
+        assert target.rows("SELECT note FROM items") == [("from the standby",)]
+        target.run("DROP TABLE items")
+        sink.await_equal(source, target, "SELECT * FROM items")
 
 
 def test_status_reports_a_reused_name_a_copy_without_its_table_and_a_stalled_target(stack):

@@ -8,7 +8,8 @@ from dataclasses import replace
 from typing import Final, NamedTuple, final
 
 from odradek.base.error_codes import ErrorCode
-from odradek.base.identifiers import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, ZERO_UUID, TopicPartition
+from odradek.base.identifiers import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, NO_LEADER_EPOCH, ZERO_UUID, TopicPartition
+from odradek.base.restored_history import EPOCH_JUMP_MIN, is_restored_between
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.core.offset_calls import ListOffsets
 from odradek.client.connection.core.cluster import TopicDescription
@@ -105,6 +106,20 @@ class SourceTopics:
 
     async def check(self, positions: Mapping[TopicPartition, LogPosition]) -> Mapping[TopicPartition, LogPosition | LogDiverged]:
         return await check_positions(self.admin.requester, positions, TIMEOUT_S)
+
+    async def is_superseded(self, topic: str, positions: Mapping[int, LogPosition]) -> bool:
+        """Whether the positions come from a later history of this topic, as a promoted standby or a restored backup has one."""
+        epochs = {index: position.landmarks[-1].leader_epoch for index, position in positions.items() if position.landmarks}
+        if max(epochs.values(), default=0) < EPOCH_JUMP_MIN:
+            return False
+        described = (await self.admin.describe_topics([topic])).topics.get(topic)
+        if described is None:
+            return False
+        return any(
+            positions[index].topic_id == described.topic_id and is_restored_between(partition.leader_epoch, epochs[index])
+            for index, partition in described.partitions.items()
+            if index in epochs and partition.leader_epoch != NO_LEADER_EPOCH
+        )
 
     async def fetch(self, wanted: Mapping[TopicPartition, range]) -> list[ReadBatches]:
         """Return the first records of each range. This also raises for an offset that the log no longer has."""

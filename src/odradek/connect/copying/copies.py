@@ -31,6 +31,7 @@ from odradek.connect.plugin.errors import ConnectError
 log = logging.getLogger("odradek.connect")
 
 TAKE_OVER_REMEDY: Final = "Choose another name, drop it, or create the sink with TAKE_OVER = TRUE, which replaces its rows"
+_SUPERSEDED_REMEDY: Final = "Stop this cluster's Connect workers. If that cluster is lost, drop the copy, and the sink writes it again"
 BLOCKED_RETRY_MS: Final = Backoff(1_000, 30_000)
 
 
@@ -155,6 +156,8 @@ class Copies:
         if stored is not None and state is not None:
             if state.relation != relation.name and _is_present(relations.get(state.relation)):
                 raise _Conflict(f"{location} is already the copy of {state.relation}. Copy one of the two with a separate sink")
+            if await self._topics.is_superseded(state.topic, state.log_positions):
+                raise _Conflict(f"a cluster that has taken over from this one writes {location}. {_SUPERSEDED_REMEDY}")
             return await self._resume(relation, state, stored)
         state = CopyState(self._settings.id, relation.name, relation.topic, relation.shape, wall_clock_ms())
         withheld = self._memory.withheld[relation.name] = WithheldKeys()

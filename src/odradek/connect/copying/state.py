@@ -8,6 +8,7 @@ from typing import Final
 
 import msgspec
 
+from odradek.client.history.core.position import LogPosition
 from odradek.connect.copying.shapes import Shape
 
 _FORMAT: Final = "odradek1."
@@ -37,6 +38,10 @@ class CopyState(msgspec.Struct, omit_defaults=True):
     has_lost_records: bool = False
     # Whether two record keys in different partitions may be one key of the target. See `spellings`.
     has_key_spellings: bool = False
+
+    @property
+    def log_positions(self) -> dict[int, LogPosition]:
+        return {number: LogPosition.parse(offset, history) for number, (offset, history) in self.positions.items()}
 
     @property
     def text(self) -> str:

@@ -29,7 +29,7 @@ class TableCopy:
 
     def __init__(self, relation: Relation, state: CopyState, withheld: WithheldKeys, target: RowTarget) -> None:
         self.relation, self.state, self.withheld = relation, state, withheld
-        self.positions = {number: LogPosition.parse(offset, history) for number, (offset, history) in state.positions.items()}
+        self.positions = state.log_positions
         self.is_linked = False
         # Whether its first copy has come close enough to be written together with the other tables.
         self.has_joined = False
