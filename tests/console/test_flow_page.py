@@ -179,7 +179,8 @@ def test_chart_follows_updates_and_deletions_of_a_view(pipeline, page):
     set_level(HOSTILE, '{"n": -5}')
     set_level("b", '{"n": null}')
     script = "CREATE TABLE levels (name STRING PRIMARY KEY, n INT) WITH (KAFKA_TOPIC='levels', VALUE_FORMAT='JSON');"
-    script += "CREATE MATERIALIZED VIEW doubled AS SELECT name, 2 * n AS n FROM levels; REFRESH MATERIALIZED VIEW doubled;"
+    script += "CREATE MATERIALIZED VIEW doubled WITH (ENCODING = 'STANDARD') AS SELECT name, 2 * n AS n FROM levels;"
+    script += "REFRESH MATERIALIZED VIEW doubled;"
     pipeline.http.post(f"{pipeline.urls['sql']}/ksql", json={"ksql": script}, timeout=120).raise_for_status()
     try:
         page.goto("sql?q=SELECT * FROM doubled ORDER BY n NULLS LAST;&show=bar")
