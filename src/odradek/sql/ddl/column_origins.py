@@ -35,6 +35,8 @@ class Origin(NamedTuple):
     oid: int
     modifier: int = -1
     is_array: bool = False
+    # Whether the modifier is that of a domain, which a function that returns its argument's type keeps.
+    is_domain: bool = False
 
     @property
     def precision(self) -> int | None:
@@ -43,7 +45,7 @@ class Origin(NamedTuple):
 
     @property
     def without_modifier(self) -> Origin:
-        return self._replace(modifier=-1)
+        return self._replace(modifier=-1, is_domain=False)
 
 
 # A value with the engine's type, and without a length or a precision. None stands for a value that could not be traced.
@@ -57,9 +59,7 @@ Columns: TypeAlias = Sequence[tuple[str, Origin | None]] | None
 
 _CHOICES: Final = ("COALESCE", "GREATEST", "LEAST")
 # These return the type of their first argument, without its modifier.
-_SAME_TYPE: Final = frozenset(
-    {"FIRST_VALUE", "LAST_VALUE", "NTH_VALUE", "ANY_VALUE", "ARRAY_REMOVE", "TRIM_ARRAY", "BIT_AND", "BIT_OR", "BIT_XOR", "ABS"}
-)
+_SAME_TYPE: Final = frozenset({"ARRAY_REMOVE", "TRIM_ARRAY", "BIT_AND", "BIT_OR", "BIT_XOR", "ABS"})
 _COLLATIONS: Final = (ast.COLLATE_C, ast.COLLATE_DEFAULT, ast.COLLATE_IN)
 _INTEGER_OPERATORS: Final = frozenset("+-*/%&|#")
 
@@ -239,8 +239,9 @@ def _call(name: str, arguments: Sequence[Expression], traced: Callable[[Expressi
         case "MIN" | "MAX":
             operand = _without_modifier(traced(arguments[0]))
             return COMPUTED if operand == Origin(VARCHAR_OID) else operand
-        case "LAG" | "LEAD":
-            return _without_modifier(_common([traced(argument) for argument in (arguments[0], *arguments[2:])]))
+        case "LAG" | "LEAD" | "FIRST_VALUE" | "LAST_VALUE" | "NTH_VALUE" | "ANY_VALUE":
+            value = _common([traced(argument) for argument in (arguments[0], *arguments[2:])])
+            return value if value is not None and value.is_domain else _without_modifier(value)
         case "MOD":
             return _operation("%", traced(arguments[0]), lambda: traced(arguments[-1]))
         case "ARRAY_AGG":
@@ -277,7 +278,7 @@ def _compared(first: Origin | None, second: Origin | None) -> Origin | None:
         return Origin(BPCHAR_OID) if is_second_padded else COMPUTED
     if first.oid == BPCHAR_OID and not (second == _UNTYPED or (second is not None and second.oid in (BPCHAR_OID, VARCHAR_OID))):
         return COMPUTED
-    return first
+    return first._replace(is_domain=False)
 
 
 def _common(origins: Sequence[Origin | None]) -> Origin | None:

@@ -189,7 +189,7 @@ def _base_origin(column: ColumnStructure, types: Mapping[int, DataType]) -> Orig
     element = types.get(described.inner_oid) if described.is_array else None
     if element is not None and element.array_oid == described.oid:
         return Origin(element.oid, modifier, is_array=True)
-    return Origin(described.oid, modifier)
+    return Origin(described.oid, modifier, is_domain=described.oid != column.type_oid and modifier >= 0)
 
 
 def _declared_type(sql_type: SqlType, described: DataType, modifier: int, types: Mapping[int, DataType]) -> DeclaredType | None:
