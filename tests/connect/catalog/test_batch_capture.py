@@ -62,11 +62,11 @@ def pairs(monkeypatch):
         found["stream"] += [(row[:2], written(batches, record)) for row, record in zip(rows, records, strict=True)]
         return rows
 
-    def compare_chunk(batches, chunk, source, bytes_max, marks):
-        rows, unusual = convert_chunk(batches, chunk, source, bytes_max, marks)
+    def compare_chunk(batches, *arguments):
+        rows, unusual = convert_chunk(batches, *arguments)
         if batches is None:
             return rows, unusual
-        expected = dict(written(batches, record) for record in convert_chunk(None, chunk, source, bytes_max, marks)[1])
+        expected = dict(written(batches, record) for record in convert_chunk(None, *arguments)[1])
         found["snapshot"] += [(value, expected.get(key)) for key, value, *_ in rows]
         return rows, unusual
 

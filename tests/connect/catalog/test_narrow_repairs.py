@@ -320,7 +320,7 @@ def test_other_kinds_of_partitions_and_those_of_a_stopped_source(shop, rows_read
         shop.sql(*(create(name, n, f"FOR VALUES FROM ({n}0) TO ({n + 1}0)") for n in range(3)), create(name, "rest", "DEFAULT"))
     shop.sql(*(f"INSERT INTO {name} SELECT generate_series(0, 30)" for name in ("t", "log", "h")), "INSERT INTO log VALUES (NULL), (25)")
     shop.start(tables=["t", "log", "h"])
-    assert rows_read("VACUUM FULL t_rest, log_rest") == 4
+    assert rows_read("VACUUM FULL t_rest, log_rest") == 3
     assert rows_read("DROP TABLE t_0, log_0, t_rest, log_rest; DELETE FROM log WHERE n = 25; INSERT INTO log VALUES (26)") == 0
     assert rows_read("DROP TABLE h_0") == len(shop.sql("SELECT * FROM h"))
     shop.assert_equal("t", "log", "h")

@@ -182,7 +182,7 @@ def test_exactly_once_repair_resumes_after_failures_without_duplicates(copies, b
         copies.worker.wait_for(copies.shop.name, "RUNNING", "RUNNING")
 
         copies.assert_equal("t")
-        assert Counter(value and value["op"] for _, _, value in copies.events()) == {"r": 8 + 9, "c": 1, "d": 8, None: 8}
+        assert Counter(value and value["op"] for _, _, value in copies.events()) == {"r": 8 + 8, "c": 1, "u": 1, "d": 8, None: 8}
 
 
 @only_postgres

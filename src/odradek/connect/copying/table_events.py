@@ -5,7 +5,6 @@ A source with a catalog completes the unchanged TOAST values of an update itself
 
 from __future__ import annotations
 
-import json
 from collections.abc import Callable, Sequence
 from functools import lru_cache, partial
 from hashlib import blake2b
@@ -23,6 +22,7 @@ from odradek.connect.copying.shapes import Origin, Shape
 from odradek.connect.copying.values import UNFIT, event_conversion, event_type
 from odradek.schema.parsed_schema import SchemaType
 from odradek.serde.formats.codec import Codec, Decoding, open_codec
+from odradek.serde.formats.leading_fields import with_fields_up_to
 from odradek.serde.reader import RecordReader
 from odradek.serde.registered_schema import Schema
 from odradek.serde.registry_client import RegistryClient
@@ -137,7 +137,7 @@ class EventDecoder(Decoder):
         if written is None:
             raise ValueError("the record is not a change event")
         positions = range(len(self.table.columns) - self.table.has_hidden_key)
-        read, decode = partial(with_gaps, rows_reader(self._readers(written, positions))), _up_to_row(codec).decoder()
+        read, decode = partial(with_gaps, rows_reader(self._readers(written, positions))), with_fields_up_to(codec, "after").decoder()
         return lambda payload: (read, decode(payload)["after"])
 
     def _readers(self, written: Type, positions: range | tuple[int, ...]) -> list[FieldReader]:
@@ -152,15 +152,6 @@ class EventDecoder(Decoder):
             else:
                 readers.append(FieldReader(column.name, None, None, self._missing_values.get(column.name), not column.is_nullable))
         return readers
-
-
-def _up_to_row(codec: Decoding) -> Decoding:
-    """Avro's fields follow each other, so a schema without the later ones reads the same payloads. Those are most of a small event."""
-    schema = json.loads(codec.schema.text)
-    if codec.schema.references or not isinstance(schema, dict) or "fields" not in schema:
-        return codec
-    names = [field["name"] for field in schema["fields"]]
-    return _codec(json.dumps(schema | {"fields": schema["fields"][: names.index("after") + 1]}))
 
 
 def _reject_key(_: bytes) -> NoReturn:

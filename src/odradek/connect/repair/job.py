@@ -8,6 +8,8 @@ A repair then deletes the keys that no row has, and only afterwards takes an inc
 changed is thus deleted and written again, which is right for readers that compare bytes and for those that compare values. After a kill,
 the snapshot continues at its last stored chunk, and an earlier step starts again with the scan.
 
+The snapshot publishes only the rows that differ; see `differing_rows`. It repeats the others as updates if a reader may need them again.
+
 A `Scope` narrows a repair. With ranges, it ignores the other rows, both in the table and in the topic. A fill needs no scan: each row
 arrives between two transactions with its current values, so the other columns stay exact.
 """
@@ -23,14 +25,14 @@ from contextlib import asynccontextmanager, closing
 from typing import Any, Final, NamedTuple
 
 from odradek.base.identifiers import TopicPartition
-from odradek.changes.channels import FILL_MARK, REPAIR_HEADER
+from odradek.changes.channels import FILL_MARK, REPAIR_HEADER, SUBSTITUTES_HEADER
 from odradek.client.consumer.consumer import Consumer
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
 from odradek.client.history.latest_records import LatestRecords
 from odradek.client.producer.core.partitioner import partition_of_key
 from odradek.connect.connectors.cdc.capture import Capture
 from odradek.connect.connectors.cdc.column_chunks import ColumnChunk
-from odradek.connect.connectors.cdc.envelope import ChangeEvents
+from odradek.connect.connectors.cdc.envelope import ChangeEvents, OddRow
 from odradek.connect.connectors.cdc.incremental import UnreadableTable, Window
 from odradek.connect.connectors.cdc.signals import Progress, Request
 from odradek.connect.data.errors import DataError
@@ -38,12 +40,13 @@ from odradek.connect.data.losses import counting_losses
 from odradek.connect.data.record import ConnectHeader, ConnectRecord
 from odradek.connect.data.schema import STRING
 from odradek.connect.plugin.errors import ConnectError
-from odradek.connect.repair.chunk_rows import ChunkRows
+from odradek.connect.repair.chunk_rows import ChunkRows, EventForm
 from odradek.connect.repair.chunk_size import ChunkSize
-from odradek.connect.repair.key_differences import CACHE_KIB, KeyDifferences, key_id
+from odradek.connect.repair.differing_rows import DifferingRows
+from odradek.connect.repair.key_differences import CACHE_KIB, DIFFERENT, EXTRA, UNCOVERED, KeyDifferences, key_id
 from odradek.connect.repair.range_filter import UNCOMPARABLE, RangeFilter, ScopeUnusable
 from odradek.connect.repair.scope import Scope
-from odradek.connect.repair.state import TABLE, Comparison, Phase, TableState, partition_of
+from odradek.connect.repair.state import REWRITE_REASONS, TABLE, Comparison, Phase, TableState, partition_of
 from odradek.connect.repair.stored_events import DELETE_MARK, ORIGIN_HEADER, StoredEvents
 from odradek.connect.repair.topics import TIMEOUT_S, Offsets, TopicInfo, Topics, next_records
 from odradek.connect.repair.turns import Output, Turns
@@ -64,7 +67,7 @@ READ_AHEAD_LAG_S: Final = 0.25
 WINDOW_BYTES_MAX: Final = 64 << 20
 _ROW_BYTES: Final = 800
 _RETRY_S: Final = 0.05
-# The digest of every row in a repair, which compares only keys.
+# The digest of every row in a repair that compares only keys.
 _PRESENT: Final = 1
 # With LogAppendTime, the records have the time of the brokers' clocks.
 _CLOCK_SKEW_MS: Final = 60_000
@@ -110,6 +113,14 @@ class TableJob:
         self._filter: RangeFilter | None = None
         self._partition = partition_of(TABLE, name)
         self._has_values = False
+        self._compares_rows = self._has_rows
+        self._has_former_rows = self._shape.logs_former_rows and not self._is_unwrapped
+        self._existing_form = EventForm.REPEAT if self._has_former_rows else EventForm.UPDATE
+        # What the scan has found: the timestamp of the last delete by a repair, and whether any value has or needs a substitute.
+        self._last_delete_ms: int | None = None
+        self._has_substitutes = False
+        # During the snapshot after a scan: what sends its rows, and what tells it of the stream's changes.
+        self._differing: tuple[DifferingRows, KeyDifferences, Consumer] | None = None
         # Views must keep up with the chunks of a fill.
         self._chunk_size = ChunkSize(self._capture.settings.incremental_snapshot_chunk_size if self._is_fill else parts.chunk_rows_max)
         # The fields of the record key. They stay unknown for an empty table, whose copies should become empty too.
@@ -130,16 +141,55 @@ class TableJob:
         if self._scope.ranges and not self._scope.has_deletes:
             self._filter = RangeFilter(self._scope.ranges, await self._turns.query(self._current_builder))
         self._check_topic()
-        if self._watch.states[self._name].phase != Phase.SNAPSHOTTING:
-            # An empty topic has nothing to delete. Without a catalog, the scan also checks what transformations do to the keys.
-            if not self._is_fill and (any(self._marks.values()) or not self._capture.settings.table_catalog):
-                async with self._scanned(self._store_scan) as (index, tail):
-                    await self._delete_extra_keys(index, tail)
-            await self._start_snapshot()
-        await self._snapshot()
+        state = self._watch.states[self._name]
+        is_resumed = state.phase == Phase.SNAPSHOTTING
+        # An empty topic has nothing to compare. Without a catalog, the scan also checks what transformations do to the keys.
+        if self._is_fill or (self._capture.settings.table_catalog and not any(self._marks.values())):
+            if not is_resumed:
+                await self._start_snapshot()
+            await self._snapshot()
+            return
+        if is_resumed:
+            self._scan_start = self._start._replace(**json.loads(state.position or "{}"))
+        async with self._scanned(self._store_scan) as (index, tail):
+            if not is_resumed:
+                await self._delete_extra_keys(index, tail)
+                await self._start_snapshot()
+            if self._has_rows:
+                await self._select_rows(index, tail)
+            await self._snapshot()
 
     async def _store_scan(self, rows: int) -> None:
-        await self._store(phase=Phase.SCANNING.value, rows=rows)
+        if self._watch.states[self._name].phase != Phase.SNAPSHOTTING:
+            await self._store(phase=Phase.SCANNING.value, rows=rows)
+
+    async def _select_rows(self, index: KeyDifferences, tail: Consumer) -> None:
+        equal_form = self._existing_form if self._repeats_equal_rows(index) else None
+        if equal_form is None and not index.has_differing_rows():
+            self._has_rows = False
+            return
+        for number, start, end in index.ranges(DIFFERENT) if self._has_former_rows else ():
+            partition = TopicPartition(self._topic, number)
+            async with self._topics.reader({partition: start}) as consumer:
+                while records := await next_records(consumer, {partition: end}):
+                    offsets = index.offsets(DIFFERENT, number, records[0].offset, records[-1].offset)
+                    index.add_stored((number, record.offset, self._events.stored(record)) for record in records if record.offset in offsets)
+        await asyncio.to_thread(index.prepare_lookups)
+        rows = DifferingRows(index, self._chunk_rows, self._outlet, self._events, len(self._info.partitions) or 1, equal_form)
+        self._differing = rows, index, tail
+
+    def _repeats_equal_rows(self, index: KeyDifferences) -> bool:
+        """A deleted key can be a row's former one, whose delete removes the row from readers that compare values.
+
+        `OddValues` must see each row with a substitute again.
+        """
+        state = self._watch.states[self._name]
+        if state.reason in REWRITE_REASONS or state.deletes or self._has_substitutes:
+            return True
+        if self._last_delete_ms is None:
+            return False
+        oldest_ms = index.oldest_row_ms()
+        return oldest_ms is None or oldest_ms <= self._last_delete_ms
 
     def _check_repairable(self) -> None:
         # A consumer that has not found the new partitions would read the deletes of moved rows, but not the rows.
@@ -211,7 +261,7 @@ class TableJob:
             async with self._topics.reader(await self._scan_starts()) as consumer:
                 await self._scan_topic(index, consumer, ends)
                 await asyncio.to_thread(index.match)
-                if index.extra_ranges():
+                if index.ranges(EXTRA):
                     # A table that was replaced during the scan would have looked empty.
                     await self._watch.refreshed()
                 yield index, consumer
@@ -224,7 +274,7 @@ class TableJob:
         return {partition: mark if found[partition] < 0 else min(mark, found[partition]) for partition, mark in self._marks.items()}
 
     def _covers(self, record: ConsumerRecord) -> bool:
-        """Whether the scan of the table would have found the record's row. Any other record counts as a tombstone."""
+        """Whether the scan of the table would have found the record's row. No other record is deleted."""
         if self._filter is None:
             return True
         is_by_key = self._filter.columns.issubset(self._shape.key)
@@ -259,6 +309,7 @@ class TableJob:
                 with counting_losses(None):
                     rows, records = self._chunk_rows.convert(chunk, self._source, self._headers_of(chunk))
                     index.add_rows([self._entry(record, is_first=not number) for number, record in enumerate(records)])
+                self._has_substitutes |= any(isinstance(record.value["after"], OddRow) for record in records)
                 index.add_rows([self._serialized_entry(key or b"", value, headers) for key, value, _, _, headers in rows])
             self._rows += len(window.rows)
             if self._is_progress_due():
@@ -270,7 +321,7 @@ class TableJob:
 
     def _entry(self, record: ConnectRecord, *, is_first: bool) -> tuple[bytes, int, int | None, str]:
         # Converting one value shows that the registry accepts the schema, before anything is deleted.
-        made = self._outlet.write(record, has_value=self._has_values or is_first)
+        made = self._outlet.write(record, has_value=self._has_values or self._compares_rows or is_first)
         if made is None or made.key is None or made.topic != self._topic:
             raise UnreadableTable(f"a row has no record with a key in the topic {self._topic}")
         return self._serialized_entry(made.key, made.value, made.headers)
@@ -280,8 +331,22 @@ class TableJob:
         if self._key_fields is None:
             self._key_fields = self._events.key_fields(key, [Header(*header) for header in headers])
         if not self._has_values:
-            return key_id(partition, key), partition, _PRESENT, ""
+            return key_id(partition, key), partition, self._repair_digest(value or b"", headers), ""
         return key_id(partition, key), partition, *self._content(key, value, [Header(*header) for header in headers])
+
+    def _repair_digest(self, value: bytes, headers: Sequence[Header]) -> int | None:
+        return self._events.exact_digest(value, headers) if self._compares_rows else _PRESENT
+
+    def _stored_content(self, key: bytes, record: ConsumerRecord) -> tuple[int | None, str]:
+        if self._has_values:
+            return self._content(key, record.value, record.headers)
+        if record.headers:
+            self._has_substitutes |= any(header.key == SUBSTITUTES_HEADER for header in record.headers)
+            if DELETE_MARK in record.headers:
+                self._last_delete_ms = max(self._last_delete_ms or 0, record.timestamp_ms)
+        if record.value is None:
+            return None, ""
+        return self._repair_digest(record.value, record.headers) if self._covers(record) else UNCOVERED, ""
 
     def _content(self, key: bytes, value: bytes | None, headers: Sequence[Header]) -> tuple[int | None, str]:
         return self._events.digest(value, headers), self._events.label(key, headers)
@@ -294,10 +359,9 @@ class TableJob:
                 if (key := one.key) is None:
                     continue
                 if one.offset < marks[one.partition]:
-                    plain = None if one.value is None or not self._covers(one) else _PRESENT, ""
-                    digest, label = self._content(key, one.value, one.headers) if self._has_values else plain
-                    old.append((key_id(one.partition, key), 0, one.offset, one.partition, label, digest))
-                elif DELETE_MARK not in one.headers:
+                    digest, label = self._stored_content(key, one)
+                    old.append((key_id(one.partition, key), one.timestamp_ms, one.offset, one.partition, label, digest))
+                elif all(header.key != REPAIR_HEADER for header in one.headers):
                     changed.append(key_id(one.partition, key))
             index.records.append(old)
             index.add_changed(changed)
@@ -305,11 +369,11 @@ class TableJob:
     async def _delete_extra_keys(self, index: KeyDifferences, tail: Consumer) -> None:
         """The records are read a second time, because storing their values could take as much space as the topic."""
         self._foreign = 0
-        for number, start, end in index.extra_ranges():
+        for number, start, end in index.ranges(EXTRA):
             partition = TopicPartition(self._topic, number)
             async with self._topics.reader({partition: start}) as consumer:
                 while records := await next_records(consumer, {partition: end}):
-                    if index.extra_offsets(number, records[0].offset, records[-1].offset):
+                    if index.offsets(EXTRA, number, records[0].offset, records[-1].offset):
                         await self._scan_topic(index, tail, await self._topics.ends(self._info))
                         async with self._turns.caught_up(has_queried=False):
                             await self._delete(index, tail, records)
@@ -318,7 +382,7 @@ class TableJob:
         source, state = self._capture.source(self._shape.table), self._watch.states[self._name]
         # The stream may have written one of the keys again.
         await self._scan_topic(index, tail, await self._flushed_ends())
-        extra = index.extra_offsets(records[0].partition, records[0].offset, records[-1].offset)
+        extra = index.offsets(EXTRA, records[0].partition, records[0].offset, records[-1].offset)
         deletes = [rows for one in records if one.offset in extra and (rows := self._events.deletes(one, source, self._key_fields or ()))]
         self._foreign += sum(one.offset in extra for one in records) - len(deletes)
         await self._output.send_serialized(self._topic, [row for rows in deletes for row in rows], self._partition, state._asdict())
@@ -334,6 +398,8 @@ class TableJob:
             window, progress = await self._read(self._start._replace(**json.loads(state.position or "{}")), is_held=True)
             if lag_s >= READ_AHEAD_LAG_S:
                 await self._read_ahead(window, progress, time.monotonic() + lag_s)
+            if self._differing is not None:
+                await self._scan_topic(*self._differing[1:], await self._topics.ends(self._info))
             read_s = time.monotonic()
             async with self._turns.caught_up():
                 lag_s = time.monotonic() - read_s
@@ -368,7 +434,7 @@ class TableJob:
     async def _send_chunk(self, window: Window, progress: Progress) -> None:
         state = self._watch.states[self._name]
         if (chunk := window.chunk()) is not None:
-            await self._chunk_rows.send(state, chunk, self._capture.source(self._shape.table), self._headers_of(chunk))
+            await self._send_chunk_rows(state, chunk)
         if not window.end:
             await self._watch.update(self._name, rows=state.rows + len(window.rows))
             await self._watch.finish_repair(self._name)
@@ -377,6 +443,16 @@ class TableJob:
         await self._watch.update(self._name, rows=state.rows + len(window.rows), position=position)
         if self._is_progress_due():
             await self._store()
+
+    async def _send_chunk_rows(self, state: TableState, chunk: ColumnChunk) -> None:
+        source, marks = self._capture.source(self._shape.table), self._headers_of(chunk)
+        if self._differing is None:
+            await self._chunk_rows.send(state, chunk, source, marks, self._existing_form if self._is_fill else EventForm.READ)
+            return
+        rows, index, tail = self._differing
+        await self._output.deliver()
+        await self._scan_topic(index, tail, await self._topics.ends(self._info))
+        await rows.send(state, chunk, source, marks)
 
     def _headers_of(self, chunk: ColumnChunk) -> list[ConnectHeader]:
         marks = {REPAIR_HEADER: self._row_mark} | ({ORIGIN_HEADER: chunk.builder.topic} if self._is_unwrapped else {})

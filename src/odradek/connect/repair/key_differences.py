@@ -13,14 +13,24 @@ from odradek.connect.repair.state import Comparison
 CACHE_KIB: Final = 8 << 10
 LISTED_KEYS_MAX: Final = 1_000
 LISTED_CHARACTERS_MAX: Final = 100_000
-_TABLES: Final = "CREATE TABLE rows (id, part, digest, label); CREATE TABLE changed (id PRIMARY KEY) WITHOUT ROWID"
-_MATCH: Final = """
+EXTRA: Final = "extra"
+DIFFERENT: Final = "different"
+# The digest of a record whose row the scan of the table need not have found.
+UNCOVERED: Final = -1
+_TABLES: Final = """
+    CREATE TABLE rows (id, part, digest, label); CREATE TABLE changed (id PRIMARY KEY) WITHOUT ROWID;
+    CREATE TABLE stored (part, position, value); CREATE TABLE wanted (id)"""
+_LOOKUP_INDEXES: Final = "CREATE INDEX by_id ON differences (id, kind, part, last); CREATE INDEX by_position ON stored (part, position)"
+_LOOKUP: Final = """
+    SELECT id, kind, (SELECT value FROM stored WHERE stored.part = differences.part AND position = last)
+    FROM wanted CROSS JOIN differences USING (id) WHERE id NOT IN changed"""
+_MATCH: Final = f"""
     CREATE TABLE differences AS
     WITH entries (id, part, position, in_table, in_topic, label) AS (
         SELECT id, part, -1, digest, NULL, label FROM rows UNION ALL SELECT key, partition, position, NULL, value, tag FROM latest)
     SELECT id, part, last, label, CASE WHEN in_topic IS NULL THEN 'missing' WHEN wanted IS NULL THEN 'extra' ELSE 'different' END AS kind
     FROM (SELECT id, part, max(position) AS last, in_topic, avg(in_table) AS wanted, label FROM entries GROUP BY id)
-    WHERE in_topic IS NOT wanted AND id NOT IN changed;
+    WHERE in_topic IS NOT wanted AND id NOT IN changed AND NOT (wanted IS NULL AND in_topic = {UNCOVERED});
     CREATE INDEX by_offset ON differences (kind, part, last, id)"""
 
 
@@ -51,13 +61,37 @@ class KeyDifferences:
     def match(self) -> None:
         self.records.compact(then=_MATCH)
 
-    def extra_ranges(self) -> list[tuple[int, int, int]]:
-        """The partitions that have keys which the table lacks, each with the range of those records."""
-        return self._database.execute("SELECT part, min(last), max(last) + 1 FROM differences WHERE kind = 'extra' GROUP BY 1").fetchall()
+    def ranges(self, kind: str) -> list[tuple[int, int, int]]:
+        """The partitions that have records with this kind of difference, each with the range of those records."""
+        return self._database.execute(
+            "SELECT part, min(last), max(last) + 1 FROM differences WHERE kind = ? GROUP BY 1", (kind,)
+        ).fetchall()
 
-    def extra_offsets(self, partition: int, first: int, last: int) -> set[int]:
-        sql = "SELECT last FROM differences WHERE kind = 'extra' AND part = ? AND last BETWEEN ? AND ? AND id NOT IN changed"
-        return {offset for (offset,) in self._database.execute(sql, (partition, first, last))}
+    def offsets(self, kind: str, partition: int, first: int, last: int) -> set[int]:
+        sql = "SELECT last FROM differences WHERE kind = ? AND part = ? AND last BETWEEN ? AND ? AND id NOT IN changed"
+        return {offset for (offset,) in self._database.execute(sql, (kind, partition, first, last))}
+
+    def has_differing_rows(self) -> bool:
+        return self._database.execute("SELECT 1 FROM differences WHERE kind IN ('missing', 'different')").fetchone() is not None
+
+    def oldest_row_ms(self) -> int | None:
+        """The earliest timestamp of a key's latest record, apart from deletes."""
+        oldest_ms: int | None = self._database.execute("SELECT min(time_ms) FROM latest WHERE value NOT NULL").fetchone()[0]
+        return oldest_ms
+
+    def add_stored(self, values: Iterable[tuple[int, int, bytes]]) -> None:
+        """The partition, offset and value of records that differ."""
+        self._database.executemany("INSERT INTO stored VALUES (?, ?, ?)", values)
+
+    def prepare_lookups(self) -> None:
+        """It can run in another thread."""
+        self.records.compact(then=_LOOKUP_INDEXES)
+
+    def differences_of(self, ids: Iterable[bytes]) -> dict[bytes, tuple[str, bytes | None]]:
+        """For those of the keys that differ, the kind of difference and the stored value. It needs `prepare_lookups`."""
+        self._database.execute("DELETE FROM wanted")
+        self._database.executemany("INSERT INTO wanted VALUES (?)", zip(sorted(ids)))
+        return {key: (kind, value) for key, kind, value in self._database.execute(_LOOKUP)}
 
     def missing_labels(self, count: int) -> Iterator[list[str]]:
         """The labels of the rows that the topic lacks, in batches."""

@@ -23,6 +23,7 @@ from odradek.connect.connectors.cdc.envelope import ChangeEvents, UnconvertibleV
 from odradek.connect.connectors.cdc.incremental import UnreadableTable
 from odradek.connect.data.record import ConnectHeader, ConnectRecord
 from odradek.connect.data.schema import STRING
+from odradek.connect.repair.chunk_rows import apply_form
 from odradek.connect.repair.job import Parts, TableJob
 from odradek.connect.repair.key_differences import KeyDifferences
 from odradek.connect.repair.odd_values import OddValues
@@ -39,6 +40,7 @@ class KeylessJob(TableJob):
     def __init__(self, parts: Parts, name: str, row_keys: RowKeys, odd_values: OddValues, scope: Scope | None = None) -> None:
         super().__init__(parts, name, scope)
         self._odd_values = odd_values
+        self._compares_rows = False
         self._row_keys = row_keys
         self._headers = (ConnectHeader(REPAIR_HEADER, self._row_mark, STRING),)
         # A cancelled job leaves its thread running, and the table must not be closed during a read.
@@ -180,5 +182,7 @@ class KeylessJob(TableJob):
     def _record(self, key: str, row: dict[str, Any] | None, source: dict[str, Any]) -> ConnectRecord:
         record = self._builder.record("r", None, None, source, source["ts_ms"])
         record.value["after"] = row and self._events.completed(row)
+        if self._is_fill:
+            apply_form(record, self._existing_form, self._chunk_rows.record_bytes_max(record.topic))
         record.key, record.key_schema, record.headers = {ROW_KEY: key}, self._builder.key_schema, self._headers
         return record

@@ -78,6 +78,7 @@ def _may_repeat(source: Mapping[str, Any], event: Mapping[str, Any]) -> bool:
     position, published = log_position(source), log_position(event["source"])
     if position is None or published is None:
         return True
-    # A repair's row has the position of the next change. In PostgreSQL, the positions of transactions overlap.
+    # A repair's row has the position of the next change, and only a repair sends updates.
+    # In PostgreSQL, the positions of transactions overlap.
     has_same_gtid = source.get("gtid") is not None and source["gtid"] == event["source"]["gtid"]
-    return has_same_gtid or (position == published and event["op"] != "r") or ("file" in source and position < published)
+    return has_same_gtid or (position == published and event["op"] not in ("r", "u")) or ("file" in source and position < published)

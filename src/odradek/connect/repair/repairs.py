@@ -49,6 +49,7 @@ from odradek.connect.repair.state import (
     COMPARISON,
     MISSING,
     REPAIR,
+    REQUESTED,
     Comparison,
     TableRequest,
     entries,
@@ -460,7 +461,7 @@ class Repairs:
         names, problem = await self._selected(REPAIR, request)
         async with self._turns.take():
             for name in names:
-                await self._watch.require_repair(name, "a user has requested it")
+                await self._watch.require_repair(name, REQUESTED)
                 await self._watch.update(name, topic=self._watch.topic_of[name], grown_ms=0)
             await self._output.flush()
             await self._answer(REPAIR, request, "done", problem=problem or None)

@@ -31,6 +31,11 @@ OWN_TOPIC: Final = "topic"
 # The marks of a DEFINITION.
 CHANGED: Final = "changed"
 MISSING: Final = "missing"
+# After these reasons, a repair also publishes the rows that the topic already has. Their log positions may be another history's.
+REQUESTED: Final = "a user has requested it"
+LOG_GAP: Final = "the log has a gap"
+OLDER_TOPIC: Final = "the topic is older than the snapshot"
+REWRITE_REASONS: Final = (REQUESTED, LOG_GAP, OLDER_TOPIC)
 
 
 class Phase(StrEnum):

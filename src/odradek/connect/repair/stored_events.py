@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from hashlib import blake2b
-from typing import Any, Final, final
+from typing import Any, Final, NamedTuple, final
+
+import msgspec
 
 from odradek.changes.channels import NEW_KEY_HEADER, REPAIR_HEADER
+from odradek.changes.column_types import connect_type
 from odradek.changes.differences import is_same_key
+from odradek.changes.envelopes import field_type
 from odradek.changes.key_changes import new_key_value
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
 from odradek.connect.connectors.cdc.capture import Shape
@@ -18,6 +22,7 @@ from odradek.connect.connectors.cdc.settings import CdcSettings
 from odradek.connect.converters.json_text import json_bytes, json_text, parsed_json, with_quoted_floats
 from odradek.connect.data.errors import DataError
 from odradek.connect.repair.added_columns import AddedColumns
+from odradek.connect.repair.former_rows import column_labels, former_row
 from odradek.connect.repair.missing_value_encoding import decoded_constant
 from odradek.connect.tasks.conversion import SourceOutlet
 from odradek.connect.tasks.source_writing import Row
@@ -25,6 +30,7 @@ from odradek.records.record import Header
 from odradek.schema.parsed_schema import SchemaType
 from odradek.serde.bounded_cache import BoundedCache
 from odradek.serde.formats.codec import open_codec
+from odradek.serde.formats.leading_fields import with_fields_up_to
 from odradek.serde.frame import find_frame, read_frame, without_schema_header
 from odradek.serde.registry_client import RegistryClient
 from odradek.values.conversion import Convert
@@ -38,6 +44,19 @@ _EVENT_HEADERS: Final = frozenset({REPAIR_HEADER, NEW_KEY_HEADER, "__debezium.ol
 _ENVELOPE: Final = frozenset({"before", "after", "source", "op"})
 _IDENTITY: Final = ("name", "db", "schema", "table")
 _UNDECODABLE: Final = 0
+# They name the task's run.
+_CONTEXT_HEADER_PREFIX: Final = "__debezium.context."
+# The magic byte and the schema ID.
+_PREFIX_BYTES: Final = 5
+
+
+class _Format(NamedTuple):
+    """`decode_rows` may omit the fields that follow an event's rows. `labels` is None if each record has its own schema, or none."""
+
+    decode: Convert
+    decode_rows: Convert
+    encode: Convert
+    labels: Mapping[str, str] | None = None
 
 
 @final
@@ -56,7 +75,9 @@ class StoredEvents:
         # Records from before the first repair have only Debezium's header, which does not name the table.
         marks = {ORIGIN_HEADER: origin} | ({_PREFIX_HEADER: settings.topic_prefix} if origin == topic else {})
         self._own_headers = {outlet.header(topic, name, text) for name, text in marks.items()}
-        self._codecs: BoundedCache[object, tuple[Convert, Convert]] = BoundedCache(SCHEMAS_MAX)
+        self._codecs: BoundedCache[object, _Format] = BoundedCache(SCHEMAS_MAX)
+        # The prefix of the last Avro record, which spares the next one the lookup of its schema.
+        self._last_format: tuple[bytes, _Format] | None = None
 
     def label(self, key: bytes, headers: Sequence[Header]) -> str:
         try:
@@ -110,6 +131,44 @@ class StoredEvents:
         columns = sorted(item for item in row.items() if item[1] is not None and item[0] not in self._unlogged)
         return int.from_bytes(blake2b(repr(columns).encode(), digest_size=6).digest())
 
+    def exact_digest(self, value: bytes, headers: Sequence[Header]) -> int:
+        """Of the row with its schema and its headers. Unlike `digest`, it tells apart all records that any reader could."""
+        try:
+            prefix, payload, form = self._frame(value, headers)
+            document = _decoded(form.decode_rows, payload)
+        except DataError:
+            return _UNDECODABLE
+        schema, row = (document["schema"], document["payload"]) if _has_schema(document) else (None, document)
+        if self._is_unwrapped and isinstance(row, dict):
+            row = {name: column for name, column in row.items() if not name.startswith("__")}
+        elif isinstance(row, dict) and "after" in row:
+            row = row["after"]
+        kept = [(name, text) for name, text in headers if name not in _EVENT_HEADERS and not name.startswith(_CONTEXT_HEADER_PREFIX)]
+        return int.from_bytes(blake2b(ascii((prefix, schema, row, kept)).encode(), digest_size=6).digest())
+
+    @staticmethod
+    def stored(record: ConsumerRecord) -> bytes:
+        """What `with_former_row` needs of a record. A header can have its schema ID."""
+        return msgspec.msgpack.encode((record.value, [tuple(header) for header in record.headers]))
+
+    def with_former_row(self, update: Row, stored: bytes, masked: Collection[str]) -> bytes | None:
+        """The update's value, with the `stored` record's row as `before`. None if its schema cannot hold that row."""
+        old_value, old_headers = msgspec.msgpack.decode(stored)
+        try:
+            _, old_document, old_form = self._open(old_value, [Header(*header) for header in old_headers])
+            prefix, document, form = self._open(update[1] or b"", [Header(*header) for header in update[4]])
+        except DataError:
+            return None
+        old, event = _payload(old_document), _payload(document)
+        if not (_is_envelope(old) and isinstance(old["after"], dict) and _is_envelope(event)):
+            return None
+        event["before"] = former_row(old["after"], event["after"], _labels(old_document, old_form), _labels(document, form), masked)
+        try:
+            value: bytes = prefix + form.encode(document)
+        except Exception:  # the libraries raise many kinds of error for a value that does not fit
+            return None
+        return value
+
     def deletes(self, record: ConsumerRecord, source: Mapping[str, Any], current_key: Sequence[str]) -> list[Row]:
         """The records that delete this one's key, with its key bytes, partition and schema. Empty unless the record is this table's."""
         assert record.value is not None, "a tombstone needs no delete"
@@ -120,10 +179,10 @@ class StoredEvents:
             headers.append(Header(NEW_KEY_HEADER, new_key_value(current_key)))
         tombstone: Row = (record.key, None, record.partition, None, without_schema_header(headers, is_key=False))
         try:
-            prefix, document, encode = self._open(record.value, record.headers)
+            prefix, document, form = self._open(record.value, record.headers)
         except DataError:
             return []
-        event = document["payload"] if isinstance(document, dict) and document.keys() == {"schema", "payload"} else document
+        event = _payload(document)
         if not _is_envelope(event):
             return [tombstone] if self._own_headers.intersection(record.headers) else []
         if any(event["source"].get(name) != source.get(name) for name in _IDENTITY):
@@ -131,30 +190,61 @@ class StoredEvents:
         if event["after"] is None or self._is_unwrapped:
             return [tombstone]
         _make_delete(event, source)
-        return [(record.key, prefix + encode(document), record.partition, None, headers), tombstone]
+        return [(record.key, prefix + form.encode(document), record.partition, None, headers), tombstone]
 
-    def _open(self, value: bytes, headers: Sequence[Header]) -> tuple[bytes, Any, Convert]:
-        """The schema ID, the content and its encoder. A converter would register another schema, or might round a value."""
+    def _open(self, value: bytes, headers: Sequence[Header]) -> tuple[bytes, Any, _Format]:
+        """The schema ID, the content and its format. A converter would register another schema, or might round a value."""
+        prefix, payload, form = self._frame(value, headers)
+        return prefix, _decoded(form.decode, payload), form
+
+    def _frame(self, value: bytes, headers: Sequence[Header]) -> tuple[bytes, bytes, _Format]:
+        if self._last_format is not None and value.startswith(self._last_format[0]):
+            return self._last_format[0], value[_PREFIX_BYTES:], self._last_format[1]
         if (registry := self._registry) is None or (frame := find_frame(value, headers, is_key=False)) is None:
-            return b"", _parse(value), json_bytes
+            return b"", value, _JSON
         schema = registry.schema(frame.schema_id, subject=f"{self._topic}-value").schema
         framed = read_frame(value, headers, is_key=False, has_indexes=schema.schema_type is SchemaType.PROTOBUF)
 
-        def load() -> tuple[Convert, Convert]:
+        def load() -> _Format:
             if schema.schema_type is SchemaType.JSON:
-                return _parse, json_bytes
+                return _JSON
             codec = open_codec(schema, registry.referenced(schema), framed.indexes)
-            return codec.decoder(), codec.encoder()
+            rows = codec if self._is_unwrapped else with_fields_up_to(codec, "after")
+            return _Format(codec.decoder(), rows.decoder(), codec.encoder(), column_labels(field_type(codec.type, "after")))
 
-        decode, encode = self._codecs.get((framed.schema_id, framed.indexes), load)
-        try:
-            return value[: len(value) - len(framed.payload)], decode(framed.payload), encode
-        except Exception as error:  # the libraries raise many kinds of error for corrupt data
-            raise DataError(str(error)) from error
+        form = self._codecs.get((framed.schema_id, framed.indexes), load)
+        prefix = value[: len(value) - len(framed.payload)]
+        if schema.schema_type is SchemaType.AVRO and len(prefix) == _PREFIX_BYTES:
+            self._last_format = prefix, form
+        return prefix, framed.payload, form
 
 
 def _parse(data: bytes) -> Any:
     return parsed_json(data, has_decimals=True)
+
+
+_JSON: Final = _Format(_parse, _parse, json_bytes)
+
+
+def _decoded(decode: Convert, payload: bytes) -> Any:
+    try:
+        return decode(payload)
+    except Exception as error:  # the libraries raise many kinds of error for corrupt data
+        raise DataError(str(error)) from error
+
+
+def _has_schema(document: Any) -> bool:
+    return isinstance(document, dict) and document.keys() == {"schema", "payload"}
+
+
+def _payload(document: Any) -> Any:
+    return document["payload"] if _has_schema(document) else document
+
+
+def _labels(document: Any, form: _Format) -> Mapping[str, str]:
+    if form.labels is not None:
+        return form.labels
+    return column_labels(field_type(connect_type(document["schema"]), "after")) if _has_schema(document) and document["schema"] else {}
 
 
 def _is_envelope(value: Any) -> bool:

@@ -27,7 +27,7 @@ from odradek.connect.repair.narrowing import has_other_columns, new_constants, s
 from odradek.connect.repair.outlines import Outline, Outlines, Sighting
 from odradek.connect.repair.requirements import RecordFormat
 from odradek.connect.repair.scope import DEFAULTS, Scope
-from odradek.connect.repair.state import TABLE, Phase, TableState, digests, entries, partition_of
+from odradek.connect.repair.state import LOG_GAP, OLDER_TOPIC, TABLE, Phase, TableState, digests, entries, partition_of
 from odradek.connect.repair.topics import TopicInfo, Topics
 from odradek.connect.repair.turns import Output
 from odradek.connect.tasks.conversion import SourceOutlet
@@ -238,7 +238,7 @@ class Watch:
             self.alteration_counts.update(reasons.keys() | changed_columns.keys())
             self.revision += 1
         for name, state in self.states.items() if reasons or has_gap else ():
-            reason = "the log has a gap" if has_gap else reasons.get(name.lower())
+            reason = LOG_GAP if has_gap else reasons.get(name.lower())
             is_blocked_at_start = state.problem and state.phase == Phase.WAITING
             if self._has_catalog:
                 is_blocked_at_start = self.is_ruled_out(name)
@@ -435,7 +435,7 @@ class Watch:
         last = self._outlines.last(name, state.definition) if self._has_catalog and version == state.topic_version else None
         reason, scope = "", None
         if is_snapshot_next:
-            reason = "the topic is older than the snapshot" if topic and any((await self._topics.ends(topic)).values()) else ""
+            reason = OLDER_TOPIC if topic and any((await self._topics.ends(topic)).values()) else ""
         elif not known:
             reason = state.reason if state.is_pending else "it has not been checked before"
         elif not facts <= known <= current or (last is not None and has_other_columns(last.outline, shape)):

@@ -110,6 +110,7 @@ class ChangeEvents:
         # A schema would reveal their defaults.
         published -= {name for name in names if name.lower() in layout.exposure.columns and name not in keys}
         fields = {}
+        self.masked_fields: set[str] = set()
         field_mode = _AVRO_IF_NEEDED if settings.table_catalog else settings.field_name_adjustment_mode
         for position, (name, kind) in enumerate(layout.columns.items()):
             if name not in keys and name not in published:
@@ -117,6 +118,7 @@ class ChangeEvents:
             field = EventField(_adjusted(name, field_mode), position, kind.schema, kind.read)
             if (mask := selection.mask([*layout.lineage, *layout.former_parents], name)) is not None:
                 clear, field = field, _masked(field, mask, kind, f"{self.table}.{name}", is_key=name in keys)
+                self.masked_fields.add(field.name)
                 if settings.is_debezium and field is not clear:
                     note = {"truncateLength": str(mask.length)} if mask.kind == "truncate" else {"masked": "true"}
                     field = field._replace(schema=replace_schema(field.schema, parameters=note))

@@ -82,10 +82,10 @@ class EventReader(ChangeTableReader):
 
 
 def _kind_outside_transaction(record: RawRecord, operation: str, source: Mapping[str, Any]) -> int:
-    if operation != "r":
-        return items.COPIED if any(header.key == REPAIR_HEADER for header in record.headers) else items.CHANGE
     if any(header.key == REPAIR_HEADER and header.value in FILL_VALUES for header in record.headers):
         return items.FILLED
+    if operation != "r":
+        return items.COPIED if any(header.key == REPAIR_HEADER for header in record.headers) else items.CHANGE
     # The legacy record format has no sequence, and does not mark the last rows. Its source reports the end in its status.
     return _SNAPSHOT_PHASES.get(str(source.get("snapshot")), items.COPIED) if "sequence" in source else items.COPIED
 
