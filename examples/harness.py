@@ -10,6 +10,7 @@ import tempfile
 import time
 from collections import Counter
 from contextlib import contextmanager, suppress
+from itertools import chain
 from pathlib import Path
 
 from odradek.client import TopicPartition
@@ -28,6 +29,7 @@ class Cluster:
     def __init__(self, process, directory):
         self.process = process
         self.directory = directory
+        self._printed = []
         self.bootstrap = self.printed_address("Kafka clients at")
         properties = directory / "data.security" / "client.properties"
         lines = properties.read_text().splitlines() if properties.exists() else []
@@ -36,7 +38,8 @@ class Cluster:
         self.run("context", "add", "recipe", "-b", self.bootstrap, *(["--config", properties] if lines else []))
 
     def printed_address(self, text):
-        for line in self.process.stdout:
+        for line in chain(list(self._printed), self.process.stdout):
+            self._printed.append(line)
             if found := re.search(rf"{text} (\S+)", line):
                 return found[1]
         raise SystemExit("Odradek did not start")
@@ -48,7 +51,7 @@ class Cluster:
         return subprocess.run(command, env=environment, input=stdin, stdout=subprocess.PIPE, text=True, timeout=WAIT_S, check=True).stdout
 
     def create_connector(self, name, config):
-        """Create a connector. The cluster needs `--connect-port 0`, and this can be called once."""
+        """Create a connector. The cluster needs `--connect-port 0`."""
         file = self.directory / f"{name}.json"
         file.write_text(json.dumps(config))
         self.run("connect", "create", file, "--url", self.printed_address("moves data at"))
@@ -126,10 +129,11 @@ def iceberg_table(kafka, topic, rows):
 
 def wait_until(what, condition):
     deadline = time.monotonic() + WAIT_S
-    while not condition():
+    while not (result := condition()):
         if time.monotonic() > deadline:
             raise SystemExit(f"FAILED: timed out waiting for {what}")
         time.sleep(0.2)
+    return result
 
 
 def check(what, actual, expected):

@@ -45,23 +45,26 @@ def install(name: str) -> Path:
     return target
 
 
-def run(name: str) -> bool:
+def run(name: str, part: str) -> bool:
     print(f"== {name}", flush=True)
     if (EXAMPLES / name / "jars.txt").exists() and shutil.which("java") is None:
         print("this recipe needs Java 17 on the PATH", file=sys.stderr)
         return False
     engine = install(name)
     environment = {**os.environ, "PYTHONPATH": f"{engine}{os.pathsep}{EXAMPLES}", "RECIPE_JARS": str(engine / "jars")}
-    return subprocess.run([sys.executable, EXAMPLES / name / "recipe.py"], env=environment, check=False).returncode == 0
+    scripts = sorted((EXAMPLES / name).glob(part))
+    return bool(scripts) and all(subprocess.run([sys.executable, path], env=environment, check=False).returncode == 0 for path in scripts)
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(description="Run integration recipes.")
     parser.add_argument("names", nargs="*", metavar="RECIPE", help=f"{', '.join(RECIPES)}; default: all")
-    names = parser.parse_args().names or RECIPES
+    parser.add_argument("--part", metavar="FILE", default="recipe*.py", help="only this script, such as recipe_database.py")
+    options = parser.parse_args()
+    names = options.names or RECIPES
     if unknown := set(names) - set(RECIPES):
         parser.error(f"unknown recipe {min(unknown)}; choose from {', '.join(RECIPES)}")
-    failed = [name for name in names if not run(name)]
+    failed = [name for name in names if not run(name, options.part)]
     print(f"failed: {', '.join(failed)}" if failed else f"passed: {', '.join(names)}")
     return 1 if failed else 0
 

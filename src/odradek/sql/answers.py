@@ -157,6 +157,20 @@ def _database_source(entity: Entity) -> _Table:
     return "NAME STATE SNAPSHOT_PERCENT DETAILS PROBLEM STALENESS_SECONDS", rows
 
 
+def _record_layout(entity: Entity) -> _Table:
+    rows = [
+        (
+            column["name"],
+            column["field"],
+            column.get("type", {}).get("kind", "string"),
+            column.get("encoding", "plain"),
+            column.get("problem"),
+        )
+        for column in entity["layout"]["columns"]
+    ]
+    return "COLUMN FIELD KIND ENCODING PROBLEM", rows
+
+
 def _sink(entity: Entity) -> _Table:
     """The first row is the sink itself."""
     sink = entity["sink"]
@@ -182,6 +196,7 @@ _TABLES: Final[dict[str, Callable[[Entity], _Table]]] = {
         *("name", "relation", "url", "state", "stalenessSeconds", "problem", "tableCount", "lag", "connector", "owner"),
     ),
     "sink": _sink,
+    "record_layout": _record_layout,
     "plain_view": lambda entity: ("FIELD TYPE", [*_fields(entity["fields"]), ("(query)", entity["definition"])]),
     "indexes": _listed("indexes", "NAME VIEW COLUMNS", "name", "view", "columns"),
     "queries": _listed("queries", "ID TYPE STATE SINK STATEMENT", "id", "queryType", "state", "sinks", "queryString"),

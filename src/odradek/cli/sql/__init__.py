@@ -12,6 +12,11 @@ COMMAND: Final = Entry(
             "odradek.cli.sql.shell",
             examples=('odradek sql shell -e "SELECT COUNT(*) FROM orders"', "odradek sql shell --server http://sql:8088 -f pipeline.sql"),
         ),
+        "definition": Entry(
+            "print the Flink or Spark definition of a followed table or a view",
+            "odradek.cli.sql.definition.run",
+            examples=("odradek sql definition shop.orders --for flink", "odradek sql definition revenue --for spark --omit note"),
+        ),
         "serve": Entry(
             "start a server with ksqlDB's API",
             "odradek.cli.sql.serve",

@@ -373,6 +373,10 @@ class EngineSession:
                 return await SinkStatus(settings, self.permissions).show() | {"extended": statement.extended}
             case s.Describe(what="SINK", name=str(name)):
                 return await SinkStatus(settings, self.permissions).describe(name)
+            case s.Describe(what="RECORDS"):
+                from odradek.sql.engine.record_layouts import describe_records
+
+                return await describe_records(statement, parts.catalogs, self.permissions)
             case s.Show():
                 return await parts.descriptions(self.permissions).show(statement, settings)
             case s.Describe():

@@ -399,11 +399,14 @@ class StatementParser:
             return ast.Describe("SINK", cursor.name().upper(), cursor.accept("EXTENDED"))
         if cursor.peek().key in ("STREAMS", "TABLES"):
             return ast.Describe(cursor.take().key, None, cursor.accept("EXTENDED"))
+        is_of_records = cursor.accept("RECORDS", "OF")
         # Older ksqlDB releases put EXTENDED first.
-        extended = cursor.at_name(1) and cursor.accept("EXTENDED")
+        extended = not is_of_records and cursor.at_name(1) and cursor.accept("EXTENDED")
         position, name = cursor.position, cursor.name()
         if cursor.accept("."):
             name = f"{name}.{cursor.name()}"
+        if is_of_records:
+            return ast.Describe("RECORDS", name, position=position)
         return ast.Describe("SOURCE", name, extended or cursor.accept("EXTENDED"), position=position)
 
     def _explain(self) -> Statement:

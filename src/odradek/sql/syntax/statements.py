@@ -256,7 +256,7 @@ class Show(Statement):
 
 @dataclass(frozen=True)
 class Describe(Statement):
-    """`what` is SOURCE, SINK, FUNCTION or CONNECTOR with a name, or STREAMS or TABLES without one. DESCRIBE SOURCE has DATABASE."""
+    """`what` is SOURCE, RECORDS, SINK, FUNCTION or CONNECTOR with a name, or else STREAMS or TABLES. DESCRIBE SOURCE has DATABASE."""
 
     what: str
     name: str | None
