@@ -90,3 +90,29 @@ def test_other_labels_get_the_collation(query):
 )
 def test_labels_that_cannot_get_the_collation_have_a_warning(query):
     assert len(warnings_of(query)) == 1
+
+
+@pytest.mark.parametrize(
+    "query",
+    [
+        "SELECT id / 2 FROM t",
+        "SELECT 1 FROM t WHERE 1 + id / 2 > 3",
+        "SELECT avg(id / 2) FROM t",
+        "SELECT sum(id) / count(*) FROM t",
+        "SELECT id / 2, count(*) FROM t GROUP BY 1",
+        "SELECT rank() OVER (ORDER BY id / 2) FROM t",
+        "SELECT (SELECT max(id) FROM t) / 2",
+    ],
+)
+def test_division_of_integers_has_a_warning(query):
+    (warning,) = warnings_of(query)
+    assert "7 / 2 is 3" in warning
+
+
+@pytest.mark.parametrize("query", ["SELECT id * 1.0 / 2 FROM t", "SELECT div(id, 2) FROM t", "SELECT id / 2 FROM of_postgres"])
+def test_other_divisions_have_no_warning(query):
+    assert warnings_of(query) == []
+
+
+def test_division_does_not_hide_the_warning_of_labels():
+    assert len(warnings_of("SELECT id / 2, CASE WHEN id < 9 THEN '🟢' ELSE '🔴' END FROM t GROUP BY 1, 2")) == 2

@@ -12,7 +12,7 @@ from odradek.sql.binder.comparable import require_sortable
 from odradek.sql.binder.conditions import all_of, is_volatile
 from odradek.sql.binder.label_terms import LabelTerms, may_have_labels
 from odradek.sql.binder.lowering import lowered
-from odradek.sql.binder.terms import cast_term, conjunct_terms, typed_term
+from odradek.sql.binder.terms import cast_term, conjunct_terms, divides_integers, typed_term
 from odradek.sql.binder.tree import Field, Input, Origin, OuterValue, Scalar, SortKey, Subquery, Term
 from odradek.sql.errors import SqlError
 from odradek.sql.expressions.checker import Checker, check_predicate, check_value
@@ -166,7 +166,11 @@ class ScalarBinder:
     def _with_labels(self, resolved: Expression, clause: _Clause) -> tuple[Expression, Labels | None]:
         """Return the expression with the marks that its labels need, and its own labels."""
         rules = self._label_rules
-        if rules is None or not may_have_labels(resolved, clause.inputs):
+        if rules is None:
+            return resolved, None
+        if divides_integers(resolved, clause.inputs, clause.checker):
+            rules.note_integer_division()
+        if not may_have_labels(resolved, clause.inputs):
             return resolved, None
         term, terms = typed_term(resolved, clause.inputs, clause.checker), LabelTerms(rules, self.functions)
         return terms.marked(term), terms.labels_of(term)

@@ -11,7 +11,7 @@ from odradek.sql.expressions.checker import Checker
 from odradek.sql.syntax import expressions as ast
 from odradek.sql.syntax import queries
 from odradek.sql.syntax.expressions import Expression, children
-from odradek.sql.types.sql_types import BOOLEAN, SqlType
+from odradek.sql.types.sql_types import BIGINT, BOOLEAN, INTEGER, SqlType
 
 # These only group the operands of a CASE or a call.
 CLAUSES: Final = (ast.When, ast.Lambda, ast.IntervalUnit, queries.OrderItem, queries.Over, queries.FrameBound)
@@ -34,6 +34,18 @@ def _type_if_valid(form: Expression, checker: Checker) -> SqlType | None:
         return checker.check(form).type
     except SqlError:
         return None
+
+
+def divides_integers(form: Expression, inputs: Mapping[Expression, Input], checker: Checker) -> bool:
+    """Whether a part of the expression discards the fraction of a quotient."""
+    if not any(map(_is_division, ast.walk(form))):
+        return False
+    terms = typed_term(form, inputs, checker).walk()
+    return any(_is_division(term.form) and term.input is None and term.type in (INTEGER, BIGINT) for term in terms)
+
+
+def _is_division(form: Expression) -> bool:
+    return isinstance(form, ast.Arithmetic) and form.operator == "/"
 
 
 def cast_term(term: Term, target: SqlType) -> Term:

@@ -32,6 +32,10 @@ _CAST_WARNING: Final = (
     "MySQL gives the result of a cast the collation of its connection, but in this query it keeps the collation of its column. "
     "Write left(value, n) to accept it."
 )
+_DIVISION_WARNING: Final = (
+    "MySQL's / keeps the fraction of two integers, but in this query 7 / 2 is 3. "
+    "Multiply the first operand by 1.0 to keep the fraction, or accept it with div(a, b) in the standard dialect."
+)
 # The characters of a number, a date or a time, except a final space. They precede all letters in every collation.
 _NUMERIC: Final = re.compile(r"[0-9+.:-]| (?! *$)")
 
@@ -143,12 +147,17 @@ class LabelRules:
         if _CAST_WARNING not in self.warnings:
             self.warnings.append(_CAST_WARNING)
 
+    def note_integer_division(self) -> None:
+        if _DIVISION_WARNING not in self.warnings:
+            self.warnings.append(_DIVISION_WARNING)
+
     def _decide(self, verdicts: Iterable[_Verdict | None], *, is_supported: bool) -> bool:
         self.comparison_count += 1
         differences = [verdict for verdict in verdicts if verdict is not None]
         can_apply = is_supported and not self.has_postgres
         unsolved = [verdict.pair for verdict in differences if not (can_apply and verdict.is_certain)]
-        if unsolved and not self.warnings:
+        has_label_warning = any(warning not in (_CAST_WARNING, _DIVISION_WARNING) for warning in self.warnings)
+        if unsolved and not has_label_warning:
             first, second = (text[:_SHOWN_CHARACTERS_MAX] for text in unsolved[0])
             self.warnings.append(
                 f"MySQL compares {first!r} with {second!r} in the collation of its connection, and can get another result: in this query, "
