@@ -66,6 +66,7 @@ def _comments(layout: RecordLayout, options: str) -> str:
     jars = "flink-sql-connector-kafka" + " and flink-sql-avro-confluent-registry" * bool(layout.avro_schema)
     lines = [f"The current rows of the topic {layout.topic}. It needs {jars}.", *notes(layout)]
     lines.append("Print it again when a column is added, renamed or retyped, and start the job without its state if a type has changed.")
+    lines.append("Until then, Flink reads a renamed column as NULL, and misreads a decimal or a timestamp with another scale.")
     if names := placeholders(options):
         lines.append(f"Replace the placeholders {', '.join(names)}, for example with envsubst.")
     return "\n".join(f"-- {line}" for line in lines)
