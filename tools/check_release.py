@@ -11,6 +11,7 @@ from __future__ import annotations
 import argparse
 import ast
 import os
+import shlex
 import subprocess
 import sys
 import tempfile
@@ -81,6 +82,8 @@ def run_tests(folder: Path, prefixes: Sequence[str]) -> int:
     print(f"running {len(selected)} of the release's {len(files)} public test files", flush=True)
     options = ["--continue-on-collection-errors", *(f"--deselect={test}" for test in differences)]
     environment = os.environ | {"PYTHONPATH": str(PROJECT / "src")}
+    # Some tests run pytest themselves, and must not inherit these options.
+    options += shlex.split(environment.pop("PYTEST_ADDOPTS", ""))
     return subprocess.run([sys.executable, "-m", "pytest", *options, *selected], cwd=folder, env=environment, check=False).returncode
 
 
