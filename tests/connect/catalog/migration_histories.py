@@ -34,6 +34,7 @@ class History:
         self.name, self._random, self._is_postgres = f"h{number}x", random, is_postgres
         self._numbers = count(1)
         self.is_harmless = number % 6 == 5
+        self._has_altered_secret = False
         self.tables, self.statements, self.exclusions = [], [], []
         self._free_table_names, self._free_column_names = [], []
 
@@ -43,6 +44,12 @@ class History:
         if secret != SHARED_NAME:
             self.exclusions.append((self.tables[0].name, secret))
         return self._with_writes(statements)
+
+    @property
+    def must_stay_readable(self):
+        """PostgreSQL's catalog does not show whether an altered column was renamed, so one that was added later may have had its name."""
+        has_added_and_dropped = all(any(clause in text for text in self.statements) for clause in (" ADD ", " DROP COLUMN "))
+        return self.is_harmless and not (self._is_postgres and self._has_altered_secret and has_added_and_dropped)
 
     def step(self):
         migrations = [self._add_column, self._rename_other_column, self._drop_other_column, self._widen_column]
@@ -175,6 +182,7 @@ class History:
 
     def _widen_column(self, table):
         column = self._column(table, lambda column: not (column.is_generated or column.is_input))
+        self._has_altered_secret |= bool(column and column.is_secret)
         clause = "ALTER {} TYPE text" if self._is_postgres else "MODIFY {} varchar(200)"
         return column and [f"ALTER TABLE {table.name} {clause.format(column.name)}"]
 

@@ -111,7 +111,7 @@ def test_no_migration_publishes_a_secret(shop, broker, caplog, first):
 
     tables = shop.settled()
     for history in histories:
-        assert not (history.is_harmless and tables[history.tables[0].name].problem), script(history)
+        assert not (history.must_stay_readable and tables[history.tables[0].name].problem), script(history)
     # A new exclusion can make another table look like a copy, which needs a second decision.
     for _ in range(2):
         if (decision := decided(shop, scope, histories, tables)) != scope:
