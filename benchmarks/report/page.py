@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 from typing import Final
 
 from benchmarks.report.comparison import Report
+from benchmarks.report.families import families_table
 from benchmarks.report.table import markdown_table
 
 # The title, row and metric of each broker figure in the README's table.
@@ -23,17 +24,12 @@ HEADLINES: Final = (
 SQL_HEADLINES: Final = (
     ("SQL: look up a row by key, CPU µs", "lookup by key"),
     ("SQL: `GROUP BY`, CPU µs", "GROUP BY"),
-    ("SQL: read all rows, CPU µs", "all rows"),
 )
 # The same for the phases of `benchmarks.follow` and `benchmarks.follow.many_views`.
 FOLLOW_HEADLINES: Final = (
     ("Follow a database: copy and query 200,000 rows, CPU s", "Snapshot and two reports"),
-    ("Follow a database: 10,000 transactions, CPU s", "A backlog of 10,000 transactions"),
     ("Follow a database: create a view of a join, CPU s", "A view of a join"),
-    ("Follow a database: create a view of an aggregate, CPU s", "A view of an aggregate"),
-    ("Follow a database: create 30 views, CPU s", "Create 30 views"),
-    ("Follow a database: update them after a transaction, instead of a `REFRESH`, CPU ms", "One transaction a second"),
-    ("Follow a database: median delay of a view, ms", "Median delay at 200 transactions/s"),
+    ("Follow a database: update 30 views after a transaction, instead of a `REFRESH`, CPU ms", "One transaction a second"),
 )
 # The same for the summary of `benchmarks.secured_cluster`.
 SECURED_CLUSTER_HEADLINES: Final = (
@@ -105,7 +101,7 @@ def with_headlines(readme: str, page: str) -> str:
     for title, phase in FOLLOW_HEADLINES:
         ours, theirs, ratio = _cells(page, phase)
         lines.append(_headline(title, ours, "PostgreSQL", theirs, ratio, "lower"))
-    return with_sections(readme, {"headlines": "\n".join(lines)})
+    return with_sections(readme, {"headlines": "\n".join([*lines, "", families_table(page)])})
 
 
 def _headline(title: str, ours: str, rival: str, theirs: str, ratio: str, better_is: str) -> str:

@@ -9,6 +9,7 @@ import pytest
 from benchmarks import publish
 from benchmarks.brokers.odradek_install import NotMeasurable
 from benchmarks.report.comparison import Report, RowResult, less, more
+from benchmarks.report.families import families_table
 from benchmarks.report.page import HEADLINES, with_headlines, with_result, with_sections
 from benchmarks.report.table import figure_text, markdown_table, spread_text, text_table
 from benchmarks.rows.clients import consumer_tool_figures, tool_figures
@@ -124,6 +125,23 @@ def test_headline_has_a_winner_only_if_its_range_excludes_one(ratio, winners):
     table = with_headlines("<!-- headlines -->\n<!-- end -->", page)
 
     assert [line.split("|")[5].strip() for line in table.splitlines() if line.startswith("| Capacity")] == winners
+
+
+@pytest.mark.parametrize(
+    ("table", "summary"),
+    [
+        (
+            "| Job | Streams |\n|---|--:|\n| a | 1,439 (1.5×) |\n| b | 20 (0.9×) |\n| c | 30 (2.1×) |",
+            "| Kafka Streams | 3 | 1.5 | 0.9 | b | higher |",
+        ),
+        (
+            "| Call | ÷ confluent-kafka |\n|---|--:|\n| a | 0.8 (0.7–0.9) |\n| b | 12 |\n| c | 0.1 |",
+            "| confluent-kafka | 3 | 0.8 | 12 | b | lower |",
+        ),
+    ],
+)
+def test_family_has_its_median_and_its_worst_case(table, summary):
+    assert summary in families_table(f"\n{table}\n\n{publish.PAGE.read_text(encoding='utf-8')}")
 
 
 def test_rows_are_chosen_by_name_and_by_beginning_in_the_order_of_the_table() -> None:
