@@ -171,3 +171,34 @@ def test_dbt_cannot_rebuild_a_table_whose_input_was_deleted(kafka, connection):
     assert run_table_model(connection, "revenue", total) == [(2,)]
     delete_before(3)
     assert run_table_model(connection, "revenue", "SELECT 7 AS n") == [(7,)]
+
+
+def test_materialized_view_follows_its_table_through_renames(connection):
+    connection.execute("CREATE TABLE daily AS SELECT 1 AS shop, 2 AS n")
+    connection.execute("CREATE MATERIALIZED VIEW daily_sums AS SELECT shop, sum(n) AS n FROM daily GROUP BY 1")
+    connection.execute("CREATE VIEW daily_plain AS SELECT * FROM daily_sums")
+    connection.execute("ALTER TABLE daily RENAME TO former_daily")
+    # The name now means a table with other columns.
+    connection.execute("CREATE TABLE daily AS SELECT 'other' AS label")
+    connection.execute("ALTER MATERIALIZED VIEW daily_sums RENAME TO sums_by_shop")
+    connection.execute("INSERT INTO former_daily VALUES (1, 3)")
+    connection.execute("REFRESH MATERIALIZED VIEW sums_by_shop")
+    assert outcome(connection, "SELECT * FROM daily_plain") == [(1, 5)]
+
+    connection.execute("DROP TABLE daily")
+    with pytest.raises(psycopg.Error, match="SUMS_BY_SHOP"):
+        connection.execute("DROP TABLE former_daily")
+    connection.execute("CREATE OR REPLACE MATERIALIZED VIEW sums_by_shop AS SELECT shop, 2 * sum(n) AS n FROM former_daily GROUP BY 1")
+    connection.execute("ALTER TABLE former_daily RENAME TO daily")
+    connection.execute("REFRESH MATERIALIZED VIEW sums_by_shop")
+    assert outcome(connection, "SELECT * FROM daily_plain") == [(1, 10)]
+
+    connection.execute("DROP TABLE daily CASCADE")
+    assert outcome(connection, LISTED.format("daily")) == outcome(connection, LISTED.format("sums_by")) == []
+
+
+def test_dbt_rebuilds_a_table_that_a_materialized_view_reads(connection):
+    for amount, columns in ((1, "1 AS n"), (2, "2 AS n"), (3, "'new' AS label, 3::bigint AS n")):
+        run_table_model(connection, "prices", f"SELECT {columns}")
+        connection.execute("CREATE MATERIALIZED VIEW top_price AS SELECT max(n) AS n FROM prices")
+        assert outcome(connection, "SELECT * FROM top_price") == [(amount,)]

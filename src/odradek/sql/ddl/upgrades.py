@@ -10,6 +10,7 @@ from dataclasses import replace
 
 from odradek.sql.catalog.model import Source
 from odradek.sql.catalog.plan import Aggregate, Derived, Explode, Filter, Join, Project, QueryPlan, Read, Rekey, Step, Write
+from odradek.sql.ddl.view_query import ViewQueryPlan
 from odradek.sql.ddl.widening import holds, keeps_aggregates, only_widens
 from odradek.sql.errors import SqlError
 from odradek.sql.functions.registry import Functions
@@ -52,10 +53,14 @@ def _widened_values(old: Source, new: Source) -> list[Column]:
 
 def outgrown_sources(plan: QueryPlan, sources: Mapping[str, Source]) -> list[str]:
     """Return the sources that were widened after a query was planned. It could not read their larger values."""
-    planned = (step.source for step in plan.root.walk() if isinstance(step, Read))
+    if isinstance(plan, ViewQueryPlan):
+        # Its steps keep the names that its inputs had before a rename.
+        planned = list(plan.planned_inputs.items())
+    else:
+        planned = [(step.source.name, step.source) for step in plan.root.walk() if isinstance(step, Read)]
     # The tables of a database source change regardless of their readers.
-    declared = (source for source in planned if not source.view and not source.upstream)
-    return [one.name for one in declared if _changed(one.schema.values, sources[one.name].schema.values)]
+    declared = [(name, source) for name, source in planned if not source.view and not source.upstream]
+    return [name for name, source in declared if _changed(source.schema.values, sources[name].schema.values)]
 
 
 def _changed(old: Sequence[Column], new: Sequence[Column]) -> str:
