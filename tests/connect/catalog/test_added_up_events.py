@@ -118,6 +118,10 @@ def test_a_default_of_a_table_without_a_key_adds_no_rows(shop):
     shop.sql("ALTER TABLE log ADD gift int DEFAULT 7")
     assert_adds_up(shop, "n", "note", name="log")
     assert [event["after"].get("gift") for event in events(shop, "log")] == [None] * 3 + [7] * 3
+    for _ in range(2):
+        shop.sql("VACUUM FULL log")
+        assert_adds_up(shop, "n", "note", name="log")
+        assert [event["op"] for event in events(shop, "log")[6:]] == ["d"] * 3 + ["r"] * 3
 
 
 @only_postgres
@@ -139,13 +143,44 @@ def test_a_row_that_the_stream_has_written_during_a_repair_is_not_sent_again(sho
 
 
 @only_postgres
-def test_a_requested_repair_repeats_each_row_as_an_update_like_the_tables_own(shop):
+def test_a_requested_repair_repeats_each_row_as_an_update(shop):
     create_orders(shop, has_full_identity=False)
     shop.start()
     shop.settled()
     assert shop.worker(f"POST /connectors/{shop.name}/tables/repair", {"tables": []})[0] in (200, 202)
     wait_until(lambda: len(events(shop)) == 20)
-    assert {(event["op"], event["before"]) for event in events(shop)[10:]} == {("u", None)}
+    assert {(event["op"], event["before"] == event["after"]) for event in events(shop)[10:]} == {("u", True)}
+
+
+@only_postgres
+def test_events_add_up_without_a_full_replica_identity_if_the_application_only_inserts(shop):
+    create_orders(shop, has_full_identity=False)
+    shop.start()
+    shop.settled()
+    for clause in ("DROP COLUMN note", "ADD gift int DEFAULT 7", "ALTER n TYPE bigint USING n * 2"):
+        shop.sql(f"ALTER TABLE t {clause}")
+        assert_adds_up(shop, "id", "n", "amount")
+
+
+@both
+def test_a_smaller_scale_rounds_the_former_values_like_the_database(shop):
+    create_orders(shop)
+    shop.sql("UPDATE t SET amount = -amount WHERE id < 4")
+    shop.start()
+    shop.settled()
+    shop.sql("ALTER TABLE t ALTER amount TYPE numeric(14, 1)" if shop.is_postgres else "ALTER TABLE t MODIFY amount numeric(14, 1)")
+    assert_adds_up(shop, "id", "n")
+    assert [event["before"] == event["after"] for event in events(shop)[10:]] == [True] * 10
+
+
+@only_postgres
+def test_a_former_value_that_does_not_fit_affects_no_other_column(shop):
+    create_orders(shop)
+    shop.sql("UPDATE t SET note = NULL WHERE id < 4")
+    shop.start()
+    shop.settled()
+    shop.sql("ALTER TABLE t ALTER note TYPE text USING coalesce(note, 'b'), ALTER note SET NOT NULL, ALTER n TYPE bigint USING n + 1")
+    assert_adds_up(shop, "id", "n", "amount")
 
 
 @only_postgres

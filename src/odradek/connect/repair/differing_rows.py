@@ -1,7 +1,7 @@
 """Publishes the rows of a chunk in which a topic differs from its table, so that a reader that adds up events counts each row once.
 
 A row that the topic lacks is a read event, and one that it has with other content is an update. The other rows are skipped. An update
-has the former row if the database logs that for its own updates.
+has the topic's former row, even if the database does not log that for its own updates.
 """
 
 from __future__ import annotations
@@ -79,7 +79,7 @@ class DifferingRows:
         return key_id(partition_of_key(key or b"", self._partition_count), key or b"")
 
     def _with_former_row(self, event: Row | ConnectRecord, stored: bytes, chunk: ColumnChunk) -> Row | ConnectRecord:
-        """The event stays without it if it has substitutes, would become too large, or cannot hold the former values."""
+        """The event stays without it if it has substitutes, or would become too large."""
         row = event if isinstance(event, tuple) else self._serialized(event)
         value = None if row is None else self._events.with_former_row(row, stored, chunk.builder.masked_fields)
         if row is None or value is None:

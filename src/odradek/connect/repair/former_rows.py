@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
-from decimal import Decimal
-from typing import Any
+from decimal import MAX_PREC, ROUND_HALF_UP, Context, Decimal
+from typing import Any, Final
 
 from odradek.changes.column_types import type_label
 from odradek.values.model import Type
+
+_ROUNDING: Final = Context(prec=MAX_PREC, rounding=ROUND_HALF_UP)
 
 
 def column_labels(row: Type) -> dict[str, str]:
@@ -32,6 +34,11 @@ def _former_value(old: Any, new: Any, old_label: str, new_label: str) -> Any:
     old_kind, new_kind = old_label.partition(" ")[0], new_label.partition(" ")[0]
     if old_kind == new_kind == "int":
         return old
-    if old_kind in ("int", "decimal") and isinstance(old, int | Decimal) and isinstance(new, Decimal):
-        return Decimal(old)
+    if old_kind in ("int", "decimal") and new_kind == "decimal" and isinstance(old, int | Decimal) and isinstance(new, Decimal | None):
+        return _rounded(Decimal(old), new_label.partition(" ")[2])
     return new
+
+
+def _rounded(number: Decimal, scale: str) -> Decimal:
+    """PostgreSQL and MySQL round a tie away from zero."""
+    return number.quantize(Decimal(1).scaleb(-int(scale)), context=_ROUNDING) if scale else number

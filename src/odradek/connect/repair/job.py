@@ -114,7 +114,7 @@ class TableJob:
         self._partition = partition_of(TABLE, name)
         self._has_values = False
         self._compares_rows = self._has_rows
-        self._has_former_rows = self._shape.logs_former_rows and not self._is_unwrapped
+        self._has_former_rows = not self._is_unwrapped
         self._existing_form = EventForm.REPEAT if self._has_former_rows else EventForm.UPDATE
         # What the scan has found: the timestamp of the last delete by a repair, and whether any value has or needs a substitute.
         self._last_delete_ms: int | None = None

@@ -152,7 +152,7 @@ class StoredEvents:
         return msgspec.msgpack.encode((record.value, [tuple(header) for header in record.headers]))
 
     def with_former_row(self, update: Row, stored: bytes, masked: Collection[str]) -> bytes | None:
-        """The update's value, with the `stored` record's row as `before`. None if its schema cannot hold that row."""
+        """The update's value, with the `stored` record's row as `before`. A column that cannot hold its former value has the new one."""
         old_value, old_headers = msgspec.msgpack.decode(stored)
         try:
             _, old_document, old_form = self._open(old_value, [Header(*header) for header in old_headers])
@@ -162,12 +162,21 @@ class StoredEvents:
         old, event = _payload(old_document), _payload(document)
         if not (_is_envelope(old) and isinstance(old["after"], dict) and _is_envelope(event)):
             return None
-        event["before"] = former_row(old["after"], event["after"], _labels(old_document, old_form), _labels(document, form), masked)
-        try:
-            value: bytes = prefix + form.encode(document)
-        except Exception:  # the libraries raise many kinds of error for a value that does not fit
-            return None
-        return value
+        new = event["after"]
+        former = former_row(old["after"], new, _labels(old_document, old_form), _labels(document, form), masked)
+
+        def encoded_with(before: Mapping[str, Any]) -> bytes | None:
+            event["before"] = before
+            try:
+                value: bytes = prefix + form.encode(document)
+            except Exception:  # the libraries raise many kinds of error for a value that does not fit
+                return None
+            return value
+
+        if (value := encoded_with(former)) is not None:
+            return value
+        fitting = {name: column for name, column in former.items() if column != new[name] and encoded_with(new | {name: column})}
+        return encoded_with(new | fitting)
 
     def deletes(self, record: ConsumerRecord, source: Mapping[str, Any], current_key: Sequence[str]) -> list[Row]:
         """The records that delete this one's key, with its key bytes, partition and schema. Empty unless the record is this table's."""

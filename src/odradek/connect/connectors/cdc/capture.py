@@ -105,8 +105,6 @@ class Shape(NamedTuple):
     missing_texts: Mapping[str, Mapping[int, str | None]] = {}
     # The numbers of PostgreSQL's current columns, including excluded ones.
     column_numbers: Sequence[int] = ()
-    # Whether an update in the log has the whole former row. PostgreSQL needs REPLICA IDENTITY FULL for that.
-    logs_former_rows: bool = True
 
     @property
     def has_row_keys(self) -> bool:

@@ -21,7 +21,7 @@ from odradek.connect.connectors.postgres_changes.tables import CapturedTable
 # A rewrite gives a table a new file. A rename updates its row type, which also reveals a rename that was undone.
 _STORAGE: Final = f"""
     SELECT c.oid::bigint, concat_ws(' ', c.oid, c.relfilenode, t.xmin), c.relispartition AND NOT EXISTS ({WAS_ATTACHED % "c.oid"}),
-        c.reltoastrelid::bigint, c.relreplident = 'f', c.relowner::bigint, c.relfilenode::bigint
+        c.reltoastrelid::bigint, c.relowner::bigint, c.relfilenode::bigint
     FROM pg_class c JOIN pg_type t ON t.oid = c.reltype WHERE c.oid = ANY (CAST(%s AS oid[]))"""
 _COLUMNS: Final = """
     SELECT attrelid::bigint, attname AS name, concat_ws(' ', attnum, attname, atttypid, atttypmod) AS definition,
@@ -88,8 +88,7 @@ class Shapes:
         problem = "" if len(captured.published) == len(leaf_ids) else "it is not in the publication, so its changes are not captured"
         sent = {name for one in captured.published.values() if one.can_send_generated for name in one.columns}
         unlogged = [one.name for one in self._columns[table.id] if one.is_generated and one.name not in sent]
-        is_full = all(has_full_identity for leaf_id in leaf_ids for *_, has_full_identity, _, _ in self._storage[leaf_id])
-        return Shape(table, names, key, facts, additions, unlogged, problem, column_facts=column_facts, logs_former_rows=is_full)
+        return Shape(table, names, key, facts, additions, unlogged, problem, column_facts=column_facts)
 
     def with_dropped_count(self, shape: Shape) -> Shape:
         """It reveals a column that was added and dropped between two checks. Events may have its values under a later column's name."""
