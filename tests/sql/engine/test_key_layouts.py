@@ -127,3 +127,204 @@ def test_declarations_keep_their_keys_through_a_replacement_and_a_restart(broker
     with sql_server(broker.bootstrap, tmp_path, settings) as server, connect(server.url, dialect="standard") as sql:
         keys = [rows(sql, f"SELECT shop FROM {name}") for name in ("stated", "found", "whole")]
         assert keys == [[("berlin",)], [("berlin",)], [('{"shop":"berlin"}',)]]
+
+
+def declare(broker, sql, name, keys, options="VALUE_FORMAT = 'JSON'", kind="TABLE"):
+    produce(broker, name)
+    sql.execute(f"CREATE {kind} {name} ({keys}, total int) WITH (KAFKA_TOPIC = '{name}', {options})")
+
+
+def assert_reported(sql, name, reason, condition):
+    sql.execute(f"CREATE MATERIALIZED VIEW {name}_view AS SELECT count(*) AS n FROM {name}")
+    for query in (f"SELECT * FROM {name}", f"SELECT total FROM {name} WHERE {condition}"):
+        with pytest.raises(SqlError, match=reason):
+            rows(sql, query)
+    with pytest.raises(SqlError, match="skipped"):
+        rows(sql, f"REFRESH MATERIALIZED VIEW {name}_view; SELECT * FROM {name}_view")
+
+
+def avro(registry, topic, part, row, **aliases):
+    fields = [
+        {"name": name, "type": "string", "default": ""} if isinstance(value, str) else {"name": name, "type": "long"}
+        for name, value in row.items()
+    ]
+    fields = [field | {"aliases": aliases.get(field["name"], [])} for field in fields]
+    schema = json.dumps({"type": "record", "name": part, "fields": fields})
+    return AvroSerializer(SchemaRegistryClient({"url": registry}), schema)(row, SerializationContext(topic, part))
+
+
+def test_a_json_record_of_eight_bytes_is_not_a_number(broker, sql):
+    for name, column, kind in (
+        ("eight0", "id bigint PRIMARY KEY", "TABLE"),
+        ("eight1", "id double precision PRIMARY KEY", "TABLE"),
+        ("eight2", "id bigint KEY", "STREAM"),
+    ):
+        declare(broker, sql, name, column, kind=kind)
+        produce(broker, name, b'{"id":1}')
+        assert_reported(sql, name, "KEY_FORMAT = 'JSON'", "id = 1")
+    declare(broker, sql, "stated", "id bigint PRIMARY KEY", "KEY_FORMAT = 'KAFKA', VALUE_FORMAT = 'JSON'")
+    produce(broker, "stated", b'{"id":1}')
+    assert rows(sql, "SELECT id FROM stated") == [(int.from_bytes(b'{"id":1}'),)]
+
+
+def test_an_ambiguous_number_is_read_with_a_warning(broker, registry, sql):
+    json_value, avro_value = b'{"total":1}', avro(registry, "doubt3", "value", {"total": 1})
+    for name, column, kind, value_format, make_key in (
+        ("doubt0", "id int PRIMARY KEY", "TABLE", "JSON", lambda: b"2026"),
+        ("doubt1", "id bigint PRIMARY KEY", "TABLE", "JSON", lambda: b"12345678"),
+        ("doubt2", "id int KEY", "STREAM", "JSON", lambda: b"2026"),
+        ("doubt3", "id bigint PRIMARY KEY", "TABLE", "AVRO", lambda: avro(registry, "doubt3", "key", {"id": 10_000})),
+    ):
+        declare(broker, sql, name, column, f"VALUE_FORMAT = '{value_format}'", kind)
+        key = make_key()
+        produce(broker, name, key, value=json_value if value_format == "JSON" else avro_value)
+        for _ in range(2):
+            result = sql.execute(f"SELECT id FROM {name}")
+            assert list(result) == [(int.from_bytes(key),)]
+            assert f"KEY_FORMAT = '{value_format}'" in " ".join(result.warnings)
+        sql.execute(f"CREATE MATERIALIZED VIEW {name}_view AS SELECT count(*) AS n FROM {name}")
+        result = sql.execute(f"REFRESH MATERIALIZED VIEW {name}_view; SELECT * FROM {name}_view")
+        assert list(result) == [(1,)]
+        assert "read as binary numbers" in " ".join(result.warnings)
+
+
+def test_an_inserted_number_that_is_also_json_is_never_skipped(broker, sql):
+    number = int.from_bytes(b"2026")
+    for kind, key in (("TABLE", "PRIMARY KEY"), ("STREAM", "KEY")):
+        name = f"inserted_{kind.lower()}"
+        declare(broker, sql, name, f"id int {key}", kind=kind)
+        sql.execute(f"INSERT INTO {name} VALUES ({number}, 1)")
+        sql.execute(f"CREATE MATERIALIZED VIEW {name}_view AS SELECT id, sum(total) AS total FROM {name} GROUP BY id")
+        assert rows(sql, f"REFRESH MATERIALIZED VIEW {name}_view; SELECT * FROM {name}_view") == [(number, 1)]
+    for dialect in ("standard", "ksqldb"):
+        sql.execute(f"SET 'ksql.dialect' = '{dialect}'; SET 'auto.offset.reset' = 'earliest'")
+        for name in ("inserted_table", "inserted_stream"):
+            result = sql.execute(f"SELECT id FROM {name} EMIT CHANGES LIMIT 1")
+            assert list(result) == [(number,)]
+            assert "read as binary numbers" in " ".join(result.warnings)
+    sql.execute("CREATE STREAM inserted_copy AS SELECT * FROM inserted_stream")
+    sql.execute("CREATE TABLE inserted_sums AS SELECT id, sum(total) AS total FROM inserted_stream GROUP BY id")
+    for name in ("inserted_copy", "inserted_sums"):
+        assert rows(sql, f"SELECT * FROM {name} EMIT CHANGES LIMIT 1") == [(number, 1)]
+
+
+def test_a_stated_key_format_ends_the_warning(broker, sql):
+    declare(broker, sql, "settled", "id int PRIMARY KEY")
+    produce(broker, "settled", b"2026")
+    options = "KAFKA_TOPIC = 'settled', KEY_FORMAT = 'KAFKA', VALUE_FORMAT = 'JSON'"
+    sql.execute(f"CREATE OR REPLACE TABLE settled (id int PRIMARY KEY, total int) WITH ({options})")
+    result = sql.execute("SELECT id FROM settled")
+    assert list(result) == [(int.from_bytes(b"2026"),)]
+    assert "KEY_FORMAT" not in " ".join(result.warnings)
+
+
+def test_declarations_that_merge_no_rows_read_any_key(broker, sql):
+    keys = b'{"a":1,"b":2,"c":3}', b'{"a":1,"b":2,"d":4}'
+    produce(broker, "wide", keys[0])
+    sql.execute("CREATE STREAM some_fields (a int KEY, b int KEY, total int) WITH (KAFKA_TOPIC = 'wide', FORMAT = 'JSON')")
+    sql.execute("CREATE TABLE whole_keys (k bytea PRIMARY KEY, total int) WITH (KAFKA_TOPIC = 'wide', VALUE_FORMAT = 'JSON')")
+    produce(broker, "wide", keys[1])
+    assert rows(sql, "SELECT a, b FROM some_fields") == [(1, 2), (1, 2)]
+    assert rows(sql, "SELECT k FROM whole_keys") == [(key,) for key in keys]
+
+
+@pytest.mark.parametrize("format_name", ["JSON", "JSON_SR", "AVRO", "PROTOBUF", "DELIMITED"])
+def test_inserted_keys_of_several_columns_pass_the_checks(broker, sql, format_name):
+    name = f"own_{format_name.lower()}"
+    declare(broker, sql, name, 'a int, "Mixed" text, PRIMARY KEY (a, "Mixed")', f"FORMAT = '{format_name}'")
+    sql.execute(f"INSERT INTO {name} VALUES (0, 'x', 1), (2, 'y', 3)")
+    assert rows(sql, f"SELECT * FROM {name}") == [(0, "x", 1), (2, "y", 3)]
+
+
+def test_an_inserted_struct_key_can_have_a_null_field(broker, sql):
+    declare(broker, sql, "own_struct", "k STRUCT<a int, b text> PRIMARY KEY", "FORMAT = 'JSON'")
+    sql.execute("SET 'ksql.dialect' = 'ksqldb'; INSERT INTO own_struct VALUES (STRUCT(a := 1), 5)")
+    assert rows(sql, "SELECT total FROM own_struct") == [(5,)]
+
+
+def test_binary_numbers_need_no_warning(broker, registry, sql):
+    produce(broker, "binary", (7).to_bytes(4))
+    declare(broker, sql, "binary", "id int PRIMARY KEY")
+    produce(broker, "binary", b"2026", b"{abc")
+    declare(broker, sql, "large", "id bigint PRIMARY KEY", "VALUE_FORMAT = 'AVRO'")
+    sql.execute("INSERT INTO large VALUES " + ", ".join(f"({number << 24}, 1)" for number in range(30)))
+    for name, count in (("binary", 3), ("large", 30)):
+        result = sql.execute(f"SELECT id FROM {name}")
+        assert len(list(result)) == count
+        assert "KEY_FORMAT" not in " ".join(result.warnings)
+
+
+def test_json_keys_with_other_fields_are_reported(broker, sql):
+    single, pair = ("shop text PRIMARY KEY", b'{"shop":"a"}'), ("shop text, till int, PRIMARY KEY (shop, till)", b'{"shop":"a","till":1}')
+    cases = [
+        (*single, b'{"shop":"a","region":"eu"}', "shop = 'a'"),
+        (*single, b'{"store":"a"}', "shop = 'a'"),
+        (*pair, b'{"shop":"a"}', "shop = 'a' AND till = 1"),
+        ("k STRUCT<shop text> PRIMARY KEY", b'{"shop":"a"}', b'{"shop":"a","region":"eu"}', "total = 1"),
+    ]
+    for number, (columns, key, later_key, condition) in enumerate(cases):
+        name = f"fields{number}"
+        produce(broker, name, key)
+        declare(broker, sql, name, columns)
+        assert len(rows(sql, f"SELECT * FROM {name}")) == 1
+        produce(broker, name, key, later_key, key)
+        assert_reported(sql, name, "instead of", condition)
+    produce(broker, "lacking", single[1])
+    with pytest.raises(SqlError, match=r"have the fields \(shop\), but the key columns are \(shop, till\)"):
+        declare(broker, sql, "lacking", pair[0])
+    declare(broker, sql, "nulls", pair[0], "FORMAT = 'JSON'")
+    produce(broker, "nulls", pair[1], b'{"TILL":null,"shop":"b"}')
+    assert rows(sql, "SELECT shop, till FROM nulls") == [("a", 1), ("b", None)]
+
+
+def test_avro_keys_with_other_fields_are_reported(broker, registry, sql):
+    cases = [
+        ("(shop text PRIMARY KEY, total int)", {"shop": "a"}, {"shop": "a", "region": "eu"}),
+        ("(shop text PRIMARY KEY, total int)", {"shop": "a"}, {"store": "a"}),
+        ("(shop text, till text, total int, PRIMARY KEY (shop, till))", {"shop": "a", "till": "b"}, {"shop": "a"}),
+        ("", {"shop": "a"}, {"shop": "a", "region": "eu"}),
+    ]
+    for number, (columns, key, later_key) in enumerate(cases):
+        name = f"evolved{number}"
+        value = avro(registry, name, "value", {"total": 1})
+        produce(broker, name, avro(registry, name, "key", key), value=value)
+        sql.execute(f"CREATE TABLE {name} {columns} WITH (KAFKA_TOPIC = '{name}', FORMAT = 'AVRO')")
+        assert len(rows(sql, f"SELECT * FROM {name}")) == 1
+        produce(broker, name, avro(registry, name, "key", later_key), value=value)
+        assert_reported(sql, name, "instead of", "total = 1")
+
+
+def test_an_avro_key_can_rename_its_field_with_an_alias(broker, registry, sql):
+    produce(broker, "aliased", avro(registry, "aliased", "key", {"shop": "a"}))
+    declare(broker, sql, "aliased", "shop text PRIMARY KEY")
+    produce(broker, "aliased", avro(registry, "aliased", "key", {"store": "b"}, store=["shop"]))
+    assert rows(sql, "SELECT shop FROM aliased") == [("a",), ("b",)]
+
+
+def test_an_avro_record_is_not_a_bare_text(broker, registry, sql):
+    declare(broker, sql, "bare", "shop text PRIMARY KEY", "KEY_FORMAT = 'AVRO', VALUE_FORMAT = 'JSON'")
+    produce(broker, "bare", avro(registry, "elsewhere", "key", {"shop": "a"}))
+    assert_reported(sql, "bare", "bare value", "shop = 'a'")
+
+
+def test_the_advice_for_a_key_with_a_schema_and_a_payload_works(broker, sql):
+    schema = {"type": "struct", "fields": [{"field": "shop", "type": "string"}]}
+    key = json.dumps({"schema": schema, "payload": {"shop": "berlin"}}).encode()
+    declare(broker, sql, "connect", "shop text PRIMARY KEY")
+    produce(broker, "connect", key, value=b'{"before":null,"after":{"shop":"berlin","total":1},"source":{},"op":"c"}')
+    statement = "CREATE TABLE events (shop text PRIMARY KEY, total int) WITH (KAFKA_TOPIC = 'connect', VALUE_FORMAT = 'JSON'{})"
+    for failing in ("SELECT * FROM connect", statement.format("")):
+        with pytest.raises(SqlError, match="ENVELOPE = 'DEBEZIUM'"):
+            rows(sql, failing)
+    sql.execute(statement.format(", ENVELOPE = 'DEBEZIUM'"))
+    assert rows(sql, "SELECT * FROM events") == [("berlin", 1)]
+
+
+def test_the_ksqldb_dialect_checks_no_keys(broker, settings, tmp_path):
+    produce(broker, "unchecked", b'{"id":1}')
+    with sql_server(broker.bootstrap, tmp_path, settings) as server, connect(server.url) as sql:
+        options = "WITH (KAFKA_TOPIC = 'unchecked', VALUE_FORMAT = 'JSON'"
+        sql.execute(f"CREATE TABLE numbers (id BIGINT PRIMARY KEY, total INT) {options});")
+        sql.execute(f"CREATE TABLE pairs (id INT PRIMARY KEY, b INT PRIMARY KEY, total INT) {options}, KEY_FORMAT = 'JSON');")
+        assert rows(sql, "SELECT id FROM numbers;") == [(int.from_bytes(b'{"id":1}'),)]
+        assert rows(sql, "SELECT id, b FROM pairs;") == [(1, None)]

@@ -21,7 +21,7 @@ from odradek.sql.catalog.model import Source
 from odradek.sql.duck.storage import storage_of
 from odradek.sql.errors import FormatError
 from odradek.sql.formats.codecs import Formats
-from odradek.sql.rows.source_rows import key_reader, record_reader, source_columns
+from odradek.sql.rows.source_rows import key_reader, source_columns, warning_reader
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import STRING, Row
 
@@ -30,12 +30,12 @@ OnSkip = Callable[[ConsumerRecord, str], None]
 _RAW_NAMES: Final = {"ROWTIME": "timestamp", "ROWPARTITION": "partition", "ROWOFFSET": "offset"}
 
 
-def stream_decoding(source: Source, used: Sequence[Column], formats: Formats, on_skip: OnSkip) -> Decoding:
+def stream_decoding(source: Source, used: Sequence[Column], formats: Formats, on_skip: OnSkip, on_ambiguous: OnSkip) -> Decoding:
     lookups = SchemaLookups(formats)
-    checks = formats.truncates, source.key_format.checks_keys
+    checks = formats.truncates, source.key_format.checks_keys, source.key_format.likely_format
     stream = fingerprint(source.schema, source.key_format, source.value_format, source.window, source.timestamp, *checks)
     return Decoding(
-        decode=_StreamDecoder(source, used, lookups.formats, on_skip).decode,
+        decode=_StreamDecoder(source, used, lookups.formats, on_skip, on_ambiguous).decode,
         columns=[(stream, column.name) for column in used],
         marker=stream,
         lookups=lookups,
@@ -72,12 +72,14 @@ def _may_have_records(keys: pa.Array) -> bool:
 
 @final
 class _StreamDecoder:
-    def __init__(self, source: Source, used: Sequence[Column], formats: Formats, on_skip: OnSkip) -> None:
+    def __init__(self, source: Source, used: Sequence[Column], formats: Formats, on_skip: OnSkip, on_ambiguous: OnSkip) -> None:
         self._source = source
         self._names = {column.name for column in used}
         self._storages = {source_columns(source).index(column): storage_of(column.type) for column in used}
         self._formats = formats
         self._on_skip = on_skip
+        self._on_ambiguous = on_ambiguous
+        self._ambiguity_of = formats.key_ambiguity(source.key_format, source.topic)
         self._read_row: Callable[[ConsumerRecord], Row | None] | None = None
         self._used = used
         self._bulk = _bulk_decoder(source, used, formats)
@@ -95,7 +97,7 @@ class _StreamDecoder:
                 return
         # A JSON reader stops validating the unused fields that it has seen. A chunk's rows must not depend on the chunks before it.
         if self._read_row is None or self._source.value_format.name in ("JSON", "JSON_SR"):
-            self._read_row = record_reader(self._source, self._formats, self._names)
+            self._read_row = warning_reader(self._source, self._formats, self._names, self._on_ambiguous)
         for records in records_of(read, next_offset):
             wanted = records
             if timestamps != Span():
@@ -106,6 +108,8 @@ class _StreamDecoder:
         """Return None if any record is unusual."""
         if records["value"].null_count:
             records = records.filter(records["value"].is_valid())
+        if self._has_ambiguous_key(records["key"]):
+            return None
         values = bulk.decode(records)
         if values is None:
             return None
@@ -117,6 +121,9 @@ class _StreamDecoder:
         for name in self._names - arrays.keys():
             arrays[name] = records[_RAW_NAMES[name]].cast(pa.int64())
         return ColumnBatch(len(records), [arrays[column.name] for column in self._used])
+
+    def _has_ambiguous_key(self, keys: pa.Array) -> bool:
+        return self._ambiguity_of is not None and any(map(self._ambiguity_of, filter(None, byte_strings(keys))))
 
     def _key_columns(self, keys: pa.Array) -> dict[str, pa.Array]:
         """A key that cannot be read skips its record, even if the query does not use it."""

@@ -43,7 +43,7 @@ def declared_source(statement: CreateSource, clause: WithClause, text: str, fact
             positions = {column.name: position for position, column in enumerate(values)}
         values = declared.values or tuple(one for one in values if all(one.name != key.name.upper() for key in keys))
     else:
-        layout = key_layout(topic, declared.keys, value_name.upper(), clause, facts, old)
+        layout = key_layout(topic, declared.keys, value_name.upper(), clause, facts, old, is_table=statement.kind == "TABLE")
         keys, key_format = _part(statement.name, topic, declared.keys, layout.format_name, True, clause, facts)
         key_format = layout.applied(key_format)
         values, value_format = _part(statement.name, topic, declared.values, value_name.upper(), False, clause, facts)

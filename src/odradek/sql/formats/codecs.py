@@ -22,10 +22,10 @@ from odradek.sql.errors import FormatError, SqlError
 from odradek.sql.formats.adaptation import EMBEDDED, MICROSECOND_TIMES, adapter
 from odradek.sql.formats.generated_schemas import generated_schema
 from odradek.sql.formats.json_format import bare_json_reader, decode_json, json_reader, json_writer
-from odradek.sql.formats.key_checks import check_json_key, check_raw_key
+from odradek.sql.formats.key_checks import NUMBER_SIZES, ambiguity_check, check_bare_key, check_json_fields, check_raw_key
 from odradek.sql.formats.marked_text import DURATION_TEXT, has_marked_duration
 from odradek.sql.formats.plain_formats import delimited_reader, delimited_writer, kafka_reader, kafka_writer, text_reader, text_writer
-from odradek.sql.formats.registered_formats import RegisteredFormat, subject_of
+from odradek.sql.formats.registered_formats import SCHEMA_TYPES, RegisteredFormat, subject_of
 from odradek.sql.formats.registry import SchemaRegistry
 from odradek.sql.formats.schema_types import decoder_of, encoder_of
 from odradek.sql.formats.spec import AS_WRITTEN, CONTAINER_TYPES, KAFKA_TYPES, FormatSpec
@@ -57,6 +57,7 @@ Writer: TypeAlias = Callable[[Sequence[Any]], bytes | None]
 
 # A format property of views. They write JSON values as strings, which keeps their spelling and distinguishes JSON's null from NULL.
 QUOTES_DOCUMENTS = "quotesDocuments"
+_OPENING_BRACE = ord("{")
 _STRING_KEYS_ONLY = {
     "AVRO": "Avro only supports MAPs with STRING keys",
     **dict.fromkeys(("JSON", "JSON_SR"), "JSON only supports MAP types with STRING keys"),
@@ -144,8 +145,9 @@ class Formats:
             return lambda data, headers=(): ()
         if spec.has_standard_encoding:
             return self._standard_reader(spec, columns, topic, is_key, used)
-        if spec.checks_keys and is_key:
-            return _checking_keys(self.reader(replace(spec, checks_keys=False), columns, topic, is_key, used), spec, columns[0], fail)
+        if spec.checks_keys and spec.name == "KAFKA":
+            read_unchecked = self.reader(spec.without_key_checks(), columns, topic, is_key, used)
+            return _checking_raw_keys(read_unchecked, columns[0], fail)
         types = [column.type for column in columns]
         if spec.name in ("JSON", "JSON_SR"):
             quoted = [replace(one, type=with_leaves(one.type, lambda part: STRING if part in (JSON, JSONB) else part)) for one in columns]
@@ -160,7 +162,11 @@ class Formats:
 
             def reader_of(own: Sequence[Column]) -> Reader:
                 truncates = self.truncates
-                read = _guarded(bare_json_reader(own[0].type, truncates), fail) if spec.unwrap else json_reader(own, used, fail, truncates)
+                if spec.unwrap:
+                    read = _guarded(bare_json_reader(own[0].type, truncates), fail)
+                    read = _checking_bare_keys(read, own[0].type, fail) if spec.checks_keys else read
+                else:
+                    read = json_reader(own, used, fail, truncates, is_exact=spec.checks_keys)
                 return read if spec.name == "JSON" else _after_schema_id(read, is_key, fail)
 
             if spec.name == "JSON" or self.registry is None or not any(_is_time(part) for one in types for part in nested_types(one)):
@@ -180,6 +186,13 @@ class Formats:
             return None if value is None else (value,) if spec.unwrap else tuple(value.values())
 
         return _guarded(read_row, fail, takes_headers=True)
+
+    def key_ambiguity(self, spec: FormatSpec, topic: str) -> Callable[[bytes], str | None] | None:
+        """Return the function that explains why a key could be misread, or None if no key can. A `reader` reads it as a binary number."""
+        if not spec.likely_format:
+            return None
+        registry = self.registry if spec.likely_format in SCHEMA_TYPES else None
+        return ambiguity_check(spec.likely_format, registry, subject_of(topic, True))
 
     def _standard_reader(
         self, spec: FormatSpec, columns: Sequence[Column], topic: str, is_key: bool, used: Collection[str] | None
@@ -284,14 +297,30 @@ def _guarded(convert: Callable[..., Any], fail: Callable[[Exception], Exception]
     return guarded
 
 
-def _checking_keys(read: Reader, spec: FormatSpec, column: Column, fail: Callable[[Exception], Exception]) -> Reader:
+def _checking_raw_keys(read: Reader, column: Column, fail: Callable[[Exception], Exception]) -> Reader:
+    size = NUMBER_SIZES.get(column.type.base)
+
+    def read_checked(data: bytes, headers: Sequence[Header] = ()) -> Row | None:
+        if len(data) != size or data[0] == _OPENING_BRACE:
+            try:
+                check_raw_key(data, column)
+            except ValueError as error:
+                raise fail(error) from None
+        return read(data, headers)
+
+    return read_checked
+
+
+def _checking_bare_keys(read: Reader, key_type: SqlType, fail: Callable[[Exception], Exception]) -> Reader:
+    """For JSON keys that are one column as a whole."""
+    check: Callable[[bytes], None] = check_bare_key
+    if isinstance(key_type, StructType):
+        check = partial(check_json_fields, declared=[field.name for field in key_type.fields])
+
     def read_checked(data: bytes, headers: Sequence[Header] = ()) -> Row | None:
         try:
-            if spec.name == "KAFKA":
-                check_raw_key(data, column.name)
-            elif spec.name in ("JSON", "JSON_SR"):
-                check_json_key(payload_of(data, headers, True) if spec.uses_registry else data)
-        except (ValueError, SerdeError) as error:
+            check(data)
+        except ValueError as error:
             raise fail(error) from None
         return read(data, headers)
 

@@ -15,6 +15,7 @@ import msgspec
 
 from odradek.base.java.numbers import format_double
 from odradek.sql.formats.json_coercion import at_path, coercion
+from odradek.sql.formats.key_checks import check_json_fields
 from odradek.sql.formats.scalars import INTEGER_RANGES
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import ArrayType, Field, MapType, Primitive, Row, SqlType, StructType, nested_types
@@ -47,7 +48,8 @@ def _annotation(sql_type: SqlType) -> Any:
 
 
 class _RecordReader:
-    def __init__(self, columns: Sequence[Column], used: Collection[str] | None, truncates: bool) -> None:
+    def __init__(self, columns: Sequence[Column], used: Collection[str] | None, truncates: bool, is_exact: bool) -> None:
+        self._is_exact = is_exact
         self._truncates = truncates
         self._names = [column.name for column in columns]
         self._used = {column.name: column for column in columns if used is None or column.name in used}
@@ -64,6 +66,8 @@ class _RecordReader:
         document = decode_json(data)
         if document is None:
             return None
+        if self._is_exact:
+            check_json_fields(data, self._names)
         values = self._coerce(document)
         if self._rebuilds < _MAX_REBUILDS and self._learn(document):
             self._rebuilds += 1
@@ -84,12 +88,15 @@ class _RecordReader:
         return len(self._spellings) + len(self._unused) > before
 
     def _build(self) -> None:
+        if self._is_exact and len(self._spellings) < len(self._names):
+            return
+        default = msgspec.NODEFAULT if self._is_exact else None
         fields: list[tuple[str, Any, Any]] = []
         conversions = []
         for index, name in enumerate(self._names):
             if name in self._spellings:
                 annotation = _annotation(self._used[name].type)
-                fields.append((f"c{index}", annotation or Any, msgspec.field(default=None, name=self._spellings[name])))
+                fields.append((f"c{index}", annotation or Any, msgspec.field(default=default, name=self._spellings[name])))
                 if annotation is None:
                     conversions.append((index, nullable(coercion(self._used[name].type, self._truncates))))
         fields += [(f"u{index}", msgspec.Raw, msgspec.field(default=None, name=key)) for index, key in enumerate(sorted(self._unused))]
@@ -113,10 +120,18 @@ def _reject(_: Any) -> Any:
 
 
 def json_reader(
-    columns: Sequence[Column], used: Collection[str] | None, fail: Callable[[Exception], Exception], truncates: bool
+    columns: Sequence[Column],
+    used: Collection[str] | None,
+    fail: Callable[[Exception], Exception],
+    truncates: bool,
+    *,
+    is_exact: bool = False,
 ) -> Callable[..., Any]:
-    """Return the reader of JSON objects. It has its own error handling, through `fail`, to save a call per record."""
-    reader = _RecordReader(columns, used, truncates)
+    """Return the reader of JSON objects. It has its own error handling, through `fail`, to save a call per record.
+
+    With `is_exact`, an object must have exactly one field for each column.
+    """
+    reader = _RecordReader(columns, None if is_exact else used, truncates, is_exact)
     decode, to_row = reader.decode, reader.to_row
 
     def read(data: bytes, headers: object = ()) -> Any:

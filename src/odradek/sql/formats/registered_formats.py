@@ -21,12 +21,13 @@ from odradek.serde.registered_schema import RegisteredSchema, Schema
 from odradek.sql.errors import SqlError
 from odradek.sql.formats.adaptation import TimeCount, declarable
 from odradek.sql.formats.generated_schemas import generated_schema
+from odradek.sql.formats.key_checks import has_same_fields, other_fields, record_for_bare_value
 from odradek.sql.formats.registry import SchemaRegistry
 from odradek.sql.formats.schema_types import decoder_of, encoder_of, ksql_type_of, outline_of, sql_type_of, standard_type_of
 from odradek.sql.formats.spec import AS_WRITTEN, FormatSpec
 from odradek.sql.formats.time_counts import time_counts, with_parts
 from odradek.sql.types.schema import Column
-from odradek.sql.types.sql_types import PRIMITIVES, ArrayType, DecimalType, Field, SqlType, StructType
+from odradek.sql.types.sql_types import PRIMITIVES, STRING, ArrayType, DecimalType, Field, SqlType, StructType
 from odradek.values.conversion import Convert
 from odradek.values.model import ANY, Type
 
@@ -162,12 +163,13 @@ class RegisteredFormat:
 
     def decoder(self, sql_type: SqlType) -> Callable[[bytes, Sequence[Header]], Any]:
         """Return the function that reads a record with the schema that its id names."""
+        resolve = self.resolver(sql_type)
         reader = RecordReader(
             self._registry,
             partial(decoder_of, declared=sql_type),
             is_key=self._is_key,
             only=SCHEMA_TYPES[self._spec.name],
-            resolve=self.resolver(sql_type),
+            resolve=_checking_fields(resolve, sql_type) if self._spec.checks_keys else resolve,
         )
         return partial(reader.read, self._topic)
 
@@ -214,6 +216,23 @@ class RegisteredFormat:
             return prepared(value)
 
         return encode
+
+
+def _checking_fields(resolve: Callable[[Codec], Decoding], key_type: SqlType) -> Callable[[Codec], Decoding]:
+    """Each schema is checked once. The resolved one knows a renamed field by its column's name, but also has the missing fields."""
+
+    def resolve_checked(writer: Codec) -> Decoding:
+        if key_type == STRING and writer.type.kind == "struct":
+            raise record_for_bare_value()
+        resolved = resolve(writer)
+        if isinstance(key_type, StructType) and writer.type.kind == "struct":
+            declared, written = [field.name for field in key_type.fields], [field.name for field in writer.type.fields]
+            is_renamed = len(written) == len(declared) and has_same_fields([field.name for field in resolved.type.fields], declared)
+            if not (is_renamed or has_same_fields(written, declared)):
+                raise other_fields(written, declared)
+        return resolved
+
+    return resolve_checked
 
 
 def _with_plain_numerics(inferred: SqlType, column_depth: int) -> SqlType:

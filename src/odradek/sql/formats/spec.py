@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Final
 
 from odradek.sql.errors import SqlError, nearest
@@ -54,8 +54,10 @@ class FormatSpec:
     reader_id: int | None = field(default=None, compare=False)
     # Whether the records are Debezium's change events, which `ChangeRows` reads.
     is_debezium: bool = False
-    # Whether a text key is an error if it is a record; see `key_checks`.
+    # Whether a key of another layout than the declared one is an error; see `key_checks`.
     checks_keys: bool = field(default=False, compare=False, repr=False)
+    # For a number whose KAFKA format was neither stated nor found in the topic, the format that its keys may have instead.
+    likely_format: str = field(default="", compare=False, repr=False)
 
     @property
     def uses_registry(self) -> bool:
@@ -82,6 +84,9 @@ class FormatSpec:
     def precisions(self) -> Mapping[str, int]:
         by_column: dict[str, int] = json.loads(self.properties[PRECISIONS]) if PRECISIONS in self.properties else {}
         return by_column
+
+    def without_key_checks(self) -> FormatSpec:
+        return replace(self, checks_keys=False, likely_format="")
 
     def supports_wrapping(self, wrap: bool) -> bool:
         return wrap in _WRAPPING[self.name]

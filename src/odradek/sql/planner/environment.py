@@ -237,8 +237,8 @@ class Facts:
 
 
 def _format_fields(spec: FormatSpec) -> dict[str, Any]:
-    """An inferred stream never checks its keys, and an earlier release does not know that field."""
-    return {name: value for name, value in asdict(spec).items() if name != "checks_keys"}
+    """An inferred stream never checks its keys, and an earlier release does not know those fields."""
+    return {name: value for name, value in asdict(spec).items() if name not in ("checks_keys", "likely_format")}
 
 
 def _labels(columns: Collection[Column]) -> dict[str, Any]:

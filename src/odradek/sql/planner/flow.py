@@ -91,7 +91,8 @@ class Assembly:
     def key_serde(self, shape: Shape) -> Serde[Any]:
         """Return the serde of a key in internal topics and stores."""
         properties = {name: value for name, value in shape.key_format.properties.items() if name != "schemaId"}
-        return key_serde(self.env.formats, replace(shape.key_format, properties=properties), positional_keys(shape.keys), shape.window)
+        spec = replace(shape.key_format.without_key_checks(), properties=properties)
+        return key_serde(self.env.formats, spec, positional_keys(shape.keys), shape.window)
 
     def reserve_names(self, count: int) -> None:
         """Use up the numbers of the operators that ksqlDB would add.

@@ -7,16 +7,18 @@ from typing import Any
 
 from odradek.sql.catalog.model import Source
 from odradek.sql.catalog.plan import Derived, Read, Shape
+from odradek.sql.formats.key_checks import AMBIGUOUS_KEYS
 from odradek.sql.planner.environment import is_true
 from odradek.sql.planner.flow import Assembly, Flow, StreamFlow, TableFlow, tuple_text
 from odradek.sql.planner.preloading import preloaded_tables
 from odradek.sql.planner.processing_log import ProcessingFailure, causes_of
-from odradek.sql.planner.serdes import FormatSerde, key_serde
+from odradek.sql.planner.serdes import FormatSerde, WarningKeySerde, key_serde
 from odradek.sql.rows.source_rows import header_reader, timestamp_converter
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import Row
 from odradek.streams import RecordMetadata, Stream
 from odradek.streams.dsl.graph import SourceStep
+from odradek.streams.serdes.serde import Serde
 
 _PSEUDO_VALUES = {"ROWTIME": "context.timestamp", "ROWPARTITION": "context.record.partition", "ROWOFFSET": "context.record.offset"}
 
@@ -45,7 +47,7 @@ class Sources:
         formats, schema = self._assembly.env.formats, source.schema
         stream: Stream[Any, Any] = self._assembly.app.stream(
             source.topic,
-            key=key_serde(formats, source.key_format, schema.keys, source.window),
+            key=self._key_serde(source, name),
             value=FormatSerde(formats, source.value_format, schema.values, used),
             partitioner=source.partitioner,
             preload=source in preloaded_tables(self._assembly.steps),
@@ -57,6 +59,18 @@ class Sources:
         if source.timestamp is not None:
             stream.step.source.timestamp_extractor = self._timestamp_extractor(source, source.timestamp.column, name)
         return stream
+
+    def _key_serde(self, source: Source, step_id: str) -> Serde[Any]:
+        formats, log = self._assembly.env.formats, self._assembly.log
+        serde = key_serde(formats, source.key_format, source.schema.keys, source.window)
+        ambiguity_of = formats.key_ambiguity(source.key_format, source.topic)
+        if ambiguity_of is None:
+            return serde
+
+        def warn(reason: str) -> None:
+            log(ProcessingFailure("record", f"{AMBIGUOUS_KEYS}, in {source.name}: {reason}", step=step_id, is_warning=True))
+
+        return WarningKeySerde(serde, ambiguity_of, warn)
 
     def _timestamp_extractor(self, source: Source, name: str, step_id: str) -> Callable[[Any, Any, RecordMetadata], int]:
         log, convert = self._assembly.log, timestamp_converter(source)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
 from decimal import Decimal
-from typing import Any, Optional, TypedDict
+from typing import Any, Optional, TypedDict, final
 
 import msgspec
 
@@ -60,6 +60,33 @@ class FormatSerde(Serde[Any]):
                 # The output inherits the headers, but has another schema.
                 context.headers = without_schema_header(headers, is_key=use.is_key)
             return None if is_ignored else read(data, headers)
+
+        return decode
+
+
+@final
+class WarningKeySerde(Serde[Any]):
+    """A source's keys that may be ambiguous. Each decoder passes the reason for its first such key to `warn`."""
+
+    is_immutable = True
+
+    def __init__(self, inner: Serde[Any], ambiguity_of: Callable[[bytes], str | None], warn: Callable[[str], None]) -> None:
+        self._inner, self._ambiguity_of, self._warn = inner, ambiguity_of, warn
+
+    def encoder(self, use: SerdeUse) -> Callable[[Row], Any]:
+        return self._inner.encoder(use)
+
+    def decoder(self, use: SerdeUse) -> Callable[[bytes], Any]:
+        read = self._inner.decoder(use)
+        has_warned = False
+
+        def decode(data: bytes) -> Any:
+            nonlocal has_warned
+            key = read(data)
+            if not has_warned and (reason := self._ambiguity_of(data)) is not None:
+                has_warned = True
+                self._warn(reason)
+            return key
 
         return decode
 

@@ -30,7 +30,7 @@ from odradek.sql.formats.codecs import Formats
 from odradek.sql.functions.values import hashable
 from odradek.sql.reads.index_reads import IndexRead
 from odradek.sql.reads.view_rows import indexed_rows, scanned_ranges
-from odradek.sql.rows.source_rows import key_reader, query_columns, record_reader, source_columns
+from odradek.sql.rows.source_rows import key_reader, query_columns, source_columns, warning_reader
 from odradek.sql.types.sql_types import Row
 
 # The memory of one entry in a dictionary.
@@ -100,7 +100,7 @@ class DeclaredSource:
             return Scan(label, lambda: self._captured_rows(ranges, used))
         if source.kind == "TABLE":
             return Scan(label, lambda: self._latest_rows(ranges, used))
-        decoding = stream_decoding(source, [self.columns[index] for index in used], self._formats, self._skip)
+        decoding = stream_decoding(source, [self.columns[index] for index in used], self._formats, self._skip, self._warn_of_key)
         return Scan(label, CachedScan(self._topics, ranges, bounds.timestamps, decoding, self._run).batches)
 
     def _from_state(self, used: Sequence[int], wanted: Bounds) -> Scan | None:
@@ -159,7 +159,7 @@ class DeclaredSource:
         return Scan(f"scan the copy of table {source.name}", produce)
 
     def _reader(self, used: Sequence[int]) -> Callable[[ConsumerRecord], Row | None]:
-        read = record_reader(self._source, self._formats, {self.columns[index].name for index in used})
+        read = warning_reader(self._source, self._formats, {self.columns[index].name for index in used}, self._warn_of_key)
         pick = picker([source_columns(self._source).index(self.columns[index]) for index in used])
         return lambda record: None if (row := read(record)) is None else pick(row)
 
@@ -167,6 +167,9 @@ class DeclaredSource:
         self._run.report_unreadable(
             self._source.name, f"Records of {self._source.name} that cannot be read and were skipped", f"{location(record)}: {reason}"
         )
+
+    def _warn_of_key(self, record: ConsumerRecord, reason: str) -> None:
+        self._run.report(f"Keys of {self._source.name} that were read as binary numbers, which may be wrong", location(record), reason)
 
     def _table_records(self, ranges: Ranges) -> Iterator[list[ConsumerRecord]]:
         """Also read what was appended during the scan: compaction may have removed a key's record in favor of one past the end offset."""

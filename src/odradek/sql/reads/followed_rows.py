@@ -25,12 +25,13 @@ from odradek.sql.codegen.writer import failing
 from odradek.sql.errors import FormatError, LimitExceeded
 from odradek.sql.faults import INCOMPLETE, Finding
 from odradek.sql.formats.codecs import Formats
+from odradek.sql.formats.key_checks import AMBIGUOUS_KEYS
 from odradek.sql.functions.registry import Functions
 from odradek.sql.reads.bound_queries import bind_query
 from odradek.sql.reads.ksqldb_statements import for_binder, ksqldb_table, result_columns
 from odradek.sql.reads.projection import Projection, combined
 from odradek.sql.rows.change_rows import ChangeRow, ChangeRows
-from odradek.sql.rows.source_rows import key_reader, record_reader, source_columns
+from odradek.sql.rows.source_rows import key_reader, source_columns, warning_reader
 from odradek.sql.server.settings import PUSH_STATE_BYTES
 from odradek.sql.syntax.queries import Select
 from odradek.sql.types.schema import Column
@@ -87,7 +88,8 @@ class FollowedRows:
         if source.value_format.is_debezium:
             self._captured = ChangeRows(source, formats, used, lambda record, error: None)
         else:
-            self._read, self._read_key = record_reader(source, formats, used), key_reader(source, formats)
+            self._read = warning_reader(source, formats, used, lambda _, reason: self.warn_once(AMBIGUOUS_KEYS, reason, None))
+            self._read_key = key_reader(source, formats)
         self._as_stored = picker(list(map(source_columns(source).index, projection.stored_columns)))
 
     @contextmanager

@@ -7,7 +7,7 @@ from collections.abc import Callable, Collection, Sequence
 from typing import Any
 
 from odradek.base.java.date_time_formatter import timestamp_parser
-from odradek.client import Header
+from odradek.client import ConsumerRecord, Header
 from odradek.sql.catalog.model import PSEUDO_COLUMNS, WINDOW_COLUMNS, Source
 from odradek.sql.errors import FormatError
 from odradek.sql.formats.codecs import Formats
@@ -84,6 +84,24 @@ def key_reader(source: Source, formats: Formats) -> Callable[[bytes | None, Sequ
         return (*(read(data[:-length], headers) or nulls), start, end)
 
     return read_windowed
+
+
+def warning_reader(
+    source: Source, formats: Formats, used: Collection[str], on_ambiguous: Callable[[ConsumerRecord, str], None]
+) -> Callable[[ConsumerRecord], Row | None]:
+    """Like `record_reader`, but it also passes a record with an ambiguous key to `on_ambiguous`, with the reason."""
+    read = record_reader(source, formats, used)
+    ambiguity_of = formats.key_ambiguity(source.key_format, source.topic)
+    if ambiguity_of is None:
+        return read
+
+    def read_and_warn(record: ConsumerRecord) -> Row | None:
+        row = read(record)
+        if row is not None and record.key is not None and (reason := ambiguity_of(record.key)) is not None:
+            on_ambiguous(record, reason)
+        return row
+
+    return read_and_warn
 
 
 def record_reader(source: Source, formats: Formats, used: Collection[str] | None = None) -> Callable[[RawRecord], Row | None]:

@@ -13,6 +13,7 @@ from odradek.client.history.core import completeness
 from odradek.client.history.core.offset_values import value_name
 from odradek.sql.expressions.text_order import NumericTextWarning
 from odradek.sql.faults import INCOMPLETE, Finding
+from odradek.sql.formats.key_checks import AMBIGUOUS_KEYS
 from odradek.sql.planner.processing_log import ProcessingFailure, row_error_handler
 from odradek.sql.rows.change_rows import copy_warnings
 from odradek.sql.sqlstates import CONDITION_NAMES, DATA_EXCEPTION, sqlstate_of
@@ -29,6 +30,7 @@ LATE: Final = "view:late"
 REREAD: Final = "view:reread"
 ZONES_CHANGED: Final = "view:zones-changed"
 OVER_LIMIT: Final = "view:over-limit"
+AMBIGUOUS_KEY: Final = "view:ambiguous-key"
 # The time up to which a compute task has applied its conditions on NOW().
 _CLOCK: Final = "view:clock"
 _CLOCK_AHEAD: Final = "view:clock-ahead"
@@ -59,7 +61,7 @@ _UNREADABLE_KEYS_MAX: Final = 20
 _FIRST_UNREADABLE: Final = "view:first-unreadable"
 _LAST_UNREADABLE: Final = "view:last-unreadable"
 # These leave the rows that the view has right, or are not known to have changed one.
-_RISKS: Final = (ZONES_CHANGED, _CLOCK_AHEAD, LATE)
+_RISKS: Final = (ZONES_CHANGED, _CLOCK_AHEAD, LATE, AMBIGUOUS_KEY)
 NO_COMMIT_YET: Final = "The view is empty until it reaches a commit of the database."
 _RECOVERS: Final = "Correct or delete the rows that cause this, and the view recovers."
 _REMEDIES: Final = {
@@ -86,6 +88,7 @@ _TEXTS: Final = {
     ZONES_CHANGED: ("Tasks whose time zone rules have changed, so rows at the affected times may be wrong", _RECREATE),
     OVER_LIMIT: ("Results that are NULL because their window or group has too many rows", "EXPLAIN shows the limit."),
     _CLOCK_AHEAD: ("Tasks whose NOW() is ahead of the server's clock, which has stepped back", "Wait, or create the view again."),
+    AMBIGUOUS_KEY: (AMBIGUOUS_KEYS, "Declare the source again with a KEY_FORMAT, which is 'KAFKA' for binary numbers."),
     LATE: ("Records that arrived after the retention had deleted their window", "A longer retention would keep those windows."),
 }
 

@@ -22,7 +22,7 @@ from odradek.sql.views.exchange import Exchange, View
 from odradek.sql.views.key_change import KeyChanged
 from odradek.sql.views.operators.change_table import VERSIONS_KEY
 from odradek.sql.views.plan import ReadStep
-from odradek.sql.views.problems import UNREADABLE, Problems
+from odradek.sql.views.problems import AMBIGUOUS_KEY, UNREADABLE, Problems
 from odradek.sql.views.source_starts import start_headers
 from odradek.streams.processors.node import NodeContext
 from odradek.streams.records import RawRecord
@@ -39,6 +39,7 @@ class Reader:
         self._exchange = Exchange(view, node, is_reader=True)
         self._pacer = node.environment.pacer
         self._problems = Problems(node.context, view.log, step.id)
+        self._ambiguity_of = view.env.formats.key_ambiguity(step.source.definition.key_format, step.source.topic)
         self._changes: list[Change] = []
         self._row_count = self._size_bytes = 0
 
@@ -51,6 +52,7 @@ class Reader:
         if records and self._step.source.key is None and (headers := start_headers(records[0], self._context.offset_metadata)):
             self._exchange.send(0, self._view.plan.steps[-1], 0, [], headers)
         self._read(self._pacer.paced(records))
+        self._count_ambiguous_keys(records)
         self._row_count += len(records)
         self._size_bytes += sum(map(len, filter(None, map(attrgetter("value"), records))))
         if self._row_count >= _BATCH_ROWS or self._size_bytes >= _BATCH_BYTES:
@@ -74,6 +76,12 @@ class Reader:
                     changes.append((row, 1))
             except FormatError as error:
                 self._skip(record, error)
+
+    def _count_ambiguous_keys(self, records: Sequence[RawRecord]) -> None:
+        if (ambiguity_of := self._ambiguity_of) is None:
+            return
+        if count := sum(1 for record in records if record.key and ambiguity_of(record.key)):
+            self._problems.count(AMBIGUOUS_KEY, count)
 
     def _send(self) -> None:
         self._exchange.emit(self._step, self._changes)

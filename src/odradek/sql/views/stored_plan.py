@@ -161,6 +161,8 @@ class _Encoder:
                 del fields["function_revision"]
             if fields.get("checks_keys") is False:
                 del fields["checks_keys"]
+            if fields.get("likely_format") == "":
+                del fields["likely_format"]
             self._indexes[id(value)] = len(self.objects)
             self.objects.append((_NAMES[cls], fields))
         return ["object", self._indexes[id(value)]]
