@@ -31,7 +31,7 @@ def events(shop, name="t"):
     return [shop._converter.read(topic, record.value, record.headers)[0] for record in shop.records(topic) if record.value]
 
 
-def assert_adds_up(shop, *columns, name="t"):
+def assert_adds_up(shop, *columns, name="t", is_copy=True):
     rows = Counter()
     for event in events(shop, name):
         if event["op"] in "ud":
@@ -39,7 +39,8 @@ def assert_adds_up(shop, *columns, name="t"):
         if event["op"] in "rcu":
             rows[tuple(event["after"][column] for column in columns)] += 1
     assert {row: count for row, count in rows.items() if count} == Counter(shop.sql(f"SELECT {', '.join(columns)} FROM {name}"))
-    shop.assert_equal(name)
+    if is_copy:
+        shop.assert_equal(name)
 
 
 @only_postgres
@@ -184,8 +185,35 @@ def test_a_former_value_that_does_not_fit_affects_no_other_column(shop):
 
 
 @only_postgres
+def test_an_update_does_not_repeat_a_value_that_is_now_excluded(shop):
+    create_orders(shop, has_full_identity=False)
+    shop.sql("UPDATE t SET note = 'secret'")
+    shop.start()
+    shop.settled()
+    shop.reconfigure(**{"column.exclude.list": "public.t.note"})
+    wait_until(lambda: len(shop.records(f"{shop.name}.public.t")) == 20)
+    assert all(event["before"] == event["after"] for event in events(shop)[10:])
+    assert not any(b"secret" in record.value for record in shop.records(f"{shop.name}.public.t")[10:])
+
+
+@both
+@pytest.mark.parametrize("setting", ["column.exclude.list", "column.mask.with.3.chars"])
+def test_an_update_does_not_repeat_a_hidden_value_under_its_former_name(shop, setting):
+    create_orders(shop, has_full_identity=False)
+    shop.sql("UPDATE t SET note = 'secret'")
+    shop.start(**{setting: ".*[.]t[.]hidden"})
+    shop.settled()
+    shop.sql("ALTER TABLE t RENAME COLUMN note TO hidden", "ALTER TABLE t ADD note varchar(9) DEFAULT 'b'")
+    later = events(shop)[10:]
+    assert len(later) >= 10
+    assert "secret" not in repr(later)
+    shop.sql("ALTER TABLE t ALTER n TYPE bigint USING n + 1" if shop.is_postgres else "ALTER TABLE t MODIFY n bigint")
+    assert_adds_up(shop, "id", "n", "amount", is_copy=False)
+
+
+@only_postgres
 def test_an_update_does_not_repeat_a_value_that_is_now_masked(shop):
-    create_orders(shop)
+    create_orders(shop, has_full_identity=False)
     shop.start()
     shop.settled()
     shop.reconfigure(**{"column.mask.with.3.chars": "public.t.note"})

@@ -32,8 +32,11 @@ class DifferingRows:
         events: StoredEvents,
         partition_count: int,
         equal_form: EventForm | None,
+        *,
+        hides_former_values: bool,
     ) -> None:
-        """With an `equal_form`, the rows that do not differ are published too."""
+        """With an `equal_form`, the rows that do not differ are published too. With `hides_former_values`, `before` equals `after`."""
+        self._hides_former_values = hides_former_values
         self._index, self._chunk_rows, self._outlet, self._events = index, chunk_rows, outlet, events
         self._partition_count, self._equal_form = partition_count, equal_form
         # The form of most rows in the last chunk. A chunk is converted again for each other form that it needs.
@@ -81,7 +84,8 @@ class DifferingRows:
     def _with_former_row(self, event: Row | ConnectRecord, stored: bytes, chunk: ColumnChunk) -> Row | ConnectRecord:
         """The event stays without it if it has substitutes, or would become too large."""
         row = event if isinstance(event, tuple) else self._serialized(event)
-        value = None if row is None else self._events.with_former_row(row, stored, chunk.builder.masked_fields)
+        hidden = set(chunk.builder.field_names.values()) if self._hides_former_values else chunk.builder.masked_fields
+        value = None if row is None else self._events.with_former_row(row, stored, hidden)
         if row is None or value is None:
             return event
         update: Row = (row[0], value, *row[2:])

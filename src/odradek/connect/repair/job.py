@@ -175,7 +175,10 @@ class TableJob:
                     offsets = index.offsets(DIFFERENT, number, records[0].offset, records[-1].offset)
                     index.add_stored((number, record.offset, self._events.stored(record)) for record in records if record.offset in offsets)
         await asyncio.to_thread(index.prepare_lookups)
-        rows = DifferingRows(index, self._chunk_rows, self._outlet, self._events, len(self._info.partitions) or 1, equal_form)
+        partition_count, hides_former = len(self._info.partitions) or 1, self._watch.states[self._name].has_new_hidden_column
+        rows = DifferingRows(
+            index, self._chunk_rows, self._outlet, self._events, partition_count, equal_form, hides_former_values=hides_former
+        )
         self._differing = rows, index, tail
 
     def _repeats_equal_rows(self, index: KeyDifferences) -> bool:

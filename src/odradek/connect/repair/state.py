@@ -79,6 +79,10 @@ class TableState(NamedTuple):
     added_columns: str = ""
     # While `first_snapshots` reads the table: its position, as JSON. A repair with a `scope` follows it.
     first_snapshot: str = ""
+    # The `digests` of the excluded and masked columns at the last check.
+    hidden_columns: str = ""
+    # Whether the pending repair follows a new one. The topic may then have that column's values under a name that another column has now.
+    has_new_hidden_column: bool = False
 
     @classmethod
     def of(cls, fields: Fields) -> TableState:

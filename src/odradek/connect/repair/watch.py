@@ -454,6 +454,7 @@ class Watch:
             await self.require_repair(name, reason, scope)
         elif state.phase == Phase.MISSING:
             await self.update(name, phase=Phase.OK.value)
+        await self._note_hidden_columns(name, state)
         count = len(topic.partitions) if topic else 0
         grown_ms = time.time_ns() // 1_000_000 if 0 < state.partition_count < count else state.grown_ms
         await self.update(
@@ -464,6 +465,14 @@ class Watch:
             grown_ms=grown_ms,
             definition=" ".join(sorted(current)),
         )
+
+    async def _note_hidden_columns(self, name: str, old: TableState) -> None:
+        """`old` is the state before this check."""
+        shape = self.shapes[name]
+        hidden = digests(fact for column in shape.hidden_columns for fact in shape.column_facts[column])
+        has_new = not hidden <= set(old.hidden_columns.split()) or (old.is_pending and old.has_new_hidden_column)
+        is_pending = self.states.get(name, old).is_pending
+        await self.update(name, hidden_columns=" ".join(sorted(hidden)), has_new_hidden_column=has_new and is_pending)
 
     async def _scope_since(self, name: str, last: Sighting) -> Scope | None:
         shape = self.shapes[name]

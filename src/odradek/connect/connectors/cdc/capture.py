@@ -105,6 +105,8 @@ class Shape(NamedTuple):
     missing_texts: Mapping[str, Mapping[int, str | None]] = {}
     # The numbers of PostgreSQL's current columns, including excluded ones.
     column_numbers: Sequence[int] = ()
+    # The excluded and the masked columns.
+    hidden_columns: Collection[str] = ()
 
     @property
     def has_row_keys(self) -> bool:

@@ -143,6 +143,10 @@ class Selection:
         """The first mask that applies to the column."""
         return next((mask for mask in self._masks if _matches(mask.columns, lineage, column)), None)
 
+    def hides(self, lineage: Sequence[Table], column: str) -> bool:
+        """Whether the column is excluded or masked."""
+        return not self.has_column(lineage, column) or self.mask(lineage, column) is not None
+
     def key_columns(self, lineage: Sequence[Table], columns: Iterable[str]) -> list[str]:
         """The columns that `message.key.columns` selects, in the order of that setting."""
         patterns = [pattern for table, keys in self._keys if any(table.fullmatch(str(one)) for one in lineage) for pattern in keys]

@@ -231,7 +231,8 @@ class MySqlCapture(Capture):
             for name, _, declared, _, _, conversions, is_required in columns
             if self.selection.has_column([table], name)
         }
-        return Shape(table, names, key, facts, additions, reformatted=reformatted, column_facts=column_facts, declarations=declarations)
+        shape = Shape(table, names, key, facts, additions, reformatted=reformatted, column_facts=column_facts, declarations=declarations)
+        return shape._replace(hidden_columns=[name for name in names if self.selection.hides([table], name)])
 
     def builder(self, table: Table) -> ChangeEvents:
         return self._records.of_table(table, self._server.definition(table))

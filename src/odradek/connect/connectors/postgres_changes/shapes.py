@@ -88,7 +88,8 @@ class Shapes:
         problem = "" if len(captured.published) == len(leaf_ids) else "it is not in the publication, so its changes are not captured"
         sent = {name for one in captured.published.values() if one.can_send_generated for name in one.columns}
         unlogged = [one.name for one in self._columns[table.id] if one.is_generated and one.name not in sent]
-        return Shape(table, names, key, facts, additions, unlogged, problem, column_facts=column_facts)
+        hidden = [name for name in names if self._selection.hides(lineage, name)]
+        return Shape(table, names, key, facts, additions, unlogged, problem, column_facts=column_facts, hidden_columns=hidden)
 
     def with_dropped_count(self, shape: Shape) -> Shape:
         """It reveals a column that was added and dropped between two checks. Events may have its values under a later column's name."""
