@@ -127,8 +127,11 @@ with cluster("--sql-port", "0", "--postgres-port", "0") as kafka:
 
     for kind in ("table", "incremental"):
         Path("models", f"as_{kind}.sql").write_text(f"{{{{ config(materialized='{kind}') }}}} select * from {{{{ ref('shops') }}}}")
-    for run in ("builds", "is replaced"):
-        check(f"a table model {run}", dbt("run", "-s", "as_table"), {})
+    counting = "{{ config(materialized='materialized_view') }} select count(*) from {{ ref('as_table') }}"
+    Path("models", "counted.sql").write_text(counting)
+    for run in ("builds", "is replaced", "is replaced again"):
+        check(f"a table model with a materialized view {run}", dbt("run", "-s", "as_table+"), {})
+    check("the view counts its rows", list(rows("SELECT * FROM counted")), list(rows("SELECT count(*) FROM shops")))
     check("it has the rows of its query", query("SELECT * FROM as_table"), query("SELECT * FROM shops"))
     dbt("run", "-s", "as_incremental")
     errors = dbt("run", "-s", "as_incremental").values()
