@@ -124,3 +124,14 @@ class Structure(msgspec.Struct, frozen=True, omit_defaults=True):
     is_partitioned: bool = False
     # What was omitted to keep the record small enough.
     omission: str = ""
+
+    def domain_declaration(self, name: str) -> str | None:
+        """The base type of a column that has a domain or an array of one, such as `numeric(9,3)`. None for any other column."""
+        types = {described.oid: described for described in self.types}
+        oid = next((column.type_oid for column in self.columns if column.name == name), 0)
+        found = None
+        while (described := types.get(oid)) is not None and (described.kind == "d" or described.is_array):
+            oid = described.inner_oid
+            if described.kind == "d" and oid in types:
+                found = described.declaration or types[oid].sql_name
+        return found

@@ -82,7 +82,8 @@ def table_layout(table: CatalogTable, dialect: str) -> RecordLayout:
     for column in table.columns:
         described = LayoutColumn(column.name, column.field, problem=column.problem or _table_problem(table, column.name))
         if not described.problem:
-            described = _with_event_type(described, types[column.field], column.declaration, dialect)
+            base_type = None if table.structure is None else table.structure.domain_declaration(column.name)
+            described = _with_event_type(described, types[column.field], base_type or column.declaration, dialect)
         columns.append(described)
     return RecordLayout(table.name, table.topic, table.value_schema, True, tuple(columns))
 
