@@ -7,6 +7,7 @@ from collections import Counter
 import psycopg
 import pytest
 
+from odradek.cli.main import main
 from tests.sampling import ALL, SAMPLE, random_seed
 from tests.sql.sources import test_real_databases
 from tests.sql.sources.test_source_catalog import followed
@@ -92,3 +93,31 @@ def test_open_session_declares_the_types_of_a_view_after_a_migration(platform):
     with psycopg.connect(source.standard.replace("/standard", "/ksql"), autocommit=True) as ksqldb:
         result = ksqldb.execute("SELECT amount, most FROM grown, grown_total")
         assert [(column.precision, column.scale) for column in result.description] == [(9, 2), (None, None)]
+
+
+def test_domains_have_their_base_types_in_a_definition_and_in_a_copy(platform):
+    base_types = {
+        "price": "numeric(9,3)", "nested": "numeric(9,3)", "price[]": "numeric(9,3)[]", "nested[]": "numeric(9,3)[]",
+        "prices": "numeric(6,1)[]", "bigint_sum": "numeric(30,0)", "amount": "numeric", "code": "varchar(6)",
+        "seen": "timestamp(3)", "exact": "timestamp",
+    }  # fmt: skip
+    domains = """
+        CREATE DOMAIN price AS numeric(9,3); CREATE DOMAIN nested AS price; CREATE DOMAIN prices AS numeric(6,1)[];
+        CREATE DOMAIN bigint_sum AS numeric(30,0); CREATE DOMAIN amount AS numeric; CREATE DOMAIN code AS varchar(6);
+        CREATE DOMAIN seen AS timestamp(3); CREATE DOMAIN exact AS timestamp;"""
+    tables = ""
+    for name, types in (("with_domains", base_types.keys()), ("without", base_types.values())):
+        columns = ", ".join(f"c{number} {kind}" for number, kind in enumerate(types))
+        tables += f"CREATE TABLE {name} (id int PRIMARY KEY, {columns});"
+    source = followed(platform, "domains", domains + tables)
+
+    def layout(table):
+        return platform.sql.execute(f"DESCRIBE RECORDS OF domains.{table}").entity["layout"]["columns"]
+
+    with psycopg.connect(source.standard, autocommit=True) as ours:
+        ours.execute("CREATE TABLE domain_copy AS SELECT c0, c1 FROM domains.with_domains")
+        copied = ours.execute("SELECT * FROM domain_copy").description
+    assert [(column.precision, column.scale) for column in copied] == [(9, 3), (9, 3)]
+    assert layout("with_domains") == layout("without")
+    addresses = ["-b", platform.bootstrap, "--server", platform.urls["sql"], "--registry", platform.urls["registry"]]
+    assert main(["sql", "definition", "domains.with_domains", "--for", "spark", *addresses]) == 0

@@ -202,3 +202,23 @@ def test_dbt_rebuilds_a_table_that_a_materialized_view_reads(connection):
         run_table_model(connection, "prices", f"SELECT {columns}")
         connection.execute("CREATE MATERIALIZED VIEW top_price AS SELECT max(n) AS n FROM prices")
         assert outcome(connection, "SELECT * FROM top_price") == [(amount,)]
+
+
+def test_a_table_of_a_query_declares_the_numerics_that_postgres_does(same):
+    query = """
+        SELECT id, price, price * 1.125 AS product, price + id AS total, -price AS negated, round(price, 1) AS rounded, 1.50 AS constant,
+            price::numeric(12, 4) AS wider, coalesce(price, 0) AS filled, ARRAY[price * 2] AS doubles, ARRAY[price] AS prices
+        FROM samples"""
+    declarations = "SELECT attname, format_type(atttypid, atttypmod) FROM pg_attribute WHERE attrelid = 'priced'::regclass AND attnum > 0"
+
+    def work(uri):
+        with psycopg.connect(uri, autocommit=True) as connection:
+            connection.execute(f"CREATE TABLE priced AS {query}")
+            connection.execute("INSERT INTO priced (id, price, product) VALUES (4, 1.005, 1.123456789)")
+            connection.execute("CREATE MATERIALIZED VIEW priced_sums AS SELECT total, sum(product) AS product FROM priced GROUP BY total")
+            rows = connection.execute("SELECT * FROM priced ORDER BY id")
+            sums = connection.execute("SELECT * FROM priced_sums ORDER BY total")
+            modifiers = [(column.precision, column.scale) for column in rows.description]
+            return sorted(connection.execute(declarations)), modifiers, repr(rows.fetchall()), repr(sums.fetchall())
+
+    same(work)

@@ -30,7 +30,7 @@ def batch_encoder(source: Source, columns: Sequence[Column], environment: Enviro
 
 
 def _in_microseconds(value: Any, sql_type: SqlType) -> Any:
-    """ksqlDB's times have milliseconds, and those of a table in the standard dialect microseconds. All other types are the same."""
+    """ksqlDB's times have milliseconds, and those of a table in the standard dialect microseconds. All other values stay the same."""
     if value is None:
         return None
     if isinstance(sql_type, ArrayType):

@@ -12,6 +12,7 @@ from dataclasses import replace
 from typing import Final, final
 
 from odradek.sql.catalog.model import CREATE_PLAIN_TABLE, Source
+from odradek.sql.ddl.column_origins import HEADER_SIZE
 from odradek.sql.ddl.table_inputs import inputs_comment
 from odradek.sql.ddl.table_types import types_comment
 from odradek.sql.engine.session import EngineSession
@@ -20,13 +21,15 @@ from odradek.sql.postgres.commands import stored_name
 from odradek.sql.postgres.definitions import SessionDefinitions
 from odradek.sql.postgres.messages import DUPLICATE_TABLE, NOT_SUPPORTED, UNKNOWN_COLUMN, PostgresError
 from odradek.sql.postgres.result_records import batch_encoder
+from odradek.sql.postgres.result_values import DeclaredColumn
 from odradek.sql.postgres.transactions import Transactions
 from odradek.sql.results import Answer, Rows
 from odradek.sql.syntax.cursor import Cursor
 from odradek.sql.syntax.formatting import string_literal
 from odradek.sql.syntax.statements import CreateAsSelect, QueryStatement
 from odradek.sql.syntax.tokens import StatementText, Token, tokenize
-from odradek.sql.types.sql_types import backquoted, unfolded
+from odradek.sql.types.schema import Column
+from odradek.sql.types.sql_types import NUMERIC, ArrayType, DecimalType, SqlType, backquoted, unfolded
 
 _CONSTRAINT_WORDS: Final = ("DEFAULT", "UNIQUE", "CHECK", "REFERENCES", "FOREIGN")
 _NARROW_TYPE: Final = re.compile(
@@ -133,7 +136,7 @@ class PlainTables:
         comment = await session.permissions.thread.run(inputs_comment, statement.query, session.catalog, environment)
         comment += await session.permissions.thread.run(types_comment, statement.query, session.catalog, environment)
         async with session.interruptible(), await read(QueryStatement(statement.query)) as rows:
-            columns = ", ".join(f"{_quoted(column.standard_name)} {column.type}" for column in rows.columns)
+            columns = ", ".join(f"{_quoted(column.standard_name)} {_table_type(column)}" for column in rows.columns)
             warnings = await self._declare(statement.name, columns, has_key=False, comment=comment)
             source, earlier_count = await session.insert_target(statement.name), transaction.records
             encode = await session.permissions.thread.run(
@@ -233,6 +236,20 @@ def _columns(elements: Sequence[list[Token]]) -> tuple[str, bool]:
     if all(are_keys) or are_keys != sorted(are_keys, reverse=True):
         raise PostgresError(NOT_SUPPORTED, "the columns of a primary key must come first, and at least one other column must follow")
     return ", ".join(columns), any(are_keys)
+
+
+def _table_type(column: Column) -> SqlType:
+    """A decimal gets the type that the query declares. The engine's precision and scale would show, and would round later rows."""
+    item = column.type.item if isinstance(column.type, ArrayType) else column.type
+    if not (isinstance(item, DecimalType) and isinstance(column, DeclaredColumn)):
+        return column.type
+    precision, scale = divmod(column.declared.modifier - HEADER_SIZE, 1 << 16)
+    if column.declared.modifier < 0:
+        item = NUMERIC
+    elif scale == item.scale and scale <= precision:
+        # The engine has no type for PostgreSQL's other scales, such as a negative one.
+        item = DecimalType(precision, scale)
+    return ArrayType(item) if isinstance(column.type, ArrayType) else item
 
 
 def _topic_property(topic: str) -> str:
