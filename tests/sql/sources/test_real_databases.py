@@ -1,6 +1,7 @@
 """CREATE SOURCE with `odradek up`, on PostgreSQL and MariaDB. The databases themselves are the oracle."""
 
 import os
+import shlex
 import subprocess
 import sys
 from collections import Counter
@@ -296,6 +297,19 @@ def test_recreated_topic_is_an_error_until_it_is_filled_again(platform):
     httpx.put(f"{connector}/resume", trust_env=False).raise_for_status()
     eventually(lambda: outcome(sql, count), [(2,)])
     sql.execute("DROP SOURCE again")
+
+
+def test_follow_suggests_a_command_that_works_for_a_name_with_quotes(platform, capsys):
+    table = '"Sales $HOME"."Line Item\'s `1`"'
+    script = f"""CREATE SCHEMA "Sales $HOME"; CREATE TABLE {table} (note text PRIMARY KEY); INSERT INTO {table} VALUES ('found')"""
+    database, url = new_database(platform, "quoting", script)
+    database.close()
+    server = ["--server", platform.urls["sql"]]
+    assert main(["follow", url, *server]) == 0
+    command = capsys.readouterr().err.partition("try: odradek ")[2].splitlines()[0]
+    assert main([*shlex.split(command), *server]) == 0
+    assert "found" in capsys.readouterr().out
+    platform.sql.execute("DROP SOURCE quoting")
 
 
 def test_follow_reports_its_effects_first_and_applies_its_options(platform, capsys, monkeypatch):

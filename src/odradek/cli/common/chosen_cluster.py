@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import argparse
 import os
+import shlex
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Final
@@ -122,7 +123,7 @@ def missing_context(name: str, known: Collection[str], *, named_by: str | None =
     return CommandFailed(
         f"context {name} does not exist" + (f", set by {named_by}" if named_by else ""),
         why=there,
-        help_line=f"odradek context add {name} -b HOST:PORT",
+        help_line=f"odradek context add {shlex.quote(name)} -b HOST:PORT",
         code=ExitCode.WRONG_USAGE,
     )
 

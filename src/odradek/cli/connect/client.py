@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import os
+import shlex
 from getpass import getpass
 from typing import Any, Final, final
 from urllib.parse import urlsplit
@@ -64,7 +65,9 @@ def running_trace(client: ConnectClient, name: str) -> str:
     for one in (status["connector"], *status["tasks"]):
         trace = one.get("trace", "").partition("\n")[0]
         if one["state"] in ("FAILED", "PAUSED", "STOPPED"):
-            raise CommandFailed(f"{name} is in the state {one['state']}", why=trace or None, help_line=f"odradek connect status {name}")
+            raise CommandFailed(
+                f"{name} is in the state {one['state']}", why=trace or None, help_line=f"odradek connect status {shlex.quote(name)}"
+            )
     return trace
 
 

@@ -6,6 +6,7 @@ For the connector of a CREATE SINK, it does what `odradek sink compare` and `odr
 from __future__ import annotations
 
 import argparse
+import shlex
 import sys
 import time
 from collections.abc import Sequence
@@ -62,7 +63,7 @@ def run(options: argparse.Namespace) -> int:
 def _compare(client: ConnectClient, name: str, tables: Sequence[str]) -> list[Any]:
     if compared := [one for one in _request(client, name, "compare", tables) if one["comparison"]]:
         return compared
-    raise CommandFailed(f"{name} captures no table whose topic you may see", help_line=f"odradek connect describe {name}")
+    raise CommandFailed(f"{name} captures no table whose topic you may see", help_line=f"odradek connect describe {shlex.quote(name)}")
 
 
 def _request(client: ConnectClient, name: str, action: str, tables: Sequence[str]) -> Any:
@@ -111,5 +112,5 @@ def _failure(name: str, table: Any) -> CommandFailed | None:
         return CommandFailed(f"{table['table']} cannot be compared with its topic", why=problem)
     if not _count(table):
         return None
-    remedy = None if table["problem"] else f"odradek connect compare {name} --repair"
+    remedy = None if table["problem"] else f"odradek connect compare {shlex.quote(name)} --repair"
     return CommandFailed(f"the topic {table['topic']} differs from {table['table']}", why=table["problem"], help_line=remedy)

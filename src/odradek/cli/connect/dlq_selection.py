@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import shlex
 from typing import Any, Final
 
 from odradek.cli.common.cluster_command import add_change_arguments
@@ -44,7 +45,7 @@ def chosen_letters(options: argparse.Namespace, client: ConnectClient) -> list[L
     missing = [one for one in (*options.letters, *options.kind) if one not in known]
     if missing:
         raise CommandFailed(
-            f"{options.connector} has no DLQ record {missing[0]}", help_line=f"odradek connect dlq show {options.connector}"
+            f"{options.connector} has no DLQ record {missing[0]}", help_line=f"odradek connect dlq show {shlex.quote(options.connector)}"
         )
     return [one for one in waiting if options.all or one["id"] in options.letters or one["kind"] in options.kind]
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import shlex
 from typing import Any
 
 from odradek.base.units import bytes_text
@@ -37,7 +38,7 @@ def run(options: argparse.Namespace) -> int:
     failed = [one for _, one in parts if one["state"] == "FAILED"]
     if failed:
         what = f"{len(failed)} of {len(parts)} parts of {options.connector} {'have' if len(failed) > 1 else 'has'} failed"
-        report.failures.append(CommandFailed(what, help_line=f"odradek connect restart {options.connector} --failed"))
+        report.failures.append(CommandFailed(what, help_line=f"odradek connect restart {shlex.quote(options.connector)} --failed"))
     return report.show()
 
 

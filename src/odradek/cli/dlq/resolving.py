@@ -6,6 +6,7 @@ The second pass stores its progress every few seconds, and when it ends for any 
 from __future__ import annotations
 
 import argparse
+import shlex
 import signal
 import threading
 import time
@@ -75,7 +76,9 @@ async def count_selected(scan: TopicScan, selection: Selection) -> Selected | No
     name = scan.topic.name
     if missing_ids:
         why = "it may already have been retried or discarded"
-        raise CommandFailed(f"{name} has no such open record {min(missing_ids)}", why=why, help_line=f"odradek dlq show {name}")
+        raise CommandFailed(
+            f"{name} has no such open record {min(missing_ids)}", why=why, help_line=f"odradek dlq show {shlex.quote(name)}"
+        )
     if len(by_owner) > 1:
         owners = printable(", ".join(map(str, sorted(by_owner))))
         raise CommandFailed(f"the records have several owners: {owners}", help_line="select one with --owner", code=ExitCode.WRONG_USAGE)

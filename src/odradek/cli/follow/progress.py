@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
@@ -49,10 +50,22 @@ def source_report(source: Mapping[str, Any], warnings: Sequence[str], output: st
             report.failures.append(CommandFailed(f"{table['upstream']} cannot be read", why=table["problem"] or ""))
         else:
             report.done_count += 1
-    ready = [row["table"] for row in rows if row["state"] == "READY"]
+    ready = [table["name"] for table in source["tables"] if table["state"] == "READY"]
     if ready:
-        report.notes.append(f"try: odradek sql --dialect standard -e 'SELECT * FROM {ready[0]} LIMIT 10'")
+        report.notes.append(f"try: {_query_command(ready[0])}")
     return report
+
+
+def describe_command(source: str) -> str:
+    from odradek.sql.syntax.sql_names import sql_name
+
+    return shlex.join(["odradek", "sql", "-e", f"DESCRIBE SOURCE {sql_name(source.upper())}"])
+
+
+def _query_command(table: str) -> str:
+    from odradek.sql.syntax.sql_names import sql_relation
+
+    return shlex.join(["odradek", "sql", "--dialect", "standard", "-e", f"SELECT * FROM {sql_relation(table)} LIMIT 10"])
 
 
 def _sql_name(name: str) -> str:

@@ -16,7 +16,7 @@ from odradek.changes.source_config import SourceScope
 from odradek.cli.common.chosen_cluster import add_context_argument
 from odradek.cli.common.context_services import ContextServices
 from odradek.cli.common.password_input import add_password_arguments, given_password
-from odradek.cli.follow.progress import is_settled, progress_text, source_report
+from odradek.cli.follow.progress import describe_command, is_settled, progress_text, source_report
 from odradek.cli.follow.psql_defaults import completed_url
 from odradek.cli.output.report import add_output_argument
 from odradek.cli.output.status_line import status_line
@@ -177,7 +177,7 @@ def _create(connection: Connection, statement: str, name: str, *, waits: bool) -
             source = _describe(connection, name)
     except KeyboardInterrupt:
         status.clear()
-        print(f"note: the server continues; `odradek sql -e 'DESCRIBE SOURCE {name}'` shows its progress", file=sys.stderr)
+        print(f"note: the server continues; `{describe_command(name)}` shows its progress", file=sys.stderr)
         raise
     finally:
         status.clear()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections import Counter
 from pathlib import Path
 from typing import Final
@@ -38,5 +39,5 @@ def _no_segments(directory: Path, files: list[Path]) -> CommandFailed:
     further = len(partitions) - _PARTITIONS_NAMED_MAX
     return CommandFailed(
         f"{directory} contains no segments, but its subdirectories do: {named}{f' and {further} more' if further > 0 else ''}",
-        help_line=f"odradek log dump {partitions[0]}",
+        help_line=f"odradek log dump {shlex.quote(str(partitions[0]))}",
     )

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import argparse
 import asyncio
+import shlex
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
@@ -187,6 +188,6 @@ def _obstacle(planned: GroupMove, target: str) -> CommandFailed | None:
         return CommandFailed(
             f"the group {planned.group} has read further in {', '.join(planned.missing)} than {target} reaches",
             why="the topic was truncated, deleted or recreated since it was copied",
-            help_line=f"set its offsets with odradek group reset-offsets {planned.group}",
+            help_line=f"set its offsets with odradek group reset-offsets {shlex.quote(planned.group)}",
         )
     return None

@@ -10,6 +10,7 @@ leader could be elected or, in a static quorum, the empty nodes would outvote th
 from __future__ import annotations
 
 import random
+import shlex
 from collections.abc import Collection, Mapping
 from pathlib import Path
 from typing import Final
@@ -85,8 +86,8 @@ def refuse_cluster(directory: Path) -> None:
         size = found.nodes_count
         raise CommandFailed(
             f"{directory} has the data of a cluster of {size} nodes",
-            help_line=f"restart it with `odradek up --nodes {size} --data {directory}`, or start a single node in another directory "
-            "with --data",
+            help_line=f"restart it with `odradek up --nodes {size} --data {shlex.quote(str(directory))}`, "
+            "or start a single node in another directory with --data",
         )
 
 
@@ -104,7 +105,7 @@ def refuse_other_data(folder: Path, node_count: int) -> None:
     if (folder / META_PROPERTIES).exists():
         raise CommandFailed(
             f"{folder} has the data of a single node",
-            help_line=f"restart it with `odradek up --data {folder}`, which other nodes can join (--join), or {beside}",
+            help_line=f"restart it with `odradek up --data {shlex.quote(str(folder))}`, which other nodes can join (--join), or {beside}",
         )
     try:
         names = {path.name for path in folder.iterdir()} - HARMLESS_NAMES - {_UNFINISHED}
@@ -119,7 +120,7 @@ def refuse_other_data(folder: Path, node_count: int) -> None:
 def _refuse_other_size(folder: Path, found: ClusterDescription, node_count: int, beside: str) -> None:
     size = found.nodes_count
     what = f"{folder} has the data of a cluster of {size} nodes, not of {node_count}"
-    go_on = f"`odradek up --nodes {size} --data {folder}`"
+    go_on = f"`odradek up --nodes {size} --data {shlex.quote(str(folder))}`"
     if node_count != size and found.controllers is None and not found.has_joined:
         raise CommandFailed(what, why="an earlier version created it with static voters", help_line=f"restart it with {go_on}, or {beside}")
     left = [node_directory(node_id) for node_id in range(node_count + 1, size + 1) if (folder / node_directory(node_id)).exists()]

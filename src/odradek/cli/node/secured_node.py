@@ -6,6 +6,7 @@ was secured once never falls back to plaintext while its `security_folder` exist
 
 from __future__ import annotations
 
+import shlex
 import socket
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -136,7 +137,7 @@ def how_clients_connect(folder: SecurityFolder, address: str) -> str:
     """The connection hint that `up` prints after the ready line."""
     return (
         f"Clients authenticate with {folder.properties}, for example: odradek context add secured -b {address} --config "
-        f"{folder.properties} --use"
+        f"{shlex.quote(str(folder.properties))} --use"
     )
 
 

@@ -7,6 +7,7 @@ from __future__ import annotations
 import argparse
 import json
 import re
+import shlex
 import sys
 from dataclasses import asdict
 from pathlib import Path
@@ -53,6 +54,6 @@ def run(options: argparse.Namespace) -> int:
         return Report([f"{options.subject} would accept {options.file} (level {level})"]).show()
     failure = CommandFailed(
         f"{options.subject} would reject {options.file} (level {level})",
-        help_line=f"`odradek schema diff {options.file} --subject {options.subject}` shows what has changed",
+        help_line=f"`odradek schema diff {shlex.quote(str(options.file))} --subject {shlex.quote(options.subject)}` shows what has changed",
     )
     return Report([str(one) for one in reasons], [failure]).show()

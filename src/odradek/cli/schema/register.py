@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import json
+import shlex
 from pathlib import Path
 
 from odradek.cli.common.chosen_registry import add_registry_arguments, chosen_registry
@@ -36,7 +37,8 @@ def run(options: argparse.Namespace) -> int:
             version = found.version or registry.lookup(subject, schema, is_normalized=options.normalize).version
         except RegistryRefused as error:
             raise CommandFailed(
-                str(error), help_line=f"`odradek schema check {options.file} --subject {subject}` lists every reason"
+                str(error),
+                help_line=f"`odradek schema check {shlex.quote(str(options.file))} --subject {shlex.quote(subject)}` lists every reason",
             ) from error
     is_new = version not in before
     if options.output == JSON:

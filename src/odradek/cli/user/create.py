@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import shlex
 
 from odradek.cli.common.cluster_command import Report, add_cluster_arguments, perform
 from odradek.cli.common.password_input import add_password_arguments, given_password
@@ -26,7 +27,7 @@ def run(options: argparse.Namespace) -> int:
 
     async def effect(admin: AdminClient) -> Report:
         if name in await admin.users.list([name]):
-            help_line = f"`odradek user password {name}` changes the password"
+            help_line = f"`odradek user password {shlex.quote(name)}` changes the password"
             return Report(failures=[CommandFailed(f"user {name} already exists", help_line=help_line)])
         if not options.dry_run:
             await admin.users.set_password(name, given_password(options, name), mechanism=mechanisms)

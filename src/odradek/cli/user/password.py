@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import shlex
 from pathlib import Path
 
 from odradek.cli.common.cluster_command import Report, add_change_arguments, add_cluster_arguments, change, is_wanted, not_wanted
@@ -32,7 +33,7 @@ def run(options: argparse.Namespace) -> int:
     async def effect(admin: AdminClient) -> Report:
         present = (await admin.users.list([name])).get(name)
         if present is None:
-            help_line = f"`odradek user create {name}` creates the user"
+            help_line = f"`odradek user create {shlex.quote(name)}` creates the user"
             if name == USER:
                 help_line = f"for the {USER} of `odradek up --secure`, run this on each node with --data DIR"
             return Report(failures=[CommandFailed(f"user {name} has no SCRAM credentials", help_line=help_line)])

@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import asyncio
 import secrets
+import shlex
 import sys
 from collections.abc import Mapping, Sequence
 from itertools import product
@@ -126,5 +127,6 @@ async def _delete_credentials(admin: AdminClient, name: str) -> None:
 async def _notes(admin: AdminClient, name: str, *, is_scram: bool) -> list[str]:
     notes = [] if is_scram else [f"note: {name} is not a SCRAM user; also remove it from the identity provider or the JAAS entry"]
     if await _acls(admin, AclFilter(principal=EVERYBODY, permission=Permission.ALLOW)):
-        notes.append(f"note: the ACLs for all users still apply to open connections; `odradek acl create --deny --user {name}` ends that")
+        deny = f"odradek acl create --deny --user {shlex.quote(name)}"
+        notes.append(f"note: the ACLs for all users still apply to open connections; `{deny}` ends that")
     return notes

@@ -5,6 +5,7 @@ The task can run on any worker, so requests and results pass through the offset 
 
 from __future__ import annotations
 
+import shlex
 from contextlib import suppress
 from functools import partial
 from typing import Any, Final, final
@@ -131,7 +132,7 @@ class CopyRoutes:
         statuses = self._connectors.store.state.statuses.tasks_of(name).values()
         if not any(status.state is State.FAILED for status in statuses):
             return ""
-        return f"Its task has failed. Run `odradek connect status {name}`."
+        return f"Its task has failed. Run `odradek connect status {shlex.quote(name)}`."
 
     async def start(self, kind: str, request: Request) -> object:
         """A request replaces the previous one."""

@@ -12,6 +12,7 @@ from odradek.sql.catalog.catalog import Catalog, Index
 from odradek.sql.catalog.model import Source
 from odradek.sql.ddl.command import Command, command_id
 from odradek.sql.errors import LimitExceeded, NeedsOtherStatement, SqlError, nearest
+from odradek.sql.syntax.sql_names import sql_relation
 from odradek.sql.syntax.statements import CreateIndex, DropIndex
 from odradek.sql.views.indexes import is_indexable
 
@@ -37,7 +38,7 @@ def create_index(statement: CreateIndex, catalog: Catalog) -> Command:
         return Command(catalog, identifier, message, message)
     if index.is_unique and not {one.name for one in view.schema.keys} <= set(columns):
         message = f"A {noun} cannot reject rows, so a unique index must include the key of {view.name}."
-        raise SqlError(message, statement.position, f"Omit UNIQUE. DESCRIBE {view.name} shows the key, if it has one.")
+        raise SqlError(message, statement.position, f"Omit UNIQUE. DESCRIBE {sql_relation(view.name)} shows the key, if it has one.")
     if len(catalog.indexes_of(view.name)) >= INDEXES_PER_VIEW_MAX:
         raise LimitExceeded(f"A {noun} can have at most {INDEXES_PER_VIEW_MAX} indexes.", hint="SHOW INDEXES lists them.")
     indexes = {**catalog.indexes, index.name: index}

@@ -18,6 +18,7 @@ from odradek.sql.expressions.coercion import common_type
 from odradek.sql.formats.spec import PRECISIONS, FormatSpec
 from odradek.sql.planner.environment import Environment, TopicHistory
 from odradek.sql.planner.properties import WithClause
+from odradek.sql.syntax.formatting import quoted_if_needed
 from odradek.sql.syntax.statements import DropSource
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import BIGINT, INTEGER, is_number
@@ -166,8 +167,8 @@ def check_rebuildable(statement: DropSource, before: Catalog, command: Command, 
                 raise SqlError(
                     f"Dropping {statement.name} would lose results of the materialized view {view}: the topic {topic} {loss}. "
                     "A new view would count only the records that retention has not deleted.",
-                    hint=f"To accept that, run DROP MATERIALIZED VIEW {view} first. To keep the view in dbt, make the models that it "
-                    "reads ephemeral, and run it without --full-refresh.",
+                    hint=f"To accept that, run DROP MATERIALIZED VIEW {quoted_if_needed(view)} first. "
+                    "To keep the view in dbt, make the models that it reads ephemeral, and run it without --full-refresh.",
                 )
 
 

@@ -17,6 +17,7 @@ from odradek.sql.errors import SqlError
 from odradek.sql.faults import ALLOW_SHRINK_SETTING, INCOMPLETE
 from odradek.sql.planner.environment import Environment, Facts, TopicHistory, is_true
 from odradek.sql.syntax.queries import Query
+from odradek.sql.syntax.sql_names import sql_name
 from odradek.sql.syntax.statements import RenameView
 from odradek.sql.types.sql_types import unfolded
 
@@ -57,7 +58,7 @@ def check_table_swap(statement: RenameView, catalog: Catalog, environment: Envir
             error = SqlError(
                 f"Rebuilding the table {name} could lose results: the topic {topic} {loss}. It would count only the remaining records.",
                 hint="To keep totals beyond retention, make the model a materialized_view. "
-                f"To accept the loss once, run DROP TABLE {name}. To always accept it, give the model "
+                f"To accept the loss once, run DROP TABLE {sql_name(statement.name)}. To always accept it, give the model "
                 f'pre_hook="SET LOCAL {ALLOW_SHRINK_SETTING} = true".',
             )
             error.sqlstate = INCOMPLETE

@@ -29,6 +29,7 @@ from odradek.sql.formats.spec import PRECISIONS
 from odradek.sql.planner.environment import FOLLOWS_INPUT_TYPES, VIEW_PLAN, Facts, TopicInfo
 from odradek.sql.planner.properties import VIEW_PROPERTIES, WithClause
 from odradek.sql.planner.queries import plan_source_table
+from odradek.sql.syntax.formatting import quoted_if_needed
 from odradek.sql.syntax.queries import Query
 from odradek.sql.syntax.statements import CreateView
 from odradek.sql.types.sql_types import backquoted
@@ -91,7 +92,8 @@ def _replace_view(statement: CreateView, text: str, catalog: Catalog, facts: Fac
     if not facts.is_replay:
         catalog.check_acyclic(name, query.parents)
         check_input(query, catalog, plan.histories)
-    message = f"Replacing materialized view {name}. REFRESH MATERIALIZED VIEW {name} waits for the switch; TERMINATE {query.id} cancels it."
+    refresh = f"REFRESH MATERIALIZED VIEW {quoted_if_needed(name)}"
+    message = f"Replacing materialized view {name}. {refresh} waits for the switch; TERMINATE {query.id} cancels it."
     start = replace(query, kind="REPLACEMENT")
     # The old query is hidden from a user who may only read the view.
     previous = {one for old in catalog.writers(name) for one in view_plan_of(old).statement.properties}

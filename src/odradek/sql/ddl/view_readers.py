@@ -15,6 +15,7 @@ from odradek.sql.ddl.view_query import ViewQueryPlan, view_plan_of
 from odradek.sql.ddl.view_sources import ViewSources
 from odradek.sql.errors import SqlError
 from odradek.sql.planner.environment import Environment, Facts
+from odradek.sql.syntax.formatting import quoted_if_needed
 from odradek.sql.syntax.queries import Query
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import units_per_ms
@@ -59,7 +60,7 @@ def _used_columns(view: Source, new: Source, catalog: Catalog) -> Iterator[tuple
 
 def _check_indexes(new: Source, catalog: Catalog) -> None:
     for index in catalog.indexes_of(new.name):
-        hint = f"Run DROP INDEX {index.name} first."
+        hint = f"Run DROP INDEX {quoted_if_needed(index.name)} first."
         for column in filter(None, map(new.schema.column, index.columns)):
             if not is_indexable(column.type):
                 raise SqlError(f"The index {index.name} cannot have the column {column.name} of type {column.type}.", hint=hint)

@@ -8,6 +8,7 @@ from odradek.sql.catalog.plan import Read
 from odradek.sql.errors import SqlError
 from odradek.sql.planner.flow import Assembly, StreamFlow
 from odradek.sql.planner.serdes import StateSerde
+from odradek.sql.syntax.formatting import quoted_if_needed
 from odradek.streams import Stream
 from odradek.streams.dsl.graph import RepartitionStep
 from odradek.streams.records import RawRecord
@@ -37,7 +38,8 @@ def realigned(assembly: Assembly, step: Read, flow: StreamFlow, realignment: Rea
         if count > 1 and not any(place(key, one) == record.partition for one in range(realignment.source_partitions, count - 1, -1)):
             raise SqlError(
                 f"The partitioner {realignment.partitioner} does not put the key {key[:100]!r} into partition {record.partition}, so its "
-                f"state cannot be found. Declare the producers' PARTITIONER with CREATE OR REPLACE {step.source.kind} {step.source.name}."
+                "state cannot be found. Declare the producers' PARTITIONER with "
+                f"CREATE OR REPLACE {step.source.kind} {quoted_if_needed(step.source.name)}."
             )
         chosen = place(key, count)
 

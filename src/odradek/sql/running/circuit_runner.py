@@ -16,6 +16,7 @@ from odradek.sql.running.view_progress import BEHIND_S
 from odradek.sql.running.view_usage import ViewUsage, directory_bytes
 from odradek.sql.server.services import Services
 from odradek.sql.server.state import Deployment
+from odradek.sql.syntax.formatting import quoted_if_needed
 from odradek.sql.views.problems import faults_of
 
 _RECOVERY_POLL_S: Final = 0.1
@@ -148,7 +149,7 @@ class CircuitRunner(Runner):
         view, found = self.view, [*self.view.problems, *self._retyped_inputs()]
         if self._is_paused() or self.denial is not None:
             return found
-        advice = f"REFRESH MATERIALIZED VIEW {view.name} waits until it has caught up."
+        advice = f"REFRESH MATERIALIZED VIEW {quoted_if_needed(view.name)} waits until it has caught up."
         if view.is_backfilling:
             return [f"the view is still backfilling, so it may not show the latest commit. {advice}", *found]
         obstacle = None if self.member.is_stopped else self.member.lasting_obstacle()

@@ -24,6 +24,7 @@ from odradek.sql.server.services import Services
 from odradek.sql.server.settings import SqlSettings
 from odradek.sql.server.state import REPLAN_RECORD_VERSION, Deployment, State, replanned_statement
 from odradek.sql.server.writer import TRIAL_NUMBERS, Change, Writer, plan_change
+from odradek.sql.syntax.formatting import quoted_if_needed
 
 if TYPE_CHECKING:
     from odradek.sql.running.persistent import PersistentQueries
@@ -207,8 +208,8 @@ class Replanner:
     def remedy(self, view: str) -> str:
         """For the error of a view whose plan is wrong."""
         if self.is_following(view):
-            return f"It is being planned again, and REFRESH MATERIALIZED VIEW {view} waits for that."
-        by_hand = f"Run CREATE OR REPLACE MATERIALIZED VIEW {view}."
+            return f"It is being planned again, and REFRESH MATERIALIZED VIEW {quoted_if_needed(view)} waits for that."
+        by_hand = f"Run CREATE OR REPLACE MATERIALIZED VIEW {quoted_if_needed(view)}."
         if (reason := self.failure(view)) is not None:
             return f"It cannot be planned again: {reason}. {by_hand}"
         return "It is planned again when it runs, and when the views that it reads have been." if view in self.due else by_hand

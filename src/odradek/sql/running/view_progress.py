@@ -15,6 +15,7 @@ from odradek.sql.ddl.view_query import ViewQueryPlan
 from odradek.sql.faults import INCOMPLETE, Finding
 from odradek.sql.running.view_delay import ViewDelay
 from odradek.sql.server.cluster import Cluster
+from odradek.sql.syntax.formatting import quoted_if_needed
 from odradek.sql.views.exchange import TOPIC
 from odradek.sql.views.problems import (
     FAILED,
@@ -246,7 +247,7 @@ class ViewProgress:
         problems = [*self.problems, *map(_REPLACED.format, self._replaced)]
         if is_paused:
             return problems
-        advice = f"REFRESH MATERIALIZED VIEW {self.name} waits until it has caught up."
+        advice = f"REFRESH MATERIALIZED VIEW {quoted_if_needed(self.name)} waits until it has caught up."
         if self._complete_s is None:
             effect = "it may not show the latest commit" if self._plan.view.transactions else "its rows are incomplete"
             return [f"the view is still backfilling{detail}, so {effect}. {advice}", *problems]
