@@ -15,7 +15,7 @@ from odradek.sql.errors import NeedsOtherStatement, NotFound, Position, SqlError
 from odradek.sql.syntax.formatting import format_query
 from odradek.sql.syntax.queries import Query
 from odradek.sql.types.schema import Column
-from odradek.sql.types.sql_types import SqlType
+from odradek.sql.types.sql_types import SqlType, unfolded
 
 
 @dataclass(frozen=True)
@@ -144,8 +144,24 @@ class Catalog:
         """Find a database source's table, also by its name in another case."""
         found = self.sources.get(name)
         if found is None and "." in name:
-            found = next((self.sources[other] for other in self.sources if other.upper() == name.upper()), None)
+            return self._table_in_another_case(name)
         return found if found is not None and found.upstream else None
+
+    def _table_in_another_case(self, name: str) -> Source | None:
+        """None if several tables match. A part of the name that matches a schema or a table exactly never matches another one."""
+        schema, _, table = name.partition(".")
+        similar = self.tables_in_any_case(name)
+        for database in self.databases.values():
+            if table in database.tables_by_schema.get(unfolded(schema), ()):
+                # The database has this very table, but it could not be declared.
+                return None
+            if schema in database.stored_schemas:
+                similar = [other for other in similar if other.name.startswith(f"{schema}.")]
+        return similar[0] if len(similar) == 1 else None
+
+    def tables_in_any_case(self, name: str) -> list[Source]:
+        folded = name.upper()
+        return [source for source in self.sources.values() if source.upstream and source.name.upper() == folded]
 
     def dependents(self, name: str) -> list[str]:
         """Return the sources that were derived from a source."""

@@ -147,8 +147,27 @@ class DatabaseSource:
             return self.name.lower()
         return self.qualifiers.get(schema) or f"{self.name.lower()}_{schema.replace('.', '_')}"
 
+    def stored_schema(self, schema: str) -> str:
+        return stored_name(self.qualifier(schema))
+
+    @cached_property
+    def stored_schemas(self) -> set[str]:
+        return {self.stored_schema(schema) for schema in self.schemas}
+
     def table_name(self, schema: str, table: str) -> str:
-        return f"{stored_name(self.qualifier(schema))}.{stored_name(table)}"
+        return f"{self.stored_schema(schema)}.{stored_name(table)}"
+
+    @cached_property
+    def case_twins(self) -> Mapping[str, list[TableDefinition]]:
+        """By collection, the other tables of its schema whose names differ from its name only in case."""
+        groups: dict[tuple[str, str], list[TableDefinition]] = {}
+        for table in self.tables.values():
+            groups.setdefault((table.schema, table.table.upper()), []).append(table)
+        twins = {}
+        for group in groups.values():
+            for table in group:
+                twins[table.collection] = [other for other in group if other is not table]
+        return twins
 
     def may_have_table(self, name: str) -> bool:
         return "." in name and name.upper().startswith((f"{self.name}.", f"{self.name}_"))
@@ -159,9 +178,9 @@ class DatabaseSource:
         return {unfolded(self.name): set()} | self.by_schema((table.schema, table.table) for table in self.tables.values())
 
     def by_schema(self, relations: Iterable[tuple[str, str]]) -> dict[str, set[str]]:
-        """Group the upper-case names of the database's relations by the SQL name of their schema."""
+        """Group the stored names of the database's relations by the SQL name of their schema."""
         found: dict[str, set[str]] = {}
         for schema, name in relations:
             qualifier, _, stored = self.table_name(schema, name).partition(".")
-            found.setdefault(unfolded(qualifier), set()).add(stored.upper())
+            found.setdefault(unfolded(qualifier), set()).add(stored)
         return found

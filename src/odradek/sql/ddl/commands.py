@@ -10,6 +10,7 @@ from typing import Any, Final
 from odradek.sql.analysis.names import located
 from odradek.sql.catalog.catalog import Catalog, PersistentQuery
 from odradek.sql.catalog.model import Source
+from odradek.sql.catalog.name_cases import check_cases
 from odradek.sql.catalog.plan import Aggregate, Join, QueryPlan, first_source
 from odradek.sql.ddl.change_notices import change_notices, known_types, with_source_types
 from odradek.sql.ddl.command import Command, command_id, id_part
@@ -65,6 +66,8 @@ def plan_command(
 ) -> Command:
     """Plan one of `COMMAND_STATEMENTS`. `number` ends the id of a new query. `facts` are those of the same statement's first planning."""
     known = Facts(env, facts)
+    if facts is None:
+        check_cases(statement, catalog, catalog)
     if facts is None and isinstance(statement, CreateView | CreateAsSelect):
         catalog.check_attached(statement.name)
     if facts is None and (message := repeated(statement, catalog, Dialect.of(env.settings))):

@@ -59,4 +59,5 @@ def stored_sink(statement: CreateSink) -> CreateSink:
         options["CONNECTOR_PREFIX"] = prefix
     if clause.choice("TAKE_OVER", ("TRUE", "FALSE")) == "TRUE":
         options["TAKE_OVER"] = "true"
-    return replace(statement, url=target.shown, properties={name: Literal(text, STRING) for name, text in options.items()}, text="")
+    properties = {name: Literal(text, STRING) for name, text in options.items()}
+    return replace(statement, relation=replace(statement.relation, written=""), url=target.shown, properties=properties, text="")

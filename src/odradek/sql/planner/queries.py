@@ -128,7 +128,7 @@ class _QueryPlanner:
         alias = relation.alias or relation.name
         if relation.name in ctes:
             return self._subquery(relation.name, alias, ctes[relation.name], is_joined)
-        name = relation.full_name if relation.full_name in self._catalog.sources else relation.name
+        name = self._declared_name(relation)
         source, prefix = self._catalog.source(name, relation.position), f"{alias}_" if is_joined else ""
         if source.is_view_or_captured:
             raise SqlError(f"ksqlDB's streaming queries cannot read the {source.noun} {source.name}.", relation.position)
@@ -137,6 +137,13 @@ class _QueryPlanner:
         return Input(
             source.name, alias, prefix, Read(step_id, _source_shape(source, prefix), source, prefix), star_names(_source_shape(source, ""))
         )
+
+    def _declared_name(self, relation: SourceRef) -> str:
+        """A schema is ignored, unless it is that of a database source. A stored statement keeps the meaning that it had."""
+        if relation.full_name in self._catalog.sources:
+            return relation.full_name
+        is_in_source = any(relation.schema in database.stored_schemas for database in self._catalog.databases.values())
+        return relation.full_name if is_in_source and not self._facts.is_replay else relation.name
 
     def _subquery(self, name: str, alias: str, cte: _Cte, is_joined: bool) -> Input:
         self._subqueries += 1

@@ -128,8 +128,19 @@ class CatalogFunctions:
             self._computed[name] = BOOLEAN, (lambda *_: None) if only_describes else partial(checks.call, name)
 
     def _class_oid(self, text: str) -> int | None:
-        name, oids = text.replace('"', "").removeprefix("pg_catalog."), self._objects.class_oids
-        return int(text) if text.isdigit() else oids.get(name) or oids.get(name.removeprefix("public."))
+        """PostgreSQL folds the parts without quotes. If no relation has that name, they may also match as they are written."""
+        if text.isdigit():
+            return int(text)
+        parts = text.split('"')
+        as_written = "".join(parts)
+        # Every second part is in quotes.
+        parts[::2] = [part.lower() for part in parts[::2]]
+        oids = self._objects.class_oids
+        for spelling in ("".join(parts), as_written):
+            name = spelling.removeprefix("pg_catalog.")
+            if oid := oids.get(name) or oids.get(name.removeprefix("public.")):
+                return oid
+        return None
 
     def _class_name(self, text: str) -> str | None:
         oid = self._class_oid(text) or 0

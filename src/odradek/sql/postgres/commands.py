@@ -406,8 +406,19 @@ def _set(tokens: Sequence[Token]) -> SetSetting:
     if not name or not (is_reset or value_tokens):
         raise PostgresError(SYNTAX_ERROR, "expected SET name = value")
     is_default = is_reset or [token.key for token in value_tokens] in (["DEFAULT"], ["LOCAL"])
-    value = None if is_default else "".join(", " if token.key == "," else name_of(token) for token in value_tokens)
-    return SetSetting(_SETTING_BY_PHRASE.get(name, name), value, tokens[1].key == "LOCAL", tokens[0].key)
+    name = _SETTING_BY_PHRASE.get(name, name)
+    text_of = _path_element if name == "search_path" else name_of
+    value = None if is_default else "".join(", " if token.key == "," else text_of(token) for token in value_tokens)
+    return SetSetting(name, value, tokens[1].key == "LOCAL", tokens[0].key)
+
+
+def _path_element(token: Token) -> str:
+    """As in PostgreSQL, the setting has quotes around a schema with capitals. A string may also hold a whole path."""
+    name = name_of(token)
+    is_whole_path = "," in name or '"' in name
+    if is_whole_path or name == name.lower():
+        return name
+    return f'"{name}"'
 
 
 def _part(piece: StatementText, tokens: Sequence[Token], database: str) -> EngineCommand | CatalogQuery:

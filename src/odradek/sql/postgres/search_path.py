@@ -12,6 +12,7 @@ from functools import cached_property
 from itertools import pairwise
 from typing import Final, final
 
+from odradek.changes.database_url import POSTGRESQL
 from odradek.changes.source_types import split_database_collation
 from odradek.sql.binder.names import matching
 from odradek.sql.catalog.databases import DatabaseSource
@@ -19,12 +20,13 @@ from odradek.sql.catalog.references import map_references
 from odradek.sql.engine.session import EngineSession
 from odradek.sql.errors import Position
 from odradek.sql.postgres import messages
-from odradek.sql.postgres.commands import Occurrence, name_occurrences, stored_name
+from odradek.sql.postgres.commands import Occurrence, name_occurrences, name_of, stored_name
 from odradek.sql.postgres.home_source import HomeSource
 from odradek.sql.postgres.messages import PostgresError
 from odradek.sql.server.visibility import uses
-from odradek.sql.syntax import statements
+from odradek.sql.syntax import cursor, statements
 from odradek.sql.syntax.queries import SourceRef
+from odradek.sql.syntax.sql_names import sql_name
 from odradek.sql.syntax.tokens import StatementText, Token, scan
 from odradek.sql.types.sql_types import backquoted, unfolded
 
@@ -62,7 +64,7 @@ class SearchPath:
         self._home = None if home is None else home.database
         names = [name.strip(" \"'") for name in setting.split(",")]
         self.written_schemas = {name.lower() for name in names}
-        self._names = [(user if name == "$user" else name).lower() for name in names]
+        self._names = [user if name == "$user" else name for name in map(_path_name, setting.split(","))]
 
     @property
     def is_default(self) -> bool:
@@ -105,23 +107,45 @@ class SearchPath:
     def _home_schemas(self) -> set[str]:
         return set() if self.home is None else self.home.schemas
 
+    @cached_property
+    def _source_schemas(self) -> set[str]:
+        """It includes those that the user may not see, so that their names never mean another schema."""
+        databases = self._session.reads.state.catalog.databases.values()
+        followed = {unfolded(schema) for database in databases for schema in database.stored_schemas}
+        return followed | self._source_tables.keys()
+
     def _meanings(self, name: str) -> list[str]:
-        """The schemas that a lower-case name can mean."""
-        wanted = [name]
-        if self._home is not None:
-            schemas = [schema for schema in self._home_schemas if schema.lower().replace(".", "_") == name.replace(".", "_")]
-            own = [self._home.url.default_schema] if name == PUBLIC else sorted(schemas, key=lambda schema: (schema != name, schema))
-            wanted = [*(self._home.qualifier(schema).lower() for schema in own), name]
+        """The schemas that a name can mean, as PostgreSQL reads it. Another case matches only if no schema has the exact name."""
+        if name.lower() in _OWN_SCHEMAS and name not in self._home_schemas:
+            name = name.lower()
         found = []
-        for meaning in wanted:
-            found += [meaning] if meaning in _OWN_SCHEMAS else [schema for schema in self._source_tables if schema.lower() == meaning]
-        return found
+        if self._home is not None:
+            own = [self._home.url.default_schema] if name == PUBLIC else _closest(name, self._home_schemas)
+            found = [unfolded(self._home.stored_schema(schema)) for schema in own]
+        found += [name] if name in _OWN_SCHEMAS else _closest(name, self._source_schemas)
+        return [schema for schema in found if schema in _OWN_SCHEMAS or schema in self._source_tables]
+
+    def _has_table(self, schema: str, name: str, *, in_any_case: bool = False) -> bool:
+        """Whether a source's schema has a table or a view with this stored name."""
+        groups = self._source_tables.get(schema, ())
+        if in_any_case:
+            return any(matching(name, names) for names in groups)
+        return any(name in names for names in groups)
+
+    def _has_exact_match(self, name: str, searched: Sequence[str]) -> bool:
+        if any(self._has_table(schema, name) for schema in searched):
+            return True
+        if self._home is not None and self._home.url.kind != POSTGRESQL:
+            # MySQL's users write `Orders` without quotes, so an object `orders` of this server does not precede that table.
+            return False
+        return PUBLIC in searched and self._session.catalog.noun(name) is not None
 
     def _schema_of(self, name: str, searched: Sequence[str]) -> str:
+        in_any_case = not self._has_exact_match(name, searched)
         for schema in searched:
             if schema == PUBLIC and self._session.catalog.noun(name) is not None:
                 return schema
-            is_in_source = any(name.upper() in names for names in self._source_tables.get(schema, ()))
+            is_in_source = self._has_table(schema, name, in_any_case=in_any_case)
             if is_in_source and not (PUBLIC in searched and self._is_replaced_view(schema, name)):
                 return schema
         if not searched:
@@ -160,19 +184,20 @@ class SearchPath:
             return statement
         tokens = _tokens(piece)
         in_public = {token.position for token, occurrence in name_occurrences(tokens) if occurrence in qualified}
+        by_position: dict[Position | None, Token] = {token.position: token for token in tokens}
         new_schemas: dict[Position | None, str] = {}
 
         def qualify(reference: SourceRef) -> SourceRef:
-            if reference.schema:
-                searched = self._meanings(reference.schema.lower()) or [PUBLIC]
-            elif reference.schema == "" or reference.position in in_public:
+            if reference.schema is not None:
+                searched = self._meanings(_schema_label(reference, by_position.get(reference.position))) or [PUBLIC]
+            elif reference.position in in_public:
                 searched = self._meanings(PUBLIC)
             else:
                 searched = [PUBLIC] if reference.name in temporary else self._table_schemas
             schema = self._schema_of(reference.name, searched)
             if schema in _OWN_SCHEMAS:
                 return reference
-            stored_schema = new_schemas[reference.position] = schema.upper() if schema == schema.lower() else schema
+            stored_schema = new_schemas[reference.position] = cursor.stored_name(schema)
             self._check_source(stored_schema, reference.name)
             return replace(reference, schema=stored_schema)
 
@@ -203,8 +228,31 @@ class SearchPath:
                 message = f'"{unfolded(name)}" means {schema}.{unfolded(name)} in this session, and a source is read-only'
                 hint = "Change it in its database. For an object of this server, connect to the database standard and write public.NAME."
                 if tokens[0].key == "CREATE" and "INDEX" in (token.key for token in tokens[1:3]):
-                    hint = f"Create the index in its database. For an index only on this server, write ON {schema}.{unfolded(name)}."
+                    table = f"{sql_name(cursor.stored_name(schema))}.{sql_name(name)}"
+                    hint = f"Create the index in its database. For an index only on this server, write ON {table}."
                 raise PostgresError(messages.NOT_SUPPORTED, message, hint=hint)
+
+
+def _path_name(text: str) -> str:
+    """An element of the setting keeps its case only in quotes."""
+    name = text.strip(" \"'")
+    return name if '"' in text else name.lower()
+
+
+def _schema_label(reference: SourceRef, first: Token | None) -> str:
+    """The parser stores `"SALES"` like `sales`, and `"Public"` like `public`. The reference's first token tells them apart."""
+    label = unfolded(reference.schema or PUBLIC)
+    if first is not None and name_of(first).upper() == label.upper():
+        return name_of(first)
+    return label
+
+
+def _closest(name: str, schemas: Collection[str]) -> list[str]:
+    """The schema with this name, or else the only one that resembles it. A schema's SQL name has an underscore for each dot."""
+    if name in schemas:
+        return [name]
+    similar = [schema for schema in schemas if schema.lower().replace(".", "_") == name.lower().replace(".", "_")]
+    return similar if len(similar) == 1 else []
 
 
 def _tokens(piece: StatementText) -> list[Token]:

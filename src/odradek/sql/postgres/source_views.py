@@ -10,15 +10,20 @@ from dataclasses import replace
 from typing import TypeVar, final
 
 from odradek.changes.catalog import CatalogView
+from odradek.sql.catalog.model import Source
 from odradek.sql.catalog.references import EXPANSIONS_MAX, map_references
 from odradek.sql.engine.session import EngineSession
 from odradek.sql.errors import LimitExceeded, SqlError
+from odradek.sql.postgres.catalog_objects import quoted
 from odradek.sql.postgres.commands import with_plain_strings
 from odradek.sql.postgres.home_source import HomeSource
 from odradek.sql.postgres.messages import NOT_SUPPORTED
 from odradek.sql.syntax import statements
+from odradek.sql.syntax.cursor import stored_name
+from odradek.sql.syntax.formatting import string_literal
 from odradek.sql.syntax.parameters import nodes_of
 from odradek.sql.syntax.queries import Query, SourceRef, Subquery
+from odradek.sql.types.sql_types import unfolded
 
 T = TypeVar("T")
 
@@ -43,9 +48,17 @@ class SourceViews:
         if not candidates or reference.full_name in self._session.reads.state.catalog.sources:
             return None
         database = self._home.database
-        exact = (view for view in candidates if database.table_name(view.schema, view.name) == reference.full_name)
-        view = next(exact, candidates[0])
-        return view if self._home.sees(view) else None
+        # The search path has chosen the schema.
+        schema = reference.schema or ""
+        in_schema = [view for view in candidates if database.stored_schema(view.schema) == schema]
+        found = [view for view in in_schema if stored_name(view.name) == reference.name]
+        is_table = reference.name in database.tables_by_schema.get(unfolded(schema), ())
+        if not found and not is_table:
+            found = in_schema
+        if len(found) > 1 and any(map(self._home.sees, found)):
+            hint = "The database has views whose names differ only in case. Query it in its database."
+            raise SqlError(f"The name {reference.written or reference.name} is ambiguous.", reference.position, hint)
+        return next(filter(self._home.sees, found), None)
 
     def used_by(self, statement: statements.Statement) -> list[CatalogView]:
         references = (node for node in nodes_of(statement) if isinstance(node, SourceRef)) if self._home.views else ()
@@ -54,7 +67,8 @@ class SourceViews:
     def check_unused(self, statement: statements.Statement) -> None:
         """A stored query would keep a definition that the database can change."""
         for view in self.used_by(statement):
-            hint = f"Use its query instead: SELECT pg_get_viewdef('{view.collection}') shows it."
+            name = string_literal(f"{quoted(view.schema)}.{quoted(view.name)}")
+            hint = f"Use its query instead: SELECT pg_get_viewdef({name}) shows it."
             error = SqlError(f"Only SELECT can read {view.collection}, which is a view of the source's database.", hint=hint)
             error.sqlstate = NOT_SUPPORTED
             raise error
@@ -122,14 +136,18 @@ class _Expansion:
 
     def _in_source(self, reference: SourceRef, view: CatalogView) -> SourceRef:
         """A definition names every schema other than `public`."""
-        database, written = self._home.database, f"{reference.schema or 'public'}.{reference.name}".upper()
+        database, written = self._home.database, (reference.schema or "PUBLIC", reference.name)
         tables = [(table.schema, table.table) for collection in view.tables if (table := database.tables.get(collection))]
         views = [(other.schema, other.name) for other in self._home.published.views.values()]
-        for schema, name in (*tables, *views):
-            if f"{schema}.{name}".upper() != written:
-                continue
-            full_name = database.table_name(schema, name)
-            declared = self._session.reads.state.catalog.sources.get(full_name)
-            if declared is None or declared.database == database.name:
-                return replace(reference, schema=full_name.partition(".")[0])
+        found = {(schema, name) for schema, name in (*tables, *views) if (stored_name(schema), stored_name(name)) == written}
+        if len(found) > 1:
+            raise UnusableView(view, f"the names of several relations differ from {reference.written} only in case")
+        for schema, name in found:
+            declared = self._session.reads.state.catalog.sources.get(database.table_name(schema, name))
+            if declared is None or _follows(declared, database.name, f"{schema}.{name}"):
+                return replace(reference, schema=database.stored_schema(schema))
         raise UnusableView(view, f"the source does not follow {reference.written or reference.name}")
+
+
+def _follows(table: Source, database: str, collection: str) -> bool:
+    return table.upstream is not None and table.upstream.database == database and table.upstream.collection == collection

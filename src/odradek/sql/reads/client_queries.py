@@ -16,6 +16,7 @@ from odradek.sql.adhoc.conditions import Bounds
 from odradek.sql.binder.names import matching
 from odradek.sql.catalog.catalog import Catalog
 from odradek.sql.catalog.model import Source
+from odradek.sql.catalog.name_cases import check_cases
 from odradek.sql.catalog.plan import QueryPlan
 from odradek.sql.ddl.view_commands import suggesting_view
 from odradek.sql.dialect import Dialect
@@ -281,13 +282,15 @@ class ClientQueries:
         settings, permissions = statement.settings, statement.reads.permissions
         if not statement.is_light or permissions.draft is not None:
             return None
-        names = _source_names(statement.query, permissions.visible().catalog)
+        catalog = permissions.visible().catalog
+        names = _source_names(statement.query, catalog)
         if self.clearances.find(tuple(sorted(names)), settings, permissions) is None:
             return None
         try:
+            check_cases(statement.query, catalog, self._services.state.catalog)
             planned = self._planner(settings, permissions).plan(statement.query, statement.now_us)
         except SqlError:
-            # A source may have a column that is not declared yet.
+            # A source may have a table or a column that is not declared yet.
             return None
         statement.planned, statement.state = planned, self.state
         # A version has the session's writes by now. A view has them only after the waits of an ordinary read.

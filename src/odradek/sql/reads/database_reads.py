@@ -22,6 +22,7 @@ from odradek.sql.binder.names import matching
 from odradek.sql.catalog.catalog import PersistentQuery
 from odradek.sql.catalog.databases import DatabaseSource
 from odradek.sql.catalog.model import Source
+from odradek.sql.catalog.name_cases import check_cases
 from odradek.sql.ddl.schema_names import name_taken
 from odradek.sql.ddl.view_migrations import outdated_columns
 from odradek.sql.ddl.view_query import view_plan_of
@@ -179,6 +180,7 @@ class DatabaseReads:
                 break
             await asyncio.sleep(_POLL_S)
         self._check_declarable(names.written, permissions)
+        check_cases(names.query, permissions.visible().catalog, self._services.state.catalog)
         for name in () if is_settling else names.declared:
             await self._await_view(name, 0 if settings[ALLOW_INCOMPLETE] else deadline_s)
 
@@ -232,6 +234,9 @@ class DatabaseReads:
                 name = database.table_name(table.schema, table.table)
                 # Before release 0.6, another source's schema could take the names of this source.
                 is_displaced = problem == name_taken(name) and name in written and table.schema == database.url.default_schema
+                if name in catalog.sources and catalog.sources[name].database == database.name:
+                    # Its name differs only in case from that of a declared table, so `check_cases` decides.
+                    is_displaced = False
                 if (is_displaced or name.upper() in missing) and reads_all(permissions.caller, [table.topic]):
                     error = SqlError(f"The table {name} cannot be read: {problem}.")
                     error.sqlstate = INCOMPLETE

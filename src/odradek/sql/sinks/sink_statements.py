@@ -12,6 +12,7 @@ from dataclasses import replace
 from typing import Final, final
 
 from odradek.changes.copy_status import CopyPhase
+from odradek.sql.catalog.name_cases import check_cases
 from odradek.sql.catalog.sinks import Sink
 from odradek.sql.ddl.sink_commands import find_sink
 from odradek.sql.ddl.sink_options import is_check_only, stored_sink
@@ -84,6 +85,8 @@ class SinkStatements:
         services, name = self._services, statement.name
         before = services.state.catalog
         trial = await self._trial(self._change)
+        # The stored statement has lost the spelling of a name without quotes.
+        check_cases(statement.relation, self._change.permissions.visible().catalog, before)
         sink, is_new = trial.state.catalog.sinks[name], name not in before.sinks
         connector = self._connector(sink)
         current = None if is_new else await connector.config()

@@ -66,5 +66,7 @@ def _relation(cursor: Cursor) -> SourceRef:
         # An error would quote the name.
         raise SqlError("FROM needs a relation, but has a URL.", position, _FORM_HINT)
     if cursor.accept("."):
-        return SourceRef(cursor.name(), schema=first, position=position)
+        token = cursor.peek()
+        written = token.text if token.kind == "word" else token.unquoted
+        return SourceRef(cursor.name(), written=written, schema=first, position=position)
     return SourceRef(first, position=position)
