@@ -61,6 +61,15 @@ def test_json_keys_of_other_engines(broker, sql):
     assert rows(sql, "SELECT k FROM raw") == [('{"shop":"berlin"}',), ('{"shop":"oslo"}',)]
 
 
+@pytest.mark.parametrize("option", ["FORMAT", "VALUE_FORMAT"])
+def test_a_text_key_with_another_name_has_the_whole_json_key(broker, sql, option):
+    topic = f"whole_{option}"
+    produce(broker, topic, b'{"shop":"berlin"}', b'{"shop":"oslo"}')
+    created = sql.execute(f"CREATE TABLE whole (k text PRIMARY KEY, total int) WITH (KAFKA_TOPIC = '{topic}', {option} = 'JSON')")
+    assert "k has each whole key as its text" in " ".join(created.warnings)
+    assert rows(sql, "SELECT k FROM whole") == [('{"shop":"berlin"}',), ('{"shop":"oslo"}',)]
+
+
 def test_avro_keys_need_no_key_format(broker, registry, sql):
     def serialized(part, name, kind, value):
         schema = json.dumps({"type": "record", "name": part, "fields": [{"name": name, "type": kind}]})

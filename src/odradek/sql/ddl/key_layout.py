@@ -122,6 +122,14 @@ def _decided(
     if keys[0].type == BYTES and layout.format_name == "KAFKA" and not _has_field(found, keys[0]):
         # Any key is valid as bytes.
         return layout
+    has_json_records = found is not None and found.format_name == "JSON" and found.fields is not None
+    if reads_any_key and has_json_records and not layout.is_wrapped and not _has_field(found, keys[0]):
+        name = keys[0].standard_name
+        facts.recorded[_NOTICE_FACT] = (
+            f"The keys of {topic} are records without a field {name}, so {name} has each whole key as its text. "
+            "To read their fields, declare key columns with those names."
+        )
+        return layout
     # A stream may declare only some fields of its keys, because that merges no rows.
     has_fields = len(keys) > 1 or isinstance(keys[0].type, StructType)
     is_checked = is_scalar or layout.is_wrapped or (is_table and has_fields)
