@@ -212,6 +212,19 @@ def test_an_update_does_not_repeat_a_hidden_value_under_its_former_name(shop, se
 
 
 @only_postgres
+def test_a_delete_does_not_repeat_a_value_that_is_now_excluded(shop):
+    keyless(shop, "log")
+    shop.sql("INSERT INTO log VALUES (1, 'secret'), (2, 'secret')")
+    shop.start()
+    shop.settled()
+    shop.reconfigure(**{"column.exclude.list": "public.log.note"})
+    wait_until(lambda: len(events(shop, "log")) == 6)
+    later = events(shop, "log")[2:]
+    assert [event["op"] for event in later] == ["d", "d", "r", "r"]
+    assert "secret" not in repr(later)
+
+
+@only_postgres
 def test_an_update_does_not_repeat_a_value_that_is_now_masked(shop):
     create_orders(shop, has_full_identity=False)
     shop.start()

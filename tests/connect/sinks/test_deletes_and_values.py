@@ -86,6 +86,12 @@ def test_a_webhook_gets_the_key_of_a_tombstone():
     assert [json.loads(asked.body) for asked in server.asked] == [event("d", KEY), {"op": "d", "before": {"id": 2}, "after": None}]
 
 
+def test_a_webhook_gets_the_key_of_a_delete_without_a_former_row():
+    with ScriptedServer() as server:
+        written(HttpSink, {"http.url": server.url}, [record(0, '{"id":2}', event("d", None)), record(1, '{"id":2}', None)])
+    assert [json.loads(asked.body) for asked in server.asked] == [event("d", {"id": 2})]
+
+
 def test_a_file_keeps_the_encodings_on_request(tmp_path):
     written(FileSink, {"file": str(tmp_path / "rows"), "decode.debezium.types": "false"}, [ROW])
     assert json.loads((tmp_path / "rows").read_text())["day"] == 20_517

@@ -22,7 +22,7 @@ from odradek.connect.connectors.http_login import ClientToken, TokenRequest
 from odradek.connect.connectors.http_server import BUSY, HttpServer, Patience, Response, shown_url, tls_of, tls_problems, tls_stores
 from odradek.connect.connectors.tls import TlsSettings
 from odradek.connect.converters.json_text import json_bytes, with_quoted_floats
-from odradek.connect.data.deletes import DELETE_REMEDY, RecentDeletes, report_skipped_delete
+from odradek.connect.data.deletes import DELETE_REMEDY, RecentDeletes, is_delete_event, report_skipped_delete
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.plugin.compatibility import Unsupported
@@ -149,7 +149,7 @@ class HttpSink(SinkConnector[HttpSinkSettings]):
         for record in records:
             try:
                 is_repeat = self._deletes.is_repeat(record)
-                value = self._for_tombstone(record, is_repeat=is_repeat) if record.value is None else self._rows.value(record)
+                value = self._for_tombstone(record, is_repeat=is_repeat) if record.value is None else self._for_value(record)
                 if value is not None:
                     present.append((record, body_of(value)))
             except DataError as error:
@@ -161,6 +161,13 @@ class HttpSink(SinkConnector[HttpSinkSettings]):
                 raise ConnectError(str(rejection))  # every record would fail in the same way
             for position in positions:
                 await self.context.report(present[position][0], rejection)
+
+    def _for_value(self, record: ConnectRecord) -> object:
+        """A request has no record key, so a delete event without a former row gets the key as that row."""
+        value = self._rows.value(record)
+        if isinstance(value, dict) and is_delete_event(value) and value.get("before", ()) is None and record.key is not None:
+            return value | {"before": self._rows.decoded(*parsed_key(record))}
+        return value
 
     def _for_tombstone(self, record: ConnectRecord, *, is_repeat: bool) -> dict[str, object] | None:
         behavior = self.settings.behavior_on_null_values.lower()

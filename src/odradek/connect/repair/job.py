@@ -22,6 +22,7 @@ import sys
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager, closing
+from functools import partial
 from typing import Any, Final, NamedTuple
 
 from odradek.base.identifiers import TopicPartition
@@ -386,7 +387,8 @@ class TableJob:
         # The stream may have written one of the keys again.
         await self._scan_topic(index, tail, await self._flushed_ends())
         extra = index.offsets(EXTRA, records[0].partition, records[0].offset, records[-1].offset)
-        deletes = [rows for one in records if one.offset in extra and (rows := self._events.deletes(one, source, self._key_fields or ()))]
+        deletes_of = partial(self._events.deletes, source=source, current_key=self._key_fields or (), hides_row=state.has_new_hidden_column)
+        deletes = [rows for record in records if record.offset in extra and (rows := deletes_of(record))]
         self._foreign += sum(one.offset in extra for one in records) - len(deletes)
         await self._output.send_serialized(self._topic, [row for rows in deletes for row in rows], self._partition, state._asdict())
         await self._store(phase=Phase.DELETING.value, deletes=state.deletes + len(deletes), foreign=self._foreign)

@@ -178,7 +178,7 @@ class StoredEvents:
         fitting = {name: column for name, column in former.items() if column != new[name] and encoded_with(new | {name: column})}
         return encoded_with(new | fitting)
 
-    def deletes(self, record: ConsumerRecord, source: Mapping[str, Any], current_key: Sequence[str]) -> list[Row]:
+    def deletes(self, record: ConsumerRecord, source: Mapping[str, Any], current_key: Sequence[str], *, hides_row: bool) -> list[Row]:
         """The records that delete this one's key, with its key bytes, partition and schema. Empty unless the record is this table's."""
         assert record.value is not None, "a tombstone needs no delete"
         headers = [*(one for one in record.headers if one[0] not in _EVENT_HEADERS), DELETE_MARK]
@@ -198,7 +198,7 @@ class StoredEvents:
             return []
         if event["after"] is None or self._is_unwrapped:
             return [tombstone]
-        _make_delete(event, source)
+        _make_delete(event, source, None if hides_row else event["after"])
         return [(record.key, prefix + form.encode(document), record.partition, None, headers), tombstone]
 
     def _open(self, value: bytes, headers: Sequence[Header]) -> tuple[bytes, Any, _Format]:
@@ -260,10 +260,10 @@ def _is_envelope(value: Any) -> bool:
     return isinstance(value, dict) and value.keys() >= _ENVELOPE and isinstance(value["source"], dict)
 
 
-def _make_delete(event: dict[str, Any], source: Mapping[str, Any]) -> None:
+def _make_delete(event: dict[str, Any], source: Mapping[str, Any], before: Mapping[str, Any] | None) -> None:
     now_ms = source["ts_ms"]
     changes = {
-        "op": "d", "before": event["after"], "after": None, "transaction": None,
+        "op": "d", "before": before, "after": None, "transaction": None,
         "source": {name: source.get(name, old) for name, old in event["source"].items()},
         "ts_ms": now_ms, "ts_us": now_ms * 1_000, "ts_ns": now_ms * 1_000_000,
     }  # fmt: skip
