@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import shlex
 import sqlite3
 import sys
 import time
@@ -500,13 +501,13 @@ class Repairs:
             f"the topic of {name} " + (f"may differ from it: {one['problem']}" if one["problem"] else f"is being repaired: {one['reason']}")
             for name, one in sorted(shown.items(), key=lambda item: not item[1]["problem"])[:NOTICE_TABLES_MAX]
         ]
-        remedy = f"run `odradek connect compare {self._plan.id.connector} --repair`, or set topic.repair=true"
+        remedy = f"run `odradek connect compare {shlex.quote(self._plan.id.connector)} --repair`, or set topic.repair=true"
         truncated = [name for name in self._truncates.tables() if name not in shown]
         lines += [f"the topic of {name} may have rows that a TRUNCATE has removed: {remedy}" for name in truncated[:NOTICE_TABLES_MAX]]
         drifted = {name for name, table in self._drift.marked.items() if not table.is_acknowledged}
         for name in sorted(drifted - shown.keys())[:NOTICE_TABLES_MAX]:
             if self._drift.marked[name].mark == MISSING:
-                acknowledge = f"drop its copies, and run `odradek connect compare {self._plan.id.connector}` to hide this line"
+                acknowledge = f"drop its copies, and run `odradek connect compare {shlex.quote(self._plan.id.connector)}` to hide this line"
                 lines.append(f"{name} was dropped, renamed or excluded, but its topic keeps its rows: {acknowledge}")
             else:
                 lines.append(f"the topic of {name} may differ from it, because the table was migrated or replaced: {remedy}")

@@ -15,6 +15,7 @@ from odradek.sql.formats.spec import FormatSpec
 from odradek.sql.planner.environment import HAS_NEW_FORMAT, Facts
 from odradek.sql.planner.keys import check_key_types
 from odradek.sql.planner.properties import WithClause, part_name
+from odradek.sql.syntax.formatting import quoted_if_needed
 from odradek.sql.syntax.statements import ColumnDefinition, CreateSource
 from odradek.sql.types.schema import Column, Schema
 from odradek.sql.types.sql_types import BYTES, HEADERS_TYPE, StructType, backquoted
@@ -62,7 +63,8 @@ def declared_source(statement: CreateSource, clause: WithClause, text: str, fact
         raise SqlError(
             "Tables require a PRIMARY KEY. Please define the PRIMARY KEY.",
             statement.position,
-            f"The value columns can still come from the registry: CREATE TABLE {statement.name} (ID INT PRIMARY KEY) WITH (...);"
+            "The value columns can still come from the registry: "
+            f"CREATE TABLE {quoted_if_needed(statement.name)} (ID INT PRIMARY KEY) WITH (...);"
             if is_inferred
             else None,
         )
