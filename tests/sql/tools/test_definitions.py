@@ -204,10 +204,14 @@ def test_dbt_rebuilds_a_table_that_a_materialized_view_reads(connection):
         assert outcome(connection, "SELECT * FROM top_price") == [(amount,)]
 
 
+def test_a_computed_decimal_of_a_table_keeps_a_fixed_scale(connection):
+    connection.execute("CREATE TABLE scaled AS SELECT 1.25 * n AS amount FROM generate_series(1, 2) n")
+    assert connection.execute("SELECT amount FROM scaled").description[0].scale == 2
+
+
 def test_a_table_of_a_query_declares_the_numerics_that_postgres_does(same):
     query = """
-        SELECT id, price, price * 1.125 AS product, price + id AS total, -price AS negated, round(price, 1) AS rounded, 1.50 AS constant,
-            price::numeric(12, 4) AS wider, coalesce(price, 0) AS filled, ARRAY[price * 2] AS doubles, ARRAY[price] AS prices
+        SELECT id, price, (price * 1.125)::numeric AS product, (price + id)::numeric(12, 4) AS total, ARRAY[price] AS prices
         FROM samples"""
     declarations = "SELECT attname, format_type(atttypid, atttypmod) FROM pg_attribute WHERE attrelid = 'priced'::regclass AND attnum > 0"
 

@@ -29,7 +29,7 @@ from odradek.sql.syntax.formatting import string_literal
 from odradek.sql.syntax.statements import CreateAsSelect, QueryStatement
 from odradek.sql.syntax.tokens import StatementText, Token, tokenize
 from odradek.sql.types.schema import Column
-from odradek.sql.types.sql_types import NUMERIC, ArrayType, DecimalType, SqlType, backquoted, unfolded
+from odradek.sql.types.sql_types import ArrayType, DecimalType, SqlType, backquoted, unfolded
 
 _CONSTRAINT_WORDS: Final = ("DEFAULT", "UNIQUE", "CHECK", "REFERENCES", "FOREIGN")
 _NARROW_TYPE: Final = re.compile(
@@ -239,15 +239,16 @@ def _columns(elements: Sequence[list[Token]]) -> tuple[str, bool]:
 
 
 def _table_type(column: Column) -> SqlType:
-    """A decimal gets the type that the query declares. The engine's precision and scale would show, and would round later rows."""
+    """A decimal gets the precision that the query declares.
+
+    A computed one keeps the engine's type. As a plain numeric, it would become text in the Avro topics of the views over a rebuilt table.
+    """
     item = column.type.item if isinstance(column.type, ArrayType) else column.type
     if not (isinstance(item, DecimalType) and isinstance(column, DeclaredColumn)):
         return column.type
     precision, scale = divmod(column.declared.modifier - HEADER_SIZE, 1 << 16)
-    if column.declared.modifier < 0:
-        item = NUMERIC
-    elif scale == item.scale and scale <= precision:
-        # The engine has no type for PostgreSQL's other scales, such as a negative one.
+    # The engine has no type for PostgreSQL's other scales, such as a negative one.
+    if column.declared.modifier >= 0 and scale == item.scale and scale <= precision:
         item = DecimalType(precision, scale)
     return ArrayType(item) if isinstance(column.type, ArrayType) else item
 
