@@ -12,15 +12,15 @@ COMMAND: Final = Entry(
             "odradek.cli.sql.shell",
             examples=('odradek sql shell -e "SELECT COUNT(*) FROM orders"', "odradek sql shell --server http://sql:8088 -f pipeline.sql"),
         ),
-        "definition": Entry(
-            "print the Flink or Spark definition of a followed table or a view",
-            "odradek.cli.sql.definition.run",
-            examples=("odradek sql definition shop.orders --for flink", "odradek sql definition revenue --for spark --omit note"),
-        ),
         "serve": Entry(
             "start a server with ksqlDB's API",
             "odradek.cli.sql.serve",
             examples=("odradek sql serve --postgres-port 5433", "odradek sql serve ksql-server.properties"),
+        ),
+        "definition": Entry(
+            "print the Flink or Spark definition of a followed table or a view",
+            "odradek.cli.sql.definition.run",
+            examples=("odradek sql definition shop.orders --for flink", "odradek sql definition revenue --for spark --omit note"),
         ),
         "test": Entry(
             "run test scripts without a broker",
