@@ -116,3 +116,47 @@ def test_other_divisions_have_no_warning(query):
 
 def test_division_does_not_hide_the_warning_of_labels():
     assert len(warnings_of("SELECT id / 2, CASE WHEN id < 9 THEN '🟢' ELSE '🔴' END FROM t GROUP BY 1, 2")) == 2
+
+
+@pytest.mark.parametrize(
+    "search",
+    [
+        "position('A' in concat('a', id))",
+        "position('b' in CASE WHEN id = 1 THEN 'ABC' END)",
+        "strpos(concat('é', id), 'e')",
+        "instr(concat('a', id), 'A')",
+        "starts_with(concat('a', id), 'A')",
+        "ends_with(concat(id, 'a'), 'A')",
+        "field(concat('a', id), 'A1', 'A2')",
+        "concat('a', id) ~ '^A'",
+        "concat('b', id) !~ '[A-Z]'",
+        "concat('a', id) SIMILAR TO 'A%'",
+        "concat('a', id) LIKE 'A!%%' ESCAPE '!'",
+        "regexp_like(concat('a', id), 'A')",
+        "regexp_replace(concat('a', id), 'A', 'x')",
+        "regexp_matches(concat('a', id), 'A')",
+        "regexp_extract('[A-Z]', concat('b', id))",
+        "substring(concat('a', id) from 'A.')",
+    ],
+)
+def test_search_that_would_ignore_case_in_mysql_has_a_warning(search):
+    (warning,) = warnings_of(f"SELECT {search} FROM t")
+    assert "compares by code point" in warning
+    assert warnings_of(f"SELECT {search} FROM of_postgres") == []
+
+
+@pytest.mark.parametrize(
+    "search",
+    [
+        "position('-' in concat('Alpha-', id))",
+        "position('a' in lower(concat('A', id)))",
+        "position('A' in concat('a', id) COLLATE \"C\")",
+        "replace(concat('a', id), 'A', 'x')",
+        "substring(concat('Aa', id), 2)",
+        "concat('D-', id) ~ '^D-\\d[0-9]*$'",
+        "concat('a', id) ~* 'A'",
+        "id::text ~ '[a-z]'",
+    ],
+)
+def test_search_with_the_result_of_mysql_has_no_warning(search):
+    assert warnings_of(f"SELECT {search} FROM t") == []

@@ -30,6 +30,14 @@ _CASE_CHANGES: Final = ("LOWER", "UPPER", "LCASE", "UCASE")
 # These return characters of their arguments, and the results of the first group are short enough to compute.
 _EXTRACTIONS: Final = ("SUBSTRING", "SUBSTR", "LEFT", "RIGHT", "TRIM", "BTRIM", "LTRIM", "RTRIM", "REVERSE", "REPLACE")
 _REPETITIONS: Final = ("LPAD", "RPAD", "REPEAT", "STRING_AGG")
+# These find their second argument in their first. MySQL's `replace` and `substring_index` respect case, so their kind is absent.
+_SEARCHES: Final = ("STRPOS", "INSTR", "STARTS_WITH", "ENDS_WITH")
+_REGEX_SEARCHES: Final = (
+    "REGEXP_COUNT", "REGEXP_INSTR", "REGEXP_LIKE", "REGEXP_MATCH", "REGEXP_MATCHES", "REGEXP_REPLACE", "REGEXP_SPLIT_TO_ARRAY",
+    "REGEXP_SPLIT_TO_TABLE", "REGEXP_SUBSTR",
+)  # fmt: skip
+# These add an escape character to the pattern in their first argument.
+_PATTERN_FORMS: Final = ("LIKE_ESCAPE", "SIMILAR_TO_ESCAPE")
 _DIGEST: Final = Labels(frozenset("0abcdef"), Detail.CHARACTERS)
 _COMPUTED_MAX: Final = 64
 
@@ -155,6 +163,7 @@ class LabelTerms:
         if not term.operands:
             return term.form
         self._marked.update(self._collated_operands(term))
+        self._note_search(term)
         forms = []
         for operand in term.operands:
             form = self.marked(operand)
@@ -187,6 +196,27 @@ class LabelTerms:
                 escape = term.form.escape if isinstance(term.form, ast.Like) else "\\"
                 if self._rules.needs_collation_to_match(self.labels_of(operands[0]), self.labels_of(operands[1]), escape):
                     yield from operands
+
+    def _note_search(self, term: Term) -> None:
+        match term.form, term.operands:
+            case FunctionCall(name), [subject, searched, *_] if name in _SEARCHES:
+                is_regex = False
+            case FunctionCall(name), [subject, searched, *_] if name in (*_REGEX_SEARCHES, "SUBSTRING", "SUBSTR"):
+                is_regex = True
+            case FunctionCall("REGEXP_EXTRACT" | "REGEXP_EXTRACT_ALL"), [searched, subject, *_]:
+                is_regex = True
+            case ast.Arithmetic("~" | "!~"), [subject, searched]:
+                is_regex = True
+            case ast.Arithmetic("~~" | "!~~"), [subject, Term(FunctionCall("LIKE_ESCAPE")) as searched]:
+                is_regex = False
+            case FunctionCall("FIELD"), [subject, *candidates]:
+                self._if_needed([subject, *candidates], is_supported=False)
+                return
+            case _:
+                return
+        if isinstance(searched.form, FunctionCall) and searched.form.name in _PATTERN_FORMS and searched.operands:
+            searched = searched.operands[0]
+        self._rules.note_search(self.labels_of(subject), self.labels_of(searched), is_regex=is_regex)
 
     def _if_needed(self, operands: Sequence[Term], *, is_ordering: bool = False, is_supported: bool = True) -> Sequence[Term]:
         labels = map(self.labels_of, operands)

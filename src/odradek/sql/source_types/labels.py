@@ -38,6 +38,9 @@ _DIVISION_WARNING: Final = (
 )
 # The characters of a number, a date or a time, except a final space. They precede all letters in every collation.
 _NUMERIC: Final = re.compile(r"[0-9+.:-]| (?! *$)")
+# Parts of a regular expression: a class or an anchor that has no case, and syntax that matches letters other than those it is written with.
+_CASELESS_ESCAPE: Final = re.compile(r"\\[dDsSwWbByYmMAZ\W]")
+_LETTER_CLASS: Final = re.compile(r"\[[^]]*[^\W\d_]|\\[pPxuU0]")
 
 _Key: TypeAlias = Callable[[str], str]
 _Pair: TypeAlias = tuple[str, str]
@@ -62,6 +65,10 @@ class Labels(NamedTuple):
     @property
     def characters(self) -> frozenset[str]:
         return frozenset().union(*self.texts)
+
+    @property
+    def has_case(self) -> bool:
+        return any(character.lower() != character.upper() for character in self.characters)
 
 
 NULL: Final = Labels(frozenset())
@@ -142,6 +149,12 @@ class LabelRules:
             verdicts = [_compare(subjects.characters | patterns.characters, is_ordering=False)]
         return self._decide(verdicts, is_supported=not (escape or "").isalpha())
 
+    def note_search(self, subjects: Labels | None, searched: Labels | None, *, is_regex: bool) -> None:
+        """For a function that finds one label in another. It has no form for a collation, so it gets a warning if one could matter."""
+        if subjects is not None and searched is not None:
+            verdict = _search_regex(subjects, searched) if is_regex else _search(subjects.characters, searched.characters)
+            self._decide([verdict], is_supported=False)
+
     def note_cast(self) -> None:
         """For a cast of a MySQL column to `varchar(n)`, which is the only cast to text that MariaDB also accepts."""
         if _CAST_WARNING not in self.warnings:
@@ -221,6 +234,30 @@ def _match(subject: str, pattern: str, escape: str | None) -> _Verdict | None:
         if not is_certain or in_general != matches(str):
             return _Verdict((subject, pattern), is_certain)
     return None
+
+
+def _search(subject_characters: Collection[str], searched_characters: Collection[str]) -> _Verdict | None:
+    """Find two different characters, one from each side, that a default collation treats as equal."""
+    for key in (_collation(CONNECTION_TEXT.collation).like_key, _unicode_like_key):
+        by_key: dict[str, set[str]] = defaultdict(set)
+        for character in subject_characters:
+            by_key[key(character)].add(character)
+        for character in sorted(searched_characters):
+            if others := by_key[key(character)] - {character}:
+                return _Verdict((min(others), character), is_certain=False)
+    return None
+
+
+def _search_regex(subjects: Labels, patterns: Labels) -> _Verdict | None:
+    if patterns.detail is Detail.CHARACTERS:
+        texts = ["".join(sorted(patterns.characters))]
+        has_letter_class = not patterns.characters.isdisjoint("[\\")
+    else:
+        texts = [_CASELESS_ESCAPE.sub("", text) for text in patterns.texts]
+        has_letter_class = any(map(_LETTER_CLASS.search, texts))
+    if has_letter_class and subjects.has_case:
+        return _Verdict((max(subjects.texts), max(patterns.texts)), is_certain=False)
+    return _search(subjects.characters, frozenset().union(*texts))
 
 
 def _unicode_like_key(text: str) -> str:
