@@ -1,5 +1,6 @@
 """Which labels need MySQL's collation. `collations/test_real_collations.py` compares the results with MySQL's."""
 
+from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
@@ -29,7 +30,7 @@ def stored_plan(text, source_type):
     """The plan does not store the source type, which decides whether the table is MySQL's."""
     schema = Schema((*COLUMNS, Column("NAME", STRING, source_type=source_type)))
     table = declared(Source("T", "TABLE", schema, "t", FormatSpec("JSON", unwrap=True), OUTPUT))
-    return dump_plan(plan_view(parsed(text), lambda _: table, STANDARD))
+    return dump_plan(replace(plan_view(parsed(text), lambda _: table, STANDARD), notices=()))
 
 
 def is_planned_as_without_mysql(text):

@@ -20,7 +20,7 @@ from odradek.sql.syntax.expressions import SOURCE_CAST, FunctionCall
 from odradek.sql.syntax.parameters import nodes_of
 from odradek.sql.syntax.queries import Query
 from odradek.sql.types.schema import Schema
-from odradek.sql.views.planning import result_columns
+from odradek.sql.views.planning import result_columns, stored_label_warnings
 
 _COMMENT: Final = re.compile(re.escape(CREATE_PLAIN_TABLE) + r"(?: /\*[^*]*\*/)? /\* source types ([^*]*) \*/")
 # The source would store any text of these types unchanged, and a real is rounded when it is read.
@@ -41,6 +41,23 @@ def types_comment(query: Query, catalog: Catalog, environment: Environment) -> s
     # The label of an enum could end the comment.
     text = json.dumps(types).replace("*", r"\u002a")
     return f" /* source types {text} */" if any(types) else ""
+
+
+def label_warnings(query: Query, catalog: Catalog, environment: Environment) -> list[str]:
+    """Name the columns whose text MySQL compares in the collation of its connection, which a table cannot keep. Raises SqlError."""
+    facts = Facts(environment)
+    sources = ViewSources(catalog, facts)
+    expanded = sources.expand(query)
+    sources.pin(expanded)
+    if not any(_may_be_of_mysql(catalog.sources[name]) for name in sources.names if name in catalog.sources):
+        return []
+    return stored_label_warnings(expanded, sources.find, facts.functions)
+
+
+def _may_be_of_mysql(source: Source) -> bool:
+    if source.upstream is not None:
+        return source.upstream.is_mysql
+    return any(column.source_type for column in source.schema.columns)
 
 
 def with_stored_types(source: Source) -> Source:

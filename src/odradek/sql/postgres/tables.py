@@ -14,7 +14,7 @@ from typing import Final, final
 from odradek.sql.catalog.model import CREATE_PLAIN_TABLE, Source
 from odradek.sql.ddl.column_origins import HEADER_SIZE
 from odradek.sql.ddl.table_inputs import inputs_comment
-from odradek.sql.ddl.table_types import types_comment
+from odradek.sql.ddl.table_types import label_warnings, types_comment
 from odradek.sql.engine.session import EngineSession
 from odradek.sql.errors import SqlError
 from odradek.sql.postgres.commands import stored_name
@@ -135,6 +135,7 @@ class PlainTables:
         environment = session.permissions.environment(session.settings)
         comment = await session.permissions.thread.run(inputs_comment, statement.query, session.catalog, environment)
         comment += await session.permissions.thread.run(types_comment, statement.query, session.catalog, environment)
+        of_labels = await session.permissions.thread.run(label_warnings, statement.query, session.catalog, environment)
         async with session.interruptible(), await read(QueryStatement(statement.query)) as rows:
             columns = ", ".join(f"{_quoted(column.standard_name)} {_table_type(column)}" for column in rows.columns)
             warnings = await self._declare(statement.name, columns, has_key=False, comment=comment)
@@ -144,7 +145,7 @@ class PlainTables:
             )
             async for batch in rows:
                 await transaction.stage(await session.permissions.thread.run(encode, batch))
-        return Answer(tag=f"SELECT {transaction.records - earlier_count}", warnings=warnings + rows.warnings)
+        return Answer(tag=f"SELECT {transaction.records - earlier_count}", warnings=warnings + rows.warnings + of_labels)
 
     async def _drop(self, cursor: Cursor) -> Answer | None:
         cursor.accept("IF", "EXISTS")

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from enum import IntEnum
 from itertools import pairwise, product
@@ -35,6 +35,10 @@ _CAST_WARNING: Final = (
 _DIVISION_WARNING: Final = (
     "MySQL's / keeps the fraction of two integers, but in this query 7 / 2 is 3. "
     "Multiply the first operand by 1.0 to keep the fraction, or accept it with div(a, b) in the standard dialect."
+)
+_STORAGE_WARNING: Final = (
+    "The column {} has text that comes only from constants. MySQL would ignore its case and accents, but queries compare the stored "
+    'column by code point. Apply lower() in those queries to ignore case, or add COLLATE "C" to the column to accept it.'
 )
 # The characters of a number, a date or a time, except a final space. They precede all letters in every collation.
 _NUMERIC: Final = re.compile(r"[0-9+.:-]| (?! *$)")
@@ -154,6 +158,11 @@ class LabelRules:
         if subjects is not None and searched is not None:
             verdict = _search_regex(subjects, searched) if is_regex else _search(subjects.characters, searched.characters)
             self._decide([verdict], is_supported=False)
+
+    def storage_warnings(self, columns: Mapping[str, Labels | None]) -> list[str]:
+        """For the result columns of a query that fills a table or a view, by name. A stored column no longer counts as a label."""
+        names = [name for name, labels in columns.items() if labels is not None and labels.has_case]
+        return [_STORAGE_WARNING.format(name) for name in names] if self.is_active else []
 
     def note_cast(self) -> None:
         """For a cast of a MySQL column to `varchar(n)`, which is the only cast to text that MariaDB also accepts."""

@@ -8,6 +8,7 @@ from functools import cache
 from typing import Final
 
 from odradek.sql.binder import tree
+from odradek.sql.binder.label_terms import labels_of_column
 from odradek.sql.binder.queries import Binder, reads
 from odradek.sql.codegen.compiler import compile_value
 from odradek.sql.errors import SqlError
@@ -39,6 +40,21 @@ def result_columns(query: ast.Query, sources: Callable[[ast.SourceRef], ViewSour
         return Binder(lambda name: replace(find(name), is_declared=False), functions).bind(query).columns
     except RecursionError:
         raise too_many_steps() from None
+
+
+def stored_label_warnings(query: ast.Query, sources: Callable[[ast.SourceRef], ViewSource], functions: Functions) -> list[str]:
+    """For a query whose result fills a table. Raises SqlError."""
+    find = cache(sources)
+    binder = Binder(lambda name: replace(find(name), is_declared=False), functions)
+    try:
+        return _storage_warnings(binder, binder.bind(query))
+    except RecursionError:
+        raise too_many_steps() from None
+
+
+def _storage_warnings(binder: Binder, bound: tree.Query) -> list[str]:
+    labels = {column.standard_name: labels_of_column(bound, index) for index, column in enumerate(bound.columns)}
+    return binder.labels.storage_warnings(labels)
 
 
 def released_plan_fault(query: ast.Query, sources: Callable[[ast.SourceRef], ViewSource], functions: Functions) -> str | None:
@@ -82,7 +98,8 @@ def plan_view(
     if retention_ms is not None and not shared.uses_retention:
         hint = "Group by a TIMESTAMP or DATE such as DATE_TRUNC('hour', ROWTIME), or by a WINDOW without its own RETENTION."
         raise SqlError("The view's retention applies to nothing.", query.position, hint)
-    plan = replace(plan, function_revision=functions.revision, notices=(*plan.notices, *binder.labels.warnings))
+    notices = (*plan.notices, *binder.labels.warnings, *_storage_warnings(binder, bound))
+    plan = replace(plan, function_revision=functions.revision, notices=notices)
     pairs = zip(plan.columns, bound.columns, strict=True)
     return replace(plan, columns=tuple(replace(column, label=own.label, source_type=own.source_type) for column, own in pairs))
 
