@@ -26,6 +26,10 @@ class TopicGuard:
     async def read(self, topic: str) -> None:
         """Raises SqlError unless the user may read the topic."""
 
+    async def read_undeclared(self, topic: str) -> None:
+        """Like `read`, for a topic that the query names directly."""
+        await self.read(topic)
+
 
 def infer_stream(
     name: str,

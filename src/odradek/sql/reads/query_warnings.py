@@ -6,7 +6,8 @@ import asyncio
 from collections import Counter
 from collections.abc import Collection, Sequence
 from contextlib import suppress
-from typing import Final, TypeAlias, final
+from itertools import permutations
+from typing import Final, NamedTuple, TypeAlias, final
 
 from odradek.changes.readability import Action, Verdict, action_of
 from odradek.client import ClientError, TopicPartition
@@ -41,6 +42,14 @@ _APART: Final = (
 _PAUSED: Final = "the view is paused, so its rows may be outdated."
 
 _TaskCounts: TypeAlias = dict[TopicPartition, dict[str, int]]
+# A kind of name, and the name. Two topics that share a mark have the changes of one database.
+_DatabaseMark: TypeAlias = tuple[str, str]
+
+
+class _Relation(NamedTuple):
+    name: str
+    databases: set[_DatabaseMark]
+    advances_alone: bool
 
 
 @final
@@ -116,7 +125,9 @@ class QueryWarnings:
 
     def evidence(self, source: str) -> list[object] | None:
         """What the findings about a source derive from, other than the catalog. None if a read has to wait for some of it."""
-        found: list[object] = [self._health.findings(origin) for origin in self._origins_of((source,))]
+        origins = self._origins_of((source,))
+        found: list[object] = [self._health.findings(origin) for origin in origins]
+        found += [self._health.connector(origin) for origin in origins if origin.upstream is None]
         found += self._view_verdicts((source,))
         for query_id in self._feeding((source,)):
             runner, due_s = self._queries.runners.get(query_id), self._due_s.get(query_id, 0)
@@ -157,21 +168,49 @@ class QueryWarnings:
         found = [sees(caller, deployment) for deployment in deployments for sees in (sees_query, _sees_details)]
         return found + [reads_all(caller, [origin.topic]) for origin in self._origins_of(sources)]
 
-    def of_combination(self, sources: Sequence[str]) -> list[str]:
-        """Warn if a statement reads one database through several relations, and one of them advances by itself."""
-        if len(sources) < 2 or not self._services.state.catalog.databases:
+    def of_combination(self, sources: Sequence[str], undeclared_topics: Collection[str]) -> list[str]:
+        """Warn if a statement reads one database through several relations, and one of them advances independently.
+
+        Call `of_origins` first, which finds the connectors of the topics.
+        """
+        if len(sources) + len(undeclared_topics) < 2:
             return []
-        databases = {name: self._databases_of(name) for name in sources}
-        for name in filter(self._advances_alone, sources):
-            if any(databases[name] & databases[other] for other in sources if other != name):
-                return [_APART.format(name)]
+        relations = [_Relation(name, self._databases_of(name), self._advances_alone(name)) for name in sources]
+        relations += [
+            _Relation(f"the topic {topic}", self._databases_of_origin(Origin(topic)), advances_alone=True)
+            for topic in sorted(undeclared_topics)
+        ]
+        for relation, other in permutations(relations, 2):
+            if relation.advances_alone and relation.databases & other.databases:
+                return [_APART.format(relation.name)]
         return []
 
-    def _databases_of(self, source: str) -> set[str]:
-        return {origin.upstream.database for origin in self._origins_of((source,)) if origin.upstream is not None}
+    def _databases_of(self, source: str) -> set[_DatabaseMark]:
+        origins = self._origins_of((source,))
+        # A view can also read topics without a declaration.
+        topics = {topic for query_id in self._feeding((source,)) for topic in self._state.deployments[query_id].query.plan.topics}
+        origins += map(Origin, topics - {origin.topic for origin in origins})
+        return {mark for origin in origins for mark in self._databases_of_origin(origin)}
 
-    def _advances_alone(self, source: str) -> bool:
-        runners = map(self._queries.runners.get, self._feeding((source,)))
+    def _databases_of_origin(self, origin: Origin) -> set[_DatabaseMark]:
+        if origin.upstream is not None:
+            return {("source", origin.upstream.database)}
+        databases = self._services.state.catalog.databases.values()
+        if followed := {("source", database.name) for database in databases if origin.topic in database.table_topics}:
+            return followed
+        connector = self._health.connector(origin)
+        marks = set() if connector is None else {("connector", connector)}
+        if origin.is_debezium or connector is not None:
+            # A CDC topic is named PREFIX.SCHEMA.TABLE. Topics with other names may all be of one database.
+            prefix, *schema_and_table = origin.topic.rsplit(".", 2)
+            marks.add(("prefix", prefix if schema_and_table else ""))
+        return marks
+
+    def _advances_alone(self, name: str) -> bool:
+        source = self._services.state.catalog.sources.get(name)
+        if source is not None and not (source.upstream or source.is_derived or source.view):
+            return True
+        runners = map(self._queries.runners.get, self._feeding((name,)))
         return any(runner is not None and not runner.is_in_circuit for runner in runners)
 
     def staleness_limit_ms(self, sources: Sequence[str]) -> int | None:

@@ -91,14 +91,11 @@ class ReadCheck:
         if rows.is_push:
             await self._warnings.refresh(self._sources)
         of_queries = self._warnings.of_sources(self._sources, self._caller)
+        current = await self._current(is_push=rows.is_push)
         if not rows.is_push:
-            of_queries += self._warnings.of_combination(self._sources)
+            of_queries += self._warnings.of_combination(self._sources, self._reads.undeclared)
         # The tasks of a query also report the status of their sources, but later.
-        found = [
-            finding
-            for finding in await self._current(is_push=rows.is_push)
-            if self.rejects_faults or not any(finding.text in text for text in of_queries)
-        ]
+        found = [finding for finding in current if self.rejects_faults or not any(finding.text in text for text in of_queries)]
         rows.report([*map(Finding, of_queries), *found])
         is_lasting = not self._found and all(finding.sqlstate is None for finding in found)
         self.lasting_warnings = [*of_queries, *(finding.text for finding in found)] if is_lasting else None

@@ -289,7 +289,7 @@ class _RunningQuery:
             topic = find_topic(written, self._topic_names, reference.position)
             if topic is not None and not context.catalog.is_view_topic(topic, name):
                 if topic not in self._topic_sources:
-                    self._bridge.call(context.guard.read(topic))
+                    self._bridge.call(context.guard.read_undeclared(topic))
                     self._topic_sources[topic] = TopicSource(
                         topic, self._topics, context.formats.with_dialect(context.functions.dialect), self._run
                     )

@@ -182,6 +182,8 @@ class Reads(TopicGuard):
         self.topics: set[str] = set()
         # The topics of the followed tables. A transaction keeps their version, so it need not check them.
         self.versioned: set[str] = set()
+        # The topics that it names directly. It may also read them through a declaration.
+        self.undeclared: set[str] = set()
 
     def offers_topic(self, topic: str) -> bool:
         return self.permissions.offers_topic(topic)
@@ -192,6 +194,10 @@ class Reads(TopicGuard):
             if self.permissions.before_read is not None and topic not in self.versioned:
                 await self.permissions.before_read(topic)
             self.topics.add(topic)
+
+    async def read_undeclared(self, topic: str) -> None:
+        await self.read(topic)
+        self.undeclared.add(topic)
 
     def check(self) -> None:
         check_login(self.permissions.caller)

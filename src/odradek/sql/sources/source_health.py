@@ -25,10 +25,11 @@ class Origin(NamedTuple):
     staleness_limit_ms: int | None = None
     # Set for a table of CREATE SOURCE, which has a catalog.
     upstream: Upstream | None = None
+    is_debezium: bool = False
 
     @classmethod
     def of(cls, source: Source) -> Origin:
-        return cls(source.topic, source.needs_every_key, source.staleness_limit_ms, source.upstream)
+        return cls(source.topic, source.needs_every_key, source.staleness_limit_ms, source.upstream, source.value_format.is_debezium)
 
 
 def finding_of(verdict: Verdict) -> Finding:
@@ -60,6 +61,11 @@ class SourceHealth:
     def has_source(self, origin: Origin) -> bool:
         """Whether a CDC source has reported its progress for the topic."""
         return self._by_topic.source(origin.topic) is not None
+
+    def connector(self, origin: Origin) -> str | None:
+        """The name of that source's connector."""
+        report = self._by_topic.source(origin.topic)
+        return None if report is None else report.connector
 
     def findings(self, origin: Origin) -> list[Finding]:
         return list(map(finding_of, self.verdicts(origin)))
