@@ -7,8 +7,9 @@ import httpx
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
+from odradek.changes.source_config import parse_url, source_config
 from odradek.cli.main import main
-from odradek.connect.converters.choice import converter_warnings
+from odradek.connect.converters.choice import converter_findings
 from odradek.connect.plugin.connector import SourceConnector
 from odradek.connect.plugin.harness import SinkRun
 from odradek.connect.plugin.settings import NoSettings
@@ -40,7 +41,21 @@ def test_converter_settings_without_effect_cause_warnings(worker):
     _, infos = worker("PUT /connector-plugins/FileStreamSink/config/validate?warnings=true", config)
     assert [one["message"].partition("; ")[2] for one in infos["warnings"]] == ["did you mean value.converter.schemas.enable?"]
     avro = {"key.converter.schema.registry.url": "http://127.0.0.1", "key.converter.schemas.enable": "true"}
-    assert list(converter_warnings(avro, {"key.converter": "AvroConverter"})) == ["key.converter.schemas.enable"]
+    assert list(converter_findings(avro, {"key.converter": "AvroConverter"}).warnings) == ["key.converter.schemas.enable"]
+
+
+def test_warning_has_a_key_for_an_unknown_setting(worker):
+    config = {"topics": "t", "name": "n", "taks.max": "1", "value.converter.typo": "1", "connector.plugin.version": "1"}
+    _, infos = worker("PUT /connector-plugins/FileStreamSink/config/validate?warnings=true", config)
+    is_unknown = {warning["name"]: warning["is_unknown"] for warning in infos["warnings"]}
+    assert is_unknown == {"taks.max": True, "value.converter.typo": True, "connector.plugin.version": False}
+
+
+def test_check_of_a_source_reports_a_missing_registry(worker):
+    config = source_config(parse_url("postgresql://app@127.0.0.1/shop"), "shop", "test", None)
+    status, body = worker(f"POST /connector-plugins/{config['connector.class']}/config/check", config)
+    assert status == 200
+    assert "the Connect worker has no schema registry" in str(body["problems"])
 
 
 def test_metrics_have_states_and_record_counts(worker):

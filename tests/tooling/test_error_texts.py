@@ -1,6 +1,7 @@
 """No code decides anything from the text of one of our own errors. Give the error a class, a field or a SQLSTATE instead.
 
-This finds the usual forms: `in`, `==`, `startswith` and regular expressions on `error.message`, `error.hint` or `str(error)`.
+This finds the usual forms: `in`, `==`, `startswith` and regular expressions on `error.message`, `error.hint`, `finding.what`,
+`response["message"]`, `cause.message(...)` or `str(error)`.
 """
 
 import ast
@@ -14,7 +15,7 @@ import odradek
 SOURCE = Path(odradek.__file__).parent
 # The files and folders that read error texts, and whose texts those are.
 ALLOWED = {
-    "apply/schemas.py": "a registry of release 0.5",
+    "cli/connect/offsets.py": "Kafka Connect, whose REST API has only a status and a message",
     "cli/doctor/port_inspection.py": "OpenSSL",
     "client/admin/any_type.py": "Kafka, whose protocol has only a code and a message",
     "client/serializer_fallback.py": "Python and users' serializers",
@@ -30,12 +31,16 @@ ALLOWED = {
     "streams/errors.py": "Python",
 }
 ERROR_NAME = re.compile(r"error|exception|failure|problem|refusal|rejection|cause")
-MENTIONS_TEXT = re.compile(rf"\.(message|error_message|hint)\b|(str|repr)\([\w.\"(]*({ERROR_NAME.pattern})")
+MENTIONS_TEXT = re.compile(rf"\.(message|error_message|hint|what)\b|\[\"message\"]|(str|repr)\([\w.\"(]*({ERROR_NAME.pattern})")
 
 
 def is_error_text(node, variables):
     match node:
-        case ast.Attribute(attr="message" | "error_message" | "hint"):
+        case ast.Attribute(attr="message" | "error_message" | "hint") | ast.Subscript(_, ast.Constant("message")):
+            return True
+        case ast.Attribute(ast.Name(name), "what"):
+            return name == "finding" or ERROR_NAME.search(name) is not None
+        case ast.Call(func=ast.Attribute(attr="message")):
             return True
         case ast.Call(func=ast.Name("str" | "repr"), args=[argument]):
             return ERROR_NAME.search(ast.unparse(argument)) is not None
@@ -53,6 +58,8 @@ def inspected_values(node):
         case ast.Compare(_, [ast.In() | ast.NotIn()], [value]):
             return [value]
         case ast.Compare(value, [ast.Eq() | ast.NotEq()], [ast.Constant(str()) | ast.JoinedStr()]):
+            return [value]
+        case ast.Compare(_, [ast.Eq()], [ast.Call(func=ast.Attribute(attr="message")) | ast.Name() as value]):
             return [value]
         case ast.Call(func=ast.Attribute(value, "startswith" | "endswith")):
             return [value]
@@ -78,6 +85,10 @@ def lines_that_branch(source):
         'return "BYTES" in error.message',
         'return str(error).lower().startswith("there is no")',
         'text = error.hint; return text == "Drop it."',
+        'return "unknown" in warning["message"]',
+        "return TOPIC in finding.what",
+        "return text == Cause.DELETED.message(topic)",
+        "deleted = Cause.DELETED.message(topic); return text == deleted",
         "return PATTERN.search(error.message[:100])",
     ],
 )

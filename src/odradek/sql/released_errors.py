@@ -5,7 +5,8 @@ That text can no longer change. No other module may decide anything from the mes
 
 from __future__ import annotations
 
-from typing import Final
+from collections.abc import Mapping
+from typing import Any, Final
 
 from odradek.sql import sqlstates
 from odradek.sql.errors import SqlError
@@ -28,6 +29,16 @@ def lacks_route(error: SqlError) -> bool:
 def lacks_property(error: SqlError, name: str) -> bool:
     """Whether the server predates a property of WITH."""
     return name in error.message
+
+
+def is_unknown_setting(warning: Mapping[str, Any]) -> bool:
+    """For a validation warning of a Connect worker that predates the key `is_unknown`."""
+    return "is not a known setting" in warning["message"]
+
+
+def is_registry_denial(response: Mapping[str, Any]) -> bool:
+    """For the dry run of a schema registry that predates the key `denied`."""
+    return str(response.get("problem")).startswith("you may not ")
 
 
 def window_sqlstate(stored: str) -> str | None:

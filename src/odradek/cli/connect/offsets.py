@@ -11,12 +11,13 @@ from odradek.cli.common.confirmation import confirm
 from odradek.cli.connect.client import ConnectClient, add_worker_arguments
 from odradek.cli.output.report import add_output_argument, listing
 from odradek.cli.problems import CommandFailed
+from odradek.web.clients.connect import WorkerConflict
 
 COLUMNS = ("partition", "offset")
 STOP_S: Final = 60.0
 _PAUSE_S: Final = 0.2
-# Parts of the errors that a worker returns while the tasks are stopping or the workers are rebalancing.
-_TRANSIENT: Final = ("must be in the STOPPED state", "haven't stopped completely", "[HTTP 409]")
+# Parts of Kafka Connect's messages while the tasks are stopping. Its REST API has no code for them, and the worker may be Kafka's.
+_STILL_STOPPING: Final = ("must be in the STOPPED state", "haven't stopped completely")
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -57,6 +58,7 @@ def _delete_offsets(client: ConnectClient, name: str) -> str:
         try:
             return str(client.ask("DELETE", "connectors", name, "offsets")["message"])
         except CommandFailed as error:
-            if time.monotonic() > end_s or not any(part in error.what for part in _TRANSIENT):
+            is_transient = isinstance(error.__cause__, WorkerConflict) or any(part in error.what for part in _STILL_STOPPING)
+            if time.monotonic() > end_s or not is_transient:
                 raise
             time.sleep(_PAUSE_S)

@@ -60,14 +60,14 @@ async def check_cluster(admin: AdminClient, listing: ClusterListing) -> AsyncIte
         yield Finding(f"all partitions of {len(cluster.topics)} topics have leaders")
     async for finding in _check_brokers(admin, listing, cluster, quorum):
         yield finding
-    missing = [factor async for factor in _check_factors(admin, listing, cluster.topics)]
-    for finding in missing:
+    missing = {topic: finding async for topic, finding in _check_factors(admin, listing, cluster.topics)}
+    for finding in missing.values():
         yield finding
     status = await optional_status(Questions(admin.requester, PROMPT_S_MAX), min(cluster.brokers)) if cluster.brokers else None
     if status is not None and not status.accepts_writes:
         what = f"this cluster's role is {status.role}, so it rejects writes and has no group coordinators"
         yield Finding(what, "connect applications to the primary; `odradek standby status` has the details", is_warning=True)
-    elif not any(OFFSETS_TOPIC in finding.what for finding in missing):
+    elif OFFSETS_TOPIC not in missing:
         yield await _check_group(admin, is_anything_seen=bool(cluster.topics))
     async for finding in _check_acls(admin):
         yield finding
@@ -114,7 +114,7 @@ async def _check_brokers(
         )
 
 
-async def _check_factors(admin: AdminClient, listing: ClusterListing, topics: Collection[str]) -> AsyncIterator[Finding]:
+async def _check_factors(admin: AdminClient, listing: ClusterListing, topics: Collection[str]) -> AsyncIterator[tuple[str, Finding]]:
     """Report topics that cannot be created because their replication factor exceeds the number of brokers. Fenced ones count too."""
     count = len(listing.brokers)
     serving = [node_id for node_id, broker in listing.brokers.items() if not broker.is_fenced]
@@ -127,10 +127,8 @@ async def _check_factors(admin: AdminClient, listing: ClusterListing, topics: Co
     for name, topic in _FACTORS.items():
         found = settings.get(name)
         if found is not None and found.value is not None and int(found.value) > count and topic not in topics:
-            yield Finding(
-                f"{topic} cannot be created: its replication factor is {found.value}, but the cluster has {_brokers(count)}",
-                f"set {name} to {count} on every broker, or start more",
-            )
+            what = f"{topic} cannot be created: its replication factor is {found.value}, but the cluster has {_brokers(count)}"
+            yield topic, Finding(what, f"set {name} to {count} on every broker, or start more")
 
 
 async def _check_group(admin: AdminClient, *, is_anything_seen: bool) -> Finding:

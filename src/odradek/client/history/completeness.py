@@ -12,7 +12,7 @@ from odradek.client.consumer.core.fetch_calls import IsolationLevel
 from odradek.client.consumer.core.reading_plan import OffsetRange, ReadingPlan
 from odradek.client.consumer.partition_reader import PartitionReader
 from odradek.client.errors import ClientError
-from odradek.client.history.core.completeness import SETTING_NAMES, Retention
+from odradek.client.history.core.completeness import SETTING_NAMES, Cause, Retention
 from odradek.client.history.source_watch import SourceWatch
 from odradek.records.batch import iterate_batches
 
@@ -43,7 +43,14 @@ class TableTopic:
 
     def warnings(self, log_start: int = 0) -> list[str]:
         """Why a reader that starts at `log_start` may not get the whole table."""
-        return sorted(filter(None, [self.source_warning, *(cause.message(self._name) for cause in self.retention.causes(log_start))]))
+        return list(self.causes_by_warning(log_start))
+
+    def causes_by_warning(self, log_start: int) -> dict[str, Cause | None]:
+        """The `warnings` with their causes. That of the source has none."""
+        causes: dict[str, Cause | None] = {cause.message(self._name): cause for cause in self.retention.causes(log_start)}
+        if self.source_warning:
+            causes[self.source_warning] = None
+        return {text: causes[text] for text in sorted(causes)}
 
     async def _refresh_retention(self) -> None:
         if not self._may_describe:
@@ -57,11 +64,11 @@ class TableTopic:
         else:
             self.retention = Retention.of({name: one.value for name, one in settings.items()})
 
-    async def warnings_for_new_reader(self, partitions: Collection[TopicPartition]) -> list[str]:
+    async def warnings_for_new_reader(self, partitions: Collection[TopicPartition]) -> dict[str, Cause | None]:
         """Why these partitions cannot give the whole table to a reader that starts now."""
         await self.refresh()
         starts = (await self._admin.offsets_at(partitions, EARLIEST_TIMESTAMP, timeout_s=_TIMEOUT_S)).all()
-        return self.warnings(max(starts.values(), default=0))
+        return self.causes_by_warning(max(starts.values(), default=0))
 
     async def was_compacted(self, partition: TopicPartition, offsets: range) -> bool:
         """Whether compaction has removed records of the batches with these offsets. The scan ends at the first such batch."""

@@ -23,7 +23,7 @@ from odradek.connect.converters.json_converter import LenientKeys, LenientValues
 from odradek.connect.converters.worker_registry import with_registry
 from odradek.connect.core.owners import OWNER
 from odradek.connect.data.errors import DataError
-from odradek.connect.plugin.compatibility import classify
+from odradek.connect.plugin.compatibility import Findings, classify
 from odradek.connect.plugin.settings import Definition, NoSettings, definitions_of, settings_from
 
 Part = Literal["key", "value", "header"]
@@ -85,9 +85,9 @@ def converter_definitions(kind: Callable[..., Converter]) -> tuple[Definition, .
     return definitions_of(getattr(kind, "settings_class", NoSettings))
 
 
-def converter_warnings(connector: Mapping[str, str], worker: Mapping[str, str]) -> dict[str, str]:
+def converter_findings(connector: Mapping[str, str], worker: Mapping[str, str]) -> Findings:
     """A warning for each converter setting in `connector` that has no effect, by its full name."""
-    warnings: dict[str, str] = {}
+    findings = Findings()
     for part in get_args(Part):
         prefix = f"{part}.converter."
         # The framework handles `plugin.version`.
@@ -101,8 +101,20 @@ def converter_warnings(connector: Mapping[str, str], worker: Mapping[str, str]) 
         ignored = {prefix + name: reason for name, reason in getattr(kind, "ignored_settings", {}).items()}
         # A converter with `from_config` rejects unknown names itself.
         known = given.keys() - ignored if hasattr(kind, "from_config") else [prefix + one.name for one in converter_definitions(kind)]
-        warnings |= classify(given, known, ignored, {}).warnings
-    return warnings
+        of_part = classify(given, known, ignored, {})
+        findings.warnings.update(of_part.warnings)
+        findings.unknown.update(of_part.unknown)
+    return findings
+
+
+def lacks_registry(part: Part, connector: Mapping[str, str], worker: Mapping[str, str]) -> bool:
+    """Whether the converter uses a schema registry, and neither the connector nor the worker has the URL of one."""
+    try:
+        kind = converter_class(named_converter(part, connector, worker)[0] or JSON)
+    except SettingError:
+        return False
+    prefix = getattr(kind, "registry_prefix", None)
+    return prefix is not None and not _with_registry(part, prefix, connector, worker).get(f"{prefix}schema.registry.url", "").strip()
 
 
 def named_converter(part: Part, connector: Mapping[str, str], worker: Mapping[str, str]) -> tuple[str | None, dict[str, str]]:

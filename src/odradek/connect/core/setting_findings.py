@@ -43,7 +43,9 @@ def findings_of(connector: ConnectorClass, config: Mapping[str, str], chain_sett
     for name, text in config.items():
         if ".override.confluent.monitoring." in name or (name.endswith(".interceptor.classes") and "io.confluent.monitoring." in text):
             findings.warnings[name] = f"{name} has no effect: Confluent's monitoring interceptors are not run; use the worker's /metrics"
+            findings.unknown.discard(name)
         elif name in findings.warnings and _CLIENT_SECURITY.match(name):
             del findings.warnings[name]
+            findings.unknown.discard(name)
             findings.errors[name] = f"{name} is not enforced: use the prefixes producer.override., consumer.override. and admin.override."
     return findings

@@ -43,6 +43,8 @@ class Findings:
 
     errors: dict[str, str] = field(default_factory=dict)
     warnings: dict[str, str] = field(default_factory=dict)
+    # The settings whose warning is that nothing has their name.
+    unknown: set[str] = field(default_factory=set)
 
 
 def each(names: str, entry: T) -> dict[str, T]:
@@ -60,6 +62,7 @@ def classify(
         row = _best_match(name, known)
         if row is None:
             findings.warnings[name] = unknown_setting(name, known)
+            findings.unknown.add(name)
         elif row in implemented:
             continue
         elif row in ignored:

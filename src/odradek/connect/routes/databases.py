@@ -64,7 +64,7 @@ class DatabaseRoutes:
         caller.audit("TRY", "CONNECTOR", config.get("name"))
         found = await validated(connectors.catalog, {"name": "check", **config}, connectors.defaults, connectors.providers)
         result: Prerequisites | CopyCheck
-        if any(_REGISTRY_URL in problem for problem in found.problems.get("value.converter", ())):
+        if found.lacks_registry:
             result = Prerequisites([_NO_REGISTRY])
         elif is_copy and found.problems.keys() == {_TARGET_URL}:
             # A connector's validation can connect. The user of CREATE SINK has not seen its settings.

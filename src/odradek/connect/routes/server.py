@@ -131,11 +131,13 @@ class ServerRoutes:
         infos = found.infos(config)
         # Only on request: Java clients that parse the response strictly reject an unknown field.
         if request.query_params.get("warnings") == "true":
-            warnings: list[JsonValue] = [{"name": name, "message": message} for name, message in found.warnings.items()]
+            warnings: list[JsonValue] = [
+                {"name": name, "message": message, "is_unknown": name in found.unknown_settings} for name, message in found.warnings.items()
+            ]
             if not found.problems and (message := await self._compaction_warning(connector, owned, caller_of(request))):
-                warnings.append({"name": "topic.repair", "message": message, "needs_confirmation": True})
+                warnings.append({"name": "topic.repair", "message": message, "is_unknown": False, "needs_confirmation": True})
             if not self._is_known(config.get("name", ""), caller_of(request)) and (message := legacy_format_warning(connector, config)):
-                warnings.append({"name": "record.format", "message": message})
+                warnings.append({"name": "record.format", "message": message, "is_unknown": False})
             infos["warnings"] = warnings
         return infos
 

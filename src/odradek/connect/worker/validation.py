@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any, Final, final
@@ -17,7 +17,7 @@ from odradek.config.client.producer_settings import PRODUCER_SETTINGS
 from odradek.connect.client_settings import ClientSettings
 from odradek.connect.config_providers import ConfigProviders, UnresolvedSetting
 from odradek.connect.connectors.cdc.settings import CdcSettings
-from odradek.connect.converters.choice import converter_for, converter_warnings, header_converter_for
+from odradek.connect.converters.choice import converter_findings, converter_for, header_converter_for, lacks_registry
 from odradek.connect.copying.settings import copy_problems
 from odradek.connect.core.config_infos import config_infos
 from odradek.connect.core.configs import Config
@@ -52,6 +52,9 @@ class Validated:
     connector: ConnectorClass
     problems: Mapping[str, list[str]]
     warnings: Mapping[str, str]
+    unknown_settings: Collection[str] = ()
+    # Whether the value converter is invalid, and has no schema registry.
+    lacks_registry: bool = False
 
     def infos(self, config: Config) -> JsonObject:
         common = definitions_of(SinkSettings if issubclass(self.connector, SinkConnector) else SourceSettings)
@@ -76,7 +79,8 @@ async def validated(catalog: Catalog, config: Config, worker: Config, providers:
         check = partial(_checked, connector, providers.resolved(config), worker)
         found = await (call_in_process(check, VALIDATE_S) if calls_in_process(connector, config, worker) else check())
     except UnresolvedSetting as error:
-        found = Validated(connector, {error.setting: [str(error)]}, findings_of(connector, config, chain_settings(config)).warnings)
+        findings = findings_of(connector, config, chain_settings(config))
+        found = Validated(connector, {error.setting: [str(error)]}, findings.warnings, findings.unknown)
     except ConnectError as error:
         found = Validated(connector, {CLASS: [f"Validation failed: {error}"]}, {})
     return replace(found, problems={name: [providers.hidden(one, config) for one in several] for name, several in found.problems.items()})
@@ -84,8 +88,11 @@ async def validated(catalog: Catalog, config: Config, worker: Config, providers:
 
 async def _checked(connector: ConnectorClass, config: Config, worker: Config) -> Validated:
     findings = findings_of(connector, config, chain_settings(config))
-    warnings = findings.warnings | converter_warnings(config, worker) | isolation_warnings(connector, config, worker)
-    return Validated(connector, await _problems(connector, config, worker, findings.errors), warnings)
+    of_converters = converter_findings(config, worker)
+    warnings = findings.warnings | of_converters.warnings | isolation_warnings(connector, config, worker)
+    problems = await _problems(connector, config, worker, findings.errors)
+    has_no_registry = "value.converter" in problems and lacks_registry("value", config, worker)
+    return Validated(connector, problems, warnings, findings.unknown | of_converters.unknown, has_no_registry)
 
 
 async def _problems(connector: ConnectorClass, config: Config, worker: Config, unsupported: Mapping[str, str]) -> dict[str, list[str]]:

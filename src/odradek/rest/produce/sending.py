@@ -25,6 +25,7 @@ from odradek.rest.settings import KAFKA_TIMEOUT_S, RECORDS
 REJECTIONS_MAX: Final = 20
 # A broker counts positions in its batch, which the caller would take for positions in the request.
 _BATCH_POSITION: Final = re.compile(r"^(\d+ of \d+ records were rejected; )?record \d+( of the batch)?: ")
+# A Produce response has only a code and a message for a rejected record, so only the text shows whether the key or the value failed.
 _VALIDATED_FIELD: Final = re.compile(r"\(confluent\.(key|value)\.schema\.validation\)")
 
 Result = RecordMetadata | RestError

@@ -175,8 +175,8 @@ class Topics:
         name = table.topic
         topic = TableTopic(self._admin, name, checks_source=table.upstream is None)
         self._bridge.call(topic.refresh())
-        for text in topic.warnings(max(offsets.first for offsets in self.whole_ranges(name).values())):
-            if text == Cause.DELETED.message(name):
+        for text, cause in topic.causes_by_warning(max(offsets.first for offsets in self.whole_ranges(name).values())).items():
+            if cause is Cause.DELETED:
                 self._run.check_fault(text)
             self._run.warn(text)
         return topic

@@ -85,9 +85,8 @@ class StoredTable:
             self.discard("compaction may have removed a delete that it had yet to read")
         if self.log is None:
             self.log = self._new_log(source)
-        deleted = Cause.DELETED.message(source.topic)
-        warnings = facts.topic.warnings(max(facts.log_starts.values()))
-        self._findings = tuple(Finding(text, INCOMPLETE if text == deleted else None) for text in warnings)
+        warnings = facts.topic.causes_by_warning(max(facts.log_starts.values()))
+        self._findings = tuple(Finding(text, INCOMPLETE if cause is Cause.DELETED else None) for text, cause in warnings.items())
 
     def _reopen(self, source: Source) -> None:
         if not self._is_loaded:

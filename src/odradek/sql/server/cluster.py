@@ -110,7 +110,7 @@ class Cluster:
         for topic in sorted({table.topic for table in tables}):
             table_topic = TableTopic(self.admin, topic, checks_source=topic not in cataloged)
             warnings = await table_topic.warnings_for_new_reader([partition for partition in partitions if partition.topic == topic])
-            found += [Finding(text, INCOMPLETE if text == Cause.DELETED.message(topic) else None) for text in warnings]
+            found += [Finding(text, INCOMPLETE if cause is Cause.DELETED else None) for text, cause in warnings.items()]
         return found
 
     async def retention_settings(self, topic: str, names: Sequence[str]) -> dict[str, str | None]:

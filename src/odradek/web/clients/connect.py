@@ -22,6 +22,10 @@ TOKEN_VARIABLE: Final = "ODRADEK_CONNECT_TOKEN"
 TIMEOUT_S: Final = 90.0
 
 
+class WorkerConflict(ExplainedError):
+    """The worker has responded with HTTP 409, as it does during a rebalance."""
+
+
 class WorkerClient:
     """`url` has any workers of one Connect cluster, separated by commas. A login is a user and a password, or "" and a token."""
 
@@ -100,7 +104,8 @@ def refused(status: int, data: bytes) -> ExplainedError:
     except (ValueError, KeyError, TypeError):
         message = data.decode(errors="replace") or "no reason given"
     first, *rest = message.partition("\nYou can also find")[0].split("\n")
-    return ExplainedError(f"{first} [HTTP {status}]", why="\n        ".join(rest) or None, help_line=LOGIN_HINT if status == 401 else None)
+    error_class = WorkerConflict if status == HTTPStatus.CONFLICT else ExplainedError
+    return error_class(f"{first} [HTTP {status}]", why="\n        ".join(rest) or None, help_line=LOGIN_HINT if status == 401 else None)
 
 
 def password_names(definitions: list[dict[str, Any]]) -> set[str]:
