@@ -38,6 +38,7 @@ NEEDS = {
     f"GET {ONE}/copy": {"copy"},
     **{f"POST {ONE}/copy/{kind}": {"copy"} for kind in ("verify", "repair", "cancel")},
     f"GET {ONE}/slot": {"tables"},
+    f"GET {ONE}/applied": {"tables"},
     f"POST {PLUGIN}/check": {"database"},
     f"PUT {PLUGIN}/validate": set(),
     f"GET {ONE}/offsets": {"describe group"},

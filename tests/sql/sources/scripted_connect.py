@@ -72,6 +72,7 @@ class ScriptedConnect:
         responses = {
             "config": self.connectors[name],
             "status": {"connector": {"state": "RUNNING"}, "tasks": [self.task]},
+            "applied": {"applied": True},
             "slot": {"wal_bytes": 4_096, "warnings": []},
         }
         return 200, responses.get(path[2], {})

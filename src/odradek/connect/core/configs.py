@@ -144,6 +144,8 @@ class Configs:
     """The state of the config topic. Only `replay` modifies it, one record at a time."""
 
     connectors: dict[str, Config] = field(default_factory=dict)
+    # The offset of each connector's latest configuration.
+    revisions: dict[str, int] = field(default_factory=dict, compare=False)
     has_former_defaults: set[str] = field(default_factory=set)
     targets: dict[str, TargetState] = field(default_factory=dict)
     tasks: dict[TaskId, Config] = field(default_factory=dict)
@@ -193,7 +195,7 @@ class Configs:
             self.fenced_counts[connector] = _whole(fields, "task-count")
             self.to_fence.discard(connector)
         elif name.startswith(CONNECTOR_PREFIX):
-            self._replay_connector(name.removeprefix(CONNECTOR_PREFIX), fields)
+            self._replay_connector(name.removeprefix(CONNECTOR_PREFIX), fields, offset)
         elif name.startswith(TASK_PREFIX):
             connector, _, index = name.removeprefix(TASK_PREFIX).rpartition("-")
             if not index.isdigit():
@@ -211,9 +213,10 @@ class Configs:
             return LevelRequest(name.removeprefix(LOGGER_PREFIX), str(fields.get("level")))
         return None
 
-    def _replay_connector(self, name: str, fields: JsonObject | None) -> None:
+    def _replay_connector(self, name: str, fields: JsonObject | None, offset: int) -> None:
         if fields is not None:
             self.connectors[name] = _texts(fields, "properties")
+            self.revisions[name] = offset
             if DEFAULTS_FIELD in fields:
                 self.has_former_defaults.discard(name)
             else:
@@ -221,6 +224,7 @@ class Configs:
             return
         self.has_former_defaults.discard(name)
         self.connectors.pop(name, None)
+        self.revisions.pop(name, None)
         self.targets.pop(name, None)
         self.task_counts.pop(name, None)
         self._waiting.pop(name, None)

@@ -28,9 +28,22 @@ def wanted(work: Collection[TaskId], configs: Configs) -> dict[TaskId, Config]:
             continue
         if one.task == CONNECTOR:
             found[one] = configs.connectors[one.connector]
-        elif one in configs.tasks_of(one.connector):
+        elif one in configs.tasks_of(one.connector) and not is_outdated(one, configs.tasks[one], configs):
             found[one] = configs.tasks[one]
     return found
+
+
+def has_catalog(config: Config) -> bool:
+    return config.get("table.catalog", "").strip().lower() == "true"
+
+
+def is_outdated(task: TaskId, task_config: Config, configs: Configs) -> bool:
+    """Whether the task of a database source has an earlier configuration than its connector.
+
+    It must not run until its configuration is rewritten, which for a paused connector happens only after it has resumed.
+    """
+    config = configs.connectors.get(task.connector, {})
+    return has_catalog(config) and {**task_config, "task.class": ""} != {**config, "task.class": ""}
 
 
 def changes(

@@ -14,6 +14,8 @@ from odradek.connect.core.configs import CONNECTOR, TaskId, Written
 CONNECTOR_PREFIX: Final = "status-connector-"
 TASK_PREFIX: Final = "status-task-"
 TOPIC_PREFIX: Final = "status-topic-"
+# An Odradek extension; see `worker.applied_configs`. Other workers skip these records.
+APPLIED_PREFIX: Final = "odradek-applied-"
 _TOPIC_SEPARATOR: Final = ":connector-"
 
 
@@ -66,6 +68,11 @@ def status_record(task: TaskId, status: Status | None) -> Written:
     return name.encode(), None if status is None else status.encode()
 
 
+def applied_record(connector: str, revision: int | None) -> Written:
+    """Build the record that confirms that a connector has no task with an earlier configuration. None deletes it."""
+    return f"{APPLIED_PREFIX}{connector}".encode(), None if revision is None else str(revision).encode()
+
+
 def topic_record(topic: str, task: TaskId, found_ms: int | None) -> Written:
     """Build the record that tracks a connector's use of a topic. Without `found_ms`, it is a tombstone."""
     key = f"{TOPIC_PREFIX}{topic}{_TOPIC_SEPARATOR}{task.connector}".encode()
@@ -82,6 +89,7 @@ class Statuses:
 
     by_task: dict[TaskId, Status] = field(default_factory=dict)
     topics: dict[str, set[str]] = field(default_factory=dict)
+    applied_revisions: dict[str, int] = field(default_factory=dict)
 
     def may_write(self, task: TaskId, status: Status) -> bool:
         """Whether a worker may write this status. A previous owner's FAILED or UNASSIGNED must not overwrite the new owner's status."""
@@ -98,6 +106,9 @@ class Statuses:
             used = self.topics.setdefault(connector, set())
             used.discard(topic) if value is None else used.add(topic)
             return
+        if name.startswith(APPLIED_PREFIX):
+            self._replay_applied(name.removeprefix(APPLIED_PREFIX), value)
+            return
         task = _task_of(name)
         if task is None:
             return
@@ -105,6 +116,12 @@ class Statuses:
             self.by_task.pop(task, None)
         elif (status := _status_of(value)) is not None and not self._is_late(task, status):
             self.by_task[task] = status
+
+    def _replay_applied(self, connector: str, value: bytes | None) -> None:
+        try:
+            self.applied_revisions[connector] = int(value or b"")
+        except ValueError:
+            self.applied_revisions.pop(connector, None)
 
     def _is_late(self, task: TaskId, status: Status) -> bool:
         known = self.by_task.get(task)

@@ -46,7 +46,8 @@ class ConnectorRoutes:
             Endpoint("GET", f"{one}/tasks", self.tasks, Need.READ),
             Endpoint("GET", f"{one}/tasks/{{task}}/status", self.task_status, Need.READ),
             Endpoint("POST", f"{one}/tasks/{{task}}/restart", self.restart_task, Need.WRITE),
-            # An Odradek extension.
+            # Odradek's extensions.
+            Endpoint("GET", f"{one}/applied", self.applied, Need.READ),
             Endpoint("GET", f"{one}/owner", self.owner, Need.READ),
         ]
 
@@ -98,6 +99,9 @@ class ConnectorRoutes:
     async def owner(self, request: Request) -> object:
         config = self._connectors.config(request.path_params["connector"])
         return {"owner": principal_of(config.get(OWNER)), "approver": principal_of(config.get(APPROVER))}
+
+    async def applied(self, request: Request) -> object:
+        return {"applied": await self._connectors.is_applied(request.path_params["connector"])}
 
     async def put_config(self, request: Request) -> object:
         name = request.path_params["connector"]

@@ -94,6 +94,10 @@ class TaskThread:
     def id(self) -> TaskId:
         return self.plan.id
 
+    @property
+    def is_alive(self) -> bool:
+        return self._thread.is_alive()
+
     # Called by the worker
 
     def pause(self, is_paused: bool) -> None:

@@ -30,6 +30,7 @@ from odradek.connect.core.configs import (
     task_records,
 )
 from odradek.connect.core.owners import OWNER, public
+from odradek.connect.core.reconciling import has_catalog
 from odradek.connect.core.statuses import State, Status
 from odradek.connect.error_redaction import ReaderView
 from odradek.connect.plugin.catalog import Catalog, UnknownConnector
@@ -140,6 +141,18 @@ class Connectors:
             async with asyncio.timeout(SETTLING_S):
                 while any(one in state.configs.connectors and TaskId(one, CONNECTOR) not in state.statuses.by_task for one in names):
                     await asyncio.sleep(_CHECK_S)
+
+    async def is_applied(self, name: str) -> bool:
+        """Whether a worker has confirmed that a database source has no task with an earlier configuration. Raises HttpRefusal."""
+        try:
+            # Another worker may just have changed the configuration.
+            await self.store.catch_up()
+        except StoreFailed as error:
+            raise HttpRefusal(500, str(error)) from error
+        if not has_catalog(self.config(name)):
+            raise HttpRefusal(400, f"The request is for a CDC source with table.catalog=true, but {name} is another connector")
+        state = self.store.state
+        return state.statuses.applied_revisions.get(name) == state.configs.revisions[name]
 
     def task_status(self, task: TaskId) -> JsonObject:
         status = self.store.state.statuses.by_task.get(task)

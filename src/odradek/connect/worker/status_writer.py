@@ -10,7 +10,7 @@ from typing import Final, final
 
 from odradek.connect.core.configs import CONNECTOR, Config, TaskId, Written
 from odradek.connect.core.error_handling import trace_of
-from odradek.connect.core.statuses import State, Status, status_record, topic_record
+from odradek.connect.core.statuses import State, Status, applied_record, status_record, topic_record
 from odradek.connect.store.errors import StoreFailed
 from odradek.connect.store.state import Kind, Store
 
@@ -49,11 +49,17 @@ class StatusWriter:
         elif self._store.state.statuses.may_write(task, status):
             self._put(status_record(task, status))
 
+    def report_applied(self, connector: str, revision: int) -> None:
+        if self._store.state.statuses.applied_revisions.get(connector) != revision:
+            self._put(applied_record(connector, revision))
+
     def forget(self, connector: str) -> None:
         """Delete the statuses and tracked topics of a deleted connector."""
         statuses = self._store.state.statuses
         for index in (CONNECTOR, *statuses.tasks_of(connector)):
             self._put(status_record(TaskId(connector, index), None))
+        if connector in statuses.applied_revisions:
+            self._put(applied_record(connector, None))
         self.forget_topics(connector)
 
     def forget_tasks(self, connector: str, count: int) -> None:

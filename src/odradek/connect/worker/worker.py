@@ -33,6 +33,7 @@ from odradek.connect.store.memory_store import MemoryStore
 from odradek.connect.store.state import Kind, Store
 from odradek.connect.tasks.host import TaskPlan
 from odradek.connect.tasks.task_thread import Event, Offsets, TaskThread
+from odradek.connect.worker.applied_configs import AppliedConfigs
 from odradek.connect.worker.connector_run import Publish
 from odradek.connect.worker.connector_runs import ConnectorRuns
 from odradek.connect.worker.log_levels import LogLevels
@@ -82,6 +83,7 @@ class Worker:
         # A task stays in `_tasks` until it has stopped, so the group does not reassign it earlier.
         self._stops: dict[TaskId, asyncio.Task[None]] = {}
         self._connectors = ConnectorRuns(catalog, store.state.configs, statuses, publish, rights)
+        self._applied = AppliedConfigs(store, statuses)
         self._rights = rights
         # The failed tasks that restart when their owners have the permissions again.
         self._denied: dict[TaskId, TaskRights] = {}
@@ -160,6 +162,7 @@ class Worker:
                     self._start(one)
             for task in (due.pause | due.resume) - self._stops.keys():
                 self._pause(task, is_paused=task in due.pause)
+            self._applied.report(self.membership.place.work, self._tasks.values())
             self.membership.on_given_back()
             await self._something_new()
 
@@ -242,6 +245,8 @@ class Worker:
 
     async def _await_stop(self, thread: TaskThread, denial: Denial | None) -> None:
         await thread.stop(self._settings.task_shutdown_graceful_timeout_ms / 1_000)
+        if thread.is_abandoned:
+            self._applied.on_abandoned(thread)
         del self._stops[thread.id], self._tasks[thread.id]
         self._to_restart.discard(thread.id)
         self._statuses.say(thread.id, State.UNASSIGNED)

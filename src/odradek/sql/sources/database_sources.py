@@ -120,6 +120,9 @@ class DatabaseSources:
         except SqlError as error:
             await self._fail(database, error, is_new=is_new)
         async with interruptible():
+            # An unchanged statement waits too, so that repeating it confirms an earlier change.
+            if not is_new and (database.scope.excluded_columns or database.scope.schemas or database.selection is not None):
+                warnings += await connector.await_earlier_tasks()
             failure, late = await self._await_tables(database, () if current is None else expected, fails_early=current is None)
         if failure is not None:
             await self._fail(database, SqlError(f"The connector of the source {name} has failed: {failure}"), is_new=is_new)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from contextlib import suppress
 from http import HTTPStatus
 from typing import Final, NamedTuple, final
@@ -25,6 +26,9 @@ from odradek.sql.syntax.statements import CreateDatabaseSource
 _PASSWORD_SETTINGS: Final = ("database.password", "tls.key.password")
 # A stored password must never reach another server, or be used for another user.
 _LOGIN_SETTINGS: Final = ("database.hostname", "database.port", "database.other.hosts", "database.hostaddr", "database.user")
+# A worker gives a task 5 seconds to stop by default, and checks an abandoned one every 5 seconds.
+APPLIED_S_MAX: Final = 15.0
+_POLL_S: Final = 0.05
 
 
 class Prerequisites(NamedTuple):
@@ -73,6 +77,24 @@ class SourceConnector(ManagedConnector):
             hint = "Quote a name that has upper-case letters, and put the schema before a table outside the default one."
             raise SqlError(f"The database has no table {', '.join(missing)} that its user can see.", hint=hint)
         return Prerequisites(found["tables"], sentences(warnings), sentences(found.get("effects", [])))
+
+    async def await_earlier_tasks(self) -> list[str]:
+        """Wait until no task with an earlier configuration can write. Return a warning if Connect does not confirm that in time."""
+        cause = "A task may be slow to stop, or its worker may be down."
+        try:
+            async with asyncio.timeout(APPLIED_S_MAX):
+                while not (await self._call("query the source's connector", "GET", "applied")).get("applied"):
+                    await asyncio.sleep(_POLL_S)
+            return []
+        except TimeoutError:
+            pass
+        except SqlError as error:
+            cause = f"{error.message.rstrip('.')}."
+        return [
+            f"The definition of the source {self._database.name} is stored, but Connect has not confirmed that its earlier task has "
+            f"stopped. That task can still publish newly excluded columns and removed tables. {cause} Check or restart the Connect "
+            "worker, and repeat CREATE OR REPLACE SOURCE until it returns without this warning."
+        ]
 
     async def purge(self, *, force: bool) -> list[str] | None:
         """Delete the connector and its objects in the database. Return the SQL that remains to be run, or None without a connector."""
