@@ -1,7 +1,9 @@
 """A declaration reads the keys that other engines and our own views write, or reports that it cannot."""
 
 import json
+import socket
 from datetime import date
+from unittest import mock
 
 import pytest
 from confluent_kafka.schema_registry import SchemaRegistryClient
@@ -9,7 +11,9 @@ from confluent_kafka.schema_registry.avro import AvroSerializer
 from confluent_kafka.serialization import SerializationContext
 
 from odradek.client.blocking import Producer
+from odradek.schema.parsed_schema import SchemaType
 from odradek.sql import SqlError, connect
+from odradek.sql.formats.key_ambiguity import KeyAmbiguity
 from tests.sql.engine import test_engine_schemas
 from tests.support.sql_server import sql_server
 
@@ -195,6 +199,59 @@ def test_an_ambiguous_number_is_read_with_a_warning(broker, registry, sql):
         result = sql.execute(f"REFRESH MATERIALIZED VIEW {name}_view; SELECT * FROM {name}_view")
         assert list(result) == [(1,)]
         assert "read as binary numbers" in " ".join(result.warnings)
+
+
+@pytest.mark.parametrize("earlier_keys", [(), ((1 << 40).to_bytes(8),)])
+def test_an_avro_key_is_noticed_with_json_values(broker, registry, sql, earlier_keys):
+    for kind, column in (("TABLE", "id bigint PRIMARY KEY"), ("STREAM", "id bigint KEY")):
+        name = f"mixed_{kind.lower()}{len(earlier_keys)}"
+        produce(broker, name, *earlier_keys)
+        declare(broker, sql, name, column, kind=kind)
+        sql.execute(f"CREATE MATERIALIZED VIEW {name}_view AS SELECT count(*) AS n FROM {name}")
+        queries = f"SELECT id FROM {name}", f"REFRESH MATERIALIZED VIEW {name}_view; SELECT * FROM {name}_view"
+        for query in queries:
+            assert "read as binary numbers" not in warnings_of(sql, query)
+        produce(broker, name, avro(registry, name, "key", {"id": 20_000}))
+        assert "KEY_FORMAT = 'AVRO'" in warnings_of(sql, queries[0])
+        for query in queries:
+            assert "read as binary numbers" in warnings_of(sql, query)
+
+
+def warnings_of(sql, query):
+    result = sql.execute(query)
+    list(result)
+    return " ".join(result.warnings)
+
+
+def test_an_empty_topic_follows_its_key_subject(broker, registry, sql):
+    key = avro(registry, "announced", "key", {"id": 20_000})
+    declare(broker, sql, "announced", "id bigint PRIMARY KEY")
+    produce(broker, "announced", key)
+    assert rows(sql, "SELECT * FROM announced") == [(20_000, 1)]
+
+
+@pytest.mark.parametrize("has_registry", [False, True])
+def test_binary_keys_need_no_working_registry(broker, service, tmp_path, has_registry):
+    name = f"offline{has_registry:d}"
+    # The port is bound, but nothing listens on it.
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        settings = service | ({"ksql.schema.registry.url": f"http://127.0.0.1:{closed.getsockname()[1]}"} if has_registry else {})
+        with sql_server(broker.bootstrap, tmp_path, settings) as server, connect(server.url, dialect="standard") as sql:
+            declare(broker, sql, name, "id bigint PRIMARY KEY")
+            produce(broker, name, *((number << 24).to_bytes(8) for number in range(100)))
+            assert len(rows(sql, f"SELECT id FROM {name}")) == 100
+            assert ("registry is unreachable" in warnings_of(sql, f"SELECT id FROM {name}")) == has_registry
+
+
+def test_many_binary_keys_need_few_lookups():
+    registry, clock = mock.Mock(), mock.Mock(return_value=1.0)
+    registry.schema_types.return_value = {}
+    explain = KeyAmbiguity(registry, "many", is_binary=False, now_s=clock).explain
+    assert not any(explain((number << 24).to_bytes(8)) for number in range(10_000))
+    assert len(registry.method_calls) <= 4
+    registry.schema_types.return_value, clock.return_value = {7: SchemaType.PROTOBUF}, 2.0
+    assert "PROTOBUF" in explain((7 << 24).to_bytes(8))
 
 
 def test_an_inserted_number_that_is_also_json_is_never_skipped(broker, sql):

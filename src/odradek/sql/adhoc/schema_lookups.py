@@ -13,6 +13,7 @@ from uuid import UUID
 
 import msgspec
 
+from odradek.schema.parsed_schema import SchemaType
 from odradek.serde.errors import RegistryError
 from odradek.serde.registered_schema import RegisteredSchema, Schema
 from odradek.sql.formats.codecs import Formats
@@ -70,6 +71,9 @@ class SchemaLookups:
 
     def versions(self, subject: str) -> Sequence[Schema]:
         return cast("Sequence[Schema]", self._call(Lookup("versions", subject)))
+
+    def schema_types(self, subject: str) -> Mapping[int, SchemaType]:
+        return cast("Mapping[int, SchemaType]", self._call(Lookup("schema_types", subject)))
 
     def referenced(self, schema: Schema) -> Mapping[str, Schema]:
         return cast("Mapping[str, Schema]", self._call(Lookup("referenced", schema)))

@@ -21,6 +21,7 @@ from odradek.sql.catalog.model import Source
 from odradek.sql.duck.storage import storage_of
 from odradek.sql.errors import FormatError
 from odradek.sql.formats.codecs import Formats
+from odradek.sql.formats.key_checks import FRAME_BYTES
 from odradek.sql.rows.source_rows import key_reader, source_columns, warning_reader
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import STRING, Row
@@ -79,7 +80,7 @@ class _StreamDecoder:
         self._formats = formats
         self._on_skip = on_skip
         self._on_ambiguous = on_ambiguous
-        self._ambiguity_of = formats.key_ambiguity(source.key_format, source.topic)
+        self._ambiguity_of = formats.key_ambiguity(source.key_format, source.schema.keys, source.topic)
         self._read_row: Callable[[ConsumerRecord], Row | None] | None = None
         self._used = used
         self._bulk = _bulk_decoder(source, used, formats)
@@ -123,7 +124,11 @@ class _StreamDecoder:
         return ColumnBatch(len(records), [arrays[column.name] for column in self._used])
 
     def _has_ambiguous_key(self, keys: pa.Array) -> bool:
-        return self._ambiguity_of is not None and any(map(self._ambiguity_of, filter(None, byte_strings(keys))))
+        if self._ambiguity_of is None:
+            return False
+        # Small numbers are the usual keys, and they are neither JSON nor have a schema id.
+        candidates = keys.filter(pc.invert(pc.starts_with(keys, "\0" * FRAME_BYTES)))
+        return any(map(self._ambiguity_of, filter(None, byte_strings(candidates))))
 
     def _key_columns(self, keys: pa.Array) -> dict[str, pa.Array]:
         """A key that cannot be read skips its record, even if the query does not use it."""

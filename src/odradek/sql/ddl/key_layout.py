@@ -110,6 +110,10 @@ def _decided(
         return layout
     samples = facts.newest_keys(topic) if facts.topic(topic) is not None else ()
     found = _found_keys(topic, keys, layout.format_name if is_stated else value_format, samples, facts)
+    if found is None and not samples and is_standard and not is_stated:
+        # The keys may turn out to be binary numbers, whose declaration needs no registry.
+        with suppress(RegistryError):
+            found = _registered_keys(topic, facts)
     if found is not None and is_stated and found.format_name != layout.format_name:
         found = None
     if not is_standard:

@@ -22,10 +22,11 @@ from odradek.sql.errors import FormatError, SqlError
 from odradek.sql.formats.adaptation import EMBEDDED, MICROSECOND_TIMES, adapter
 from odradek.sql.formats.generated_schemas import generated_schema
 from odradek.sql.formats.json_format import bare_json_reader, decode_json, json_reader, json_writer
-from odradek.sql.formats.key_checks import NUMBER_SIZES, ambiguity_check, check_bare_key, check_json_fields, check_raw_key
+from odradek.sql.formats.key_ambiguity import KeyAmbiguity
+from odradek.sql.formats.key_checks import FRAME_BYTES, NUMBER_SIZES, check_bare_key, check_json_fields, check_raw_key
 from odradek.sql.formats.marked_text import DURATION_TEXT, has_marked_duration
 from odradek.sql.formats.plain_formats import delimited_reader, delimited_writer, kafka_reader, kafka_writer, text_reader, text_writer
-from odradek.sql.formats.registered_formats import SCHEMA_TYPES, RegisteredFormat, subject_of
+from odradek.sql.formats.registered_formats import RegisteredFormat, subject_of
 from odradek.sql.formats.registry import SchemaRegistry
 from odradek.sql.formats.schema_types import decoder_of, encoder_of
 from odradek.sql.formats.spec import AS_WRITTEN, CONTAINER_TYPES, KAFKA_TYPES, FormatSpec
@@ -187,12 +188,13 @@ class Formats:
 
         return _guarded(read_row, fail, takes_headers=True)
 
-    def key_ambiguity(self, spec: FormatSpec, topic: str) -> Callable[[bytes], str | None] | None:
+    def key_ambiguity(self, spec: FormatSpec, keys: Sequence[Column], topic: str) -> Callable[[bytes], str | None] | None:
         """Return the function that explains why a key could be misread, or None if no key can. A `reader` reads it as a binary number."""
-        if not spec.likely_format:
+        is_unstated_binary = spec.checks_keys and spec.name == "KAFKA"
+        fits_schema_id = is_unstated_binary and any(NUMBER_SIZES.get(key.type.base, 0) > FRAME_BYTES for key in keys)
+        if not spec.likely_format and not (fits_schema_id and self.registry is not None):
             return None
-        registry = self.registry if spec.likely_format in SCHEMA_TYPES else None
-        return ambiguity_check(spec.likely_format, registry, subject_of(topic, True))
+        return KeyAmbiguity(self.registry, topic, is_binary=not spec.likely_format).explain
 
     def _standard_reader(
         self, spec: FormatSpec, columns: Sequence[Column], topic: str, is_key: bool, used: Collection[str] | None

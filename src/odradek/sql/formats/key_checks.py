@@ -1,21 +1,19 @@
 """Rejects a key that does not have the declared layout, where its columns would silently get other values, or two rows the same key.
 
 Only the declarations of the standard dialect are checked. The checks raise ValueError. A binary number that is also valid in another
-format is not rejected, because INSERT and Java's serializers write such keys. Its readers warn instead.
+format is not rejected, because INSERT and Java's serializers write such keys. Its readers warn instead; see `key_ambiguity`.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Collection, Sequence
 from contextlib import suppress
 from typing import Any, Final
 
 import msgspec
 
 from odradek.changes.envelopes import JsonParts
-from odradek.serde.errors import RegistryRefused
-from odradek.sql.formats.registry import SchemaRegistry
 from odradek.sql.types.schema import Column
 
 NUMBER_SIZES: Final = {"INTEGER": 4, "BIGINT": 8, "DOUBLE": 8}
@@ -24,12 +22,10 @@ ENVELOPE_ADVICE: Final = (
 )
 AMBIGUOUS_KEYS: Final = "Keys that were read as binary numbers, which may be wrong"
 # A magic byte and a schema id.
-_FRAME_BYTES: Final = 5
-# The keys of a producer have few schema ids, so keys with more different prefixes are numbers.
-_LOOKUPS_MAX: Final = 16
+FRAME_BYTES: Final = 5
 _NAMED_FIELDS_MAX: Final = 10
 _JSON_NUMBER: Final = re.compile(rb'("?)-?(?:0|[1-9][0-9]*)(?:\.[0-9]+)?(?:[eE][-+]?[0-9]+)?\1')
-_REDECLARE: Final = "Drop the declaration and create it again"
+REDECLARE: Final = "Drop the declaration and create it again"
 
 
 def check_raw_key(data: bytes, column: Column) -> None:
@@ -38,38 +34,14 @@ def check_raw_key(data: bytes, column: Column) -> None:
     if data[:1] == b"{" and (fields := _field_names(data)):
         # A text column can hold JSON on purpose.
         if size is not None or column.name.upper() in map(str.upper, fields):
-            raise ValueError(f"The key is a JSON record, but the statement has no KEY_FORMAT. {_REDECLARE} with KEY_FORMAT = 'JSON'.")
+            raise ValueError(f"The key is a JSON record, but the statement has no KEY_FORMAT. {REDECLARE} with KEY_FORMAT = 'JSON'.")
         _reject_envelope(data)
     if len(data) == size:
         return
-    if data[:1] == b"\0" and len(data) >= _FRAME_BYTES and (size is None or has_schema_id(data)):
-        raise ValueError(f"The key has a schema id, but the statement has no KEY_FORMAT. {_REDECLARE} with one, such as 'AVRO'.")
+    if data[:1] == b"\0" and len(data) >= FRAME_BYTES and (size is None or has_schema_id(data)):
+        raise ValueError(f"The key has a schema id, but the statement has no KEY_FORMAT. {REDECLARE} with one, such as 'AVRO'.")
     if size is not None and is_json_number(data):
-        raise ValueError(f"The key is a JSON number, but the statement has no KEY_FORMAT. {_REDECLARE} with KEY_FORMAT = 'JSON'.")
-
-
-def ambiguity_check(likely_format: str, registry: SchemaRegistry | None, subject: str) -> Callable[[bytes], str | None]:
-    """Return the function that explains why a binary number could also be a key of another format. It returns None for other keys."""
-    known_prefixes: dict[bytes, bool] = {}
-
-    def is_registered(prefix: bytes) -> bool:
-        if registry is not None and prefix not in known_prefixes and len(known_prefixes) < _LOOKUPS_MAX:
-            try:
-                known_prefixes[prefix] = registry.latest(subject) is not None and registry.schema(int.from_bytes(prefix)) is not None
-            except RegistryRefused:
-                known_prefixes[prefix] = False
-        return known_prefixes.get(prefix, False)
-
-    def explain(data: bytes) -> str | None:
-        if _JSON_NUMBER.fullmatch(data):
-            other_format = "JSON"
-        elif registry is not None and has_schema_id(data) and is_registered(data[:_FRAME_BYTES]):
-            other_format = likely_format
-        else:
-            return None
-        return f"The key is also valid {other_format}. {_REDECLARE} with KEY_FORMAT = '{other_format}', or 'KAFKA' for binary numbers."
-
-    return explain
+        raise ValueError(f"The key is a JSON number, but the statement has no KEY_FORMAT. {REDECLARE} with KEY_FORMAT = 'JSON'.")
 
 
 def check_bare_key(payload: bytes) -> None:
@@ -79,7 +51,7 @@ def check_bare_key(payload: bytes) -> None:
 
 
 def record_for_bare_value() -> ValueError:
-    return ValueError(f"The key is a record, but its column was declared for a bare value. {_REDECLARE}, and it follows the topic's keys.")
+    return ValueError(f"The key is a record, but its column was declared for a bare value. {REDECLARE}, and it follows the topic's keys.")
 
 
 def check_json_fields(payload: bytes, declared: Sequence[str]) -> None:
@@ -107,7 +79,7 @@ def listed_fields(names: Collection[str]) -> str:
 
 
 def has_schema_id(data: bytes) -> bool:
-    return data[:1] == b"\0" and len(data) >= _FRAME_BYTES and not data.startswith(b"\0\0\0\0\0")
+    return data[:1] == b"\0" and len(data) >= FRAME_BYTES and not data.startswith(b"\0\0\0\0\0")
 
 
 def is_json_number(data: bytes) -> bool:

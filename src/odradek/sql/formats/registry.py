@@ -9,9 +9,9 @@ from uuid import UUID
 from odradek.schema import avro, json_schema, protobuf
 from odradek.schema.parsed_schema import InvalidSchema, ParsedSchema, SchemaType
 from odradek.serde.errors import RegistryRefused, refusal_error
-from odradek.serde.evolution import RegistrySubjects
+from odradek.serde.evolution import VERSIONS_MAX, RegistrySubjects
 from odradek.serde.registered_schema import Refusal, RegisteredSchema, Schema
-from odradek.serde.registry_client import RegistryClient, registry_path
+from odradek.serde.registry_client import RegistryClient, registry_path, schema_in_response
 from odradek.serde.writer import latest_schema
 from odradek.sql.errors import SqlError
 
@@ -25,6 +25,9 @@ class SchemaRegistry(Protocol):
 
     def versions(self, subject: str) -> Sequence[Schema]:
         """Return the versions, newest first."""
+
+    def schema_types(self, subject: str) -> Mapping[int, SchemaType]:
+        """Return the type of each schema id of the subject. Records can still have the id of a soft-deleted version."""
 
     def referenced(self, schema: Schema) -> Mapping[str, Schema]: ...
 
@@ -85,6 +88,12 @@ class HttpRegistry:
     def latest(self, subject: str) -> RegisteredSchema | None:
         return latest_schema(self._client, subject)
 
+    def schema_types(self, subject: str) -> Mapping[int, SchemaType]:
+        path = registry_path("subjects", subject, "versions")
+        numbers = sorted(self._request("GET", f"{path}?deleted=true") or ())[-VERSIONS_MAX:]
+        responses = [self._request("GET", f"{path}/{number}?deleted=true") for number in numbers]
+        return {response["id"]: schema_in_response(response).schema.schema_type for response in responses if response is not None}
+
     def referenced(self, schema: Schema) -> Mapping[str, Schema]:
         return self._client.referenced(schema)
 
@@ -138,6 +147,9 @@ class MemoryRegistry:
 
     def versions(self, subject: str) -> Sequence[Schema]:
         return [self._schemas[each] for each in reversed(self._subjects.get(subject, []))]
+
+    def schema_types(self, subject: str) -> Mapping[int, SchemaType]:
+        return {schema_id: self._schemas[schema_id].schema_type for schema_id in self._subjects.get(subject, [])}
 
     def _parsed(self, schema: Schema) -> ParsedSchema:
         module = {SchemaType.AVRO: avro, SchemaType.JSON: json_schema, SchemaType.PROTOBUF: protobuf}[schema.schema_type]

@@ -63,7 +63,7 @@ class Sources:
     def _key_serde(self, source: Source, step_id: str) -> Serde[Any]:
         formats, log = self._assembly.env.formats, self._assembly.log
         serde = key_serde(formats, source.key_format, source.schema.keys, source.window)
-        ambiguity_of = formats.key_ambiguity(source.key_format, source.topic)
+        ambiguity_of = formats.key_ambiguity(source.key_format, source.schema.keys, source.topic)
         if ambiguity_of is None:
             return serde
 

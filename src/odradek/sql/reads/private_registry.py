@@ -10,6 +10,7 @@ from collections.abc import Mapping, Sequence
 from typing import Final
 from uuid import UUID
 
+from odradek.schema.parsed_schema import SchemaType
 from odradek.serde.registered_schema import RegisteredSchema, Schema
 from odradek.sql.formats.registry import SchemaRegistry
 
@@ -33,6 +34,9 @@ class PrivateRegistry:
 
     def versions(self, subject: str) -> Sequence[Schema]:
         return self._shared.versions(subject)
+
+    def schema_types(self, subject: str) -> Mapping[int, SchemaType]:
+        return self._shared.schema_types(subject)
 
     def referenced(self, schema: Schema) -> Mapping[str, Schema]:
         return self._shared.referenced(schema)

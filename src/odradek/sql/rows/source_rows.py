@@ -91,7 +91,7 @@ def warning_reader(
 ) -> Callable[[ConsumerRecord], Row | None]:
     """Like `record_reader`, but it also passes a record with an ambiguous key to `on_ambiguous`, with the reason."""
     read = record_reader(source, formats, used)
-    ambiguity_of = formats.key_ambiguity(source.key_format, source.topic)
+    ambiguity_of = formats.key_ambiguity(source.key_format, source.schema.keys, source.topic)
     if ambiguity_of is None:
         return read
 

@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 from typing import final
 from uuid import UUID
 
+from odradek.schema.parsed_schema import SchemaType
 from odradek.security.acl import AclOperation
 from odradek.security.sentences import who
 from odradek.serde.errors import RegistryUnavailable
@@ -57,6 +58,9 @@ class OwnerRegistry:
             # Only the registry knows which topics use a subject that is named after a record. This call is never cached.
             return (self._service if self._is_internal(subject) else self._own).versions(subject)
         return self._client(AclOperation.READ, subject).versions(subject)
+
+    def schema_types(self, subject: str) -> Mapping[int, SchemaType]:
+        return self._client(AclOperation.READ, subject).schema_types(subject)
 
     def referenced(self, schema: Schema) -> Mapping[str, Schema]:
         return self._own.referenced(schema)

@@ -39,7 +39,8 @@ class Reader:
         self._exchange = Exchange(view, node, is_reader=True)
         self._pacer = node.environment.pacer
         self._problems = Problems(node.context, view.log, step.id)
-        self._ambiguity_of = view.env.formats.key_ambiguity(step.source.definition.key_format, step.source.topic)
+        definition = step.source.definition
+        self._ambiguity_of = view.env.formats.key_ambiguity(definition.key_format, definition.schema.keys, step.source.topic)
         self._changes: list[Change] = []
         self._row_count = self._size_bytes = 0
 
