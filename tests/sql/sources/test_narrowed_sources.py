@@ -62,7 +62,7 @@ def plant(source):
 
 def assert_not_published(platform, source, table):
     eventually(lambda: outcome(platform.sql, f"SELECT id FROM {source.name}.users ORDER BY id"), [(1,), (2,)])
-    assert not any(b"PLANTED" in value for value in values(platform, f"{source.name}.public.{table}"))
+    assert not any(b"PLANTED" in value for value in list(values(platform, f"{source.name}.public.{table}")))
 
 
 def values(platform, topic):
