@@ -127,7 +127,8 @@ def _decided(
         # Any key is valid as bytes.
         return layout
     has_json_records = found is not None and found.format_name == "JSON" and found.fields is not None
-    if reads_any_key and has_json_records and not layout.is_wrapped and not _has_field(found, keys[0]):
+    has_envelope = has_json_records and any(map(has_connect_envelope, samples))
+    if reads_any_key and has_json_records and not has_envelope and not layout.is_wrapped and not _has_field(found, keys[0]):
         name = keys[0].standard_name
         facts.recorded[_NOTICE_FACT] = (
             f"The keys of {topic} are records without a field {name}, so {name} has each whole key as its text. "
@@ -143,7 +144,7 @@ def _decided(
         return layout._replace(has_shown_names=has_shown_names, is_checked=is_checked, likely_format=likely_format)
     if found.fields is None or (len(keys) == 1 and not is_scalar and not layout.is_wrapped):
         return layout._replace(format_name=found.format_name, is_checked=is_checked)
-    if found.format_name == "JSON" and any(map(has_connect_envelope, samples)):
+    if has_envelope:
         raise SqlError(f"The keys of the topic {topic} have the schema and the payload of Kafka Connect's JSON.", hint=ENVELOPE_ADVICE)
     if is_checked or not all(_has_field(found, key) for key in keys):
         _check_fields(topic, keys, found.fields)
