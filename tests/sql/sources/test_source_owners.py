@@ -131,7 +131,10 @@ def check_revocation(url):
 
     listed = wait_until(lambda: sql("admin", "DESCRIBE SOURCE db"), accept=lambda text: "FAILED" in text)
     assert "bytes of WAL retained" in listed
-    error = rejection("admin", "SET 'ksql.dialect' = 'standard'; SELECT * FROM total")
+    # The SQL server checks the owners independently of Connect.
+    query = "SET 'ksql.dialect' = 'standard'; SELECT * FROM total"
+    wait_until(lambda: run_line(f'odradek sql --context admin -e "{query}"').code != 0)
+    error = rejection("admin", query)
     assert ["its owner shop was deleted" in error, "REFRESH" in error] == [True, False], error
 
 
