@@ -119,6 +119,15 @@ def test_change_events_need_no_transformation_and_no_schema(table):
     assert table.sql("SELECT id, at FROM {} FINAL") == "2 2026-03-01 10:00:00.000"
 
 
+@pytest.mark.parametrize(("kind", "value"), [("UUID", "0" * 32), ("Enum8('a' = 1)", "a"), ("IPv4", "10.0.0.1")])
+def test_a_delete_applies_although_a_required_column_has_empty_text(table, kind, value):
+    table.sql(f"CREATE TABLE {{}} (id String, other {kind}, {REPLACING} ORDER BY id")
+    events = [event("c", {"id": "", "other": value}), event("c", {"id": "b", "other": value}), event("d", {"id": "", "other": ""})]
+    records = [record(offset, {"id": "b" if offset == 1 else ""}, change) for offset, change in enumerate(events)]
+    assert table.write(records) == ([], {})
+    assert table.sql("SELECT id FROM {} FINAL") == "b"
+
+
 def test_a_log_of_change_events_keeps_its_format(table):
     table.sql("CREATE TABLE {} (op String, before Nullable(String), after Nullable(String), source String) ENGINE = Log")
     assert table.write([record(0, "1", event("d", {"id": 1})), record(1, "1", None)]) == ([], {})

@@ -152,7 +152,9 @@ class TableRows:
             )
             return None
         is_rewritten = DELETED in former_row
-        row = self._fitted(record, former_row, schema, is_change=True, is_delete=True)
+        # The zero of text is empty, which ClickHouse rejects for types such as UUID and Enum.
+        values = {name: None if value == "" else value for name, value in former_row.items()}
+        row = self._fitted(record, values, schema, is_change=True, is_delete=True)
         key = self._key(record)
         if missing := [name for name in self._key_columns() if name not in key and not (is_rewritten and row.get(name))]:
             report_skipped_delete(record, f"The record key lacks {', '.join(missing)}. Sort and partition {table.name} only by the key.")
