@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import argparse
 import os
-import shlex
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Final
@@ -119,6 +118,8 @@ def settings_of_context(name: str | None, environment: Mapping[str, str]) -> dic
 
 def missing_context(name: str, known: Collection[str], *, named_by: str | None = None) -> CommandFailed:
     """Return the error for an unknown context."""
+    import shlex
+
     there = f"there {'is' if len(known) == 1 else 'are'} {', '.join(known)}" if known else "no contexts are saved"
     return CommandFailed(
         f"context {name} does not exist" + (f", set by {named_by}" if named_by else ""),
