@@ -27,6 +27,7 @@ NOT_ASKED = {
     "doctor": "it says more",
     "rest": "it starts, and its log and /readyz report the outage",
     "schema breaks": "it asks a registry first",
+    "sql definition": "it queries a SQL server, and only prints the brokers' address",
     "standby rejoin": "it reads the context of the primary first",
     "streams check": "it loads its program first",
     "streams rebuild": "it loads its program first",

@@ -118,8 +118,11 @@ def test_views_of_another_server_catch_up_in_rounds_and_for_their_readers(number
     assert unread.busy_s <= unread.cost_s * (1 + END_S / ROUND_S)
 
 
-def test_expensive_rounds_take_a_tenth_of_the_time():
-    views = views_of_another_server(random.Random(random_seed()), [3.0, 2.0])
-    list(run(views))
-    # The first computation, and the rounds after 20 and 70 seconds.
-    assert 15 <= sum(view.busy_s for view in views) <= 20
+@pytest.mark.parametrize(("is_stacked", "round_s"), [(False, 5), (True, 8)])
+def test_expensive_rounds_take_a_tenth_of_the_time(is_stacked, round_s):
+    first = View([], 3.0)
+    second = View([first] if is_stacked else [], 2.0)
+    first.is_published_elsewhere = second.is_published_elsewhere = True
+    list(run([first, second]))
+    # The first computation, a round after 20 seconds, and another after ten times its cost. A view runs again while its reader catches up.
+    assert first.busy_s + second.busy_s == 5 + 2 * round_s

@@ -9,6 +9,7 @@ import pyarrow as pa
 import pytest
 
 from odradek.sql.duck import jobs
+from odradek.sql.duck.failures import OutOfMemory
 from odradek.sql.duck.jobs import Callback, Input, Job, JobFailed, run_job
 from odradek.sql.duck.worker import IDLE_DATABASES_MAX, PART_BYTES_MAX, PART_ROWS_MAX
 
@@ -114,16 +115,14 @@ def test_large_job_spills_within_its_limit():
 
     assert run(query, spills_distinct=True, spill_bytes=1 << 30) == [8_000_000]
     assert list(Path(jobs._idle[-1].folder).glob("*/*")) == []
-    with pytest.raises(JobFailed) as caught:
+    with pytest.raises(OutOfMemory):
         run(query, spills_distinct=True, spill_bytes=1 << 20)
-    assert caught.value.is_out_of_memory
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux enforces RLIMIT_DATA")
 def test_allocation_outside_the_buffers_is_limited():
-    with pytest.raises(JobFailed) as caught:
+    with pytest.raises(OutOfMemory):
         run("SELECT strlen(repeat('x', 1500000000 + range)) FROM range(1)")
-    assert caught.value.is_out_of_memory
 
 
 def test_crash_fails_only_its_query():
