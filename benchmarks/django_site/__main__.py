@@ -161,7 +161,9 @@ def main() -> int:
         site.manage("fill", str(options.orders))
         with psycopg.connect(f"{address}/shop", autocommit=True) as connection:
             connection.execute("VACUUM ANALYZE")
-            tables = connection.execute("SELECT n_live_tup FROM pg_stat_user_tables").fetchall()
+            # The statistics also list materialized views, which a source does not follow.
+            sizes = "SELECT n_live_tup FROM pg_stat_user_tables JOIN pg_class ON oid = relid WHERE relkind = 'r'"
+            tables = connection.execute(sizes).fetchall()
         print(f"{machine.description()}\n{len(tables)} tables have {sum(count for (count,) in tables):,} rows.", flush=True)
         with running_follower(options.odradek) as follower:
             follower.follow(f"{address}/shop", len(tables))
