@@ -301,6 +301,9 @@ class Tables:
             if self._services.state.phase_of(table) == "SWITCHING" and clock() < deadline_s:
                 await asyncio.sleep(delay_s := _RETRIES_S.after(delay_s))
                 continue
+            if runner is None and self._services.state.catalog.sources.get(table, source) != source:
+                # The new table's query has not started yet.
+                raise Unavailable(f"The table {table} was replaced during the query, so the result is incomplete.")
             if runner is None:
                 raise Unavailable("Materializing query has been stopped")
             self._services.state.catalog.check_attached(table)
