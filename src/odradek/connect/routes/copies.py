@@ -26,6 +26,7 @@ from odradek.connect.copying.check import CopyCheck, check_copy
 from odradek.connect.copying.loops import capture_warnings
 from odradek.connect.copying.stored_entries import CANCEL, REQUEST, StoredEntries
 from odradek.connect.core.configs import Config, TargetState
+from odradek.connect.core.reconciling import has_catalog
 from odradek.connect.core.statuses import State
 from odradek.connect.plugin.settings import settings_from
 from odradek.connect.repair.state import TableRequest, requests_of
@@ -92,7 +93,7 @@ def loop_warnings(connectors: Connectors, caller: Caller, config: Config, check:
         # The class may be missing, and a setting may refer to a secret.
         with suppress(OdradekError):
             connector: Any = connectors.catalog.of(other)
-            if getattr(connector, "captures_tables", False) and other.get("table.catalog", "").strip().lower() != "true":
+            if getattr(connector, "captures_tables", False) and not has_catalog(other):
                 sources[name] = settings_from(connector.settings_class, other)
     return list(capture_warnings(connectors.providers.resolved(config)["connection.url"], check.tables, sources))
 

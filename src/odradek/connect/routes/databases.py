@@ -13,6 +13,7 @@ from odradek.base.errors import OdradekError
 from odradek.connect.connectors.cdc.prerequisites import Obstacle, Prerequisites
 from odradek.connect.copying.check import CopyCheck, unusable_target
 from odradek.connect.core.configs import Config, TargetState
+from odradek.connect.core.reconciling import has_catalog
 from odradek.connect.error_redaction import error_redactor
 from odradek.connect.plugin.catalog import UnknownConnector, canonical_name
 from odradek.connect.plugin.connector import SinkConnector
@@ -106,8 +107,8 @@ class DatabaseRoutes:
         await connectors.lead()
         config = connectors.config(name)
         connector: Any = connectors.catalog.of(config)
-        has_catalog = getattr(connector, "captures_tables", False) and config.get("table.catalog", "").strip().lower() == "true"
-        if not (has_catalog or keeps_copy(config)):
+        is_database_source = getattr(connector, "captures_tables", False) and has_catalog(config)
+        if not (is_database_source or keeps_copy(config)):
             raise HttpRefusal(400, f"purge=true is for a CDC source with table.catalog=true, but {name} is another connector")
         await connectors.target(name, TargetState.STOPPED)
         await self._await_stop(name)
