@@ -7,8 +7,9 @@ import pytest
 from odradek.changes.source_config import SourceScope
 from odradek.connect.connectors.cdc.gaps import Gap
 from odradek.connect.connectors.mysql_changes.source import MySqlChanges
+from odradek.connect.core.offset_entries import partition_of
 from odradek.connect.repair.known_exclusions import KnownExclusions
-from odradek.connect.repair.state import digests, partition_of
+from odradek.connect.repair.state import digests
 from tests.connect.catalog.test_table_catalog import registry as registry
 from tests.connect.catalog.test_table_catalog import shop as shop
 from tests.connect.catalog.test_table_catalog import worker as worker

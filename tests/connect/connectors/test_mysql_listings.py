@@ -8,13 +8,14 @@ import pymysql
 import pytest
 
 from odradek.changes.rows import TableName
-from odradek.connect.connectors.cdc.selection import Selection, Table
+from odradek.connect.connectors.cdc.selection import Selection
 from odradek.connect.connectors.jdbc.settings import JdbcSinkSettings
 from odradek.connect.connectors.jdbc.targets.mysql import MySqlTarget
 from odradek.connect.connectors.mysql_changes.listings import Listings, query_rows
 from odradek.connect.connectors.mysql_changes.server import Server
 from odradek.connect.connectors.mysql_changes.settings import MySqlSettings
 from odradek.connect.connectors.mysql_changes.table_traits import TableTraits
+from odradek.connect.data.database_table import Table
 from odradek.connect.plugin.settings import settings_from
 from tests.connect.connectors.test_cdc_recovery import only_mariadb
 from tests.connect.connectors.test_cdc_recovery import server as server

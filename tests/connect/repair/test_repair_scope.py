@@ -8,11 +8,11 @@ from odradek.connect.connectors.cdc.capture import Shape
 from odradek.connect.connectors.cdc.column_chunks import CHUNK_BYTES_MAX
 from odradek.connect.connectors.cdc.declarations import Declaration
 from odradek.connect.connectors.cdc.row_ranges import RowRange, ValueKind, other_rows
-from odradek.connect.connectors.cdc.selection import Table
 from odradek.connect.connectors.mysql_changes.column_clauses import column_clause
 from odradek.connect.connectors.mysql_changes.partition_bounds import rows_below
 from odradek.connect.connectors.mysql_changes.statements import altering_clauses, changed_columns
 from odradek.connect.connectors.postgres_changes.partition_bounds import row_range
+from odradek.connect.data.database_table import Table
 from odradek.connect.repair.chunk_size import ChunkSize
 from odradek.connect.repair.narrowing import scope_of_change
 from odradek.connect.repair.outlines import Outline

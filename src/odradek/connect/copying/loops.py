@@ -8,8 +8,9 @@ from typing import Any, Final
 
 from odradek.base.errors import OdradekError
 from odradek.connect.connectors.cdc.prerequisites import Obstacle
-from odradek.connect.connectors.cdc.selection import Selection, Table
+from odradek.connect.connectors.cdc.selection import Selection
 from odradek.connect.connectors.jdbc.address import parse_address
+from odradek.connect.data.database_table import Table
 
 _REMEDY: Final = "If its topics lead to this sink, the rows circulate forever. Add the table to its table.exclude.list"
 _LOOPBACK: Final = ("localhost", "127.0.0.1", "::1")

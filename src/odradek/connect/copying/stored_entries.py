@@ -13,8 +13,8 @@ import msgspec
 
 from odradek.changes.copy_status import CopyStatus, JobStatus, TableCopyStatus
 from odradek.connect.copying.relations import OwnedCopy
+from odradek.connect.core.offset_entries import entries, partition_of
 from odradek.connect.core.source_offsets import Fields
-from odradek.connect.repair.state import entries, partition_of
 
 T = TypeVar("T")
 

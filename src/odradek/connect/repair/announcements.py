@@ -16,7 +16,7 @@ from odradek.client.errors import ClientError
 from odradek.connect.connectors.cdc.capture import Capture
 from odradek.connect.connectors.cdc.envelope import ChangeEvents
 from odradek.connect.connectors.cdc.incremental import UnreadableTable
-from odradek.connect.connectors.cdc.selection import Table
+from odradek.connect.data.database_table import Table
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.logical_types import as_logical
 from odradek.connect.data.record import ConnectRecord

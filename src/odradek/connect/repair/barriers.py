@@ -8,9 +8,10 @@ from typing import Final, NamedTuple, final
 
 from odradek.changes.channels import REQUEST_KEY, RESPONSE_KEY, TOKEN_BYTES_MAX, barrier_topic
 from odradek.client.errors import ClientError
+from odradek.connect.core.offset_entries import partition_of
 from odradek.connect.repair.job import Parts
 from odradek.connect.repair.progress import Progress
-from odradek.connect.repair.state import OWN_TOPIC, partition_of
+from odradek.connect.repair.state import OWN_TOPIC
 from odradek.connect.repair.topics import TopicInfo
 from odradek.security.acl import AclOperation
 

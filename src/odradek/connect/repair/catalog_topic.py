@@ -28,6 +28,7 @@ from odradek.connect.connectors.cdc.envelope import ChangeEvents
 from odradek.connect.connectors.cdc.incremental import UnreadableTable
 from odradek.connect.connectors.cdc.transactions import transaction_topic
 from odradek.connect.converters.avro_schemas import avro_of
+from odradek.connect.core.offset_entries import partition_of
 from odradek.connect.data.errors import DataError
 from odradek.connect.error_redaction import error_redactor
 from odradek.connect.plugin.errors import ConnectError, RetriableError
@@ -37,7 +38,7 @@ from odradek.connect.repair.first_snapshots import FirstSnapshots
 from odradek.connect.repair.job import Parts
 from odradek.connect.repair.odd_values import OddValues
 from odradek.connect.repair.progress import Progress
-from odradek.connect.repair.state import OWN_TOPIC, partition_of
+from odradek.connect.repair.state import OWN_TOPIC
 from odradek.connect.repair.structure_limits import fitted_table, fitted_view
 from odradek.connect.repair.topics import next_records
 from odradek.connect.tasks.host import TaskPlan

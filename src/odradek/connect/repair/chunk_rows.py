@@ -9,11 +9,12 @@ from typing import Any, Final, final
 from odradek.connect.connectors.cdc.column_chunks import ColumnChunk
 from odradek.connect.connectors.cdc.envelope import UnconvertibleValue
 from odradek.connect.connectors.cdc.incremental import UnreadableTable
+from odradek.connect.core.offset_entries import partition_of
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.record import ConnectHeader, ConnectRecord
 from odradek.connect.plugin.errors import RetriableError
 from odradek.connect.repair.odd_values import OddValues
-from odradek.connect.repair.state import TABLE, TableState, partition_of
+from odradek.connect.repair.state import TABLE, TableState
 from odradek.connect.repair.turns import Output
 from odradek.connect.tasks.batch_conversion import BatchConversion
 from odradek.connect.tasks.conversion import SourceOutlet

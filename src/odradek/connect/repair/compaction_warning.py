@@ -15,9 +15,10 @@ from odradek.client.admin.admin import Admin
 from odradek.client.errors import ClientError
 from odradek.connect.client_settings import ClientSettings
 from odradek.connect.connectors.cdc.envelope import topic_name
-from odradek.connect.connectors.cdc.selection import Selection, Table
+from odradek.connect.connectors.cdc.selection import Selection
 from odradek.connect.connectors.cdc.settings import CdcSettings
 from odradek.connect.connectors.cdc.transactions import transaction_topic
+from odradek.connect.data.database_table import Table
 from odradek.connect.plugin.catalog import ConnectorClass
 from odradek.connect.plugin.settings import settings_from
 from odradek.connect.tasks.topic_creation import CLEANUP_POLICY, COMPACT

@@ -13,10 +13,11 @@ from typing import Final, NamedTuple, final
 
 from odradek.connect.connectors.cdc.capture import Shape
 from odradek.connect.connectors.cdc.envelope import table_topic
+from odradek.connect.core.offset_entries import entries, partition_of
 from odradek.connect.core.source_offsets import Fields
 from odradek.connect.plugin.errors import RetriableError
 from odradek.connect.repair.job import Parts
-from odradek.connect.repair.state import CHANGED, DEFINITION, MISSING, Comparison, digests, entries, partition_of
+from odradek.connect.repair.state import CHANGED, DEFINITION, MISSING, Comparison, digests
 from odradek.connect.repair.watch import CHECK_DELAY_S_MAX, CHECK_SHARE_MAX
 
 # A failed query makes the source reconnect, so a lasting error must not be repeated often.

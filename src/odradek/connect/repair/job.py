@@ -36,6 +36,7 @@ from odradek.connect.connectors.cdc.column_chunks import ColumnChunk
 from odradek.connect.connectors.cdc.envelope import ChangeEvents, OddRow
 from odradek.connect.connectors.cdc.incremental import UnreadableTable, Window
 from odradek.connect.connectors.cdc.signals import Progress, Request
+from odradek.connect.core.offset_entries import partition_of
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.losses import counting_losses
 from odradek.connect.data.record import ConnectHeader, ConnectRecord
@@ -47,7 +48,7 @@ from odradek.connect.repair.differing_rows import DifferingRows
 from odradek.connect.repair.key_differences import CACHE_KIB, DIFFERENT, EXTRA, UNCOVERED, KeyDifferences, key_id
 from odradek.connect.repair.range_filter import UNCOMPARABLE, RangeFilter, ScopeUnusable
 from odradek.connect.repair.scope import Scope
-from odradek.connect.repair.state import REWRITE_REASONS, TABLE, Comparison, Phase, TableState, partition_of
+from odradek.connect.repair.state import REWRITE_REASONS, TABLE, Comparison, Phase, TableState
 from odradek.connect.repair.stored_events import DELETE_MARK, ORIGIN_HEADER, StoredEvents
 from odradek.connect.repair.topics import TIMEOUT_S, Offsets, TopicInfo, Topics, next_records
 from odradek.connect.repair.turns import Output, Turns

@@ -10,10 +10,11 @@ import msgspec
 
 from odradek.connect.connectors.cdc.capture import Capture
 from odradek.connect.connectors.cdc.exclusion_guard import KnownTable, Secret
-from odradek.connect.connectors.cdc.selection import Table
+from odradek.connect.core.offset_entries import entries, partition_of
 from odradek.connect.core.source_offsets import Fields
+from odradek.connect.data.database_table import Table
 from odradek.connect.repair.outlines import stored_sightings
-from odradek.connect.repair.state import digests, entries, partition_of
+from odradek.connect.repair.state import digests
 from odradek.connect.repair.turns import Output
 
 _KIND: Final = "secrets"

@@ -10,8 +10,8 @@ import msgspec
 
 from odradek.connect.connectors.cdc.capture import Capture
 from odradek.connect.connectors.cdc.renames import Renames
+from odradek.connect.core.offset_entries import entries, partition_of
 from odradek.connect.core.source_offsets import Fields
-from odradek.connect.repair.state import entries, partition_of
 from odradek.connect.repair.turns import Output
 
 # That is about 5,000 renamed or dropped names. Beyond it, a new epoch starts.

@@ -15,10 +15,11 @@ from odradek.changes.catalog import ROW_KEY
 from odradek.changes.channels import BEFORE_SUBSTITUTES_HEADER, SUBSTITUTES_HEADER
 from odradek.connect.connectors.cdc.capture import Capture
 from odradek.connect.connectors.cdc.envelope import OddRow
+from odradek.connect.core.offset_entries import entries, partition_of
 from odradek.connect.core.source_offsets import Fields
 from odradek.connect.data.record import ConnectHeader, ConnectRecord
 from odradek.connect.data.schema import STRING
-from odradek.connect.repair.state import digests, entries, partition_of
+from odradek.connect.repair.state import digests
 from odradek.connect.repair.turns import Output
 from odradek.connect.repair.watch import Watch
 from odradek.connect.tasks.source_writing import Row

@@ -12,8 +12,9 @@ import msgspec
 
 from odradek.connect.connectors.cdc.capture import Shape, Storage
 from odradek.connect.connectors.cdc.declarations import Declaration
+from odradek.connect.core.offset_entries import entries, partition_of
 from odradek.connect.core.source_offsets import Fields
-from odradek.connect.repair.state import digests, entries, partition_of
+from odradek.connect.repair.state import digests
 from odradek.connect.repair.turns import Output
 
 # After compression, a partition takes about 40 bytes.

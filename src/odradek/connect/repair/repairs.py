@@ -16,6 +16,7 @@ from odradek.changes.catalog import CatalogTable
 from odradek.client.errors import ClientError
 from odradek.connect.connectors.cdc.capture import STOP_REASON, Capture
 from odradek.connect.connectors.cdc.incremental import UnreadableTable
+from odradek.connect.core.offset_entries import TableRequest, entries, partition_of
 from odradek.connect.core.source_offsets import Fields
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.losses import Loss, count_loss
@@ -44,18 +45,7 @@ from odradek.connect.repair.row_keys import RowKeys
 from odradek.connect.repair.scope import DEFAULTS, Scope
 from odradek.connect.repair.size_limits import SizeLimits
 from odradek.connect.repair.skipped_truncates import SkippedTruncates
-from odradek.connect.repair.state import (
-    ANSWER,
-    COMPARE,
-    COMPARISON,
-    MISSING,
-    REPAIR,
-    REQUESTED,
-    Comparison,
-    TableRequest,
-    entries,
-    partition_of,
-)
+from odradek.connect.repair.state import ANSWER, COMPARE, COMPARISON, MISSING, REPAIR, REQUESTED, Comparison
 from odradek.connect.repair.stored_events import ORIGIN_HEADER
 from odradek.connect.repair.table_records import repaired_tables, unrepaired_tables
 from odradek.connect.repair.topics import Topics

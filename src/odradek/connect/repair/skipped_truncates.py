@@ -13,7 +13,7 @@ from typing import final
 
 from odradek.client.errors import ClientError
 from odradek.connect.connectors.cdc.envelope import table_topic
-from odradek.connect.connectors.cdc.selection import Table
+from odradek.connect.data.database_table import Table
 from odradek.connect.repair.job import Parts
 from odradek.connect.repair.state import Comparison
 from odradek.connect.tasks.topic_creation import COMPACT

@@ -1,24 +1,19 @@
-"""The state of repairs and comparisons, which a task stores as source offsets, and the requests that a worker stores for it.
+"""The state of repairs and comparisons, which a task stores as source offsets.
 
 All fields are flat, because a Java worker rejects an offset with a nested value.
 """
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterable
 from enum import StrEnum
 from hashlib import blake2b
 from typing import Any, Final, NamedTuple
 
-from odradek.connect.core.configs import Written
-from odradek.connect.core.source_offsets import Fields, SourceOffsets
-from odradek.connect.plugin.connector import RETAINED
+from odradek.connect.core.source_offsets import Fields
 from odradek.connect.repair.added_columns import AddedColumns, parse_added_columns
 from odradek.connect.repair.scope import DEFAULTS, Scope
 
-# The offset topic has a connector's requests under its name with this prefix.
-REQUESTS_PREFIX: Final = "odradek.tables:"
 COMPARE: Final = "compare"
 REPAIR: Final = "repair"
 # The kinds of stored state. A table or an action names each entry.
@@ -127,31 +122,6 @@ class Comparison(NamedTuple):
     changed: int = 0
     keys: str = "[]"
     problem: str | None = None
-
-
-class TableRequest(NamedTuple):
-    """No `tables` means all."""
-
-    id: str
-    tables: list[str]
-
-    def record(self, offsets: SourceOffsets, connector: str, action: str) -> Written:
-        return offsets.record(REQUESTS_PREFIX + connector, {"action": action}, {"id": self.id, "tables": json.dumps(self.tables)})
-
-
-def requests_of(offsets: SourceOffsets, connector: str) -> dict[str, TableRequest]:
-    """The last request for each action."""
-    return {key["action"]: TableRequest(one["id"], json.loads(one["tables"])) for key, one in offsets.of(REQUESTS_PREFIX + connector)}
-
-
-def partition_of(kind: str, name: str) -> Fields:
-    """The source partition of an entry."""
-    return {RETAINED: kind, "name": name}
-
-
-def entries(offsets: Iterable[tuple[Fields, Fields]], kind: str) -> dict[str, Fields]:
-    """The entries of one kind among a connector's offsets."""
-    return {partition["name"]: offset for partition, offset in offsets if partition.get(RETAINED) == kind}
 
 
 def digests(facts: Iterable[str]) -> set[str]:

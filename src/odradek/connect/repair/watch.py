@@ -17,6 +17,7 @@ from odradek.client.errors import ClientError
 from odradek.connect.connectors.cdc.capture import Capture, Shape
 from odradek.connect.connectors.cdc.envelope import ChangeEvents, table_topic
 from odradek.connect.connectors.cdc.incremental import UnreadableTable
+from odradek.connect.core.offset_entries import entries, partition_of
 from odradek.connect.core.source_offsets import Fields
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.plugin.errors import ConnectError, RetriableError
@@ -27,7 +28,7 @@ from odradek.connect.repair.narrowing import has_other_columns, new_constants, s
 from odradek.connect.repair.outlines import Outline, Outlines, Sighting
 from odradek.connect.repair.requirements import RecordFormat
 from odradek.connect.repair.scope import DEFAULTS, Scope
-from odradek.connect.repair.state import LOG_GAP, OLDER_TOPIC, TABLE, Phase, TableState, digests, entries, partition_of
+from odradek.connect.repair.state import LOG_GAP, OLDER_TOPIC, TABLE, Phase, TableState, digests
 from odradek.connect.repair.topics import TopicInfo, Topics
 from odradek.connect.repair.turns import Output
 from odradek.connect.tasks.conversion import SourceOutlet

@@ -26,10 +26,10 @@ from odradek.connect.copying.check import CopyCheck, check_copy
 from odradek.connect.copying.loops import capture_warnings
 from odradek.connect.copying.stored_entries import CANCEL, REQUEST, StoredEntries
 from odradek.connect.core.configs import Config, TargetState
+from odradek.connect.core.offset_entries import TableRequest, requests_of
 from odradek.connect.core.reconciling import has_catalog
 from odradek.connect.core.statuses import State
 from odradek.connect.plugin.settings import settings_from
-from odradek.connect.repair.state import TableRequest, requests_of
 from odradek.connect.routes.route import Endpoint
 from odradek.connect.routes.tables import requested_tables
 from odradek.connect.store.errors import StoreFailed

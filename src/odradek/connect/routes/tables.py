@@ -15,6 +15,7 @@ from starlette.requests import Request
 
 from odradek.base.json_value import compact_json
 from odradek.connect.core.configs import TargetState
+from odradek.connect.core.offset_entries import TableRequest, entries, requests_of
 from odradek.connect.core.source_offsets import Fields
 from odradek.connect.repair import state
 from odradek.connect.routes.route import Endpoint, body_of
@@ -56,12 +57,12 @@ class TableRoutes:
 
     async def read(self, request: Request) -> object:
         stored, caller = await self._stored(request), caller_of(request)
-        requests = state.requests_of(self._connectors.store.state.offsets, request.path_params["connector"])
-        answers, shown = state.entries(stored, state.ANSWER), dict[str, Any].fromkeys(_ACTIONS)
+        requests = requests_of(self._connectors.store.state.offsets, request.path_params["connector"])
+        answers, shown = entries(stored, state.ANSWER), dict[str, Any].fromkeys(_ACTIONS)
         for action, one in requests.items():
             shown[action] = dict(answers[action]) if answers.get(action, {}).get("id") == one.id else {"id": one.id, "state": "waiting"}
-        tables = {name: state.TableState.of(one).shown() for name, one in state.entries(stored, state.TABLE).items()}
-        for name, found in state.entries(stored, state.COMPARISON).items():
+        tables = {name: state.TableState.of(one).shown() for name, one in entries(stored, state.TABLE).items()}
+        for name, found in entries(stored, state.COMPARISON).items():
             if found["id"] == (shown[state.COMPARE] or {}).get("id"):
                 tables.setdefault(name, state.TableState(found["topic"]).shown())["comparison"] = _comparison(found, caller)
         visible = [name for name in sorted(tables) if caller.allows(AclOperation.DESCRIBE, ResourceKind.TOPIC, tables[name]["topic"])]
@@ -72,13 +73,13 @@ class TableRoutes:
         name, tables, store = request.path_params["connector"], requested_tables(request), self._connectors.store
         await self._connectors.lead()
         async with self._requesting:
-            answered = state.entries(await self._stored(request), state.ANSWER).get(action, {}).get("id")
+            answered = entries(await self._stored(request), state.ANSWER).get(action, {}).get("id")
             if store.state.configs.target(name) is not TargetState.STARTED:
                 raise HttpRefusal(400, f"The connector {name} is paused or stopped, but its task does the work: resume it")
-            previous = state.requests_of(store.state.offsets, name).get(action)
+            previous = requests_of(store.state.offsets, name).get(action)
             if action == state.REPAIR and previous is not None and previous.id != answered:
                 raise HttpRefusal(409, f"The task of {name} has not accepted the previous repair yet; retry when it has")
-            new = state.TableRequest(uuid4().hex, tables)
+            new = TableRequest(uuid4().hex, tables)
             try:
                 await store.write(Kind.OFFSET, [new.record(store.state.offsets, name, action)])
             except StoreFailed as error:

@@ -27,11 +27,11 @@ from odradek.base.structured_log import plain_message
 from odradek.connect.config_providers import ConfigProviders
 from odradek.connect.core.connector_settings import ConnectorSettings
 from odradek.connect.core.error_handling import trace_of
+from odradek.connect.core.offset_entries import TableRequest
 from odradek.connect.core.restarts import is_worth_restarting
 from odradek.connect.core.source_offsets import Fields
 from odradek.connect.plugin.errors import ConnectError
 from odradek.connect.plugin.settings import settings_from
-from odradek.connect.repair.state import TableRequest
 from odradek.connect.tasks.host import Signals, TaskPlan
 from odradek.connect.tasks.process_messages import Answer, Call, End, Line, MemoryLimit, Told
 from odradek.connect.tasks.task_run import run_task

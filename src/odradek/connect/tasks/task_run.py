@@ -20,6 +20,7 @@ from odradek.connect.connectors.cdc.record_format import CdcSource
 from odradek.connect.connectors.cdc.transactions import transaction_topic
 from odradek.connect.core.connector_settings import SinkSettings, SourceSettings
 from odradek.connect.core.error_handling import ErrorRules
+from odradek.connect.core.offset_entries import entries
 from odradek.connect.core.override_policy import check_overrides
 from odradek.connect.core.owners import OWNER
 from odradek.connect.core.setting_findings import findings_of
@@ -29,7 +30,7 @@ from odradek.connect.plugin.connector import SinkConnector, SourceConnector
 from odradek.connect.plugin.errors import PreviousTaskActive
 from odradek.connect.plugin.settings import settings_from
 from odradek.connect.repair.progress import Progress
-from odradek.connect.repair.state import TABLE, TableState, entries
+from odradek.connect.repair.state import TABLE, TableState
 from odradek.connect.repair.table_records import repaired_tables
 from odradek.connect.store.own_offsets import OwnOffsets
 from odradek.connect.tasks.conversion import SourceOutlet, intake_of, outlet_of

@@ -19,9 +19,9 @@ from odradek.base.identifiers import TopicPartition
 from odradek.connect.access.task_rights import TaskRights
 from odradek.connect.core.configs import TaskId
 from odradek.connect.core.error_handling import FILTERED, Notice, trace_of
+from odradek.connect.core.offset_entries import TableRequest
 from odradek.connect.core.source_offsets import Fields
 from odradek.connect.plugin.errors import RetriableError
-from odradek.connect.repair.state import TableRequest
 from odradek.connect.store.errors import StoreFailed
 from odradek.connect.tasks.host import Signals, TaskPlan
 from odradek.connect.tasks.task_process import run_in_process

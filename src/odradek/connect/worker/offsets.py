@@ -16,12 +16,12 @@ from odradek.client.admin.admin import Admin
 from odradek.client.errors import ClientError, Refused
 from odradek.connect.client_settings import ClientSettings
 from odradek.connect.core.configs import TargetState
+from odradek.connect.core.offset_entries import REQUESTS_PREFIX
 from odradek.connect.core.sink_partitions import committed_partitions, partition_key
 from odradek.connect.core.source_offsets import Fields, SourceOffsets
 from odradek.connect.core.worker_settings import WorkerSettings
 from odradek.connect.plugin.catalog import UnknownConnector
 from odradek.connect.plugin.connector import RETAINED, SourceConnector
-from odradek.connect.repair.state import REQUESTS_PREFIX
 from odradek.connect.store.errors import StoreFailed
 from odradek.connect.store.own_offsets import OwnOffsets, merged
 from odradek.connect.store.state import Kind

@@ -19,6 +19,7 @@ from odradek.connect.access.task_rights import TaskRights
 from odradek.connect.config_providers import ConfigProviders
 from odradek.connect.core.configs import CONNECTOR, Config, LevelRequest, Request, RestartRequest, TargetState, TaskId
 from odradek.connect.core.connector_settings import ConnectorSettings
+from odradek.connect.core.offset_entries import TableRequest, requests_of
 from odradek.connect.core.reconciling import Changes, changes
 from odradek.connect.core.restarts import Restarts
 from odradek.connect.core.source_offsets import Fields
@@ -28,7 +29,6 @@ from odradek.connect.plugin.catalog import Catalog
 from odradek.connect.plugin.connector import SinkConnector
 from odradek.connect.plugin.errors import RetriableError
 from odradek.connect.plugin.settings import settings_from
-from odradek.connect.repair.state import TableRequest, requests_of
 from odradek.connect.store.memory_store import MemoryStore
 from odradek.connect.store.state import Kind, Store
 from odradek.connect.tasks.host import TaskPlan

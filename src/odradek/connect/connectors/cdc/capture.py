@@ -23,9 +23,10 @@ from odradek.connect.connectors.cdc.poll_control import LogPosition as LogPositi
 from odradek.connect.connectors.cdc.poll_control import PollControl
 from odradek.connect.connectors.cdc.renames import Renames
 from odradek.connect.connectors.cdc.row_ranges import RowRange
-from odradek.connect.connectors.cdc.selection import Selection, Table
+from odradek.connect.connectors.cdc.selection import Selection
 from odradek.connect.connectors.cdc.settings import CdcSettings
 from odradek.connect.connectors.cdc.signals import Progress, Request
+from odradek.connect.data.database_table import Table
 from odradek.connect.data.losses import Loss, count_loss
 from odradek.connect.plugin.errors import ConnectError
 

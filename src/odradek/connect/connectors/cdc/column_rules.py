@@ -8,8 +8,9 @@ from typing import NamedTuple
 from odradek.changes.source_config import missing_column_problem
 from odradek.connect.connectors.cdc.exclusion_guard import REMEDY, TableVersion
 from odradek.connect.connectors.cdc.prerequisites import Obstacle, unmatched
-from odradek.connect.connectors.cdc.selection import Selection, Table
+from odradek.connect.connectors.cdc.selection import Selection
 from odradek.connect.connectors.cdc.settings import CdcSettings
+from odradek.connect.data.database_table import Table
 
 
 class TableColumns(NamedTuple):

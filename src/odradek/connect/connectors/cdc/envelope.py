@@ -12,8 +12,9 @@ from zlib import crc32
 
 from odradek.changes.catalog import ROW_KEY
 from odradek.connect.connectors.cdc.exclusion_guard import Exposure
-from odradek.connect.connectors.cdc.selection import Mask, Selection, Table
+from odradek.connect.connectors.cdc.selection import Mask, Selection
 from odradek.connect.connectors.cdc.settings import CdcSettings
+from odradek.connect.data.database_table import Table
 from odradek.connect.data.losses import Loss, count_loss
 from odradek.connect.data.record import ConnectHeader, ConnectRecord
 from odradek.connect.data.schema import BYTES, INT64, STRING, Schema, replace_schema, struct_of

@@ -19,7 +19,7 @@ from odradek.connect.connectors.cdc.column_chunks import BUSY_RETRY_S, ColumnChu
 from odradek.connect.connectors.cdc.envelope import UNCHANGED, ChangeEvents, Values
 from odradek.connect.connectors.cdc.notifications import INCREMENTAL, notify, signal_effect
 from odradek.connect.connectors.cdc.record_format import at_time
-from odradek.connect.connectors.cdc.selection import Selection, Table
+from odradek.connect.connectors.cdc.selection import Selection
 from odradek.connect.connectors.cdc.settings import CdcSettings
 from odradek.connect.connectors.cdc.signals import (
     WINDOW_CLOSE,
@@ -32,6 +32,7 @@ from odradek.connect.connectors.cdc.signals import (
     executed,
     stopped,
 )
+from odradek.connect.data.database_table import Table
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.plugin.connector import SourceOffset
 

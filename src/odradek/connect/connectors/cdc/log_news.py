@@ -10,7 +10,7 @@ from typing import Any, NamedTuple, final
 
 from odradek.connect.connectors.cdc.envelope import ChangeEvents
 from odradek.connect.connectors.cdc.row_ranges import RowRange
-from odradek.connect.connectors.cdc.selection import Table
+from odradek.connect.data.database_table import Table
 
 
 class ChangedRows(NamedTuple):

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Any, NamedTuple, Protocol
 
 from odradek.connect.connectors.cdc.envelope import UNCHANGED, Values
-from odradek.connect.connectors.cdc.selection import Table
+from odradek.connect.data.database_table import Table
 from odradek.connect.data.record import ConnectRecord
 
 

@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 
 from odradek.base.java.regex import UNICODE_WORDS, compile_pattern
 from odradek.changes.source_config import pattern_name
-from odradek.connect.connectors.cdc.selection import Table
+from odradek.connect.data.database_table import Table
 
 CONNECTION_REMEDY: Final = "Check the host, port, database, user and password, and that the Connect worker can reach the host"
 _NAMED_TABLES_MAX: Final = 3

@@ -14,6 +14,7 @@ from odradek.base.errors import SettingError
 from odradek.base.java.regex import UNICODE_WORDS, compile_pattern
 from odradek.connect.connectors.cdc.exclusion_guard import ExclusionGuard, TableVersion
 from odradek.connect.connectors.cdc.settings import CdcSettings
+from odradek.connect.data.database_table import Table
 
 _ASTERISKS: Final = re.compile(r"column\.mask\.with\.(\d{1,6})\.chars")
 _TRUNCATE: Final = re.compile(r"column\.truncate\.to\.(\d{1,9})\.chars")
@@ -21,17 +22,6 @@ _HASH: Final = re.compile(r"column\.mask\.hash\.(v2\.)?([^.]+)\.with\.salt\.(.+)
 _PLAIN_TABLE: Final = re.compile(r"(?:\(\?i\))?\^?(\w+)\\?\.(\w+)\\?\.")
 _JAVA_STREAM_HEADER: Final = b"\xac\xed\x00\x05"
 _JAVA_SHORT_STRING_MAX: Final = 0xFFFF
-
-
-class Table(NamedTuple):
-    """A table by its name and, in PostgreSQL, its OID."""
-
-    id: int
-    schema: str
-    name: str
-
-    def __str__(self) -> str:
-        return f"{self.schema}.{self.name}"
 
 
 class Mask(NamedTuple):

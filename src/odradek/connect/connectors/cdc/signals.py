@@ -8,7 +8,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
 from odradek.base.java.regex import UNICODE_WORDS, compile_pattern
-from odradek.connect.connectors.cdc.selection import Table
+from odradek.connect.data.database_table import Table
 
 WINDOW_OPEN: Final = "snapshot-window-open"
 WINDOW_CLOSE: Final = "snapshot-window-close"

@@ -7,8 +7,8 @@ from typing import Any, Final, final
 
 from odradek.base.java_hashes import in_hash_map_order
 from odradek.connect.connectors.cdc.envelope import topic_name
-from odradek.connect.connectors.cdc.selection import Table
 from odradek.connect.connectors.cdc.settings import CdcSettings
+from odradek.connect.data.database_table import Table
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.data.schema import INT64, STRING, array_of, struct_of
 

@@ -11,12 +11,12 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from odradek.changes.column_types import keeps_values
 from odradek.changes.versions import SourceColumn, TableVersion, Versions
-from odradek.connect.connectors.cdc.selection import Table as ListedTable
 from odradek.connect.connectors.jdbc.database import Database
 from odradek.connect.connectors.jdbc.library import sqlalchemy
 from odradek.connect.connectors.mysql_changes.listings import rows_of_table
 from odradek.connect.connectors.postgres.column_types import table_columns
 from odradek.connect.connectors.postgres.text_format import quoted
+from odradek.connect.data.database_table import Table as ListedTable
 from odradek.connect.data.schema import Schema
 
 if TYPE_CHECKING:

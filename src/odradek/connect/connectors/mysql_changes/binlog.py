@@ -11,7 +11,6 @@ from pymysqlreplication import BinLogStreamReader, row_event
 from pymysqlreplication import event as events
 
 from odradek.connect.connectors.cdc.capture import WAKE_S
-from odradek.connect.connectors.cdc.selection import Table
 from odradek.connect.connectors.mysql_changes.binlog_table import BinlogTable, primary_key_of, redeclare_columns
 from odradek.connect.connectors.mysql_changes.compressed import TRANSACTION_PAYLOAD, inner_events
 from odradek.connect.connectors.mysql_changes.event_feed import EventFeed
@@ -20,6 +19,7 @@ from odradek.connect.connectors.mysql_changes.position import Origin, Position, 
 from odradek.connect.connectors.mysql_changes.server import Server
 from odradek.connect.connectors.mysql_changes.settings import MySqlSettings
 from odradek.connect.connectors.mysql_changes.statements import ROLLBACKS, ddl_of
+from odradek.connect.data.database_table import Table
 from odradek.connect.data.losses import Loss, count_loss
 from odradek.connect.plugin.errors import ConnectError
 

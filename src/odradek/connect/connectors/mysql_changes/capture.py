@@ -15,7 +15,7 @@ from odradek.connect.connectors.cdc.declarations import Declaration
 from odradek.connect.connectors.cdc.envelope import ChangeEvents
 from odradek.connect.connectors.cdc.incremental import KeyRange, UnreadableTable
 from odradek.connect.connectors.cdc.row_ranges import RowRange, ValueKind
-from odradek.connect.connectors.cdc.selection import Selection, Table
+from odradek.connect.connectors.cdc.selection import Selection
 from odradek.connect.connectors.cdc.signals import Request
 from odradek.connect.connectors.mysql_changes.cascades import Cascade, Cascades
 from odradek.connect.connectors.mysql_changes.chunks import MySqlChunks
@@ -29,6 +29,7 @@ from odradek.connect.connectors.mysql_changes.records import Records
 from odradek.connect.connectors.mysql_changes.server import Server, pymysql, quoted
 from odradek.connect.connectors.mysql_changes.settings import MySqlSettings
 from odradek.connect.connectors.mysql_changes.table_traits import TableTraits
+from odradek.connect.data.database_table import Table
 
 if TYPE_CHECKING:
     from odradek.connect.connectors.mysql_changes.binlog import Binlog

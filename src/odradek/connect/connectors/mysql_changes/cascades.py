@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterator, Sequence
 from typing import Any, Final, NamedTuple, final
 
 from odradek.connect.connectors.cdc.envelope import ChangeEvents
-from odradek.connect.connectors.cdc.selection import Table
+from odradek.connect.data.database_table import Table
 
 _NAME: Final = r"`(?:[^`]|``)+`"
 _NAMES: Final = rf"\(({_NAME}(?:, ?{_NAME})*)\)"

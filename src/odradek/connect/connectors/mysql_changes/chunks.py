@@ -10,11 +10,11 @@ from typing import Final, final
 
 from odradek.connect.connectors.cdc.column_chunks import ColumnChunk, TableBusy
 from odradek.connect.connectors.cdc.incremental import KeyRange, UnreadableTable
-from odradek.connect.connectors.cdc.selection import Table
 from odradek.connect.connectors.cdc.signals import Request, Signal
 from odradek.connect.connectors.mysql_changes.records import Records
 from odradek.connect.connectors.mysql_changes.server import Server, pymysql, quoted
 from odradek.connect.connectors.mysql_changes.settings import MySqlSettings
+from odradek.connect.data.database_table import Table
 from odradek.connect.plugin.errors import ConnectError, RetriableError
 
 _LOCK_NOWAIT: Final = 3572

@@ -10,8 +10,8 @@ import time
 from collections.abc import Callable, Collection, Sequence
 from typing import Any, Final, final
 
-from odradek.connect.connectors.cdc.selection import Table
 from odradek.connect.connectors.mysql_changes.error_codes import DENIED, INVALID_VIEW, UNKNOWN
+from odradek.connect.data.database_table import Table
 
 # Each read can meet the renames of a further statement.
 READS_MAX: Final = 6

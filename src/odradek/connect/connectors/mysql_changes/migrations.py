@@ -8,10 +8,10 @@ from typing import final
 from odradek.connect.connectors.cdc.capture import LogPosition, Shape
 from odradek.connect.connectors.cdc.declarations import Declaration
 from odradek.connect.connectors.cdc.log_news import LogNews
-from odradek.connect.connectors.cdc.selection import Table
 from odradek.connect.connectors.mysql_changes.column_clauses import ColumnClause, column_clause
 from odradek.connect.connectors.mysql_changes.partition_bounds import PartitionBounds
 from odradek.connect.connectors.mysql_changes.statements import altering_clauses, unquoted
+from odradek.connect.data.database_table import Table
 
 
 @final

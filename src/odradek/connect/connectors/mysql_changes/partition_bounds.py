@@ -9,8 +9,8 @@ from typing import Any, Final, final
 
 from odradek.connect.connectors.cdc.capture import LogPosition
 from odradek.connect.connectors.cdc.row_ranges import RowRange, ValueKind, time_us
-from odradek.connect.connectors.cdc.selection import Table
 from odradek.connect.connectors.mysql_changes.columns import DATE_TYPES, EPOCH, INTEGER_BITS
+from odradek.connect.data.database_table import Table
 
 PARTITIONS: Final = """
     SELECT DISTINCT PARTITION_NAME, PARTITION_EXPRESSION, PARTITION_DESCRIPTION FROM information_schema.PARTITIONS

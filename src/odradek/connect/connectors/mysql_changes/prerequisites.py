@@ -9,12 +9,13 @@ from typing import Final
 from odradek.changes.source_config import pattern_name
 from odradek.connect.connectors.cdc.column_rules import TableColumns, column_rule_problems, column_rule_warnings, generated_column_warnings
 from odradek.connect.connectors.cdc.prerequisites import CONNECTION_REMEDY, Obstacle, Prerequisites, grouped, missing_tables, unmatched
-from odradek.connect.connectors.cdc.selection import Selection, Table
+from odradek.connect.connectors.cdc.selection import Selection
 from odradek.connect.connectors.mysql_changes.error_codes import DENIED, UNKNOWN
 from odradek.connect.connectors.mysql_changes.server import Server, pymysql
 from odradek.connect.connectors.mysql_changes.server_checks import check_binlog, needed_settings, omits_replicated_changes
 from odradek.connect.connectors.mysql_changes.settings import MySqlSettings
 from odradek.connect.connectors.mysql_changes.table_traits import TableTraits
+from odradek.connect.data.database_table import Table
 from odradek.connect.plugin.errors import ConnectError
 
 _ACCESS_DENIED: Final = 1227

@@ -8,13 +8,14 @@ from typing import Any, Final
 from odradek.connect.connectors.cdc.envelope import ChangeEvents, EventField, Layout, topic_name
 from odradek.connect.connectors.cdc.exclusion_guard import Exposure
 from odradek.connect.connectors.cdc.record_format import at_time, context_headers, source_schema, source_template
-from odradek.connect.connectors.cdc.selection import Selection, Table
+from odradek.connect.connectors.cdc.selection import Selection
 from odradek.connect.connectors.mysql_changes.column_text import text_column
 from odradek.connect.connectors.mysql_changes.columns import DATE_TYPES, ColumnType, column_of, source_type_of, zero_date
 from odradek.connect.connectors.mysql_changes.position import Position
 from odradek.connect.connectors.mysql_changes.server import Definition
 from odradek.connect.connectors.mysql_changes.settings import MySqlSettings
 from odradek.connect.converters.json_payload import WideFloat
+from odradek.connect.data.database_table import Table
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.data.schema import INT32, INT64, OPTIONAL_STRING, STRING, array_of, struct_of
 

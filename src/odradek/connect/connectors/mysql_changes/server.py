@@ -18,7 +18,7 @@ from odradek.base.install_hint import install_command
 from odradek.connect.connectors.cdc.column_chunks import CHUNK_BYTES_MAX, CHUNK_S_MAX, ColumnChunk
 from odradek.connect.connectors.cdc.envelope import ChangeEvents
 from odradek.connect.connectors.cdc.incremental import KeyRange, UnreadableTable
-from odradek.connect.connectors.cdc.selection import Selection, Table
+from odradek.connect.connectors.cdc.selection import Selection
 from odradek.connect.connectors.jdbc.address import MYSQL_DRIVER
 from odradek.connect.connectors.jdbc.connecting import current_tls_attempts, tls_attempts, tls_failure
 from odradek.connect.connectors.mysql_changes.columns import (
@@ -38,6 +38,7 @@ from odradek.connect.connectors.mysql_changes.secret_moves import expression_nam
 from odradek.connect.connectors.mysql_changes.settings import MySqlSettings
 from odradek.connect.connectors.mysql_changes.sockets import greeted_socket
 from odradek.connect.connectors.mysql_changes.yielding import yielding
+from odradek.connect.data.database_table import Table
 from odradek.connect.plugin.errors import ConnectError, RetriableError
 
 try:

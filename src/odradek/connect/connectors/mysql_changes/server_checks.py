@@ -8,8 +8,8 @@ from collections.abc import Collection, Mapping
 from contextlib import suppress
 from typing import Final
 
-from odradek.connect.connectors.cdc.selection import Table
 from odradek.connect.connectors.mysql_changes.server import Server, pymysql
+from odradek.connect.data.database_table import Table
 from odradek.connect.plugin.errors import ConnectError
 
 log = logging.getLogger("odradek.connect")

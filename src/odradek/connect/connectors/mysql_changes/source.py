@@ -26,7 +26,7 @@ from odradek.connect.connectors.cdc.incremental import IncrementalSnapshot, KeyR
 from odradek.connect.connectors.cdc.notifications import INITIAL, notify
 from odradek.connect.connectors.cdc.prerequisites import Prerequisites
 from odradek.connect.connectors.cdc.record_format import CdcSource, SnapshotPhases, offset_marker
-from odradek.connect.connectors.cdc.selection import InvalidSelection, Selection, Table
+from odradek.connect.connectors.cdc.selection import InvalidSelection, Selection
 from odradek.connect.connectors.cdc.signal_topic import SignalTopic
 from odradek.connect.connectors.cdc.transactions import Transaction
 from odradek.connect.connectors.mysql_changes.capture import MySqlCapture
@@ -48,6 +48,7 @@ from odradek.connect.connectors.mysql_changes.statements import (
     without_leading_comments,
     written_tables,
 )
+from odradek.connect.data.database_table import Table
 from odradek.connect.data.losses import Loss, count_loss, warn_of_skipped_truncate
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.plugin.compatibility import Unsupported

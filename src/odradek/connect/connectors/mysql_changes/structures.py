@@ -10,9 +10,9 @@ from typing import Final, NamedTuple
 from odradek.changes.catalog import CatalogIndex, IndexColumn
 from odradek.changes.structure import ColumnStructure, Constraint, ConstraintKind, Reference, Structure
 from odradek.connect.connectors.cdc.capture import TableStructure
-from odradek.connect.connectors.cdc.selection import Table
 from odradek.connect.connectors.cdc.shown_columns import ShownColumns
 from odradek.connect.connectors.mysql_changes.cascades import DeclaredKey, declared_keys
+from odradek.connect.data.database_table import Table
 
 INDEX_PARTS: Final = """
     SELECT TABLE_SCHEMA, TABLE_NAME, INDEX_NAME, NON_UNIQUE = 0, INDEX_TYPE, COLUMN_NAME, COLLATION = 'D', SUB_PART

@@ -10,7 +10,7 @@ from typing import Any, Final, NamedTuple, final
 from odradek.connect.connectors.cdc.capture import Details, Shape, TableStructure
 from odradek.connect.connectors.cdc.exclusion_guard import TableVersion
 from odradek.connect.connectors.cdc.prerequisites import Obstacle
-from odradek.connect.connectors.cdc.selection import Selection, Table
+from odradek.connect.connectors.cdc.selection import Selection
 from odradek.connect.connectors.cdc.shown_columns import ShownColumns
 from odradek.connect.connectors.mysql_changes.cascades import ForeignKey, cascading_keys
 from odradek.connect.connectors.mysql_changes.error_codes import DENIED, UNKNOWN
@@ -18,6 +18,7 @@ from odradek.connect.connectors.mysql_changes.listings import Listings
 from odradek.connect.connectors.mysql_changes.secret_moves import expression_names
 from odradek.connect.connectors.mysql_changes.server import Server, orders_rows, pymysql, quoted
 from odradek.connect.connectors.mysql_changes.structures import INDEX_PARTS, IndexPart, table_structure
+from odradek.connect.data.database_table import Table
 
 _TABLES: Final = """
     SELECT TABLE_SCHEMA, TABLE_NAME, TABLE_TYPE, ENGINE, TABLE_ROWS, CREATE_OPTIONS

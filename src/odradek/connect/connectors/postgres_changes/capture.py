@@ -13,7 +13,6 @@ from odradek.connect.connectors.cdc.column_chunks import NOT_VISIBLE, ColumnChun
 from odradek.connect.connectors.cdc.envelope import ChangeEvents
 from odradek.connect.connectors.cdc.incremental import KeyRange
 from odradek.connect.connectors.cdc.row_ranges import RowRange
-from odradek.connect.connectors.cdc.selection import Table
 from odradek.connect.connectors.cdc.shown_columns import ShownColumns
 from odradek.connect.connectors.cdc.signals import Request
 from odradek.connect.connectors.postgres_changes.chunks import PostgresChunks
@@ -29,6 +28,7 @@ from odradek.connect.connectors.postgres_changes.structures import Structures
 from odradek.connect.connectors.postgres_changes.table_traits import TableTraits
 from odradek.connect.connectors.postgres_changes.tables import CapturedTable, Tables
 from odradek.connect.connectors.postgres_changes.visibility import Visibility
+from odradek.connect.data.database_table import Table
 
 if TYPE_CHECKING:
     from odradek.connect.connectors.postgres_changes.wal_records import WalRecords

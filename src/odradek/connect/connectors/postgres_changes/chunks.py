@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING, Any, Final, final
 from odradek.connect.connectors.cdc.capture import WholeTable
 from odradek.connect.connectors.cdc.column_chunks import ColumnChunk, TableBusy
 from odradek.connect.connectors.cdc.incremental import KeyRange, UnreadableTable
-from odradek.connect.connectors.cdc.selection import Table
 from odradek.connect.connectors.cdc.signals import Request, Signal
 from odradek.connect.connectors.jdbc.database import is_passing, reason_of
 from odradek.connect.connectors.jdbc.library import sqlalchemy
@@ -22,6 +21,7 @@ from odradek.connect.connectors.postgres_changes.replication import Replication
 from odradek.connect.connectors.postgres_changes.settings import ChangesSettings
 from odradek.connect.connectors.postgres_changes.tables import CapturedTable, Tables
 from odradek.connect.connectors.postgres_changes.visibility import CURRENT_SNAPSHOT, visibility_in
+from odradek.connect.data.database_table import Table
 from odradek.connect.plugin.errors import ConnectError, RetriableError
 
 if TYPE_CHECKING:

@@ -13,10 +13,11 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from msgspec.structs import replace
 
 from odradek.connect.connectors.cdc.exclusion_guard import ExclusionGuard, Exposure, KnownTable, Secret, TableVersion
-from odradek.connect.connectors.cdc.selection import Selection, Table
+from odradek.connect.connectors.cdc.selection import Selection
 from odradek.connect.connectors.postgres.text_format import oid_array
 from odradek.connect.connectors.postgres_changes.generated import generated_columns
 from odradek.connect.connectors.postgres_changes.replica_identity import GENERATED_COLUMNS_VERSION
+from odradek.connect.data.database_table import Table
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection

@@ -10,7 +10,7 @@ from typing import Any, Final, NamedTuple, final
 from odradek.connect.connectors.cdc.envelope import ChangeEvents, Column, EventField, Layout, Unchanged, Values
 from odradek.connect.connectors.cdc.exclusion_guard import Exposure
 from odradek.connect.connectors.cdc.record_format import at_time, source_schema, source_template
-from odradek.connect.connectors.cdc.selection import Selection, Table
+from odradek.connect.connectors.cdc.selection import Selection
 from odradek.connect.connectors.debezium_types import ENUM
 from odradek.connect.connectors.postgres.column_types import ColumnType, TableColumn
 from odradek.connect.connectors.postgres_changes.column_values import ColumnReaders, unavailable_value
@@ -19,6 +19,7 @@ from odradek.connect.connectors.postgres_changes.generated import GeneratedColum
 from odradek.connect.connectors.postgres_changes.pgoutput import Origin
 from odradek.connect.connectors.postgres_changes.settings import ChangesSettings
 from odradek.connect.connectors.postgres_changes.source_types import database_collation_of, source_type_of
+from odradek.connect.data.database_table import Table
 from odradek.connect.data.losses import Loss, count_loss
 from odradek.connect.data.record import ConnectHeader, ConnectRecord
 from odradek.connect.data.schema import INT64, OPTIONAL_STRING, STRING, replace_schema

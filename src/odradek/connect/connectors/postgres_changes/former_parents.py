@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final
 
-from odradek.connect.connectors.cdc.selection import Table
+from odradek.connect.data.database_table import Table
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection

@@ -13,11 +13,11 @@ from typing import TYPE_CHECKING, Any, Final, final
 from odradek.changes.channels import RESELECTED_HEADER
 from odradek.connect.connectors.cdc.envelope import UNCHANGED, UnconvertibleValue
 from odradek.connect.connectors.cdc.partial_rows import PartialRow
-from odradek.connect.connectors.cdc.selection import Table
 from odradek.connect.connectors.postgres_changes.current_rows import CurrentRows
 from odradek.connect.connectors.postgres_changes.envelope import TableRecords
 from odradek.connect.connectors.postgres_changes.pgoutput import Values
 from odradek.connect.connectors.postgres_changes.replication import Replication
+from odradek.connect.data.database_table import Table
 from odradek.connect.data.losses import Loss, count_loss
 from odradek.connect.data.record import ConnectHeader, ConnectRecord
 from odradek.connect.data.schema import STRING

@@ -8,9 +8,9 @@ from collections.abc import Sequence
 from itertools import pairwise
 from typing import Final, final
 
-from odradek.connect.connectors.cdc.selection import Table
 from odradek.connect.connectors.postgres_changes.replication import Replication
 from odradek.connect.connectors.postgres_changes.tables import CapturedTable
+from odradek.connect.data.database_table import Table
 
 log = logging.getLogger("odradek.connect")
 

@@ -8,7 +8,7 @@ from typing import Final, NamedTuple, final
 
 from odradek.connect.connectors.cdc.gaps import Gap
 from odradek.connect.connectors.cdc.prerequisites import Obstacle
-from odradek.connect.connectors.cdc.selection import Selection, Table
+from odradek.connect.connectors.cdc.selection import Selection
 from odradek.connect.connectors.postgres.text_format import without_placeholders
 from odradek.connect.connectors.postgres_changes.publication_members import Members
 from odradek.connect.connectors.postgres_changes.publication_pair import PublicationPair
@@ -21,6 +21,7 @@ from odradek.connect.connectors.postgres_changes.replica_identity import (
 from odradek.connect.connectors.postgres_changes.replication import Replication
 from odradek.connect.connectors.postgres_changes.settings import ChangesSettings
 from odradek.connect.connectors.postgres_changes.tables import CapturedTable
+from odradek.connect.data.database_table import Table
 
 log = logging.getLogger("odradek.connect")
 

@@ -11,7 +11,7 @@ from contextlib import contextmanager, suppress
 from functools import cached_property
 from typing import Final, NamedTuple, final
 
-from odradek.connect.connectors.cdc.selection import Selection, Table
+from odradek.connect.connectors.cdc.selection import Selection
 from odradek.connect.connectors.jdbc.database import is_passing, reason_of
 from odradek.connect.connectors.jdbc.library import sqlalchemy
 from odradek.connect.connectors.postgres.text_format import identifier, quoted, without_placeholders
@@ -20,6 +20,7 @@ from odradek.connect.connectors.postgres_changes.replica_identity import GENERAT
 from odradek.connect.connectors.postgres_changes.replication import Replication
 from odradek.connect.connectors.postgres_changes.settings import ChangesSettings
 from odradek.connect.connectors.postgres_changes.tables import CapturedTable
+from odradek.connect.data.database_table import Table
 from odradek.connect.plugin.errors import ConnectError
 
 # Both exceed the default `deadlock_timeout`, after which autovacuum yields its lock.

@@ -11,12 +11,13 @@ from odradek.changes.catalog import TableIdentity
 from odradek.connect.connectors.cdc.capture import Details, Shape, Storage
 from odradek.connect.connectors.cdc.declarations import Declaration
 from odradek.connect.connectors.cdc.row_ranges import RowRange
-from odradek.connect.connectors.cdc.selection import Selection, Table
+from odradek.connect.connectors.cdc.selection import Selection
 from odradek.connect.connectors.postgres.text_format import oid_array
 from odradek.connect.connectors.postgres_changes.partition_bounds import BOUNDS, row_range
 from odradek.connect.connectors.postgres_changes.partitions import WAS_ATTACHED
 from odradek.connect.connectors.postgres_changes.replication import Replication
 from odradek.connect.connectors.postgres_changes.tables import CapturedTable
+from odradek.connect.data.database_table import Table
 
 # A rewrite gives a table a new file. A rename updates its row type, which also reveals a rename that was undone.
 _STORAGE: Final = f"""

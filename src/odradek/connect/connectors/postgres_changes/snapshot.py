@@ -13,7 +13,6 @@ from odradek.connect.connectors.cdc.envelope import UnconvertibleValue
 from odradek.connect.connectors.cdc.incremental import KeyRange
 from odradek.connect.connectors.cdc.notifications import INITIAL, notify
 from odradek.connect.connectors.cdc.record_format import SnapshotPhases
-from odradek.connect.connectors.cdc.selection import Table
 from odradek.connect.connectors.jdbc.database import is_passing, reason_of
 from odradek.connect.connectors.jdbc.library import sqlalchemy
 from odradek.connect.connectors.postgres_changes.envelope import TableLayout
@@ -22,6 +21,7 @@ from odradek.connect.connectors.postgres_changes.pgoutput import Begin
 from odradek.connect.connectors.postgres_changes.replication import Replication
 from odradek.connect.connectors.postgres_changes.settings import ChangesSettings
 from odradek.connect.connectors.postgres_changes.tables import Tables
+from odradek.connect.data.database_table import Table
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.plugin.connector import SourceOffset
 from odradek.connect.plugin.errors import ConnectError

@@ -28,7 +28,7 @@ from odradek.connect.connectors.cdc.incremental import IncrementalSnapshot
 from odradek.connect.connectors.cdc.notifications import INITIAL, notify
 from odradek.connect.connectors.cdc.prerequisites import Prerequisites
 from odradek.connect.connectors.cdc.record_format import CdcSource, offset_marker
-from odradek.connect.connectors.cdc.selection import InvalidSelection, Selection, Table
+from odradek.connect.connectors.cdc.selection import InvalidSelection, Selection
 from odradek.connect.connectors.cdc.signal_topic import SignalTopic
 from odradek.connect.connectors.debezium_types import UNAVAILABLE_VALUE
 from odradek.connect.connectors.jdbc.library import sqlalchemy
@@ -56,6 +56,7 @@ from odradek.connect.connectors.postgres_changes.snapshot import is_in_snapshot,
 from odradek.connect.connectors.postgres_changes.stored_positions import StoredPositions
 from odradek.connect.connectors.postgres_changes.tables import CapturedTable, Tables
 from odradek.connect.connectors.postgres_changes.wal_records import WalRecords
+from odradek.connect.data.database_table import Table
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.plugin.compatibility import Unsupported
 from odradek.connect.plugin.connector import SourceOffset, SourcePartition

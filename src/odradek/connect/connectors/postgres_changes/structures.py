@@ -16,7 +16,7 @@ from typing import Any, Final, final
 from odradek.changes.catalog import CatalogIndex, CatalogSequence, CatalogView, IndexColumn
 from odradek.changes.structure import ColumnStructure, Constraint, ConstraintKind, DataType, Reference, SequenceOptions, Structure
 from odradek.connect.connectors.cdc.capture import TableStructure
-from odradek.connect.connectors.cdc.selection import Selection, Table
+from odradek.connect.connectors.cdc.selection import Selection
 from odradek.connect.connectors.cdc.shown_columns import ShownColumns
 from odradek.connect.connectors.jdbc.database import reason_of
 from odradek.connect.connectors.jdbc.library import sqlalchemy
@@ -24,6 +24,7 @@ from odradek.connect.connectors.postgres.text_format import oid_array
 from odradek.connect.connectors.postgres_changes import structure_queries as queries
 from odradek.connect.connectors.postgres_changes.replication import Replication
 from odradek.connect.connectors.postgres_changes.views import ViewGraph
+from odradek.connect.data.database_table import Table
 
 log = logging.getLogger("odradek.connect")
 

@@ -7,11 +7,11 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final, final
 
 from odradek.connect.connectors.cdc.prerequisites import Obstacle
-from odradek.connect.connectors.cdc.selection import Table
 from odradek.connect.connectors.postgres.text_format import oid_array, quoted
 from odradek.connect.connectors.postgres_changes.generated import GeneratedColumn, generated_columns
 from odradek.connect.connectors.postgres_changes.replica_identity import GENERATED_COLUMNS_VERSION, full_identity_statements
 from odradek.connect.connectors.postgres_changes.tables import CapturedTable, Tables
+from odradek.connect.data.database_table import Table
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection

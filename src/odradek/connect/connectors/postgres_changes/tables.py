@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, final
 from odradek.connect.connectors.cdc.exclusion_guard import Exposure
 from odradek.connect.connectors.cdc.incremental import KeyRange
 from odradek.connect.connectors.cdc.record_format import context_headers
-from odradek.connect.connectors.cdc.selection import Selection, Table
+from odradek.connect.connectors.cdc.selection import Selection
 from odradek.connect.connectors.postgres.column_types import TableColumn, TypeCatalog, table_columns
 from odradek.connect.connectors.postgres.text_format import identifier, oid_array, without_placeholders
 from odradek.connect.connectors.postgres_changes.column_identities import current_versions, logged_exposure
@@ -20,6 +20,7 @@ from odradek.connect.connectors.postgres_changes.generated import GeneratedColum
 from odradek.connect.connectors.postgres_changes.pgoutput import Relation
 from odradek.connect.connectors.postgres_changes.publication_pair import PublicationPair
 from odradek.connect.connectors.postgres_changes.settings import ChangesSettings
+from odradek.connect.data.database_table import Table
 from odradek.connect.plugin.errors import ConnectError
 
 if TYPE_CHECKING:

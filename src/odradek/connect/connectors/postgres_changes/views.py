@@ -15,8 +15,9 @@ from msgspec.structs import replace
 
 from odradek.changes.catalog import CatalogView
 from odradek.changes.structure import Structure
-from odradek.connect.connectors.cdc.selection import Selection, Table
+from odradek.connect.connectors.cdc.selection import Selection
 from odradek.connect.connectors.cdc.shown_columns import ShownColumns
+from odradek.connect.data.database_table import Table
 
 _READS_OTHERS: Final = "it reads a relation that the source does not follow"
 _READS_HIDDEN: Final = "it uses a column that the source excludes or masks"

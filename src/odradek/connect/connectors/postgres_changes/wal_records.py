@@ -13,7 +13,6 @@ from typing import Any, Final, final
 from odradek.connect.connectors.cdc.envelope import UNCHANGED, UnconvertibleValue
 from odradek.connect.connectors.cdc.gaps import HISTORY
 from odradek.connect.connectors.cdc.incremental import IncrementalSnapshot
-from odradek.connect.connectors.cdc.selection import Table
 from odradek.connect.connectors.cdc.transactions import Transaction
 from odradek.connect.connectors.postgres_changes.capture import PostgresCapture
 from odradek.connect.connectors.postgres_changes.current_rows import CurrentRows
@@ -23,6 +22,7 @@ from odradek.connect.connectors.postgres_changes.offsets import Position, resume
 from odradek.connect.connectors.postgres_changes.pgoutput import Begin, Change, Commit, Message, Origin, Relation, Truncate, Values
 from odradek.connect.connectors.postgres_changes.settings import ChangesSettings
 from odradek.connect.connectors.postgres_changes.shared_keys import SharedKeys
+from odradek.connect.data.database_table import Table
 from odradek.connect.data.losses import Loss, count_loss, counting_losses, warn_of_skipped_truncate
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.plugin.connector import SourceOffset

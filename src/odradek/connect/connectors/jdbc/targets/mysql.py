@@ -15,7 +15,6 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, final
 
 from odradek.changes.rows import Column, Row, RowBatch, RowType, Table, TableChange, TableName
-from odradek.connect.connectors.cdc.selection import Table as ListedTable
 from odradek.connect.connectors.jdbc.mysql_writer import NULL, MySqlWriter, quoted
 from odradek.connect.connectors.jdbc.settings import JdbcSinkSettings
 from odradek.connect.connectors.jdbc.targets.mysql_types import column_type, literal_format, output_parser, selected, stores_exactly
@@ -24,6 +23,7 @@ from odradek.connect.connectors.mysql_changes.listings import rows_of_table
 from odradek.connect.copying.decoding import hashable_key, tuple_getter
 from odradek.connect.copying.settings import STATE_TABLE
 from odradek.connect.copying.target import CannotAlter, StoredCopy
+from odradek.connect.data.database_table import Table as ListedTable
 from odradek.connect.plugin.errors import ConnectError
 from odradek.values.conversion import Convert
 
