@@ -22,12 +22,12 @@ from odradek.connect.converters.choice import converter_for
 from odradek.connect.converters.json_text import document_bytes
 from odradek.connect.data.inference import inferred_schema
 from odradek.serde import AvroSerde, JsonSchemaSerde, ProtobufSerde
-from odradek.sql.formats.codecs import Formats
-from odradek.sql.formats.registry import HttpRegistry
-from odradek.sql.formats.spec import FormatSpec
-from odradek.sql.planner.serdes import FormatSerde
-from odradek.sql.types import sql_types as t
-from odradek.sql.types.schema import Column
+from odradek.sql.engines.streaming.serdes import FormatSerde
+from odradek.sql.language.formats.codecs import Formats
+from odradek.sql.language.formats.registry import HttpRegistry
+from odradek.sql.language.formats.spec import FormatSpec
+from odradek.sql.language.types import sql_types as t
+from odradek.sql.language.types.schema import Column
 from odradek.streams.context import TaskContext
 from odradek.streams.serdes.serde import SerdeUse
 from tests.serde.scripted_registry import ScriptedRegistry

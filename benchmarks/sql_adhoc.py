@@ -25,10 +25,10 @@ from benchmarks.report import machine
 from odradek.client import Admin
 from odradek.client import Producer as AsyncProducer
 from odradek.client.blocking import Producer
-from odradek.sql.adhoc.column_cache import ColumnCache
-from odradek.sql.duck.jobs import idle_process_ids
-from odradek.sql.reads.running import QueryContext, run_query
-from odradek.sql.syntax.queries import Query
+from odradek.sql.engines.adhoc.column_cache import ColumnCache
+from odradek.sql.engines.duck.jobs import idle_process_ids
+from odradek.sql.language.syntax.queries import Query
+from odradek.sql.serving.reads.running import QueryContext, run_query
 from odradek.sql.testing.engine import MemoryEngine
 
 COLUMNS: Final = "id BIGINT, customer BIGINT, item STRING, quantity BIGINT, price BIGINT, country STRING, status STRING, placed BIGINT"

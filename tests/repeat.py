@@ -24,7 +24,7 @@ KILL_FILES = (
     "tests/system/integration/cluster/test_cluster_kill.py",
     "tests/connect/test_kills.py",
     "tests/registry/test_killed_registry.py",
-    "tests/sql/engine/test_engine_failures.py",
+    "tests/sql/serving/sessions/test_engine_failures.py",
 )
 # These are selected by name, without their variants for Apache Kafka.
 UNMARKED_KILL_TESTS = (

@@ -1,4 +1,4 @@
-"""Writes the collation table that `odradek.sql.collations.glibc` bundles, from this system's definition of en_US.
+"""Writes the collation table that `odradek.sql.language.collations.glibc` bundles, from this system's definition of en_US.
 
     python -m tools.generate_collation_table
 
@@ -13,8 +13,8 @@ from pathlib import Path
 
 import msgspec
 
-from odradek.sql.collations import glibc
-from odradek.sql.collations.glibc_files import read_table
+from odradek.sql.language.collations import glibc
+from odradek.sql.language.collations.glibc_files import read_table
 
 
 def main() -> None:

@@ -13,7 +13,7 @@ from odradek.connect.data.value_types import connect_schema
 from odradek.schema.parsed_schema import SchemaType
 from odradek.serde.formats.codec import open_codec
 from odradek.serde.registered_schema import Schema
-from odradek.sql.formats.schema_types import sql_type_of
+from odradek.sql.language.formats.schema_types import sql_type_of
 from odradek.tables.typed_columns import column_type
 from odradek.values import avro, json_schema, protobuf
 

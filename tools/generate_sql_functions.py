@@ -12,17 +12,17 @@ from pathlib import Path
 from typing import Any, Final
 
 from odradek.base.java.date_time_formatter import TIME_PATTERN_LENGTH_MAX
-from odradek.sql.codegen.aggregation import Aggregation, compile_aggregates
-from odradek.sql.codegen.compiler import compile_value
-from odradek.sql.codegen.table_functions import compile_table_functions
-from odradek.sql.expressions.checker import type_of
-from odradek.sql.expressions.scope import Scope
-from odradek.sql.functions import limits
-from odradek.sql.functions.registry import Function, FunctionKind, Functions
-from odradek.sql.functions.values import to_text
-from odradek.sql.syntax.expressions import ColumnRef
-from odradek.sql.syntax.parser import parse_expression
-from odradek.sql.types.sql_types import INTEGER, STRING
+from odradek.sql.language.codegen.aggregation import Aggregation, compile_aggregates
+from odradek.sql.language.codegen.compiler import compile_value
+from odradek.sql.language.codegen.table_functions import compile_table_functions
+from odradek.sql.language.expressions.checker import type_of
+from odradek.sql.language.expressions.scope import Scope
+from odradek.sql.language.functions import limits
+from odradek.sql.language.functions.registry import Function, FunctionKind, Functions
+from odradek.sql.language.functions.values import to_text
+from odradek.sql.language.syntax.expressions import ColumnRef
+from odradek.sql.language.syntax.parser import parse_expression
+from odradek.sql.language.types.sql_types import INTEGER, STRING
 
 TARGET: Final = Path(__file__).parent.parent / "docs" / "sql-functions.md"
 INTRODUCTION: Final = Path(__file__).with_name("sql_functions.txt")

@@ -8,8 +8,8 @@ from typing import Final
 
 from benchmarks.stream_jobs.odradek_jobs import report
 from odradek.sql import connect
-from odradek.sql.rest.serving import ServerOptions, serving_sql
-from odradek.sql.server.settings import SqlSettings
+from odradek.sql.runtime.server.settings import SqlSettings
+from odradek.sql.serving.rest.serving import ServerOptions, serving_sql
 from odradek.streams.runtime.launcher import tune_garbage_collector
 from odradek.web.serving import ServerAddress
 

@@ -35,7 +35,7 @@ from tests.support.polling import TIMEOUT_S, wait_until
 OTHER, SECRET, PAYLOAD = "zzother", "zzsecret", "zzpayload"
 RANDOM_ROUNDS = 2
 COMPARE = f"POST /connector/tables?name={OTHER}&verb=compare"
-# This SQL server has no registry, and so no source. tests/sql/sources/test_source_owners.py has real ones.
+# This SQL server has no registry, and so no source. tests/sql/runtime/databases/test_source_owners.py has real ones.
 FOLLOW, SOURCE = "POST /sql/follow", "GET /sql/source?name=WORK"
 CREATE_SINK, SINK = "POST /sql/sink", "GET /sql/sink?name=WORK"
 # No client's query is open. tests/console/test_views.py cancels a real one.

@@ -20,9 +20,9 @@ from confluent_kafka.admin import AdminClient
 from websockets.sync.client import connect as websocket
 
 from odradek.security.acl import CLUSTER_NAME, Permission, ResourceKind
-from odradek.sql.rest.application import Application
-from odradek.sql.syntax.parser import parse_statement
-from odradek.sql.syntax.statements import Statement
+from odradek.sql.language.syntax.parser import parse_statement
+from odradek.sql.language.syntax.statements import Statement
+from odradek.sql.serving.rest.application import Application
 from odradek.web.access.access import basic_authorization
 from odradek.web.access.caller import Need
 from odradek.web.access.settings import AccessSettings

@@ -4,7 +4,7 @@ import psycopg
 import pytest
 
 from odradek.security.acl import ResourceKind
-from odradek.sql.dialect import DIALECT_SETTING
+from odradek.sql.language.dialect import DIALECT_SETTING
 from tests.access.cluster import acl, secured_cluster
 from tests.access.sql_service import add_service_user, sql_service
 from tests.support.polling import wait_until

@@ -10,14 +10,14 @@ from confluent_kafka import Producer
 from odradek.base.errors import OdradekError
 from odradek.sql import subscribe
 from odradek.sql.errors import SqlError
-from odradek.sql.functions import limits
-from odradek.sql.running.peers import KEY_HEADER, PEER_HEADER
-from odradek.sql.server.settings import SqlSettings
+from odradek.sql.language.functions import limits
+from odradek.sql.runtime.running.peers import KEY_HEADER, PEER_HEADER
+from odradek.sql.runtime.server.settings import SqlSettings
 from odradek.web.access import kafka_access
 from odradek.web.login import password_hash
 from tests.access.cluster import acl, login, secured_cluster, token
 from tests.access.sql_service import add_service_user, sql_service
-from tests.sql.subscriptions.support import next_batch
+from tests.sql.serving.subscriptions.support import next_batch
 from tests.support.polling import TIMEOUT_S, eventually, wait_until
 from tests.support.sql_server import sql_server
 
@@ -154,12 +154,12 @@ def test_open_queries_end_with_their_acl_and_connections_with_their_password(clu
 
 
 def test_cached_columns_need_the_read_acl(cluster, sql, monkeypatch):
-    monkeypatch.setattr("odradek.sql.adhoc.cached_scan.STATE_OFFSETS_MIN", 1)
+    monkeypatch.setattr("odradek.sql.engines.adhoc.cached_scan.STATE_OFFSETS_MIN", 1)
     add_team(cluster, sql, "cached")
     queries = ["SELECT SUM(n) FROM cached", "SELECT SUM(n) FROM `cached-in`"]
     assert [sql.rows("cached", query) for query in queries] == [[[1]], [[1]]]
     # From here on, a query fails unless it uses only the cache.
-    monkeypatch.delattr("odradek.sql.adhoc.cached_scan.chunks_of")
+    monkeypatch.delattr("odradek.sql.engines.adhoc.cached_scan.chunks_of")
     assert [sql.rows("cached", query) for query in queries] == [[[1]], [[1]]]
 
     cluster.set_acls("cached", acl("cached", "DESCRIBE", "cached-in"))

@@ -12,20 +12,20 @@ from odradek.connect.data.record import ConnectRecord
 from odradek.connect.plugin.harness import SinkRun
 from odradek.connect.plugin.settings import settings_from
 from odradek.records.record import Record
-from odradek.sql.adhoc.run import Run
-from odradek.sql.copies.space import CopySpace
+from odradek.sql.engines.adhoc.run import Run
+from odradek.sql.engines.columnar.space import CopySpace
+from odradek.sql.engines.views.problems import total_counts, warnings_of
+from odradek.sql.engines.views.sources import declared
 from odradek.sql.errors import IncompleteChange
-from odradek.sql.formats.codecs import Formats
-from odradek.sql.reads.declared_source import DeclaredSource
-from odradek.sql.views.problems import total_counts, warnings_of
-from odradek.sql.views.sources import declared
+from odradek.sql.language.formats.codecs import Formats
+from odradek.sql.serving.reads.declared_source import DeclaredSource
 from odradek.streams.runtime.offset_metadata import encode_offset_metadata
 from odradek.tables.copy_audit import WARNING_PROPERTY
 from odradek.tables.log_position import LogPosition
 from tests.connect.connectors.test_jdbc import database_at
 from tests.iceberg.test_keyed_tables import Writer
-from tests.sql.formats.test_debezium import table
-from tests.sql.views.circuits import RunningView
+from tests.sql.engines.views.circuits import RunningView
+from tests.sql.language.formats.test_debezium import table
 from tests.tables.test_layout import raw
 
 

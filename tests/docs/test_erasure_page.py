@@ -15,7 +15,7 @@ from pyiceberg.catalog import load_catalog
 
 from odradek.client.blocking import Admin, Producer
 from odradek.sql import connect
-from odradek.sql.adhoc.column_cache import IDLE_S_MAX
+from odradek.sql.engines.adhoc.column_cache import IDLE_S_MAX
 from tests.docs.test_documents import text_of
 from tests.support.cached_columns import cached_text
 from tests.support.file_search import files_with
@@ -112,7 +112,7 @@ def emails_in(catalog, name):
 def test_no_file_keeps_the_address(tmp_path, monkeypatch):
     *while_running, while_stopped, restore_settings = re.findall(r"^```sh\n(.*?)^```", PAGE, re.MULTILINE | re.DOTALL)
     (purge,) = re.findall(r"^```python\n(.*?)^```", PAGE, re.MULTILINE | re.DOTALL)
-    monkeypatch.setattr("odradek.sql.engine.engine.EXPIRY_INTERVAL_S", 0.1)
+    monkeypatch.setattr("odradek.sql.serving.sessions.engine.EXPIRY_INTERVAL_S", 0.1)
     monkeypatch.chdir(tmp_path)
     for name in ("remote", "warehouse"):
         Path(name).mkdir()

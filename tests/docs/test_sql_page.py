@@ -4,7 +4,7 @@ import re
 
 from odradek.config.declaration import INERT, REFUSED
 from odradek.config.value_text import given_text
-from odradek.sql.server.settings import OVERRIDABLE, SQL_SETTINGS
+from odradek.sql.runtime.server.settings import OVERRIDABLE, SQL_SETTINGS
 from odradek.sql.testing.scripts import run_file
 from tests.docs.code_blocks import DOCS, code_blocks
 

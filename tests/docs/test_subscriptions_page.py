@@ -14,8 +14,8 @@ from odradek.sql import connect
 from odradek.testing import Kafka
 from tests.console.harness import HOSTILE, chromium, click, tab
 from tests.docs.code_blocks import DOCS, code_blocks
-from tests.sql.subscriptions.proxy import running_proxy
-from tests.sql.subscriptions.support import metric
+from tests.sql.serving.subscriptions.proxy import running_proxy
+from tests.sql.serving.subscriptions.support import metric
 from tests.support.odradek_node import free_port
 from tests.support.polling import eventually, wait_until
 from tests.support.sql_server import BROKER_SETTINGS, sql_server

@@ -12,9 +12,9 @@ from odradek.iceberg.registered_values import _decoded
 from odradek.rest.consume.formats import EventFormat
 from odradek.serde import AvroSerde, RegistryClient
 from odradek.serde.reader import RecordReader
-from odradek.sql.formats.codecs import Formats
-from odradek.sql.formats.registry import HttpRegistry
-from odradek.sql.reads.printing import _Guesser
+from odradek.sql.language.formats.codecs import Formats
+from odradek.sql.language.formats.registry import HttpRegistry
+from odradek.sql.serving.reads.printing import _Guesser
 from tests.serde.scripted_registry import ScriptedRegistry
 
 DATA = b"\0\0\0\0\1\2"

@@ -1,13 +1,13 @@
 """Evaluates SQL expressions over named columns."""
 
-from odradek.sql.codegen.aggregation import compile_aggregates
-from odradek.sql.codegen.compiler import compile_value
-from odradek.sql.expressions.checker import type_of
-from odradek.sql.expressions.scope import Scope
-from odradek.sql.functions.registry import Functions
-from odradek.sql.functions.values import to_text
-from odradek.sql.syntax.expressions import ColumnRef
-from odradek.sql.syntax.parser import parse_expression, parse_type
+from odradek.sql.language.codegen.aggregation import compile_aggregates
+from odradek.sql.language.codegen.compiler import compile_value
+from odradek.sql.language.expressions.checker import type_of
+from odradek.sql.language.expressions.scope import Scope
+from odradek.sql.language.functions.registry import Functions
+from odradek.sql.language.functions.values import to_text
+from odradek.sql.language.syntax.expressions import ColumnRef
+from odradek.sql.language.syntax.parser import parse_expression, parse_type
 
 KSQLDB = Functions({"ksql.arithmetic": "ksqldb"})
 

@@ -9,8 +9,8 @@ import sys
 import threading
 from contextlib import AsyncExitStack, contextmanager
 
-from odradek.sql.rest.serving import ServerOptions, serving_sql
-from odradek.sql.server.settings import SqlSettings
+from odradek.sql.runtime.server.settings import SqlSettings
+from odradek.sql.serving.rest.serving import ServerOptions, serving_sql
 from odradek.web.serving import ServerAddress
 from tests.support.shared_broker import NO_RETENTION
 

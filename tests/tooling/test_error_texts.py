@@ -23,7 +23,7 @@ ALLOWED = {
     "rest/call.py": "msgspec",
     "rest/produce/formats.py": "protobuf",
     "rest/produce/sending.py": "Confluent's broker, whose protocol has only a code and a message",
-    "sql/adhoc/execution.py": "DuckDB",
+    "sql/engines/adhoc/execution.py": "DuckDB",
     "sql/released_errors.py": "release 0.5 and earlier",
     "sql/sqlstates.py": "Python",
     "sql/testing/scripts.py": "those that a user's test expects",

@@ -24,7 +24,7 @@ PARTS = {
     "fixtures-and-queues": "testing/ client/share/test_share_consumer docs/test_queues_page",
     "services": """
         apply/test_api apply/test_folder_files connect/test_plugin connect/test_converters connect/test_dry_run
-        sql/rest/test_remote_queries""",
+        sql/serving/rest/test_remote_queries""",
 }
 
 

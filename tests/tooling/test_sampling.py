@@ -99,7 +99,9 @@ def test_quick_selection_covers_every_package(pytestconfig):
     # Its decisions are tested with the broker that drives them.
     paths["standby"] = "tests/broker/standby/"
 
-    assert [path for path in [*paths.values(), "tests/sql/views/", "tests/system/simulation/"] if not QUICK_SELECTION.reaches(path)] == []
+    assert [
+        path for path in [*paths.values(), "tests/sql/engines/views/", "tests/system/simulation/"] if not QUICK_SELECTION.reaches(path)
+    ] == []
 
 
 def test_hypothesis_repeats_its_examples():

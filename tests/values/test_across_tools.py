@@ -17,12 +17,12 @@ from odradek.iceberg.registered_values import RegisteredValues
 from odradek.serde import AvroSerde, JsonSchemaSerde, RegistryClient, RegistryRefused, Schema, SerdeError
 from odradek.serde.reader import RecordReader
 from odradek.serde.writer import RecordWriter
-from odradek.sql.formats.codecs import Formats
-from odradek.sql.formats.registry import HttpRegistry
-from odradek.sql.formats.spec import FormatSpec
-from odradek.sql.planner.serdes import FormatSerde
-from odradek.sql.types.schema import Column
-from odradek.sql.types.sql_types import BIGINT
+from odradek.sql.engines.streaming.serdes import FormatSerde
+from odradek.sql.language.formats.codecs import Formats
+from odradek.sql.language.formats.registry import HttpRegistry
+from odradek.sql.language.formats.spec import FormatSpec
+from odradek.sql.language.types.schema import Column
+from odradek.sql.language.types.sql_types import BIGINT
 from odradek.streams.context import TaskContext
 from odradek.streams.processors.source_restoration import as_changelog
 from odradek.streams.serdes.primitives import STRING

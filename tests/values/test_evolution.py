@@ -11,14 +11,14 @@ from odradek.schema.parsed_schema import SchemaType
 from odradek.serde import Schema
 from odradek.serde.formats.codec import open_codec
 from odradek.serde.resolution import Resolver, SchemaMismatch
+from odradek.sql.engines.streaming.environment import Environment, Facts
 from odradek.sql.errors import FormatError
-from odradek.sql.formats.codecs import Formats
-from odradek.sql.formats.registry import MemoryRegistry
-from odradek.sql.formats.spec import FormatSpec
-from odradek.sql.functions.registry import Functions
-from odradek.sql.planner.environment import Environment, Facts
-from odradek.sql.syntax.parser import parse_type
-from odradek.sql.types.schema import Column
+from odradek.sql.language.formats.codecs import Formats
+from odradek.sql.language.formats.registry import MemoryRegistry
+from odradek.sql.language.formats.spec import FormatSpec
+from odradek.sql.language.functions.registry import Functions
+from odradek.sql.language.syntax.parser import parse_type
+from odradek.sql.language.types.schema import Column
 
 AT = datetime.fromisoformat("2026-03-01T12:00:00.250+00:00")
 AT_MS = 1_772_366_400_250

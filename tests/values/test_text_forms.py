@@ -14,7 +14,7 @@ from odradek.serde.formats.avro import AvroCodec
 from odradek.serde.formats.json_schema import JsonSchemaCodec
 from odradek.serde.formats.protobuf import ProtobufCodec
 from odradek.serde.registered_schema import Schema
-from odradek.sql.adhoc.record_filter import sql_condition
+from odradek.sql.engines.adhoc.record_filter import sql_condition
 from odradek.values.primitives import shown_primitive
 from odradek.values.text import COLUMNS, DISPLAY
 

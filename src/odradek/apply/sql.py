@@ -19,8 +19,8 @@ from odradek.serde.registered_schema import Schema
 from odradek.sql.client.connection import Connection
 from odradek.sql.client.remote import Remote
 from odradek.sql.errors import SqlError
-from odradek.sql.folders.messages import Folder, FolderPlan, Footprint, Step
-from odradek.sql.syntax.formatting import string_literal
+from odradek.sql.language.syntax.formatting import string_literal
+from odradek.sql.serving.folders.messages import Folder, FolderPlan, Footprint, Step
 
 _PROGRESS_S: Final = 2.0
 # An update of these can be a DROP and a CREATE.

@@ -10,7 +10,7 @@ if TYPE_CHECKING:
     from odradek.sql.client.result import Result
     from odradek.sql.client.subscription import Subscription, subscribe
     from odradek.sql.errors import SqlError
-    from odradek.sql.functions.user_functions import aggregate_function, scalar_function, table_function
+    from odradek.sql.language.functions.user_functions import aggregate_function, scalar_function, table_function
     from odradek.sql.results import Tombstone
 else:
     __getattr__ = lazy_exports(
@@ -24,10 +24,10 @@ else:
             "Tombstone": "odradek.sql.results",
             "Update": "odradek.sql.client.batches",
             "connect": "odradek.sql.client.connection",
-            "aggregate_function": "odradek.sql.functions.user_functions",
-            "scalar_function": "odradek.sql.functions.user_functions",
+            "aggregate_function": "odradek.sql.language.functions.user_functions",
+            "scalar_function": "odradek.sql.language.functions.user_functions",
             "subscribe": "odradek.sql.client.subscription",
-            "table_function": "odradek.sql.functions.user_functions",
+            "table_function": "odradek.sql.language.functions.user_functions",
         },
         extra="sql-client",
     )

@@ -7,9 +7,9 @@ from typing import Any, Final, TypeAlias
 
 from odradek.base.units import duration_text
 from odradek.sql.json_values import type_text
+from odradek.sql.language.types.schema import Column
+from odradek.sql.language.types.sql_types import STRING
 from odradek.sql.results import Answer
-from odradek.sql.types.schema import Column
-from odradek.sql.types.sql_types import STRING
 
 Entity: TypeAlias = dict[str, Any]
 _Table: TypeAlias = tuple[str, Iterable[Sequence[object]]]

@@ -13,15 +13,14 @@ import msgspec
 
 from odradek.changes.row_objects import to_date, to_datetime, to_time_or_duration
 from odradek.changes.row_text import decode_json, encode_json, json_bytes, json_decimal, json_float, parse_bytes, parse_time
-from odradek.sql.formats.json_coercion import coercion
-from odradek.sql.formats.scalars import fit_decimal
-from odradek.sql.formats.standard_values import from_text, to_text
-from odradek.sql.functions.standard.infinite_dates import DAYS_BY_TEXT, TEXT_BY_DAYS, with_infinite
-from odradek.sql.functions.standard.intervals import parts, span
-from odradek.sql.functions.standard.timestamps import as_datetime, in_zone, timestamp_text
-from odradek.sql.results import Tombstone
-from odradek.sql.types.schema import Column
-from odradek.sql.types.sql_types import (
+from odradek.sql.language.formats.json_coercion import coercion
+from odradek.sql.language.formats.scalars import fit_decimal
+from odradek.sql.language.formats.standard_values import from_text, to_text
+from odradek.sql.language.functions.standard.infinite_dates import DAYS_BY_TEXT, TEXT_BY_DAYS, with_infinite
+from odradek.sql.language.functions.standard.intervals import parts, span
+from odradek.sql.language.functions.standard.timestamps import as_datetime, in_zone, timestamp_text
+from odradek.sql.language.types.schema import Column
+from odradek.sql.language.types.sql_types import (
     STANDARD_TYPES,
     TIME_US,
     TIMESTAMP_TZ,
@@ -33,6 +32,7 @@ from odradek.sql.types.sql_types import (
     SqlType,
     StructType,
 )
+from odradek.sql.results import Tombstone
 from odradek.values.scalars import days_of
 
 Convert: TypeAlias = Callable[[Any], Any]

@@ -7,11 +7,11 @@ from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, Final, Protocol, Self, final
 
-from odradek.sql.dialect import KSQLDB
 from odradek.sql.errors import SqlError
 from odradek.sql.faults import Finding, reject_faults
-from odradek.sql.types.schema import Column
-from odradek.sql.types.sql_types import Row
+from odradek.sql.language.dialect import KSQLDB
+from odradek.sql.language.types.schema import Column
+from odradek.sql.language.types.sql_types import Row
 
 # Odradek's library lists in this header what it accepts from /query, in addition to what earlier releases do.
 FEATURES_HEADER: Final = "x-odradek-features"

@@ -22,7 +22,7 @@ from urllib.parse import quote, unquote_plus
 from odradek.base.errors import SettingError
 from odradek.base.java import date_time_formatter, numbers, regex
 from odradek.base.java.simple_date_format import SimpleDateFormat
-from odradek.sql.functions import regexes
+from odradek.sql.language.functions import regexes
 
 TABLE = Path(__file__).with_name("jdk_table.jsonl")
 EPOCH, MS = datetime(1970, 1, 1, tzinfo=UTC), timedelta(milliseconds=1)

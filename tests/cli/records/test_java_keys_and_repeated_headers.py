@@ -10,7 +10,7 @@ from odradek.client.selection.condition import condition
 from odradek.client.selection.text_search import contains, key_is
 from odradek.console.records.files import csv_lines
 from odradek.console.records.values import Decoder
-from odradek.sql.adhoc.record_filter import sql_condition
+from odradek.sql.engines.adhoc.record_filter import sql_condition
 
 
 def keyed(key):

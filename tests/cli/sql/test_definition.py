@@ -16,9 +16,9 @@ from odradek.cli.sql.definition.columns import without_columns
 from odradek.cli.sql.definition.flink import flink_definition
 from odradek.cli.sql.definition.spark import spark_definition
 from odradek.sql import SqlError
-from odradek.sql.engine.record_layouts import table_layout
-from tests.sql.sources.test_source_statements import platform as platform
-from tests.sql.sources.test_source_statements import shop as shop
+from odradek.sql.serving.sessions.record_layouts import table_layout
+from tests.sql.runtime.databases.test_source_statements import platform as platform
+from tests.sql.runtime.databases.test_source_statements import shop as shop
 
 pytestmark = pytest.mark.timeout(300)
 

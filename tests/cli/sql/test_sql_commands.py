@@ -17,12 +17,12 @@ from odradek.cli.main import main
 from odradek.sql import SqlError, connect
 from odradek.sql.client.connection import Connection
 from odradek.sql.client.result import Result
+from odradek.sql.language.types.schema import Column
+from odradek.sql.language.types.sql_types import STRING
 from odradek.sql.results import Answer
-from odradek.sql.server.settings import SqlSettings
+from odradek.sql.runtime.server.settings import SqlSettings
 from odradek.sql.shell.prompt import Names, run_prompt
 from odradek.sql.shell.runner import ScriptFailed, ScriptRunner
-from odradek.sql.types.schema import Column
-from odradek.sql.types.sql_types import STRING
 from odradek.testing import Kafka
 from tests.support.sql_server import BROKER_SETTINGS
 

@@ -13,7 +13,7 @@ from odradek.client.display.shown_data import Decoded
 from odradek.client.selection.condition import condition
 from odradek.client.selection.record_filter import RecordFilter
 from odradek.client.selection.text_search import contains, grep
-from odradek.sql.adhoc.record_filter import sql_condition
+from odradek.sql.engines.adhoc.record_filter import sql_condition
 from odradek.sql.errors import SqlError
 
 

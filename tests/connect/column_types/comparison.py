@@ -24,7 +24,7 @@ from odradek.client import blocking
 from tests.connect.column_types import samples
 from tests.connect.copies.statement.services import running
 from tests.connect.differential.servers import wait
-from tests.sql.reads.small_tables import scanning_in_duckdb
+from tests.sql.serving.reads.small_tables import scanning_in_duckdb
 
 ROW_COUNT = 24
 # {t} is the table, {c} the column, and {a} and {b} are constants. Most return ids, because equal values can have different text.

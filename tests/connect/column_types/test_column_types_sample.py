@@ -5,7 +5,7 @@ from contextlib import suppress
 import psycopg
 import pytest
 
-from odradek.sql.functions.source.mysql_collations import collation_named
+from odradek.sql.language.functions.source.mysql_collations import collation_named
 from tests.connect.column_types.comparison import Case, comparing, text_rows
 from tests.connect.differential.servers import wait
 from tests.support.database_server import missing_reason

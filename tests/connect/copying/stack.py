@@ -14,7 +14,7 @@ import pymysql
 from odradek.client import Admin, TopicPartition
 from odradek.client.consumer.core.reading_plan import OffsetRange, ReadingPlan
 from odradek.client.consumer.partition_reader import PartitionReader
-from tests.sql.followed.comparison import Command
+from tests.sql.runtime.followed.comparison import Command
 from tests.support.database_server import DatabaseServer
 from tests.support.polling import eventually, wait_until
 

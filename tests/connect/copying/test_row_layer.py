@@ -23,11 +23,11 @@ from odradek.connect.copying.spellings import Spellings, has_padded_key
 from odradek.connect.copying.state import CopyState, parse_state
 from odradek.connect.copying.view_records import ViewDecoder, view_shape
 from odradek.connect.copying.withheld import WithheldKeys
-from odradek.sql.formats.codecs import QUOTES_DOCUMENTS, Formats
-from odradek.sql.formats.registry import MemoryRegistry
-from odradek.sql.formats.spec import FormatSpec
-from odradek.sql.types import sql_types
-from odradek.sql.types.schema import Column as SqlColumn
+from odradek.sql.language.formats.codecs import QUOTES_DOCUMENTS, Formats
+from odradek.sql.language.formats.registry import MemoryRegistry
+from odradek.sql.language.formats.spec import FormatSpec
+from odradek.sql.language.types import sql_types
+from odradek.sql.language.types.schema import Column as SqlColumn
 
 NAME = TableName("", "items")
 INT, BIGINT, TEXT = RowType("int", bits=32), RowType("int"), RowType("string")

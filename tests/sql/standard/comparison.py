@@ -17,32 +17,32 @@ from types import SimpleNamespace
 
 import psycopg
 
-from odradek.sql.adhoc.execution import Execution
-from odradek.sql.adhoc.program import Program
-from odradek.sql.adhoc.queries import translate_query
-from odradek.sql.adhoc.run import Run
-from odradek.sql.adhoc.sources import Scan
-from odradek.sql.catalog.model import Source
-from odradek.sql.codegen.compiler import compile_value
-from odradek.sql.dialect import Dialect
-from odradek.sql.duck.storage import rows_of
+from odradek.sql.engines.adhoc.execution import Execution
+from odradek.sql.engines.adhoc.program import Program
+from odradek.sql.engines.adhoc.queries import translate_query
+from odradek.sql.engines.adhoc.run import Run
+from odradek.sql.engines.adhoc.sources import Scan
+from odradek.sql.engines.duck.storage import rows_of
+from odradek.sql.engines.views.sources import declared
 from odradek.sql.errors import SqlError
-from odradek.sql.expressions.checker import type_of
-from odradek.sql.expressions.scope import Scope
-from odradek.sql.formats.codecs import QUOTES_DOCUMENTS, Formats
-from odradek.sql.formats.spec import FormatSpec
-from odradek.sql.functions.registry import Functions
-from odradek.sql.functions.standard import text_forms
-from odradek.sql.functions.standard.infinite_dates import TEXT_BY_DAYS
-from odradek.sql.functions.standard.ordering import member_key
-from odradek.sql.syntax.expressions import ColumnRef
-from odradek.sql.syntax.parser import parse_statement
-from odradek.sql.types.schema import Column, Schema
-from odradek.sql.types.sql_types import DOUBLE, INTEGER, STRING, ArrayType, has_spellings, is_standard_only
-from odradek.sql.views.sources import declared
+from odradek.sql.language.catalog.model import Source
+from odradek.sql.language.codegen.compiler import compile_value
+from odradek.sql.language.dialect import Dialect
+from odradek.sql.language.expressions.checker import type_of
+from odradek.sql.language.expressions.scope import Scope
+from odradek.sql.language.formats.codecs import QUOTES_DOCUMENTS, Formats
+from odradek.sql.language.formats.spec import FormatSpec
+from odradek.sql.language.functions.registry import Functions
+from odradek.sql.language.functions.standard import text_forms
+from odradek.sql.language.functions.standard.infinite_dates import TEXT_BY_DAYS
+from odradek.sql.language.functions.standard.ordering import member_key
+from odradek.sql.language.syntax.expressions import ColumnRef
+from odradek.sql.language.syntax.parser import parse_statement
+from odradek.sql.language.types.schema import Column, Schema
+from odradek.sql.language.types.sql_types import DOUBLE, INTEGER, STRING, ArrayType, has_spellings, is_standard_only
+from tests.sql.engines.views.circuits import RunningView
 from tests.sql.standard.float_rounding import FLOAT_AGGREGATE, differ_by_rounding
 from tests.sql.standard.generator import COLUMNS, Generator, quoted
-from tests.sql.views.circuits import RunningView
 from tests.support.database_server import DatabaseServer
 
 ZONES = ("UTC", "Europe/Berlin", "America/St_Johns")

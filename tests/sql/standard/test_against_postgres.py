@@ -1,10 +1,10 @@
 import pytest
 
-from odradek.sql.dialect import Dialect
-from odradek.sql.functions.registry import Functions
-from odradek.sql.functions.standard.library import CATEGORY
+from odradek.sql.language.dialect import Dialect
+from odradek.sql.language.functions.registry import Functions
+from odradek.sql.language.functions.standard.library import CATEGORY
 from tests.sampling import random_seed
-from tests.sql.adhoc.plan_comparison import compare_standard
+from tests.sql.engines.adhoc.plan_comparison import compare_standard
 from tests.sql.standard.comparison import Comparison
 from tests.sql.standard.float_rounding import differ_by_rounding
 

@@ -2,8 +2,8 @@
 
 from types import SimpleNamespace
 
-from odradek.sql.postgres.differences import difference_notices
-from odradek.sql.syntax.parser import parse_statement
+from odradek.sql.language.syntax.parser import parse_statement
+from odradek.sql.serving.postgres.differences import difference_notices
 from tests.sampling import random_seed
 from tests.sql.standard.comparison import Comparison
 

@@ -5,7 +5,7 @@ import random
 
 import pytest
 
-from odradek.sql.functions.standard import json_paths
+from odradek.sql.language.functions.standard import json_paths
 from tests.sampling import random_seed
 from tests.sql.standard.comparison import Comparison
 

@@ -5,12 +5,12 @@ from dataclasses import replace
 import pytest
 
 from odradek.sql import scalar_function
+from odradek.sql.engines.views.stored_plan import dump_plan, load_plan
 from odradek.sql.errors import SqlError
-from odradek.sql.functions.standard.revisions import FIRST_REVISION, LATEST_REVISION
-from odradek.sql.views.stored_plan import dump_plan, load_plan
+from odradek.sql.language.functions.standard.revisions import FIRST_REVISION, LATEST_REVISION
+from tests.sql.engines.views import circuits
+from tests.sql.engines.views.circuits import RunningView, plan_of
 from tests.sql.standard.test_views import standard
-from tests.sql.views import circuits
-from tests.sql.views.circuits import RunningView, plan_of
 
 
 def result_of(view, text):

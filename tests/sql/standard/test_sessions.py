@@ -130,13 +130,13 @@ def test_view_keeps_its_dialect_and_zone_after_a_restart(session, oracle, number
 
 @pytest.mark.parametrize("condition", ["id = 1", "id = '2'", "id = 1.4", "id IN (1, 3)", "id = ANY('{1,2}')", "id = 1 AND paid < now()"])
 def test_lookup_by_key_needs_no_scan(session, oracle, condition, monkeypatch):
-    monkeypatch.delattr("odradek.sql.reads.tables.Tables.scan")
+    monkeypatch.delattr("odradek.sql.serving.reads.tables.Tables.scan")
     query = f'SELECT "SKU", größe, price::int, log(100) FROM v2 WHERE {condition}'
     assert answer(session, query) == answer(oracle, query.replace("v2", "sales"))
 
 
 def test_lookup_by_time_reads_the_literal_in_the_session_zone(session, monkeypatch):
-    monkeypatch.delattr("odradek.sql.reads.tables.Tables.scan")
+    monkeypatch.delattr("odradek.sql.serving.reads.tables.Tables.scan")
     assert session.execute("SELECT count FROM v1 WHERE date_trunc = '2024-03-31'").fetchall() == [(2,)]
 
 

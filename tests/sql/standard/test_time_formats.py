@@ -11,20 +11,20 @@ import pytest
 from odradek.changes.column_types import connect_type
 from odradek.schema.parsed_schema import SchemaType
 from odradek.serde.registered_schema import Schema
-from odradek.sql.dialect import Dialect
 from odradek.sql.errors import FormatError
-from odradek.sql.formats.change_columns import ColumnRules
-from odradek.sql.formats.codecs import Formats
-from odradek.sql.formats.registry import MemoryRegistry
-from odradek.sql.formats.spec import FormatSpec
-from odradek.sql.functions.registry import Functions
-from odradek.sql.functions.standard.text_forms import formatter
-from odradek.sql.reads.running import run_query
-from odradek.sql.syntax.parser import parse_statement
+from odradek.sql.language.dialect import Dialect
+from odradek.sql.language.formats.change_columns import ColumnRules
+from odradek.sql.language.formats.codecs import Formats
+from odradek.sql.language.formats.registry import MemoryRegistry
+from odradek.sql.language.formats.spec import FormatSpec
+from odradek.sql.language.functions.registry import Functions
+from odradek.sql.language.functions.standard.text_forms import formatter
+from odradek.sql.language.syntax.parser import parse_statement
+from odradek.sql.language.types import sql_types as t
+from odradek.sql.language.types.schema import Column
+from odradek.sql.serving.reads.running import run_query
 from odradek.sql.testing.engine import MemoryEngine
-from odradek.sql.types import sql_types as t
-from odradek.sql.types.schema import Column
-from tests.sql.adhoc.conftest import cluster  # noqa: F401
+from tests.sql.engines.adhoc.conftest import cluster  # noqa: F401
 
 BERLIN = Dialect(True, "Europe/Berlin")
 NOON, NOON_US = datetime(2024, 5, 2, 12, 0, 0, 123456), 1_714_651_200_123_456

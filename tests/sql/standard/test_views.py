@@ -6,11 +6,11 @@ from decimal import Decimal
 
 import pytest
 
-from odradek.sql.dialect import Dialect
 from odradek.sql.errors import SqlError
-from odradek.sql.functions.registry import Functions
+from odradek.sql.language.dialect import Dialect
+from odradek.sql.language.functions.registry import Functions
 from tests.sampling import random_seed
-from tests.sql.views.circuits import NOW_MS, RunningView, plan_of
+from tests.sql.engines.views.circuits import NOW_MS, RunningView, plan_of
 
 # Daylight saving time starts and ends in Berlin, each near the end of a month.
 CHANGES = (datetime(2027, 3, 28, 1, tzinfo=UTC), datetime(2027, 10, 31, 1, tzinfo=UTC))

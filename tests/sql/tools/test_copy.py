@@ -7,9 +7,9 @@ import uuid
 import psycopg
 import pytest
 
-from odradek.sql.postgres.commands import classify
-from odradek.sql.postgres.copy_formats import BINARY_HEADER, BINARY_TRAILER, BinaryReader, CopyWriter, LineReader
-from odradek.sql.syntax.tokens import StatementText
+from odradek.sql.language.syntax.tokens import StatementText
+from odradek.sql.serving.postgres.commands import classify
+from odradek.sql.serving.postgres.copy_formats import BINARY_HEADER, BINARY_TRAILER, BinaryReader, CopyWriter, LineReader
 from tests.sampling import random_seed
 from tests.sql.tools.conftest import SAMPLES
 

@@ -7,8 +7,8 @@ import pytest
 
 from odradek.base.errors import Misuse
 from odradek.sql import Result, Tombstone
-from odradek.sql.types import sql_types as t
-from odradek.sql.types.schema import Column
+from odradek.sql.language.types import sql_types as t
+from odradek.sql.language.types.schema import Column
 
 READERS = {
     "dicts": lambda result, **options: list(result.dicts()),

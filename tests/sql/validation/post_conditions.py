@@ -2,10 +2,10 @@
 
 import re
 
-from odradek.sql.catalog.model import WindowInfo
-from odradek.sql.ddl.declarations import declared_schema
-from odradek.sql.planner.serdes import FormatSerde
-from odradek.sql.syntax.parser import parse_statement
+from odradek.sql.engines.streaming.serdes import FormatSerde
+from odradek.sql.language.catalog.model import WindowInfo
+from odradek.sql.language.syntax.parser import parse_statement
+from odradek.sql.runtime.ddl.declarations import declared_schema
 from odradek.streams.serdes.windowed import SessionWindowedSerde, TimeWindowedSerde
 from odradek.streams.topology.nodes import SinkNode
 from tests.sql.validation import schemas

@@ -6,10 +6,10 @@ import traceback
 from typing import NamedTuple
 
 from odradek.client import Header
+from odradek.sql.engines.streaming.environment import TopicInfo
 from odradek.sql.errors import SqlError, SqlSyntaxError
-from odradek.sql.formats.registry import MemoryRegistry
-from odradek.sql.planner.environment import TopicInfo
-from odradek.sql.syntax.parser import parse_statement, split_statements
+from odradek.sql.language.formats.registry import MemoryRegistry
+from odradek.sql.language.syntax.parser import parse_statement, split_statements
 from odradek.sql.testing.engine import MemoryEngine, MemoryTopic
 from odradek.streams import StreamsError
 from tests.sql.validation import post_conditions, schemas

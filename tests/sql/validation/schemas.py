@@ -6,8 +6,8 @@ from decimal import Decimal
 
 from odradek.schema.parsed_schema import SchemaType
 from odradek.serde.registered_schema import Schema, SchemaReference
-from odradek.sql.formats.generated_schemas import generated_schema
-from odradek.sql.types.sql_types import Field, StructType
+from odradek.sql.language.formats.generated_schemas import generated_schema
+from odradek.sql.language.types.sql_types import Field, StructType
 
 EPOCH = datetime.date(1970, 1, 1)
 _TYPES = {"AVRO": SchemaType.AVRO, "JSON": SchemaType.JSON, "JSON_SR": SchemaType.JSON, "PROTOBUF": SchemaType.PROTOBUF}

@@ -17,7 +17,7 @@ from odradek.cli.main import main
 from odradek.client.services.health import BROKERS, READY, STALLED
 from odradek.connect.copying import metrics as copy_metrics
 from odradek.mirror.metrics import LAG_SECONDS, REWOUND
-from odradek.sql.running.freshness import SOURCE_STALENESS, STALENESS_LIMIT, VIEW_STALENESS
+from odradek.sql.runtime.running.freshness import SOURCE_STALENESS, STALENESS_LIMIT, VIEW_STALENESS
 from odradek.worker.metrics import METRIC_BY_FIELD
 from tests.support.odradek_node import free_port
 from tests.support.polling import eventually

@@ -8,13 +8,13 @@ from types import SimpleNamespace
 
 import pyarrow as pa
 
-from odradek.sql.adhoc import json_fields
-from odradek.sql.adhoc.json_columns import Shape
-from odradek.sql.adhoc.json_decoding import FieldParser
-from odradek.sql.duck.storage import storage_of
-from odradek.sql.formats.json_format import json_reader
-from odradek.sql.types.schema import Column
-from odradek.sql.types.sql_types import BIGINT, BOOLEAN, DOUBLE, INTEGER, STRING
+from odradek.sql.engines.adhoc import json_fields
+from odradek.sql.engines.adhoc.json_columns import Shape
+from odradek.sql.engines.adhoc.json_decoding import FieldParser
+from odradek.sql.engines.duck.storage import storage_of
+from odradek.sql.language.formats.json_format import json_reader
+from odradek.sql.language.types.schema import Column
+from odradek.sql.language.types.sql_types import BIGINT, BOOLEAN, DOUBLE, INTEGER, STRING
 
 OUTCOMES = ("decoded JSON", "declined JSON")
 TYPES = {"B": BOOLEAN, "ID": BIGINT, "D": DOUBLE, "SS": STRING, "Mixed": STRING, "N": INTEGER}

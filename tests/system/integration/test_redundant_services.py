@@ -10,7 +10,7 @@ import pytest
 from odradek.client.services.state_replicas import StateReplicas
 from odradek.console.cluster.services import Service
 from odradek.sql.client.connection import connect
-from odradek.sql.server.command_log import KEEPS_EVERYTHING
+from odradek.sql.runtime.server.command_log import KEEPS_EVERYTHING
 from odradek.testing import KafkaCluster
 from odradek.web.clients.connect import WorkerClient
 from odradek.web.clients.usage import usage_document

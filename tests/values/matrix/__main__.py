@@ -11,8 +11,8 @@ from tempfile import TemporaryDirectory
 from confluent_kafka.schema_registry import SchemaRegistryClient
 
 from odradek.serde import RegistryClient
-from odradek.sql.formats.codecs import Formats
-from odradek.sql.formats.registry import HttpRegistry
+from odradek.sql.language.formats.codecs import Formats
+from odradek.sql.language.formats.registry import HttpRegistry
 from tests.registry.registry_server import RegistryServer
 from tests.support.node_in_process import NodeInProcess
 from tests.values.matrix.evolution import EvolvedCase

@@ -6,12 +6,12 @@ from datetime import datetime, timedelta
 from decimal import Decimal
 
 from odradek.serde import AvroSerde, ProtobufSerde
-from odradek.sql.adhoc.registered_columns import RegisteredColumns
-from odradek.sql.duck.storage import storage_of
-from odradek.sql.formats.spec import format_spec
-from odradek.sql.syntax.parser import parse_type
-from odradek.sql.types.schema import Column
-from odradek.sql.types.sql_types import BIGINT, ArrayType, Field, StructType
+from odradek.sql.engines.adhoc.registered_columns import RegisteredColumns
+from odradek.sql.engines.duck.storage import storage_of
+from odradek.sql.language.formats.spec import format_spec
+from odradek.sql.language.syntax.parser import parse_type
+from odradek.sql.language.types.schema import Column
+from odradek.sql.language.types.sql_types import BIGINT, ArrayType, Field, StructType
 from odradek.streams.serdes.registry import RegistrySerde
 from odradek.tables.layout import Form
 from tests.values.matrix.evolution import message_value

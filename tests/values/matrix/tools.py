@@ -14,9 +14,9 @@ from odradek.iceberg.registered_values import RegisteredValues
 from odradek.serde import AvroSerde, JsonSchemaSerde, ProtobufSerde
 from odradek.serde.value_decoding import SchemaDecoder
 from odradek.serde.writer import RecordWriter
+from odradek.sql.engines.streaming.serdes import FormatSerde
 from odradek.sql.errors import FormatError
-from odradek.sql.formats.spec import format_spec
-from odradek.sql.planner.serdes import FormatSerde
+from odradek.sql.language.formats.spec import format_spec
 from odradek.streams.context import TaskContext
 from odradek.streams.serdes.registry import RegistrySerde
 from odradek.streams.serdes.serde import SerdeUse

@@ -57,13 +57,13 @@ def source_report(source: Mapping[str, Any], warnings: Sequence[str], output: st
 
 
 def describe_command(source: str) -> str:
-    from odradek.sql.syntax.sql_names import sql_name
+    from odradek.sql.language.syntax.sql_names import sql_name
 
     return shlex.join(["odradek", "sql", "-e", f"DESCRIBE SOURCE {sql_name(source.upper())}"])
 
 
 def _query_command(table: str) -> str:
-    from odradek.sql.syntax.sql_names import sql_relation
+    from odradek.sql.language.syntax.sql_names import sql_relation
 
     return shlex.join(["odradek", "sql", "--dialect", "standard", "-e", f"SELECT * FROM {sql_relation(table)} LIMIT 10"])
 

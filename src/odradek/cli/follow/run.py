@@ -25,7 +25,7 @@ from odradek.cli.sql.shell import SERVER_DEFAULT, chosen_server, remote_connecti
 
 if TYPE_CHECKING:
     from odradek.sql.client.connection import Connection
-    from odradek.sql.syntax.statements import CreateDatabaseSource
+    from odradek.sql.language.syntax.statements import CreateDatabaseSource
 
 _POLL_S: Final = 0.5
 
@@ -58,9 +58,9 @@ def run(options: argparse.Namespace) -> int:
     url, default_password = completed_url(options.url, os.environ, Path.home(), lambda note: print(f"note: {note}", file=sys.stderr))
     require_libraries("this command", LIBRARIES)
     from odradek.sql.errors import SqlError
+    from odradek.sql.language.syntax.formatting import format_statement
+    from odradek.sql.language.syntax.source_statement import default_name, new_source, with_properties
     from odradek.sql.sqlstates import UNREADABLE_TABLE
-    from odradek.sql.syntax.formatting import format_statement
-    from odradek.sql.syntax.source_statement import default_name, new_source, with_properties
 
     tables, scope = _selection(options, url)
     name = options.name or default_name(url)
@@ -82,7 +82,7 @@ def run(options: argparse.Namespace) -> int:
 
 
 def _selection(options: argparse.Namespace, url: DatabaseUrl) -> tuple[list[str], SourceScope]:
-    from odradek.sql.syntax.source_statement import column_names, table_names
+    from odradek.sql.language.syntax.source_statement import column_names, table_names
 
     tables, schemas = table_names(options.tables or ""), table_names(options.schemas or "")
     excluded, text = (column_names(",".join(lists or ()), url) for lists in (options.exclude_columns, options.text_columns))
@@ -100,9 +100,9 @@ def _selection(options: argparse.Namespace, url: DatabaseUrl) -> tuple[list[str]
 
 def _password_change(connection: Connection, name: str, url: DatabaseUrl) -> CreateDatabaseSource:
     """The rest comes from the stored statement, so that the change cannot reveal an excluded column."""
-    from odradek.sql.syntax.parser import parse_statement
-    from odradek.sql.syntax.source_statement import with_properties
-    from odradek.sql.syntax.statements import CreateDatabaseSource
+    from odradek.sql.language.syntax.parser import parse_statement
+    from odradek.sql.language.syntax.source_statement import with_properties
+    from odradek.sql.language.syntax.statements import CreateDatabaseSource
 
     if url.password is None:
         raise CommandFailed("no password was given", help_line="add --password-file FILE", code=ExitCode.WRONG_USAGE)
@@ -120,8 +120,8 @@ def _password_change(connection: Connection, name: str, url: DatabaseUrl) -> Cre
 def _check(connection: Connection, statement: str, *, is_dry_run: bool) -> list[str]:
     """Print the warnings before anything changes, and return them."""
     from odradek.sql.errors import SqlError
+    from odradek.sql.language.syntax.source_statement import CHECK_PASSED
     from odradek.sql.released_errors import lacks_property
-    from odradek.sql.syntax.source_statement import CHECK_PASSED
 
     try:
         warnings = [warning for warning in connection.execute(statement).warnings if warning != CHECK_PASSED]
@@ -185,7 +185,7 @@ def _create(connection: Connection, statement: str, name: str, *, waits: bool) -
 
 
 def _describe(connection: Connection, name: str) -> dict[str, Any]:
-    from odradek.sql.syntax.source_statement import describe_source
+    from odradek.sql.language.syntax.source_statement import describe_source
 
     entity = connection.execute(describe_source(name)).entity
     assert entity is not None, "DESCRIBE always returns one"

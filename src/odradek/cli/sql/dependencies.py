@@ -12,8 +12,8 @@ from odradek.cli.common.joining_service import ANY_NAME, PROBE_S, Dependencies, 
 from odradek.net.http_client import HttpClient
 from odradek.net.server_choice import choose_server
 from odradek.security.acl import AclOperation, ResourceKind
-from odradek.sql.server.connectors import connect_tls
-from odradek.sql.server.settings import CONNECT_URL, REGISTRY_URL, SqlSettings, hidden
+from odradek.sql.runtime.server.connectors import connect_tls
+from odradek.sql.runtime.server.settings import CONNECT_URL, REGISTRY_URL, SqlSettings, hidden
 
 
 def dependencies_of(settings: SqlSettings, client: Mapping[str, str]) -> Dependencies:

@@ -56,7 +56,7 @@ def read_settings(path: Path | None) -> Mapping[str, str]:
 def engine_settings(options: argparse.Namespace, from_file: Mapping[str, str]) -> dict[str, str]:
     """Options override the file. A file that names its cluster gets no credentials from the current context."""
     from odradek.config.client.admin_settings import ADMIN_SETTINGS
-    from odradek.sql.server.settings import normalized
+    from odradek.sql.runtime.server.settings import normalized
 
     given = normalized({name: text.strip() for name, text in from_file.items()}) | normalized(dict(options.set)) | engine_flags(options)
     if BOOTSTRAP_SERVERS in given and not options.is_cluster_given:
@@ -70,7 +70,7 @@ def engine_settings(options: argparse.Namespace, from_file: Mapping[str, str]) -
 def context_connect(options: argparse.Namespace, given: Mapping[str, str]) -> dict[str, str]:
     """The engine's settings for the context's Connect worker: its URL and CA. Another URL in `given` gets neither."""
     from odradek.cli.common.context_services import ContextServices
-    from odradek.sql.server import settings
+    from odradek.sql.runtime.server import settings
 
     services = ContextServices(options)
     if (url := given.get(settings.CONNECT_URL.name) or services.url(CONNECT_URL)) is None:

@@ -17,9 +17,9 @@ from odradek.cli.problems import ExitCode
 from odradek.cli.sql.dependencies import dependencies_of
 from odradek.cli.sql.engine_options import PORT_DEFAULT, context_connect, context_registry, engine_settings, read_settings
 from odradek.client.services.cluster_role import ClusterRole
-from odradek.sql.rest.serving import ServerOptions, access_client, serving_passive_sql, serving_sql
-from odradek.sql.running.garbage_collection import tuned_garbage_collector
-from odradek.sql.server.settings import ADVERTISED_LISTENER, LISTENERS, SERVICE_ID, SqlSettings
+from odradek.sql.runtime.running.garbage_collection import tuned_garbage_collector
+from odradek.sql.runtime.server.settings import ADVERTISED_LISTENER, LISTENERS, SERVICE_ID, SqlSettings
+from odradek.sql.serving.rest.serving import ServerOptions, access_client, serving_passive_sql, serving_sql
 from odradek.storage.files.descriptors import raise_descriptor_limit
 from odradek.streams.assignment.task_id import HostInfo
 from odradek.streams.runtime.time_sharing import quick_thread_switches

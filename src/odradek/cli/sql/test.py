@@ -17,7 +17,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run(options: argparse.Namespace) -> int:
     from odradek.sql.errors import SqlError
-    from odradek.sql.functions.registry import Functions
+    from odradek.sql.language.functions.registry import Functions
     from odradek.sql.testing.scripts import run_file
 
     functions = None

@@ -103,7 +103,7 @@ def _of_sql(services: ContextServices, url: str, principal: str) -> list[Work]:
     require_sql_libraries("that", ["msgspec"])
     from odradek.sql.client.connection import Connection
     from odradek.sql.client.remote import Remote
-    from odradek.sql.types.sql_types import backquoted
+    from odradek.sql.language.types.sql_types import backquoted
 
     user, secret = services.login(SQL_URL, url) or ("", "")
     token = None if user else secret or None

@@ -26,10 +26,10 @@ from odradek.console.pages.sql_charts import DISPLAYS, chart_events
 from odradek.console.pages.sql_secrets import check_sources, connector_secrets
 from odradek.console.redaction import hiding, redacted_json
 from odradek.console.view.formats import counted
-from odradek.sql.dialect import DIALECT_SETTING, TIME_ZONE_SETTING, Dialect
-from odradek.sql.syntax import statements as syntax
-from odradek.sql.syntax.parser import parse
-from odradek.sql.types.sql_types import backquoted
+from odradek.sql.language.dialect import DIALECT_SETTING, TIME_ZONE_SETTING, Dialect
+from odradek.sql.language.syntax import statements as syntax
+from odradek.sql.language.syntax.parser import parse
+from odradek.sql.language.types.sql_types import backquoted
 
 routes: Final = Routes()
 

@@ -23,8 +23,8 @@ from odradek.console.http.page import Page
 from odradek.console.http.streaming import Event
 from odradek.console.pages.sql_secrets import check_sources, source_names
 from odradek.console.view.formats import as_text, counted
-from odradek.sql.syntax.queries import Select
-from odradek.sql.syntax.statements import QueryStatement
+from odradek.sql.language.syntax.queries import Select
+from odradek.sql.language.syntax.statements import QueryStatement
 
 DISPLAYS: Final = {"table": "Table", "line": "Line", "bar": "Bar"}
 ROWS_MAX: Final = 5_000

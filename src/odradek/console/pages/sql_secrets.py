@@ -12,8 +12,8 @@ from odradek.console.cluster.connector_secrets import password_settings
 from odradek.console.cluster.services import Service
 from odradek.console.errors import Failure
 from odradek.console.records.config_topics import reject_config_topics
-from odradek.sql.syntax import statements as syntax
-from odradek.sql.syntax.queries import SourceRef
+from odradek.sql.language.syntax import statements as syntax
+from odradek.sql.language.syntax.queries import SourceRef
 
 
 async def check_sources(access: Access, server: Service, statements: Sequence[syntax.Statement]) -> None:

@@ -17,10 +17,10 @@ from odradek.console.http.page import Change, Page, Routes, command_line, option
 from odradek.console.pages.sql import sql_server, unconfigured
 from odradek.console.redaction import hiding
 from odradek.sql.errors import SqlError
-from odradek.sql.syntax.formatting import format_statement
-from odradek.sql.syntax.sink_parser import new_sink
-from odradek.sql.syntax.source_statement import column_names, default_name, describe_source, new_source, table_names
-from odradek.sql.types.sql_types import backquoted
+from odradek.sql.language.syntax.formatting import format_statement
+from odradek.sql.language.syntax.sink_parser import new_sink
+from odradek.sql.language.syntax.source_statement import column_names, default_name, describe_source, new_source, table_names
+from odradek.sql.language.types.sql_types import backquoted
 
 routes: Final = Routes()
 

@@ -79,7 +79,7 @@ def filter_of(search: Search) -> RecordFilter | None:
     if not search.text:
         return None
     if search.mode == "sql":
-        from odradek.sql.adhoc.record_filter import sql_condition
+        from odradek.sql.engines.adhoc.record_filter import sql_condition
 
         return RecordFilter([sql_condition(search.text)])
     if search.mode == "text":

@@ -7,10 +7,10 @@ from dataclasses import dataclass
 from typing import Any, Generic, NamedTuple, TypeVar, final
 
 from odradek.sql.json_values import decode, row_from_json, row_to_python
-from odradek.sql.syntax.parser import parse_statement
-from odradek.sql.syntax.statements import CreateSource
-from odradek.sql.types.schema import Column
-from odradek.sql.types.sql_types import backquoted
+from odradek.sql.language.syntax.parser import parse_statement
+from odradek.sql.language.syntax.statements import CreateSource
+from odradek.sql.language.types.schema import Column
+from odradek.sql.language.types.sql_types import backquoted
 
 RowT = TypeVar("RowT")
 

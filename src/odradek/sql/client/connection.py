@@ -9,10 +9,10 @@ from odradek.base.errors import Misuse
 from odradek.base.install_hint import import_hint
 from odradek.config.value_text import given_text
 from odradek.sql.client.result import Result
-from odradek.sql.dialect import DIALECT_SETTING, TIME_ZONE_SETTING
 from odradek.sql.errors import SqlError
-from odradek.sql.folders.messages import Export, Folder, FolderPlan
-from odradek.sql.syntax.tokens import split_statements
+from odradek.sql.language.dialect import DIALECT_SETTING, TIME_ZONE_SETTING
+from odradek.sql.language.syntax.tokens import split_statements
+from odradek.sql.serving.folders.messages import Export, Folder, FolderPlan
 
 
 class Backend(Protocol):

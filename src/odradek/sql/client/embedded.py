@@ -9,16 +9,16 @@ from contextlib import AsyncExitStack
 from typing import Any, Final, TypeVar, final
 
 from odradek.sql.client.result import Result
-from odradek.sql.engine.engine import Engine
 from odradek.sql.errors import SqlError
-from odradek.sql.folders.export import export_folder
-from odradek.sql.folders.messages import Export, Folder, FolderPlan
-from odradek.sql.folders.planning import plan_folder
-from odradek.sql.folders.trial import with_trial
+from odradek.sql.language.types.sql_types import Row
 from odradek.sql.results import Answer, Rows
-from odradek.sql.server.cluster import as_sql_errors
-from odradek.sql.server.settings import CATCH_UP_MS, QUERIES_FILE, SqlSettings
-from odradek.sql.types.sql_types import Row
+from odradek.sql.runtime.server.cluster import as_sql_errors
+from odradek.sql.runtime.server.settings import CATCH_UP_MS, QUERIES_FILE, SqlSettings
+from odradek.sql.serving.folders.export import export_folder
+from odradek.sql.serving.folders.messages import Export, Folder, FolderPlan
+from odradek.sql.serving.folders.planning import plan_folder
+from odradek.sql.serving.folders.trial import with_trial
+from odradek.sql.serving.sessions.engine import Engine
 
 T = TypeVar("T")
 

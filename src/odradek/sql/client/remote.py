@@ -22,17 +22,17 @@ from odradek.sql.answers import answer_of
 from odradek.sql.client.result import Result
 from odradek.sql.client.server_address import ServerUnreachable as ServerUnreachable
 from odradek.sql.client.server_address import checked_tls, credential_headers, error_of, port_of
-from odradek.sql.dialect import Dialect, zone_named
 from odradek.sql.errors import SqlError
-from odradek.sql.folders.messages import Export, Folder, FolderPlan
 from odradek.sql.json_values import decode, encode, row_from_json
+from odradek.sql.language.dialect import Dialect, zone_named
+from odradek.sql.language.syntax.parser import parse_statement
+from odradek.sql.language.syntax.statements import CreateSource, Define, SetProperty
+from odradek.sql.language.syntax.tokens import scan
+from odradek.sql.language.types.schema import Column
+from odradek.sql.language.types.sql_types import STRING, Row
 from odradek.sql.released_errors import lacks_route
 from odradek.sql.results import ARROW_BATCHES, EARLY_PROGRESS, FEATURES_HEADER, POSITION_HEADER, Answer, Tombstone
-from odradek.sql.syntax.parser import parse_statement
-from odradek.sql.syntax.statements import CreateSource, Define, SetProperty
-from odradek.sql.syntax.tokens import scan
-from odradek.sql.types.schema import Column
-from odradek.sql.types.sql_types import STRING, Row
+from odradek.sql.serving.folders.messages import Export, Folder, FolderPlan
 
 _CONNECT_TIMEOUT_S: Final = 10.0
 _READ_BYTES: Final = 1 << 16
@@ -229,7 +229,7 @@ def _arrow_result(
     # Arrow is slow to import, and other statements do not need it.
     import pyarrow as pa
 
-    from odradek.sql.duck.storage import rows_of
+    from odradek.sql.engines.duck.storage import rows_of
 
     is_arrow, types = False, [column.type for column in columns]
 

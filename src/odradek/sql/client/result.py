@@ -13,9 +13,9 @@ from odradek.base.errors import Misuse
 from odradek.base.install_hint import import_hint
 from odradek.sql.errors import SqlError
 from odradek.sql.json_values import row_to_python
+from odradek.sql.language.types.schema import Column
+from odradek.sql.language.types.sql_types import Row
 from odradek.sql.results import Answer, Tombstone
-from odradek.sql.types.schema import Column
-from odradek.sql.types.sql_types import Row
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -131,7 +131,7 @@ class Result:
         with import_hint("to_arrow", "tables"):
             import pyarrow as pa
 
-            from odradek.sql.duck.arrow_results import from_rows, from_storage, result_table
+            from odradek.sql.engines.duck.arrow_results import from_rows, from_storage, result_table
 
         is_tombstone: list[bool] = []
         if self._use_arrow is not None:
@@ -159,7 +159,7 @@ class Result:
     def to_polars(self, *, tombstones: bool | None = None) -> Any:
         """Return all rows as a Polars DataFrame. This needs Polars."""
         with import_hint("to_polars", "tables"):
-            from odradek.sql.duck.arrow_results import without_wide_decimals
+            from odradek.sql.engines.duck.arrow_results import without_wide_decimals
 
         return import_module("polars").from_arrow(without_wide_decimals(self.to_arrow(tombstones=tombstones)))
 

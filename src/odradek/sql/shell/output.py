@@ -8,8 +8,8 @@ from typing import Any, Final
 
 from odradek.sql.client.result import Result
 from odradek.sql.json_values import encode, row_to_json
+from odradek.sql.language.types.sql_types import NUMERIC, Row, is_number
 from odradek.sql.results import Tombstone
-from odradek.sql.types.sql_types import NUMERIC, Row, is_number
 
 # The column widths of a finite result fit this many of its first rows.
 _MEASURED_ROWS: Final = 1_000

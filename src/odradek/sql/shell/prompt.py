@@ -20,9 +20,9 @@ from prompt_toolkit.shortcuts import clear
 
 from odradek.sql.client.connection import Connection
 from odradek.sql.errors import SqlError
+from odradek.sql.language.syntax.formatting import quoted_if_needed
+from odradek.sql.language.syntax.tokens import ends_with_semicolon
 from odradek.sql.shell.runner import ScriptFailed, ScriptRunner
-from odradek.sql.syntax.formatting import quoted_if_needed
-from odradek.sql.syntax.tokens import ends_with_semicolon
 
 HELP: Final = """\
 A statement ends with a semicolon. Tab completes names, Ctrl-R searches the history, and Ctrl-C stops a query.

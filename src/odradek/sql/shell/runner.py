@@ -7,11 +7,11 @@ from typing import Final, Protocol, final
 
 from odradek.sql.client.connection import Connection
 from odradek.sql.errors import SqlError
+from odradek.sql.language.syntax.parser import parse_statement
+from odradek.sql.language.syntax.secrets import masked
+from odradek.sql.language.syntax.statements import RunScript
+from odradek.sql.language.syntax.tokens import scan, split_statements
 from odradek.sql.shell.output import print_result, printable
-from odradek.sql.syntax.parser import parse_statement
-from odradek.sql.syntax.secrets import masked
-from odradek.sql.syntax.statements import RunScript
-from odradek.sql.syntax.tokens import scan, split_statements
 
 _SCRIPT_DEPTH_MAX: Final = 16
 

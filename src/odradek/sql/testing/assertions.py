@@ -6,16 +6,16 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from typing import Any
 
-from odradek.sql.catalog.model import PSEUDO_COLUMNS, WINDOW_COLUMNS, Source
-from odradek.sql.ddl.declarations import declared_schema
+from odradek.sql.engines.streaming.insert_values import constant_row
+from odradek.sql.engines.streaming.properties import CREATE_PROPERTIES, WithClause, part_name
 from odradek.sql.errors import SqlError
-from odradek.sql.expressions.casts import to_text
-from odradek.sql.planner.insert_values import constant_row
-from odradek.sql.planner.properties import CREATE_PROPERTIES, WithClause, part_name
-from odradek.sql.rows.source_rows import key_reader, record_reader, source_columns
-from odradek.sql.syntax.statements import AssertRows, AssertValues, CreateSource
+from odradek.sql.language.catalog.model import PSEUDO_COLUMNS, WINDOW_COLUMNS, Source
+from odradek.sql.language.expressions.casts import to_text
+from odradek.sql.language.rows.source_rows import key_reader, record_reader, source_columns
+from odradek.sql.language.syntax.statements import AssertRows, AssertValues, CreateSource
+from odradek.sql.language.types.sql_types import STRING
+from odradek.sql.runtime.ddl.declarations import declared_schema
 from odradek.sql.testing.engine import MemoryEngine
-from odradek.sql.types.sql_types import STRING
 from odradek.streams.testing.driver import TopicRecord
 
 

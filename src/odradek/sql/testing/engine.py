@@ -11,27 +11,27 @@ from datetime import timedelta
 from typing import Any, Final
 
 from odradek.client import Header
-from odradek.sql.catalog.catalog import Catalog, PersistentQuery
-from odradek.sql.catalog.model import Source
-from odradek.sql.ddl.commands import COMMAND_STATEMENTS, plan_command
-from odradek.sql.ddl.replacing import switched
-from odradek.sql.ddl.view_migrations import replan_cause
-from odradek.sql.ddl.view_query import ViewQueryPlan, view_plan_of
-from odradek.sql.dialect import Dialect
+from odradek.sql.engines.streaming.environment import Environment, TopicInfo
+from odradek.sql.engines.streaming.insert_values import insert_records
+from odradek.sql.engines.streaming.processing_log import ProcessingFailure
+from odradek.sql.engines.streaming.topology import RunnableQuery, build
+from odradek.sql.engines.views.topology import RunnableView
 from odradek.sql.errors import FormatError, LimitExceeded, SqlError
-from odradek.sql.formats.codecs import Formats
-from odradek.sql.formats.registry import MemoryRegistry
-from odradek.sql.functions.registry import Functions
-from odradek.sql.planner.environment import Environment, TopicInfo
-from odradek.sql.planner.insert_values import insert_records
-from odradek.sql.planner.processing_log import ProcessingFailure
-from odradek.sql.planner.topology import RunnableQuery, build
-from odradek.sql.rows.change_rows import ChangeRows
-from odradek.sql.rows.source_rows import key_reader, record_reader, source_columns
-from odradek.sql.syntax.parser import StatementText, parse_statement, split_statements
-from odradek.sql.syntax.statements import ControlQuery, CreateSource, Define, InsertValues, RefreshView, SetProperty, Statement
-from odradek.sql.types.sql_types import Row
-from odradek.sql.views.topology import RunnableView
+from odradek.sql.language.catalog.catalog import Catalog, PersistentQuery
+from odradek.sql.language.catalog.model import Source
+from odradek.sql.language.dialect import Dialect
+from odradek.sql.language.formats.codecs import Formats
+from odradek.sql.language.formats.registry import MemoryRegistry
+from odradek.sql.language.functions.registry import Functions
+from odradek.sql.language.rows.change_rows import ChangeRows
+from odradek.sql.language.rows.source_rows import key_reader, record_reader, source_columns
+from odradek.sql.language.syntax.parser import StatementText, parse_statement, split_statements
+from odradek.sql.language.syntax.statements import ControlQuery, CreateSource, Define, InsertValues, RefreshView, SetProperty, Statement
+from odradek.sql.language.types.sql_types import Row
+from odradek.sql.runtime.ddl.commands import COMMAND_STATEMENTS, plan_command
+from odradek.sql.runtime.ddl.replacing import switched
+from odradek.sql.runtime.ddl.view_migrations import replan_cause
+from odradek.sql.runtime.ddl.view_query import ViewQueryPlan, view_plan_of
 from odradek.streams.testing.driver import TestDriver, TopicRecord
 
 # Queries that feed each other in a cycle would otherwise run forever.

@@ -8,10 +8,10 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from odradek.sql.errors import SqlError
-from odradek.sql.functions.registry import Functions
-from odradek.sql.syntax.parser import StatementText, split_statements
-from odradek.sql.syntax.statements import AssertRows, AssertSource, AssertValues, RunScript
-from odradek.sql.syntax.tokens import Token, scan
+from odradek.sql.language.functions.registry import Functions
+from odradek.sql.language.syntax.parser import StatementText, split_statements
+from odradek.sql.language.syntax.statements import AssertRows, AssertSource, AssertValues, RunScript
+from odradek.sql.language.syntax.tokens import Token, scan
 from odradek.sql.testing.assertions import AssertionFailed, Assertions
 from odradek.sql.testing.engine import MemoryEngine
 from odradek.streams import StreamsError

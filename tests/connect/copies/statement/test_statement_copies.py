@@ -16,7 +16,7 @@ from tests.connect.copies.statement.comparison import play
 from tests.connect.copies.statement.oracle import DATABASE_ERRORS, Oracle, Session
 from tests.connect.copies.statement.playback import HARMFUL_STATES
 from tests.connect.copies.statement.services import running
-from tests.sql.sources.migrations import comparison as view_migrations
+from tests.sql.runtime.databases.migrations import comparison as view_migrations
 from tests.support.database_server import missing_reason
 
 pytestmark = [pytest.mark.timeout(900)]

@@ -20,7 +20,7 @@ from redis import Redis
 from tests.connect import clickhouse_engine
 from tests.connect.scripted_http import Answer, ScriptedServer
 from tests.connect.sinks.targets import parsed
-from tests.sql.subscriptions.proxy import running_proxy
+from tests.sql.serving.subscriptions.proxy import running_proxy
 from tests.support.redis_server import RedisServer
 from tests.support.search_node import SearchNode
 

@@ -5,26 +5,26 @@ import time
 from dataclasses import replace
 from types import SimpleNamespace
 
-from odradek.sql.adhoc.execution import Execution
-from odradek.sql.adhoc.program import Program
-from odradek.sql.adhoc.queries import translate_query
-from odradek.sql.adhoc.run import Run
-from odradek.sql.adhoc.sources import Scan
-from odradek.sql.catalog.model import Source
-from odradek.sql.duck.storage import rows_of
+from odradek.sql.engines.adhoc.execution import Execution
+from odradek.sql.engines.adhoc.program import Program
+from odradek.sql.engines.adhoc.queries import translate_query
+from odradek.sql.engines.adhoc.run import Run
+from odradek.sql.engines.adhoc.sources import Scan
+from odradek.sql.engines.duck.storage import rows_of
+from odradek.sql.engines.views.sources import declared
 from odradek.sql.errors import SqlError
-from odradek.sql.formats.codecs import Formats
-from odradek.sql.formats.spec import FormatSpec
-from odradek.sql.functions.registry import Functions
-from odradek.sql.functions.standard import text_forms
-from odradek.sql.postgres.connection import _sqlstate
-from odradek.sql.syntax.parameters import with_fixed_clock
-from odradek.sql.syntax.parser import parse_statement
-from odradek.sql.types.schema import Column, Schema
-from odradek.sql.types.sql_types import INTEGER
-from odradek.sql.views.sources import declared
+from odradek.sql.language.catalog.model import Source
+from odradek.sql.language.formats.codecs import Formats
+from odradek.sql.language.formats.spec import FormatSpec
+from odradek.sql.language.functions.registry import Functions
+from odradek.sql.language.functions.standard import text_forms
+from odradek.sql.language.syntax.parameters import with_fixed_clock
+from odradek.sql.language.syntax.parser import parse_statement
+from odradek.sql.language.types.schema import Column, Schema
+from odradek.sql.language.types.sql_types import INTEGER
+from odradek.sql.serving.postgres.connection import _sqlstate
+from tests.sql.engines.views.circuits import OUTPUT, RunningView
 from tests.sql.standard.regression.oracle import Answer
-from tests.sql.views.circuits import OUTPUT, RunningView
 
 # Some queries end only because PostgreSQL evaluates them lazily.
 QUERY_TIME_S_MAX = 10

@@ -2,9 +2,9 @@
 
 import pytest
 
-from odradek.sql.dialect import Dialect
 from odradek.sql.errors import LimitExceeded
-from odradek.sql.syntax.parser import parse_statement
+from odradek.sql.language.dialect import Dialect
+from odradek.sql.language.syntax.parser import parse_statement
 from tests.sql.standard.regression import verdicts
 from tests.sql.standard.regression.engine import EngineQuery
 from tests.sql.standard.regression.oracle import Answer, Oracle

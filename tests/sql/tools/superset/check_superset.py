@@ -12,7 +12,7 @@ import psycopg
 import pytest
 from confluent_kafka import Producer
 
-from tests.sql.sources import test_real_databases
+from tests.sql.runtime.databases import test_real_databases
 
 platform = test_real_databases.platform
 

@@ -76,11 +76,11 @@ def _describe(options: argparse.Namespace, services: ContextServices) -> tuple[R
 
 
 def _statement(relation: str) -> str:
-    from odradek.sql.dialect import Dialect
     from odradek.sql.errors import SqlError
-    from odradek.sql.syntax.parser import parse_statement
-    from odradek.sql.syntax.statements import Describe
-    from odradek.sql.types.sql_types import backquoted
+    from odradek.sql.language.dialect import Dialect
+    from odradek.sql.language.syntax.parser import parse_statement
+    from odradek.sql.language.syntax.statements import Describe
+    from odradek.sql.language.types.sql_types import backquoted
 
     try:
         parsed = parse_statement(f"DESCRIBE RECORDS OF {relation}", dialect=Dialect(is_standard=True))

@@ -1,0 +1,42 @@
+"""Recognizes dates, timestamps and durations in the strings of a JSON topic, for the standard dialect."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection
+from typing import Final
+
+import pyarrow as pa
+
+from odradek.sql.language.types.sql_types import DATE, INTERVAL, ISO_DATE, TIMESTAMP_TZ, TIMESTAMP_US, SqlType
+
+_ISO: Final = re.compile(
+    r"(\d{4}-(?:0[1-9]|1[0-2])-[0-3]\d)(?:([T ]\d\d:\d\d(?::\d\d(?:\.\d{1,9})?)?)(Z|[+-]\d\d(?::?\d\d)?)?)?"
+    r"|(-?P(?:-?\d+[YMD])*T(?:-?\d+(?:\.\d+)?[HMS])+)",
+    re.ASCII,
+)
+# By the last group that matches. A column has the latest type of its values.
+TIME_TYPES: Final = (ISO_DATE, TIMESTAMP_US, TIMESTAMP_TZ, INTERVAL)
+_ARROW_TYPES: Final[dict[SqlType, pa.DataType]] = {TIMESTAMP_US: pa.timestamp("us"), TIMESTAMP_TZ: pa.timestamp("us", "UTC")}
+
+
+def time_type(text: str) -> SqlType | None:
+    return TIME_TYPES[found.lastindex - 1] if (found := _ISO.fullmatch(text)) and found.lastindex else None
+
+
+def widest(types: Collection[SqlType | None]) -> SqlType | None:
+    """Return the type that holds all of these, or None."""
+    if None in types or (INTERVAL in types and len(types) > 1):
+        return None
+    return next((one for one in reversed(TIME_TYPES) if one in types), None)
+
+
+def lacks_offsets(values: Collection[object], sql_type: SqlType) -> bool:
+    return sql_type == TIMESTAMP_TZ and any(isinstance(one, str) and time_type(one) in (DATE, TIMESTAMP_US) for one in values)
+
+
+def parsed(texts: pa.Array, sql_type: SqlType) -> pa.Array:
+    """Convert a whole column of dates or timestamps, and leave any other unchanged. Raises ArrowInvalid for an unusual value."""
+    if sql_type == DATE:
+        return texts.cast(pa.date32()).cast(pa.int32()).cast(pa.int64())
+    return texts.cast(_ARROW_TYPES[sql_type]).cast(pa.int64()) if sql_type in _ARROW_TYPES else texts

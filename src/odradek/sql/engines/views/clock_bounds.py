@@ -1,0 +1,85 @@
+"""Finds out whether an expression of the clock rises with time, so that a view can forget the rows that it has passed."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from datetime import UTC
+from decimal import Decimal
+from typing import Final
+
+from odradek.base.java.calendar import DAY_MS
+from odradek.sql.engines.views.algebra import Algebra
+from odradek.sql.language.codegen.compiler import constant_value
+from odradek.sql.language.functions.standard import intervals
+from odradek.sql.language.syntax.expressions import Arithmetic, Cast, Expression, FunctionCall, Interval, Literal, children, walk
+from odradek.sql.language.types.sql_types import DATE, INTERVAL, NUMERIC, STRING, TIMESTAMP, TIMESTAMP_TZ, TIMESTAMP_US, is_number
+
+_CLOCKS: Final = ("NOW", "CURRENT_TIMESTAMP", "CURRENT_DATE", "CURRENT_TIME", "UNIX_TIMESTAMP", "UNIX_DATE")
+# The functions that rise with one argument, and its index.
+_RISING: Final = {
+    **dict.fromkeys(("UNIX_TIMESTAMP", "UNIX_DATE", "FROM_UNIXTIME", "FROM_DAYS", "TO_TIMESTAMP", "FLOOR", "CEIL", "SORT_KEY"), 0),
+    **dict.fromkeys(("TIMESTAMPADD", "TIMESTAMPSUB", "DATEADD", "DATESUB"), 2),
+    "DATE_BIN": 1,
+}
+# Local time repeats when daylight saving time ends, and a month before March 28 to 31 is the same day. Each has twice the needed
+# length, because the operand can be truncated.
+_ZONE_SLACK_MS: Final = 4 * 3_600_000
+_MONTH_SLACK_MS: Final = 8 * DAY_MS
+
+
+def is_clock(node: Expression) -> bool:
+    return isinstance(node, FunctionCall) and node.name in _CLOCKS and not node.arguments
+
+
+def uses_clock(*expressions: Expression) -> bool:
+    return any(is_clock(node) for one in expressions for node in walk(one))
+
+
+def slack_ms(bound: Expression, algebra: Algebra) -> int | None:
+    """Return a duration such that the bound never falls below the value that it had that long ago, or None if none is known."""
+    sql_type, is_sort_key = algebra.type(bound), isinstance(bound, FunctionCall) and bound.name == "SORT_KEY"
+    if not (is_sort_key or is_number(sql_type) or sql_type in (NUMERIC, DATE, TIMESTAMP, TIMESTAMP_US, TIMESTAMP_TZ)):
+        return None
+    if is_clock(bound):
+        return 0
+    operand, *others = filter(uses_clock, children(bound))
+    if others or (inner := slack_ms(operand, algebra)) is None or (own := _own_slack_ms(bound, operand, algebra)) is None:
+        return None
+    return None if own and any(map(_slows_time, walk(operand))) else inner + own
+
+
+def _slows_time(node: Expression) -> bool:
+    match node:
+        case FunctionCall("LEAST" | "GREATEST") | Arithmetic("*" | "/"):
+            return uses_clock(node)
+    return False
+
+
+def _own_slack_ms(node: Expression, operand: Expression, algebra: Algebra) -> int | None:
+    is_local = algebra.functions.dialect.zone is not UTC and TIMESTAMP_TZ in (algebra.type(node), algebra.type(operand))
+    match node:
+        case Arithmetic("+" | "-" as operator, left, right) if operator == "+" or left is operand:
+            months, days = _calendar_parts(right if left is operand else left, algebra)
+            return _MONTH_SLACK_MS if months else _ZONE_SLACK_MS * (is_local and bool(days))
+        case Arithmetic("*" | "/", _, Literal(int() | float() | Decimal() as factor)) if factor > 0:
+            return 0
+        case Cast() | FunctionCall("DATE_TRUNC", (_, _)) | FunctionCall("LEAST" | "GREATEST"):
+            return _ZONE_SLACK_MS * is_local
+        case FunctionCall("DATE_PART" | "EXTRACT", (Literal(str() as part), _)) if part.upper() in ("EPOCH", "YEAR"):
+            return _ZONE_SLACK_MS * (is_local and part.upper() == "YEAR")
+        case FunctionCall("CONVERT_TZ" | "TIMEZONE" | "DATE_TRUNC"):
+            return _ZONE_SLACK_MS
+        case FunctionCall(name, arguments) if name in _RISING and arguments[_RISING[name]] is operand:
+            return 0
+    return None
+
+
+def _calendar_parts(shift: Expression, algebra: Algebra) -> tuple[int, int]:
+    """Return the months and the days of an interval, which have no fixed length."""
+    if isinstance(shift, Interval):
+        return shift.months, shift.ms // DAY_MS
+    if algebra.type(shift) in (INTERVAL, STRING):
+        # Text that is added to a number, or subtracted from a date, need not be an interval.
+        with suppress(ValueError):
+            return intervals.parts(constant_value(shift, algebra.functions) or "0")[:2]
+    return 0, 0

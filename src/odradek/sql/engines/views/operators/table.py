@@ -1,0 +1,58 @@
+"""Turns the records of a table into changes."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+from odradek.sql.engines.views.encoding import pack, row_decoder, unpack
+from odradek.sql.engines.views.operators.base import Operator, Resources
+from odradek.sql.engines.views.plan import TableStep
+
+
+class Table(Operator):
+    """An item is a packed key and a version: the timestamp, the source partition, and the packed row, which is empty for a deletion.
+
+    A key keeps the last version from each partition, and the greatest of those is its row. Deletions are kept too, because an older
+    record can still arrive from another partition.
+    """
+
+    def __init__(self, step: TableStep, resources: Resources) -> None:
+        super().__init__(step)
+        self.decoders = [unpack]
+        self._versions = resources.section(0)
+        self._decode = row_decoder(step.inputs[0].types)
+        # Receives the previous and the new greatest version of each key.
+        self.on_replaced: Callable[[Any, Any], None] | None = None
+
+    def accept(self, side: int, items: list[Any]) -> None:
+        prefix, writes, decode, output = self._versions.prefix, self._versions.writes, self._decode, self.output
+        updates: dict[bytes, list[Any]] = {}
+        for key, version in items:
+            earlier = updates.get(key := prefix + key)
+            updates[key] = [version] if earlier is None else _merged(earlier, [version])
+        stored = self._versions.get_many(updates)
+        for key, versions in updates.items():
+            old, previous = b"", None
+            if key in stored:
+                earlier = unpack(stored[key])
+                old, previous, versions = earlier[-1][2], earlier[-1], _merged(earlier, versions)
+            writes[key] = pack(versions)
+            if self.on_replaced:
+                self.on_replaced(previous, versions[-1])
+            if (new := versions[-1][2]) != old:
+                if old:
+                    output.append((decode(old), -1))
+                if new:
+                    output.append((decode(new), 1))
+
+
+def _merged(earlier: list[Any], later: list[Any]) -> list[Any]:
+    if len(earlier) == 1 and earlier[0][1] == later[0][1]:
+        return later
+    return sorted({version[1]: version for version in earlier + later}.values(), key=_order)
+
+
+def _order(version: Any) -> tuple[int, int, int]:
+    """The start of a stamp; see `odradek.changes.order`. Only a change event has a log position."""
+    return version[0], version[3] if len(version) > 3 else 0, version[1]

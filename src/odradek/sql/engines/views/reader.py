@@ -1,0 +1,201 @@
+"""A reader task: decodes one partition of a source topic in batches. It has no stores."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from functools import cached_property
+from operator import attrgetter
+from typing import Final, final
+
+from odradek.changes.key_changes import new_key_of
+from odradek.sql.engines.adhoc.run import picker
+from odradek.sql.engines.streaming.environment import is_true
+from odradek.sql.engines.streaming.processing_log import ProcessingFailure, causes_of
+from odradek.sql.engines.views.doubts import EventDoubts
+from odradek.sql.engines.views.encoding import Change, key_getter, pack
+from odradek.sql.engines.views.exchange import Exchange, View
+from odradek.sql.engines.views.key_change import KeyChanged
+from odradek.sql.engines.views.operators.change_table import VERSIONS_KEY
+from odradek.sql.engines.views.plan import ReadStep
+from odradek.sql.engines.views.problems import AMBIGUOUS_KEY, UNREADABLE, Problems
+from odradek.sql.engines.views.source_starts import start_headers
+from odradek.sql.errors import FormatError
+from odradek.sql.language.catalog.model import Source
+from odradek.sql.language.rows.change_rows import ChangeRows
+from odradek.sql.language.rows.source_rows import source_columns
+from odradek.sql.language.types.sql_types import Row
+from odradek.streams.processors.node import NodeContext
+from odradek.streams.records import RawRecord
+
+_BATCH_ROWS: Final = 8_192
+_BATCH_BYTES: Final = 1 << 20
+
+
+class Reader:
+    """Reads a stream."""
+
+    def __init__(self, view: View, step: ReadStep, node: NodeContext) -> None:
+        self._view, self._step, self._context = view, step, node.context
+        self._exchange = Exchange(view, node, is_reader=True)
+        self._pacer = node.environment.pacer
+        self._problems = Problems(node.context, view.log, step.id)
+        definition = step.source.definition
+        self._ambiguity_of = view.env.formats.key_ambiguity(definition.key_format, definition.schema.keys, step.source.topic)
+        self._changes: list[Change] = []
+        self._row_count = self._size_bytes = 0
+
+    @cached_property
+    def _read_row(self) -> Callable[[RawRecord], Row | None]:
+        indexes = {column.name: index for index, column in enumerate(self._step.source.columns)}
+        return self._step.source.open_rows(self._view.env.formats, [indexes[column.name] for column in self._step.columns])
+
+    def process(self, records: Sequence[RawRecord]) -> None:
+        if records and self._step.source.key is None and (headers := start_headers(records[0], self._context.offset_metadata)):
+            self._exchange.send(0, self._view.plan.steps[-1], 0, [], headers)
+        self._read(self._pacer.paced(records))
+        self._count_ambiguous_keys(records)
+        self._row_count += len(records)
+        self._size_bytes += sum(map(len, filter(None, map(attrgetter("value"), records))))
+        if self._row_count >= _BATCH_ROWS or self._size_bytes >= _BATCH_BYTES:
+            self.flush()
+
+    def flush(self) -> None:
+        if self._row_count:
+            self._row_count = self._size_bytes = 0
+            self._send()
+            # A skipped record has no change that would carry the doubt.
+            self._exchange.announce_errors()
+
+    def close(self) -> None:
+        """Release what the reader shares with other views."""
+
+    def _read(self, records: Iterable[RawRecord]) -> None:
+        read_row, changes = self._read_row, self._changes
+        for record in records:
+            try:
+                if (row := read_row(record)) is not None:
+                    changes.append((row, 1))
+            except FormatError as error:
+                self._skip(record, error)
+
+    def _count_ambiguous_keys(self, records: Sequence[RawRecord]) -> None:
+        if (ambiguity_of := self._ambiguity_of) is None:
+            return
+        if count := sum(1 for record in records if record.key and ambiguity_of(record.key)):
+            self._problems.count(AMBIGUOUS_KEY, count)
+
+    def _send(self) -> None:
+        self._exchange.emit(self._step, self._changes)
+        self._changes = []
+
+    def _skip(self, record: RawRecord, error: FormatError) -> None:
+        self._problems.count(UNREADABLE, 1)
+        if not self._step.source.is_declared:
+            self._problems.note_unreadable_offset(record.offset)
+        if self._step.source.key is not None and record.key is not None:
+            self._problems.note_unreadable_key(record.key)
+        self._log_failure(record, error)
+
+    def _log_failure(self, record: RawRecord, error: FormatError) -> None:
+        message = f"Failed to read offset {record.offset} of {record.topic}-{record.partition}: {error.message}"
+        self._problems.log(ProcessingFailure("deserialization", message, causes_of(error), record.topic, record.value))
+        if is_true(self._view.env.settings.get("ksql.fail.on.deserialization.error")):
+            self._context.record = record
+            raise error
+
+
+@final
+class TableReader(Reader):
+    """Sends the last version of each key in a batch to the table's step, which follows this one in the plan."""
+
+    def __init__(self, view: View, step: ReadStep, node: NodeContext) -> None:
+        super().__init__(view, step, node)
+        assert step.source.open_keys is not None
+        self._table = view.plan.steps[step.number]
+        self._read_key, self._key_of = step.source.open_keys(view.env.formats), key_getter(self._table.inputs[0].keys)
+        self._versions: dict[bytes, tuple[int, int, bytes]] = {}
+
+    def _read(self, records: Iterable[RawRecord]) -> None:
+        read_row, key_of, versions = self._read_row, self._key_of, self._versions
+        for record in records:
+            try:
+                row = read_row(record)
+                if record.key is None:
+                    raise FormatError("a table's record needs a key")
+                if row is None:
+                    versions[pack(key_of(self._read_key(record.key, record.headers)))] = record.timestamp_ms, record.partition, b""
+                else:
+                    versions[pack(key_of(row))] = record.timestamp_ms, record.partition, pack(row)
+                self._problems.on_readable_key(record.key)
+            except FormatError as error:
+                self._skip(record, error)
+
+    def _send(self) -> None:
+        self._view.counts[self._step.id] += len(self._versions)
+        self._exchange.distribute(self._table, 0, list(self._versions.items()), self._versions)
+        self._versions = {}
+
+
+class ChangeTableReader(Reader):
+    """Like `TableReader`, for a Debezium table. After each batch, it sends the table versions that it has seen to all tasks."""
+
+    def __init__(self, view: View, step: ReadStep, node: NodeContext, source: Source) -> None:
+        super().__init__(view, step, node)
+        names, self._table = [one.name for one in step.columns], view.plan.steps[step.number]
+        self._source = source
+        self._rows = ChangeRows(source, view.env.formats, names, self._log_failure)
+        self._pick = picker(list(map([one.name for one in source_columns(source)].index, names)))
+        self._key_of = key_getter(self._table.inputs[0].keys)
+        self._versions: dict[bytes, tuple[int, int, bytes, int, str]] = {}
+        formats = source.key_format.name, source.value_format.name
+        self._decoder = view.decoding.open(source.topic, node.context.partition, formats, self._rows.decode)
+        self._doubts = EventDoubts(source, names, node.context.offset_metadata, doubts_repairs=view.plan.transactions is None)
+        self._has_doubt = False
+
+    def close(self) -> None:
+        self._decoder.close()
+
+    def _read(self, records: Iterable[RawRecord]) -> None:
+        read, pick, key_of, versions = self._rows.read, self._pick, self._key_of, self._versions
+        for record in records:
+            try:
+                key, row, (timestamp_ms, position, partition, _), tag = read(record, self._decoder.decode(record))
+            except FormatError as error:
+                self._skip(record, error)
+                continue
+            if row is None:
+                self._check_key(record, key)
+            self._check_event(record, tag)
+            self._problems.on_readable_key(record.key or b"")
+            data = b"" if row is None else pack(pick(row))
+            versions[pack(key if isinstance(key, bytes) else key_of(key))] = timestamp_ms, partition, data, position, tag
+
+    def _check_event(self, record: RawRecord, tag: str) -> None:
+        """One doubt precedes the whole batch."""
+        if self._doubts.is_doubtful(record, tag, self._rows.events.versions) and not self._has_doubt:
+            self._has_doubt = True
+            self._exchange.doubt()
+
+    def flush(self) -> None:
+        super().flush()
+        self._has_doubt = False
+
+    def _check_key(self, delete: RawRecord, key: Row | bytes) -> None:
+        """A key in bytes is not the declared one, so its delete removes no row."""
+        new_key = new_key_of(delete.headers)
+        if new_key and not isinstance(key, bytes) and delete.timestamp_ms >= self._view.key_uses_ms.get(delete.topic, -1):
+            raise KeyChanged(self._source, new_key, delete.timestamp_ms)
+
+    def _send(self) -> None:
+        self._view.counts[self._step.id] += len(self._versions)
+        self._exchange.distribute(self._table, 0, list(self._versions.items()), self._versions)
+        seen = self._rows.events.take_versions()
+        seen.limit()
+        self._exchange.broadcast(self._table, 0, [(VERSIONS_KEY, seen.text)])
+        self._versions = {}
+
+
+def open_reader(view: View, step: ReadStep, node: NodeContext) -> Reader:
+    if step.source.captured is not None:
+        return ChangeTableReader(view, step, node, step.source.captured)
+    return Reader(view, step, node) if step.source.key is None else TableReader(view, step, node)

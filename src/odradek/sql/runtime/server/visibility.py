@@ -1,0 +1,114 @@
+"""The part of the replayed state that a Kafka user may know. Statements are planned against it, so no error can name anything else."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from dataclasses import replace
+from typing import TypeVar, final
+
+from odradek.security.acl import AclOperation, ResourceKind
+from odradek.sql.language.catalog.catalog import Catalog, PlainView
+from odradek.sql.language.catalog.model import Source
+from odradek.sql.language.types.sql_types import SqlType
+from odradek.sql.runtime.server.settings import INTERNAL_PREFIX
+from odradek.sql.runtime.server.state import Deployment, State
+from odradek.web.access.access import Access
+from odradek.web.access.caller import Caller
+
+V = TypeVar("V")
+
+
+def allows(caller: Caller, operation: AclOperation, topic: str) -> bool:
+    """The server's own topics hold the data and statements of all users, so a wildcard ACL does not open them."""
+    is_reserved = caller.has_acls and topic.startswith(INTERNAL_PREFIX) and not caller.is_admin
+    return not is_reserved and caller.allows(operation, ResourceKind.TOPIC, topic)
+
+
+def reads_all(caller: Caller, topics: Iterable[str]) -> bool:
+    return all(allows(caller, AclOperation.READ, one) for one in topics)
+
+
+def uses(caller: Caller, topic: str) -> bool:
+    """Consumers and producers may know a topic's columns, as they may read its schemas."""
+    return allows(caller, AclOperation.READ, topic) or allows(caller, AclOperation.WRITE, topic)
+
+
+def sees_source(caller: Caller, state: State, source: Source) -> bool:
+    return not caller.has_acls or uses(caller, source.topic) or caller.may_manage(state.source_owners.get(source.name))
+
+
+def sees_query(caller: Caller, deployment: Deployment) -> bool:
+    return caller.may_manage(deployment.record.owner) or reads_all(caller, (topic for _, topic in deployment.needs))
+
+
+def visible_types(caller: Caller, state: State, access: Access) -> Mapping[str, SqlType]:
+    """A type has no topic. It is private, unless an administrator has created it."""
+    if not (caller.has_acls and state.catalog.types):
+        return state.catalog.types
+    owners = state.type_owners
+    return _Selection(
+        state.catalog.types, lambda name, one: one if caller.may_manage(owners[name]) or access.owner(owners[name]).is_admin else None
+    )
+
+
+def visible_state(caller: Caller, state: State, access: Access) -> State:
+    if not caller.has_acls:
+        return state
+
+    def shown(name: str, source: Source) -> Source | None:
+        if not sees_source(caller, state, source):
+            return None
+        if (
+            not source.is_derived
+            or caller.may_manage(state.source_owners.get(name))
+            or reads_all(caller, state.origins.get(source.topic, ()))
+        ):
+            return source
+        # Its query names the columns and values of other topics.
+        return replace(source, statement="", view=source.view and replace(source.view, definition=""))
+
+    def shown_view(name: str, view: PlainView) -> PlainView | None:
+        """A plain view grants nothing, so it is visible to those who could run its query. One that reads nothing is like a type."""
+        owner, inner = state.source_owners.get(name), [one for one in state.catalog.parents[name] if one in state.catalog.plain_views]
+        if caller.may_manage(owner):
+            return view
+        if not (view.topics or inner):
+            return view if access.owner(owner).is_admin else None
+        return view if reads_all(caller, view.topics) and all(one in plain_views for one in inner) else None
+
+    sources, plain_views = _Selection(state.catalog.sources, shown), _Selection(state.catalog.plain_views, shown_view)
+    deployments = _Selection(state.deployments, lambda _, one: one if sees_query(caller, one) else None)
+    catalog = Catalog(
+        sources,
+        visible_types(caller, state, access),
+        _Selection(state.catalog.queries, lambda name, one: one if name in deployments else None),
+        _Selection(state.catalog.parents, lambda name, one: one if name in sources or name in plain_views else None),
+        plain_views,
+        _Selection(state.catalog.indexes, lambda _, one: one if one.view in sources else None),
+        _Selection(state.catalog.databases, lambda name, database: database if caller.may_manage(state.database_owners[name]) else None),
+        _Selection(state.catalog.sinks, lambda name, sink: sink if caller.may_manage(state.sink_owners[name]) else None),
+    )
+    return replace(state, catalog=catalog, deployments=deployments)
+
+
+@final
+class _Selection(Mapping[str, V]):
+    """Decides each entry once, when it is first used, so that a statement's cost does not grow with the catalog."""
+
+    def __init__(self, entries: Mapping[str, V], select: Callable[[str, V], V | None]) -> None:
+        self._entries = entries
+        self._select = select
+        self._selected: dict[str, V | None] = {}
+
+    def __getitem__(self, name: str) -> V:
+        if name not in self._selected:
+            self._selected[name] = self._select(name, self._entries[name])
+        if (value := self._selected[name]) is None:
+            raise KeyError(name)
+        return value
+
+    def __iter__(self) -> Iterator[str]:
+        return (name for name in self._entries if name in self)
+
+    def __len__(self) -> int:
+        return sum(1 for _ in self)

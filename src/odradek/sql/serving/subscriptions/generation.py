@@ -1,0 +1,73 @@
+"""One life of a view or a table. It ends when the view is replaced or recreated, or the table is read again from its database."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from hashlib import blake2b
+from typing import NamedTuple
+
+from odradek.client import TopicPartition
+from odradek.client.consumer.partition_reader import PartitionReader
+from odradek.sql.language.catalog.model import Source
+from odradek.sql.language.types.schema import Column, Schema
+from odradek.sql.runtime.server.services import Services
+from odradek.sql.serving.sessions.engine import Engine
+from odradek.sql.serving.subscriptions.position import Offsets
+
+
+class Generation(NamedTuple):
+    source: Source
+    # The application that computes a view.
+    application_id: str = ""
+    # The end offsets with which a table of CREATE SOURCE last became ready. None during a snapshot or a repair.
+    ready_offsets: tuple[int, ...] | None = ()
+
+    @property
+    def is_ready(self) -> bool:
+        return self.ready_offsets is not None
+
+    def fingerprint(self, topic_id: str, columns: Sequence[Column]) -> str:
+        """The same on all servers."""
+        parts = (self.source.topic, topic_id, self.application_id, self.ready_offsets, str(Schema(tuple(columns))))
+        return blake2b(ascii(parts).encode(), digest_size=8).hexdigest()
+
+
+def current_generation(engine: Engine, name: str) -> Generation | None:
+    """As far as this server knows, without a request. None if there is no such view or table."""
+    state = engine.services.state
+    source = state.catalog.sources.get(name)
+    if source is None or not source.is_view_or_captured:
+        return None
+    if source.upstream is not None:
+        catalog = engine.catalogs.named(source.upstream.database)
+        if catalog is None:
+            return None
+        table = catalog.table(source.upstream.collection)
+        return Generation(source, ready_offsets=None if table is None else table.offsets_for(None))
+    query = state.catalog.materializing(name)
+    return Generation(source, "" if query is None else state.deployments[query.id].application_id)
+
+
+async def confirmed_generation(engine: Engine, source: Source) -> Generation | None:
+    """Like `current_generation`, but it covers all records that were read before the call. Raises ClientError.
+
+    A connector announces a repair before its first event. A replacement enters its phase SWITCHING before it writes to the view's topic.
+    """
+    if source.view is not None:
+        await catch_up_with_commands(engine.services)
+    elif source.upstream is not None and (catalog := engine.catalogs.named(source.upstream.database)) is not None:
+        await catalog.catch_up()
+        await catalog.declare_tables()
+    return current_generation(engine, source.name)
+
+
+async def catch_up_with_commands(services: Services) -> None:
+    """`CommandLog.catch_up` sends its request on its reader's connection, where a long poll would delay each batch."""
+    (end,) = await stable_ends(services, [TopicPartition(services.commands.topic, 0)])
+    await services.commands.reached(end)
+
+
+async def stable_ends(services: Services, partitions: Sequence[TopicPartition]) -> Offsets:
+    """The current last stable offsets. Raises ClientError."""
+    ends = await PartitionReader(services.cluster.admin.requester, services.cluster.timeout_s).ends(partitions)
+    return tuple(ends[partition] for partition in partitions)
