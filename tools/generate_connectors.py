@@ -17,10 +17,10 @@ from sys import modules
 from typing import Any, Final, TypeVar
 
 from odradek.connect.connectors import files
-from odradek.connect.connectors.tls import TlsSettings
 from odradek.connect.plugin.catalog import BUILT_IN, Catalog
 from odradek.connect.plugin.connector import Connector, SinkConnector
 from odradek.connect.plugin.settings import Definition, definitions_of
+from odradek.connect.plugin.tls import TlsSettings
 
 T = TypeVar("T")
 

@@ -16,8 +16,8 @@ import pytest
 from odradek.base.errors import StartRefused
 from odradek.client.blocking import Consumer, Producer
 from odradek.client.producer.transactions import Fenced
-from odradek.connect.connectors.jdbc.database import Database
 from odradek.connect.data.record import ConnectRecord
+from odradek.connect.databases.database import Database
 from odradek.connect.plugin.connector import SourceConnector
 from odradek.connect.plugin.settings import NoSettings
 from odradek.testing import Kafka

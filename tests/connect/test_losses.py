@@ -9,13 +9,13 @@ import httpx
 import pytest
 
 from odradek.connect import ConnectRecord, try_sink, try_source
-from odradek.connect.connectors.debezium_types import UNAVAILABLE_VALUE
 from odradek.connect.connectors.elasticsearch.sink import ElasticsearchSink
 from odradek.connect.connectors.http_sink import HttpSink, pairs_of
 from odradek.connect.connectors.jdbc.debezium_sink import DebeziumJdbcSink
 from odradek.connect.connectors.jdbc.sink import JdbcSink
 from odradek.connect.connectors.jdbc.source import JdbcSource
 from odradek.connect.connectors.s3.formats import format_named
+from odradek.connect.data.debezium_types import UNAVAILABLE_VALUE
 from odradek.connect.data.losses import counting_losses
 from odradek.console.flow.model import Drop, Kind, Step
 from tests.connect.scripted_http import Answer, ScriptedServer

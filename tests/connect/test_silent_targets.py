@@ -7,8 +7,8 @@ from contextlib import closing
 import pymysql
 import pytest
 
-from odradek.connect.connectors.mysql_changes.server import Server
-from odradek.connect.connectors.mysql_changes.settings import MySqlSettings
+from odradek.connect.cdc.mysql.server import Server
+from odradek.connect.cdc.mysql.settings import MySqlSettings
 from odradek.connect.plugin.connector import SinkConnector
 from odradek.connect.plugin.errors import RetriableError
 from odradek.connect.plugin.settings import NoSettings, settings_from

@@ -62,8 +62,8 @@ def test_reserved_address_space_does_not_count_against_the_memory_limit(broker):
 
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux has the memory limit")
 def test_task_fails_if_its_memory_use_cannot_be_read(broker, monkeypatch, tmp_path):
-    monkeypatch.setattr("odradek.connect.tasks.task_process._used_bytes", Mock(side_effect=PermissionError))
-    monkeypatch.setattr("odradek.connect.tasks.task_process.EXIT_S", 0.1)
+    monkeypatch.setattr("odradek.connect.launching.task_process._used_bytes", Mock(side_effect=PermissionError))
+    monkeypatch.setattr("odradek.connect.launching.task_process.EXIT_S", 0.1)
     config = {"connector.class": "Hanging", "tasks.isolation": "process", "restart.delay.ms": "0", "said.in": str(tmp_path / "process")}
     with WorkerServer(broker.bootstrap, QUICK_STOP, connectors=[Hanging]) as worker:
         worker("PUT /connectors/hidden/config", config)

@@ -14,19 +14,19 @@ import pytest
 import sqlalchemy
 
 from odradek.base.errors import OdradekError, SettingError
-from odradek.connect.connectors import debezium_types as debezium
 from odradek.connect.connectors.jdbc import new_rows
 from odradek.connect.connectors.jdbc.column_schemas import schema_of_column, struct_value
-from odradek.connect.connectors.jdbc.database import Database
 from odradek.connect.connectors.jdbc.debezium_sink import DebeziumJdbcSink
 from odradek.connect.connectors.jdbc.settings import JdbcSinkSettings, JdbcSourceSettings
 from odradek.connect.connectors.jdbc.sink import JdbcSink
 from odradek.connect.connectors.jdbc.source import JdbcSource
 from odradek.connect.connectors.jdbc.values import ColumnValues
 from odradek.connect.converters.json_converter import LenientValues
+from odradek.connect.data import debezium_types as debezium
 from odradek.connect.data import logical_types as logical
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.data.schema import BOOLEAN, BYTES, FLOAT64, INT32, INT64, STRING, Schema, array_of, struct_of
+from odradek.connect.databases.database import Database
 from odradek.connect.plugin.errors import ConnectError, RetriableError
 from odradek.connect.plugin.harness import SourceRun, try_sink, try_source
 from odradek.connect.plugin.settings import settings_from

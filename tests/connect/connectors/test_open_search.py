@@ -15,10 +15,10 @@ from typing import Any
 import pytest
 
 from odradek.connect.connectors.elasticsearch.sink import ElasticsearchSink
-from odradek.connect.connectors.jdbc.database import Database
 from odradek.connect.data import logical_types as logical
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.data.schema import INT64, STRING, struct_of
+from odradek.connect.databases.database import Database
 from odradek.connect.plugin.harness import try_sink
 from odradek.testing import Kafka
 from tests.connect.worker_server import WorkerServer

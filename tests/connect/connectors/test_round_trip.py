@@ -12,17 +12,17 @@ from random import Random
 
 import pytest
 
-from odradek.connect.connectors.jdbc.database import Database
+from odradek.connect.cdc.mysql.source import MySqlChanges
+from odradek.connect.cdc.postgres.source import PostgresChanges
 from odradek.connect.connectors.jdbc.sink import JdbcSink
 from odradek.connect.connectors.jdbc.source import JdbcSource
-from odradek.connect.connectors.mysql_changes.source import MySqlChanges
-from odradek.connect.connectors.postgres_changes.source import PostgresChanges
 from odradek.connect.converters.choice import converter_for
 from odradek.connect.data.record import ConnectRecord
+from odradek.connect.databases.database import Database
 from odradek.connect.plugin.harness import try_sink
 from odradek.connect.transforms.chain import transformation_of
+from tests.connect.cdc.cdc_reads import read_at_least
 from tests.connect.connectors import column_samples
-from tests.connect.connectors.cdc_reads import read_at_least
 from tests.connect.connectors.column_samples import samples_for
 from tests.sampling import random_seed
 from tests.serde.scripted_registry import ScriptedRegistry

@@ -9,7 +9,7 @@ import duckdb
 import pytest
 from pyarrow import parquet
 
-from odradek.connect.connectors import debezium_types as debezium
+from odradek.connect.data import debezium_types as debezium
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.data.schema import array_of, struct_of
 from odradek.connect.data.target_differences import Difference, reporting_differences

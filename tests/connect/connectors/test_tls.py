@@ -16,11 +16,11 @@ from cryptography.hazmat.primitives import serialization
 from odradek.base.errors import Misuse
 from odradek.changes.source_config import parse_url, source_config
 from odradek.connect import ConnectRecord, SinkRun
+from odradek.connect.cdc.postgres.source import PostgresChanges
 from odradek.connect.connectors.http_sink import HttpSink
-from odradek.connect.connectors.jdbc.address import parse_address
-from odradek.connect.connectors.jdbc.database import Database
-from odradek.connect.connectors.postgres_changes.source import PostgresChanges
 from odradek.connect.connectors.s3.sink import S3Sink
+from odradek.connect.databases.address import parse_address
+from odradek.connect.databases.database import Database
 from odradek.connect.plugin.errors import ConnectError
 from odradek.connect.plugin.harness import try_source
 from odradek.connect.plugin.settings import settings_from

@@ -9,18 +9,18 @@ from contextlib import closing, contextmanager
 import pytest
 
 from odradek.connect import ConnectError
-from odradek.connect.connectors.mysql_changes.capture import MySqlCapture
-from odradek.connect.connectors.mysql_changes.server import Server
-from odradek.connect.connectors.mysql_changes.settings import MySqlSettings
+from odradek.connect.cdc.mysql.capture import MySqlCapture
+from odradek.connect.cdc.mysql.server import Server
+from odradek.connect.cdc.mysql.settings import MySqlSettings
 from odradek.connect.plugin.errors import RetriableError
 from odradek.connect.plugin.settings import settings_from
-from tests.connect.connectors import test_cdc_harm
-from tests.connect.connectors.test_cdc_history import assert_gap, stream
-from tests.connect.connectors.test_cdc_recovery import shop as shop
-from tests.connect.connectors.test_cdc_streaming import ids, start
+from tests.connect.cdc import test_cdc_harm
+from tests.connect.cdc.repair.test_topic_repair import copies as copies
+from tests.connect.cdc.repair.test_topic_repair import worker as worker
+from tests.connect.cdc.test_cdc_history import assert_gap, stream
+from tests.connect.cdc.test_cdc_recovery import shop as shop
+from tests.connect.cdc.test_cdc_streaming import ids, start
 from tests.connect.differential.servers import MySql
-from tests.connect.repair.test_topic_repair import copies as copies
-from tests.connect.repair.test_topic_repair import worker as worker
 from tests.support.polling import wait_until
 
 pytestmark = pytest.mark.timeout(240)

@@ -6,8 +6,8 @@ from itertools import count
 
 import pytest
 
-from odradek.connect.connectors import debezium_types as debezium
 from odradek.connect.connectors.clickhouse import ClickHouseSink
+from odradek.connect.data import debezium_types as debezium
 from odradek.connect.data.schema import INT32, array_of, struct_of
 from odradek.connect.data.target_differences import Difference
 from tests.connect.connectors.test_connector_faults import clickhouse as clickhouse

@@ -6,9 +6,9 @@ import psycopg
 import pytest
 
 from odradek.connect import ConnectError
-from odradek.connect.connectors import debezium_types as debezium
 from odradek.connect.connectors.jdbc.debezium_sink import DebeziumJdbcSink
 from odradek.connect.connectors.jdbc.sink import JdbcSink
+from odradek.connect.data import debezium_types as debezium
 from odradek.connect.data.schema import struct_of
 from odradek.connect.data.target_differences import Difference
 from tests.connect.sinks.differences import event, record, written

@@ -7,19 +7,19 @@ from decimal import Decimal
 
 import pytest
 
-from odradek.connect.connectors import debezium_types as debezium
-from odradek.connect.connectors.change_rows import ChangeRows
 from odradek.connect.connectors.confluent_http_sink import ConfluentHttpSink
 from odradek.connect.connectors.elasticsearch.sink import ElasticsearchSink
 from odradek.connect.connectors.files import FileSink
 from odradek.connect.connectors.http_server import HttpServer, Patience, ServerUnreachable
 from odradek.connect.connectors.http_sink import HttpSink
 from odradek.connect.connectors.redis.sink import RedisSink
+from odradek.connect.data import debezium_types as debezium
 from odradek.connect.data import logical_types as logical
 from odradek.connect.data.schema import INT32, INT64, STRING, map_of, replace_schema, struct_of
 from odradek.connect.data.target_differences import Difference, reporting_differences
 from odradek.connect.plugin.errors import RetriableError
 from odradek.connect.transforms.chain import transformation_of
+from odradek.connect.transforms.change_rows import ChangeRows
 from tests.connect.connectors.test_elasticsearch_sink import cluster
 from tests.connect.scripted_http import Answer, ScriptedServer
 from tests.connect.sinks.differences import event, record, written

@@ -11,9 +11,9 @@ import pytest
 from odradek.client import blocking
 from odradek.testing import Kafka
 from tests.connect import clickhouse_engine
-from tests.connect.catalog import every_type
-from tests.connect.catalog.every_type import GeneratedTable, texts, words
-from tests.connect.catalog.followed import Followed
+from tests.connect.cdc.catalog import every_type
+from tests.connect.cdc.catalog.every_type import GeneratedTable, texts, words
+from tests.connect.cdc.catalog.followed import Followed
 from tests.connect.connectors.restorable_servers import Restorable
 from tests.connect.scripted_http import ScriptedServer
 from tests.connect.sinks import targets

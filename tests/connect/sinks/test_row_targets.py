@@ -21,9 +21,9 @@ from odradek.connect.connectors.elasticsearch.sink import ElasticsearchSink
 from odradek.connect.connectors.http_sink import HttpSink
 from odradek.connect.connectors.iceberg_sink import IcebergSink
 from odradek.connect.connectors.redis.sink import RedisSink
-from odradek.connect.connectors.row_targets.key_text import KeyText, StrayKey
-from odradek.connect.copying.target import CannotAlter, StoredCopy
+from odradek.connect.connectors.targets.key_text import KeyText, StrayKey
 from odradek.connect.plugin.errors import RetriableError
+from odradek.connect.plugin.row_target import CannotAlter, StoredCopy
 from odradek.connect.plugin.settings import settings_from
 from tests.connect import clickhouse_engine
 from tests.connect.scripted_http import Answer, ScriptedServer

@@ -5,9 +5,9 @@ import asyncio
 import pytest
 
 from odradek.base.errors import SettingError
-from odradek.connect.connectors.jdbc.database import Database
-from odradek.connect.connectors.postgres_changes.source import PostgresChanges
+from odradek.connect.cdc.postgres.source import PostgresChanges
 from odradek.connect.data.record import ConnectRecord
+from odradek.connect.databases.database import Database
 from odradek.connect.dry_run import try_source_config
 from odradek.connect.plugin.errors import ConnectError
 from odradek.connect.transforms.chain import chain_of

@@ -11,10 +11,10 @@ from odradek.base.errors import Misuse, SettingError
 from odradek.config.value_text import SettingType
 from odradek.connect.access import reviewed
 from odradek.connect.config_providers import ConfigProviders
-from odradek.connect.connectors.jdbc.address import MYSQL_DRIVER, POSTGRESQL_DRIVER, parse_address
 from odradek.connect.converters.choice import JSON, Part, converter_class, converter_definitions, settings_of
 from odradek.connect.core.configs import Config
 from odradek.connect.core.override_policy import OVERRIDE
+from odradek.connect.databases.address import MYSQL_DRIVER, POSTGRESQL_DRIVER, parse_address
 from odradek.connect.plugin.catalog import BUILT_IN, ConnectorClass
 from odradek.connect.plugin.settings import Definition, NoSettings, definitions_of
 from odradek.connect.transforms.chain import transformation_class

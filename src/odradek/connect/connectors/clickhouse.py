@@ -23,7 +23,6 @@ from odradek.connect.connectors.clickhouse_tables import TableDefinition, TableR
 from odradek.connect.connectors.clickhouse_writer import SYNCHRONOUS, ClickHouseWriter, quoted
 from odradek.connect.connectors.clickhouse_writer import RefusedRows as RefusedRows
 from odradek.connect.connectors.http_server import tls_problems, tls_stores
-from odradek.connect.connectors.tls import TlsSettings
 from odradek.connect.data.deletes import RecentDeletes, is_delete_event
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.record import ConnectRecord
@@ -31,9 +30,10 @@ from odradek.connect.plugin.compatibility import Unsupported, each
 from odradek.connect.plugin.connector import SinkConnector
 from odradek.connect.plugin.errors import ConnectError, RetriableError
 from odradek.connect.plugin.settings import Password, setting
+from odradek.connect.plugin.tls import TlsSettings
 
 if TYPE_CHECKING:
-    from odradek.connect.copying.target import RowTarget
+    from odradek.connect.plugin.row_target import RowTarget
 
 # The first version with insert_deduplication_token.
 _TOKEN_VERSION: Final = (22, 2)
@@ -122,7 +122,7 @@ class ClickHouseSink(SinkConnector[ClickHouseSettings]):
     @classmethod
     def row_target(cls, settings: ClickHouseSettings) -> RowTarget:
         """A copy is a view of a ReplacingMergeTree."""
-        from odradek.connect.connectors.row_targets.clickhouse import ClickHouseTarget
+        from odradek.connect.connectors.targets.clickhouse import ClickHouseTarget
 
         return ClickHouseTarget(settings)
 

@@ -16,13 +16,13 @@ from functools import lru_cache
 from typing import Any, Final, Literal, final
 
 from odradek.changes.column_types import DEBEZIUM_TIMES
-from odradek.connect.connectors import debezium_types as debezium
-from odradek.connect.connectors.change_rows import ChangeRows
 from odradek.connect.connectors.jdbc.change_values import restored
 from odradek.connect.connectors.jdbc.values import schemaless_decimal
-from odradek.connect.connectors.postgres.column_types import ColumnType
+from odradek.connect.data import debezium_types as debezium
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.schema import Schema
+from odradek.connect.databases.postgres.column_types import ColumnType
+from odradek.connect.transforms.change_rows import ChangeRows
 
 _TYPE: Final = re.compile(r"(\w+)(?:\((.*)\))?", re.DOTALL)
 _INTEGER: Final = re.compile(r"(U?)Int(\d+)")

@@ -14,7 +14,6 @@ from dataclasses import dataclass
 from typing import Any, Final, NamedTuple, final
 
 from odradek.changes.envelopes import DELETE, MESSAGE, TRUNCATE, operation_of
-from odradek.connect.connectors.change_rows import is_change_row, parsed_key, report_placeholders
 from odradek.connect.connectors.clickhouse_columns import ClickHouseType, ColumnFitter, parse_type
 from odradek.connect.connectors.clickhouse_state import literal
 from odradek.connect.data.deletes import DELETED, report_skipped_delete
@@ -23,6 +22,7 @@ from odradek.connect.data.losses import warn_of_skipped_truncate
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.data.schema import Schema
 from odradek.connect.data.target_differences import Difference, report_difference
+from odradek.connect.transforms.change_rows import is_change_row, parsed_key, report_placeholders
 
 _NAME: Final = r"(`(?:[^`\\]|\\.)*`|\w+)"
 # The replicated and shared engines start with two strings.

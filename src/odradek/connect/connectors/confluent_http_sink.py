@@ -14,7 +14,6 @@ from typing import ClassVar, Final, final
 from urllib.parse import quote, urlsplit
 
 from odradek.base.errors import SettingError
-from odradek.connect.connectors.change_rows import ChangeRows, DecodingSettings
 from odradek.connect.connectors.http_login import ClientToken, TokenRequest
 from odradek.connect.connectors.http_reporter import Reporter, ReporterSettings
 from odradek.connect.connectors.http_server import (
@@ -28,7 +27,6 @@ from odradek.connect.connectors.http_server import (
     tls_stores,
 )
 from odradek.connect.connectors.http_sink import RefusedRequest, body_of, pairs_of, token_tls
-from odradek.connect.connectors.tls import TlsSettings
 from odradek.connect.data.deletes import DELETE_REMEDY, RecentDeletes, report_skipped_delete
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.record import ConnectRecord
@@ -36,6 +34,8 @@ from odradek.connect.plugin.compatibility import Unsupported, each
 from odradek.connect.plugin.connector import SinkConnector
 from odradek.connect.plugin.errors import ConnectError
 from odradek.connect.plugin.settings import Password, setting
+from odradek.connect.plugin.tls import TlsSettings
+from odradek.connect.transforms.change_rows import ChangeRows, DecodingSettings
 
 log = logging.getLogger("odradek.connect")
 

@@ -19,7 +19,6 @@ from io import FileIO
 from select import select
 from typing import Any, Final, final
 
-from odradek.connect.connectors.change_rows import ChangeRows, DecodingSettings
 from odradek.connect.connectors.log_files.generations import CHUNK_BYTES
 from odradek.connect.connectors.log_files.lines import LINE_BYTES_MAX, Line
 from odradek.connect.connectors.log_files.log_set import FILENAME, LogSet
@@ -29,6 +28,7 @@ from odradek.connect.data.schema import STRING
 from odradek.connect.plugin.connector import SinkConnector, SourceConnector, SourceOffset, SourcePartition
 from odradek.connect.plugin.errors import ConnectError
 from odradek.connect.plugin.settings import setting
+from odradek.connect.transforms.change_rows import ChangeRows, DecodingSettings
 
 PACKAGE: Final = "org.apache.kafka.connect.file."
 _PAUSE_S: Final = 0.5

@@ -20,8 +20,8 @@ from odradek.base.errors import Misuse, OdradekError, SettingError
 from odradek.base.install_hint import install_command
 from odradek.config.client.load import load_client_settings
 from odradek.config.client.security_settings import SECURITY_SETTINGS
-from odradek.connect.connectors.tls import Tls, TlsSettings
 from odradek.connect.plugin.settings import setting_family
+from odradek.connect.plugin.tls import Tls, TlsSettings
 from odradek.net.client_tls import tls_context
 from odradek.net.renewing_tls import RenewingContext
 

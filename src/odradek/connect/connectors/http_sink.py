@@ -17,10 +17,8 @@ from urllib.parse import urlsplit
 from odradek.base.errors import OdradekError, SettingError
 from odradek.config.setting import Importance
 from odradek.connect.connectors.batching import request_ranges
-from odradek.connect.connectors.change_rows import ChangeRows, DecodingSettings, parsed_key
 from odradek.connect.connectors.http_login import ClientToken, TokenRequest
 from odradek.connect.connectors.http_server import BUSY, HttpServer, Patience, Response, shown_url, tls_of, tls_problems, tls_stores
-from odradek.connect.connectors.tls import TlsSettings
 from odradek.connect.converters.json_text import json_bytes, with_quoted_floats
 from odradek.connect.data.deletes import DELETE_REMEDY, RecentDeletes, is_delete_event, report_skipped_delete
 from odradek.connect.data.errors import DataError
@@ -29,10 +27,12 @@ from odradek.connect.plugin.compatibility import Unsupported
 from odradek.connect.plugin.connector import SinkConnector
 from odradek.connect.plugin.errors import ConnectError
 from odradek.connect.plugin.settings import Password, setting
+from odradek.connect.plugin.tls import TlsSettings
+from odradek.connect.transforms.change_rows import ChangeRows, DecodingSettings, parsed_key
 from odradek.net.renewing_tls import RenewingContext
 
 if TYPE_CHECKING:
-    from odradek.connect.copying.target import RowTarget
+    from odradek.connect.plugin.row_target import RowTarget
 
 LOW: Final = Importance.LOW
 _FAILED: Final = BUSY | {408, 500}
@@ -117,7 +117,7 @@ class HttpSink(SinkConnector[HttpSinkSettings]):
     @classmethod
     def row_target(cls, settings: HttpSinkSettings) -> RowTarget:
         """A copy is posted as arrays of upserts and deletes."""
-        from odradek.connect.connectors.row_targets.webhook import WebhookTarget
+        from odradek.connect.connectors.targets.webhook import WebhookTarget
 
         return WebhookTarget(settings)
 

@@ -25,7 +25,6 @@ from typing import Any, ClassVar, Final, final
 from urllib.parse import quote, urlsplit
 
 from odradek.base.errors import SettingError
-from odradek.connect.connectors.exactness import ExactSourceSettings
 from odradek.connect.connectors.http_server import (
     BUSY,
     HttpServer,
@@ -38,14 +37,15 @@ from odradek.connect.connectors.http_server import (
     without_credentials,
 )
 from odradek.connect.connectors.http_sink import pairs_of
-from odradek.connect.connectors.tls import TlsSettings
 from odradek.connect.converters.json_text import parsed_json
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.plugin.compatibility import Unsupported, each
 from odradek.connect.plugin.connector import SourceConnector
 from odradek.connect.plugin.errors import ConnectError, RetriableError
+from odradek.connect.plugin.exactness import ExactSourceSettings
 from odradek.connect.plugin.settings import Password, setting
+from odradek.connect.plugin.tls import TlsSettings
 
 _OFFSET: Final = re.compile(r"\$\{offset\.(\w+)\}")
 PAUSE_S_MAX: Final = 0.5

@@ -17,7 +17,7 @@ from odradek.connect.plugin.errors import ConnectError
 from odradek.connect.plugin.settings import Password, setting
 
 if TYPE_CHECKING:
-    from odradek.connect.copying.target import RowTarget
+    from odradek.connect.plugin.row_target import RowTarget
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -69,7 +69,7 @@ class IcebergSink(SinkConnector[IcebergSettings]):
     def row_target(cls, settings: IcebergSettings) -> RowTarget:
         """Raises Misuse if a library is not installed."""
         try:
-            from odradek.connect.connectors.row_targets.iceberg import IcebergTarget
+            from odradek.connect.connectors.targets.iceberg import IcebergTarget
         except ImportError:
             raise Misuse(f"an Iceberg sink needs pyiceberg and pyarrow: {install_command('tables')}") from None
         return IcebergTarget(settings)

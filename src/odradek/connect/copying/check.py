@@ -10,14 +10,14 @@ from odradek.changes.view_status import VIEW_REMEDY
 from odradek.client import Admin
 from odradek.client.history.source_topics import SourceTopics
 from odradek.connect.client_settings import ClientSettings
-from odradek.connect.connectors.cdc.prerequisites import Obstacle
 from odradek.connect.copying.copies import TAKE_OVER_REMEDY, conflict
 from odradek.connect.copying.opening import new_target, registry_of
 from odradek.connect.copying.relations import OwnedCopy, Readiness, Relation, Relations, open_relations
-from odradek.connect.copying.settings import CopySettings
 from odradek.connect.copying.state import parse_state
-from odradek.connect.copying.target import RowTarget
+from odradek.connect.core.copy_settings import CopySettings
 from odradek.connect.plugin.errors import ConnectError, RetriableError
+from odradek.connect.plugin.prerequisites import Obstacle
+from odradek.connect.plugin.row_target import RowTarget
 from odradek.connect.plugin.settings import settings_from
 
 _CONNECTION_REMEDY: Final = "Check the address and the credentials, and that the Connect worker can reach the target"

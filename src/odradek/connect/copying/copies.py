@@ -18,15 +18,15 @@ from odradek.client.admin.admin_client import wall_clock_ms
 from odradek.client.history.core.divergence import LogDiverged
 from odradek.client.history.source_topics import SourceTopics
 from odradek.connect.copying.relations import OwnedCopy, Readiness, Relation
-from odradek.connect.copying.settings import CopySettings
 from odradek.connect.copying.shapes import plan_migration
 from odradek.connect.copying.state import CopyState, parse_state
 from odradek.connect.copying.stored_entries import StoredEntries
 from odradek.connect.copying.table_copy import TableCopy
 from odradek.connect.copying.table_events import missing_values
-from odradek.connect.copying.target import CannotAlter, RowTarget, StoredCopy
 from odradek.connect.copying.withheld import WithheldKeys
+from odradek.connect.core.copy_settings import CopySettings
 from odradek.connect.plugin.errors import ConnectError
+from odradek.connect.plugin.row_target import CannotAlter, RowTarget, StoredCopy
 
 log = logging.getLogger("odradek.connect")
 

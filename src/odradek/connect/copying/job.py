@@ -23,8 +23,8 @@ from odradek.connect.copying.reading import BATCH_RECORDS
 from odradek.connect.copying.relations import Readiness, Relations
 from odradek.connect.copying.spellings import Spellings
 from odradek.connect.copying.table_copy import TableCopy
-from odradek.connect.copying.target import RowTarget
 from odradek.connect.copying.withheld import WithheldKeys
+from odradek.connect.plugin.row_target import RowTarget
 
 # A status is one record, so only the first tables with differences list their keys.
 _TABLES_WITH_KEYS_MAX: Final = 20

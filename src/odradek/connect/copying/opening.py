@@ -8,9 +8,9 @@ from typing import Any
 from odradek.base.errors import SettingError
 from odradek.connect.converters.choice import settings_of
 from odradek.connect.converters.worker_registry import with_registry
-from odradek.connect.copying.target import RowTarget
 from odradek.connect.core.owners import OWNER
 from odradek.connect.plugin.errors import ConnectError
+from odradek.connect.plugin.row_target import RowTarget
 from odradek.connect.plugin.settings import settings_from
 from odradek.serde.registry_client import RegistryClient
 

@@ -24,10 +24,10 @@ from odradek.client.history.source_topics import SourceTopics, next_offset_of
 from odradek.client.history.view_descriptions import read_view_description
 from odradek.client.history.view_heartbeats import ViewHeartbeat, read_view_heartbeat
 from odradek.connect.copying.decoding import Decoder
-from odradek.connect.copying.settings import STATE_TABLE, CopySettings
 from odradek.connect.copying.shapes import Shape
 from odradek.connect.copying.table_events import EventDecoder, table_shape
 from odradek.connect.copying.view_records import ViewDecoder, view_shape
+from odradek.connect.core.copy_settings import STATE_TABLE, CopySettings
 from odradek.serde.errors import SerdeError
 from odradek.serde.registry_client import RegistryClient
 

@@ -24,10 +24,10 @@ from odradek.connect.copying.cuts import Cuts
 from odradek.connect.copying.job import Job
 from odradek.connect.copying.reading import fetch_after
 from odradek.connect.copying.relations import Readiness, Relation, open_relations
-from odradek.connect.copying.settings import CopySettings
 from odradek.connect.copying.stored_entries import StoredEntries
 from odradek.connect.copying.table_copy import TableCopy, ready_offsets
-from odradek.connect.copying.target import RowTarget
+from odradek.connect.core.copy_settings import CopySettings
+from odradek.connect.plugin.row_target import RowTarget
 from odradek.serde.registry_client import RegistryClient
 
 # A first copy with a longer backlog is loaded in several transactions, so that it can resume and delays no other table.

@@ -17,8 +17,8 @@ from odradek.connect.copying.relations import Readiness, Relation
 from odradek.connect.copying.shapes import Shape
 from odradek.connect.copying.spellings import Spellings, can_have_spellings, has_padded_key
 from odradek.connect.copying.state import CopyState
-from odradek.connect.copying.target import RowTarget
 from odradek.connect.copying.withheld import WithheldKeys
+from odradek.connect.plugin.row_target import RowTarget
 
 LOST_RECORDS: Final = "records of its topic were deleted before the sink had read them, so rows may be missing or outdated"
 

@@ -24,8 +24,8 @@ from odradek.client import Admin, ClientError
 from odradek.connect.copying.copies import NewSession, SinkMemory
 from odradek.connect.copying.opening import new_target, registry_of
 from odradek.connect.copying.session import Session
-from odradek.connect.copying.settings import CopySettings, copy_problems
 from odradek.connect.copying.stored_entries import CANCEL, REQUEST, StoredEntries
+from odradek.connect.core.copy_settings import CopySettings, copy_problems
 from odradek.connect.error_redaction import error_redactor
 from odradek.connect.plugin.errors import AccessDenied, ConnectError, RetriableError
 from odradek.connect.plugin.settings import settings_from

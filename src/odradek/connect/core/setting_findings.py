@@ -7,8 +7,8 @@ from collections.abc import Mapping
 from typing import Final
 
 from odradek.changes.copy_config import COPY_ID
-from odradek.connect.copying.settings import CopySettings
 from odradek.connect.core.connector_settings import SinkSettings, SourceSettings
+from odradek.connect.core.copy_settings import CopySettings
 from odradek.connect.core.owners import ASSIGNED_OWNER, STORED
 from odradek.connect.plugin.catalog import ConnectorClass
 from odradek.connect.plugin.compatibility import Findings, classify, each

@@ -33,51 +33,61 @@ class BuiltIn(NamedTuple):
     aliases: tuple[str, ...]
 
 
-_PACKAGE: Final = "odradek.connect.connectors."
+_PACKAGE: Final = "odradek.connect."
 BUILT_IN: Final[Mapping[str, BuiltIn]] = {
     name: BuiltIn(_PACKAGE + place, tuple(aliases))
     for name, place, *aliases in (
-        ("clickhouse-sink", "clickhouse:ClickHouseSink", "com.clickhouse.kafka.connect.ClickHouseSinkConnector"),
+        ("clickhouse-sink", "connectors.clickhouse:ClickHouseSink", "com.clickhouse.kafka.connect.ClickHouseSinkConnector"),
         (
             "elasticsearch-sink",
-            "elasticsearch.sink:ElasticsearchSink",
+            "connectors.elasticsearch.sink:ElasticsearchSink",
             "io.confluent.connect.elasticsearch.ElasticsearchSinkConnector",
             "opensearch-sink",
         ),
-        ("http-sink", "http_sink:HttpSink", "io.aiven.kafka.connect.http.HttpSinkConnector"),
-        ("confluent-http-sink", "confluent_http_sink:ConfluentHttpSink", "io.confluent.connect.http.HttpSinkConnector"),
-        ("debezium-jdbc-sink", "jdbc.debezium_sink:DebeziumJdbcSink", "io.debezium.connector.jdbc.JdbcSinkConnector"),
-        ("http-source", "http_source:HttpSource", "com.github.castorm.kafka.connect.http.HttpSourceConnector"),
-        ("iceberg-sink", "iceberg_sink:IcebergSink"),
-        ("jdbc-sink", "jdbc.sink:JdbcSink", "io.confluent.connect.jdbc.JdbcSinkConnector", "io.aiven.connect.jdbc.JdbcSinkConnector"),
+        ("http-sink", "connectors.http_sink:HttpSink", "io.aiven.kafka.connect.http.HttpSinkConnector"),
+        ("confluent-http-sink", "connectors.confluent_http_sink:ConfluentHttpSink", "io.confluent.connect.http.HttpSinkConnector"),
+        ("debezium-jdbc-sink", "connectors.jdbc.debezium_sink:DebeziumJdbcSink", "io.debezium.connector.jdbc.JdbcSinkConnector"),
+        ("http-source", "connectors.http_source:HttpSource", "com.github.castorm.kafka.connect.http.HttpSourceConnector"),
+        ("iceberg-sink", "connectors.iceberg_sink:IcebergSink"),
+        (
+            "jdbc-sink",
+            "connectors.jdbc.sink:JdbcSink",
+            "io.confluent.connect.jdbc.JdbcSinkConnector",
+            "io.aiven.connect.jdbc.JdbcSinkConnector",
+        ),
         (
             "jdbc-source",
-            "jdbc.source:JdbcSource",
+            "connectors.jdbc.source:JdbcSource",
             "io.confluent.connect.jdbc.JdbcSourceConnector",
             "io.aiven.connect.jdbc.JdbcSourceConnector",
         ),
         (
             "mysql-changes",
-            "mysql_changes.source:MySqlChanges",
+            "cdc.mysql.source:MySqlChanges",
             "io.debezium.connector.mysql.MySqlConnector",
             "io.debezium.connector.mariadb.MariaDbConnector",
         ),
-        ("postgres-changes", "postgres_changes.source:PostgresChanges", "io.debezium.connector.postgresql.PostgresConnector"),
-        ("redis-keys", "redis.keys_source:RedisKeysSource", "com.redis.kafka.connect.RedisKeysSourceConnector"),
+        ("postgres-changes", "cdc.postgres.source:PostgresChanges", "io.debezium.connector.postgresql.PostgresConnector"),
+        ("redis-keys", "connectors.redis.keys_source:RedisKeysSource", "com.redis.kafka.connect.RedisKeysSourceConnector"),
         (
             "redis-sink",
-            "redis.sink:RedisSink",
+            "connectors.redis.sink:RedisSink",
             "com.redis.kafka.connect.RedisSinkConnector",
             "com.redislabs.kafka.connect.RedisSinkConnector",
             "com.github.jcustenborder.kafka.connect.redis.RedisSinkConnector",
         ),
-        ("redis-stream", "redis.stream_source:RedisStreamSource", "com.redis.kafka.connect.RedisStreamSourceConnector"),
-        ("sample-source", "sample_data:SampleSource", "io.confluent.kafka.connect.datagen.DatagenConnector"),
-        ("s3-sink", "s3.sink:S3Sink", "io.confluent.connect.s3.S3SinkConnector"),
-        ("s3-source", "s3.source:S3Source", "io.confluent.connect.s3.source.S3SourceConnector"),
-        ("file-sink", "files:FileSink", "org.apache.kafka.connect.file.FileStreamSinkConnector"),
-        ("file-source", "files:FileSource", "org.apache.kafka.connect.file.FileStreamSourceConnector"),
+        ("redis-stream", "connectors.redis.stream_source:RedisStreamSource", "com.redis.kafka.connect.RedisStreamSourceConnector"),
+        ("sample-source", "connectors.sample_data:SampleSource", "io.confluent.kafka.connect.datagen.DatagenConnector"),
+        ("s3-sink", "connectors.s3.sink:S3Sink", "io.confluent.connect.s3.S3SinkConnector"),
+        ("s3-source", "connectors.s3.source:S3Source", "io.confluent.connect.s3.source.S3SourceConnector"),
+        ("file-sink", "connectors.files:FileSink", "org.apache.kafka.connect.file.FileStreamSinkConnector"),
+        ("file-source", "connectors.files:FileSource", "org.apache.kafka.connect.file.FileStreamSourceConnector"),
     )
+}
+# Stored configurations can name these connectors by the import paths that they had in release 0.6.
+_FORMER_CLASS_NAMES: Final = {
+    "mysql-changes": ("odradek.connect.connectors.mysql_changes.source.MySqlChanges",),
+    "postgres-changes": ("odradek.connect.connectors.postgres_changes.source.PostgresChanges",),
 }
 _SUFFIX: Final = "Connector"
 # Without their packages, these names mean `http-sink` and `jdbc-sink`.
@@ -98,7 +108,7 @@ def canonical_name(connector: type[Connector[Any]]) -> str:
 
 def _names(short: str, place: str, aliases: Iterable[str]) -> set[str]:
     """All names that match a connector."""
-    whole = {place.replace(":", "."), *aliases}
+    whole = {place.replace(":", "."), *aliases, *_FORMER_CLASS_NAMES.get(short, ())}
     simple = {one.rpartition(".")[2] for one in whole - _NEED_PACKAGE}
     return whole | simple | {one.removesuffix(_SUFFIX) for one in simple} | {short}
 

@@ -24,7 +24,7 @@ from odradek.connect.plugin.compatibility import Unsupported
 from odradek.connect.plugin.settings import NoSettings
 
 if TYPE_CHECKING:
-    from odradek.connect.copying.target import RowTarget
+    from odradek.connect.plugin.row_target import RowTarget
 
 S = TypeVar("S")
 

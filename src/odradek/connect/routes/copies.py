@@ -21,20 +21,20 @@ from odradek.changes.copy_config import COPY_ID
 from odradek.changes.copy_status import CopyPhase, CopyStatus, JobKind, JobState, JobStatus, TableComparison
 from odradek.client.admin.admin_client import wall_clock_ms
 from odradek.connect.access.rights import READ, Use, enforce, first_denial
-from odradek.connect.connectors.cdc.prerequisites import Obstacle
 from odradek.connect.copying.check import CopyCheck, check_copy
-from odradek.connect.copying.loops import capture_warnings
 from odradek.connect.copying.stored_entries import CANCEL, REQUEST, StoredEntries
 from odradek.connect.core.configs import Config, TargetState
 from odradek.connect.core.offset_entries import TableRequest, requests_of
 from odradek.connect.core.reconciling import has_catalog
 from odradek.connect.core.statuses import State
+from odradek.connect.plugin.prerequisites import Obstacle
 from odradek.connect.plugin.settings import settings_from
 from odradek.connect.routes.route import Endpoint
 from odradek.connect.routes.tables import requested_tables
 from odradek.connect.store.errors import StoreFailed
 from odradek.connect.store.state import Kind
 from odradek.connect.worker.connectors import Connectors
+from odradek.connect.worker.copy_loops import capture_warnings
 from odradek.connect.worker.isolated import isolated
 from odradek.security.acl import AclOperation, ResourceKind
 from odradek.web.access.caller import Caller, Need

@@ -10,13 +10,13 @@ from typing import Any, Final, final
 from starlette.requests import Request
 
 from odradek.base.errors import OdradekError
-from odradek.connect.connectors.cdc.prerequisites import Obstacle, Prerequisites
 from odradek.connect.copying.check import CopyCheck, unusable_target
 from odradek.connect.core.configs import Config, TargetState
 from odradek.connect.core.reconciling import has_catalog
 from odradek.connect.error_redaction import error_redactor
 from odradek.connect.plugin.catalog import UnknownConnector, canonical_name
 from odradek.connect.plugin.connector import SinkConnector
+from odradek.connect.plugin.prerequisites import Obstacle, Prerequisites
 from odradek.connect.plugin.settings import settings_from
 from odradek.connect.routes.copies import checked_copy, keeps_copy, loop_warnings, takeover_problems
 from odradek.connect.routes.route import Endpoint, body_of, texts_in

@@ -14,7 +14,8 @@ from odradek.base.json_value import JsonObject, JsonValue
 from odradek.base.kafka_version import KAFKA_VERSION
 from odradek.client.connection.broker_connection import VERSION
 from odradek.connect.access.rights import WRITE, Use, first_denial
-from odradek.connect.connectors.cdc.record_format import legacy_format_warning
+from odradek.connect.cdc.common.record_format import legacy_format_warning
+from odradek.connect.cdc.repair.compaction_warning import compaction_warning, repairing_settings
 from odradek.connect.connectors.files import FileSource
 from odradek.connect.core.config_infos import definitions_json
 from odradek.connect.core.configs import Config, LevelRequest, level_record
@@ -23,13 +24,12 @@ from odradek.connect.core.isolation import calls_in_process
 from odradek.connect.core.owners import OWNER
 from odradek.connect.dry_run import preview_rows
 from odradek.connect.error_redaction import with_texts_changed
+from odradek.connect.launching.task_process import call_in_process
 from odradek.connect.plugin.catalog import ConnectorClass, UnknownConnector, canonical_name
 from odradek.connect.plugin.connector import SinkConnector
 from odradek.connect.plugin.settings import definitions_of
-from odradek.connect.repair.compaction_warning import compaction_warning, repairing_settings
 from odradek.connect.routes.plugins import other_definitions, other_plugins
 from odradek.connect.routes.route import FORWARD, Endpoint, body_of, forwarded, texts_in
-from odradek.connect.tasks.task_process import call_in_process
 from odradek.connect.worker import signing
 from odradek.connect.worker.connectors import Connectors
 from odradek.connect.worker.fencing import Fencing

@@ -14,10 +14,10 @@ from uuid import uuid4
 from starlette.requests import Request
 
 from odradek.base.json_value import compact_json
+from odradek.connect.cdc.repair import state
 from odradek.connect.core.configs import TargetState
 from odradek.connect.core.offset_entries import TableRequest, entries, requests_of
 from odradek.connect.core.source_offsets import Fields
-from odradek.connect.repair import state
 from odradek.connect.routes.route import Endpoint, body_of
 from odradek.connect.store.errors import StoreFailed
 from odradek.connect.store.own_offsets import OWN_TOPIC

@@ -1,1 +1,1 @@
-"""Runs a task, which moves records between Kafka and a connector, in a dedicated thread or process."""
+"""Runs a task, which moves records between Kafka and a connector. `launching` gives it a thread or a process."""

@@ -34,7 +34,7 @@ class KeptEncodings:
 
 def _has_encodings(schema: Schema) -> bool:
     # Only a sink that has this module loaded already has the setting.
-    from odradek.connect.connectors.change_rows import is_encoded
+    from odradek.connect.transforms.change_rows import is_encoded
 
     inner = [*schema.by_name.values(), schema.items]
     return is_encoded(schema) or any(_has_encodings(part) for part in inner if part is not None)

@@ -9,11 +9,11 @@ from functools import partial
 from typing import ClassVar, Final, TypeAlias, final
 from urllib.parse import quote
 
-from odradek.connect.connectors.tls import MODES, Tls
 from odradek.connect.data.record import ConnectHeader, ConnectRecord
 from odradek.connect.data.schema import STRING
 from odradek.connect.plugin.errors import ConnectError
 from odradek.connect.plugin.settings import Password, setting
+from odradek.connect.plugin.tls import MODES, Tls
 from odradek.connect.transforms.lookups import LookupNeeded
 
 log = logging.getLogger("odradek.connect")
@@ -88,7 +88,7 @@ class TimescaleDb:
         return changed
 
     def _load(self, wanted: TableName) -> None:
-        from odradek.connect.connectors.jdbc.database import Database, reason_of
+        from odradek.connect.databases.database import Database, reason_of
 
         settings = self._settings
         host = settings.database_hostname

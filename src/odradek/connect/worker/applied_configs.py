@@ -11,8 +11,8 @@ from typing import final
 
 from odradek.connect.core.configs import CONNECTOR, TaskId
 from odradek.connect.core.reconciling import has_catalog, is_outdated
+from odradek.connect.launching.task_thread import TaskThread
 from odradek.connect.store.state import Store
-from odradek.connect.tasks.task_thread import TaskThread
 from odradek.connect.worker.status_writer import StatusWriter
 
 

@@ -16,11 +16,11 @@ from odradek.connect.core.connector_settings import ConnectorSettings
 from odradek.connect.core.isolation import calls_in_process
 from odradek.connect.core.owners import OWNER
 from odradek.connect.core.statuses import State
+from odradek.connect.launching.task_process import call_in_process
 from odradek.connect.plugin.catalog import Catalog, ConnectorClass, canonical_name
 from odradek.connect.plugin.connector import SinkConnector, SourceConnector
 from odradek.connect.plugin.errors import ConnectError
 from odradek.connect.plugin.settings import settings_from
-from odradek.connect.tasks.task_process import call_in_process
 from odradek.connect.worker.isolated import isolated
 from odradek.connect.worker.status_writer import StatusWriter
 

@@ -14,11 +14,11 @@ from odradek.connect.core.configs import Config
 from odradek.connect.core.isolation import calls_in_process
 from odradek.connect.core.letters import Letter
 from odradek.connect.data.record import ConnectRecord
+from odradek.connect.launching.task_process import call_in_process
 from odradek.connect.plugin.connector import SinkConnector
 from odradek.connect.plugin.errors import ConnectError, RetriableError
 from odradek.connect.plugin.settings import settings_from
 from odradek.connect.tasks.conversion import UNKNOWN_POSITION, SinkIntake, intake_of
-from odradek.connect.tasks.task_process import call_in_process
 from odradek.connect.worker.isolated import isolated
 
 TRIAL_S: Final = 80.0

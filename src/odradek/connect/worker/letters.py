@@ -26,12 +26,12 @@ from odradek.connect.core.connector_settings import LETTERS_TOPIC, SinkSettings
 from odradek.connect.core.former_defaults import with_former_defaults
 from odradek.connect.core.isolation import calls_in_process
 from odradek.connect.core.letters import NAME_PREFIX, RANGES_MAX, Letter, Marks, letter_of
+from odradek.connect.launching.task_process import call_in_process
 from odradek.connect.plugin.connector import SinkConnector
 from odradek.connect.plugin.errors import ConnectError
 from odradek.connect.plugin.settings import settings_from
 from odradek.connect.store.errors import StoreFailed
 from odradek.connect.store.state import Kind
-from odradek.connect.tasks.task_process import call_in_process
 from odradek.connect.worker.connectors import Connectors
 from odradek.connect.worker.isolated import isolated
 from odradek.connect.worker.letter_trial import retried

@@ -7,7 +7,7 @@ from typing import Final
 
 from odradek.client.services.core.progress import STALL_S, PartPositions
 from odradek.connect.client_settings import ClientSettings
-from odradek.connect.tasks.task_thread import TaskThread
+from odradek.connect.launching.task_thread import TaskThread
 
 SILENT_S: Final = 45.0
 _ACCESS_PREFIXES: Final = ("bootstrap.", "security.", "sasl.", "ssl.")

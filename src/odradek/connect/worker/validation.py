@@ -14,24 +14,24 @@ from odradek.config.client.admin_settings import ADMIN_SETTINGS
 from odradek.config.client.consumer_settings import CONSUMER_SETTINGS
 from odradek.config.client.load import load_client_settings
 from odradek.config.client.producer_settings import PRODUCER_SETTINGS
+from odradek.connect.cdc.common.settings import CdcSettings
+from odradek.connect.cdc.repair.requirements import repair_problems
 from odradek.connect.client_settings import ClientSettings
 from odradek.connect.config_providers import ConfigProviders, UnresolvedSetting
-from odradek.connect.connectors.cdc.settings import CdcSettings
 from odradek.connect.converters.choice import converter_findings, converter_for, header_converter_for, lacks_registry
-from odradek.connect.copying.settings import copy_problems
 from odradek.connect.core.config_infos import config_infos
 from odradek.connect.core.configs import Config
 from odradek.connect.core.connector_settings import SinkSettings, SourceSettings, problems_in
+from odradek.connect.core.copy_settings import copy_problems
 from odradek.connect.core.isolation import calls_in_process, isolation_warnings
 from odradek.connect.core.override_policy import override_problems
 from odradek.connect.core.owners import OWNER
 from odradek.connect.core.setting_findings import findings_of
+from odradek.connect.launching.task_process import call_in_process
 from odradek.connect.plugin.catalog import Catalog, ConnectorClass, UnknownConnector
 from odradek.connect.plugin.connector import SinkConnector, SourceConnector
 from odradek.connect.plugin.errors import ConnectError
 from odradek.connect.plugin.settings import definitions_of, problems_of, settings_from
-from odradek.connect.repair.requirements import repair_problems
-from odradek.connect.tasks.task_process import call_in_process
 from odradek.connect.tasks.topic_creation import TopicRules
 from odradek.connect.transforms.chain import chain_of, chain_settings
 from odradek.connect.worker.isolated import isolated

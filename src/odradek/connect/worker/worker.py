@@ -25,6 +25,7 @@ from odradek.connect.core.restarts import Restarts
 from odradek.connect.core.source_offsets import Fields
 from odradek.connect.core.statuses import State
 from odradek.connect.core.worker_settings import WorkerSettings
+from odradek.connect.launching.task_thread import Event, Offsets, TaskThread
 from odradek.connect.plugin.catalog import Catalog
 from odradek.connect.plugin.connector import SinkConnector
 from odradek.connect.plugin.errors import RetriableError
@@ -32,7 +33,6 @@ from odradek.connect.plugin.settings import settings_from
 from odradek.connect.store.memory_store import MemoryStore
 from odradek.connect.store.state import Kind, Store
 from odradek.connect.tasks.host import TaskPlan
-from odradek.connect.tasks.task_thread import Event, Offsets, TaskThread
 from odradek.connect.worker.applied_configs import AppliedConfigs
 from odradek.connect.worker.connector_run import Publish
 from odradek.connect.worker.connector_runs import ConnectorRuns

@@ -3,8 +3,8 @@
 import random
 from itertools import count
 
-from tests.connect.catalog import every_type
-from tests.connect.catalog.every_type import texts, words
+from tests.connect.cdc.catalog import every_type
+from tests.connect.cdc.catalog.every_type import texts, words
 
 # Some target, or the source, has no form for these. A sink must say so, and recover when they are gone.
 LIMITS = {

@@ -13,7 +13,7 @@ pytestmark = [pytest.mark.timeout(1_800), pytest.mark.sampled(one_in=5)]
 PLANTED_BUG = """
 import sys
 if "connect" in sys.orig_argv:
-    from odradek.connect.connectors.row_targets import clickhouse_layout
+    from odradek.connect.connectors.targets import clickhouse_layout
     row_block = clickhouse_layout.row_block
     clickhouse_layout.row_block = lambda layout, upserts, deletes, version: row_block(layout, upserts, (), version)
 """

@@ -25,8 +25,8 @@ from unittest import mock
 import psycopg
 
 from odradek.changes.source_types import SourceType
-from odradek.connect.connectors.mysql_changes import collations as mysql_collations
-from odradek.connect.connectors.postgres_changes import collations as postgres_collations
+from odradek.connect.cdc.mysql import collations as mysql_collations
+from odradek.connect.cdc.postgres import collations as postgres_collations
 from odradek.sql.language.collations.known import remember
 from odradek.sql.language.functions.source.behaviors import behavior_of
 from odradek.sql.sqlstates import NOT_SUPPORTED

@@ -25,7 +25,7 @@ from odradek.changes.source_types import (
     with_database_collation,
     with_descriptions,
 )
-from odradek.connect.connectors.postgres_changes.collations import examine_collation
+from odradek.connect.cdc.postgres.collations import examine_collation
 from odradek.sql.language.collations.known import remember
 from odradek.sql.language.dialect import Dialect
 from odradek.sql.language.functions.standard import text_forms

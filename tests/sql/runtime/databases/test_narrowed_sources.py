@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import pytest
 from confluent_kafka import OFFSET_BEGINNING, Consumer, TopicPartition
 
-from odradek.connect.tasks.task_thread import TaskThread
+from odradek.connect.launching.task_thread import TaskThread
 from odradek.connect.worker import connector_run
 from odradek.sql import connect
 from odradek.sql.runtime.databases import source_connector

@@ -16,7 +16,6 @@ from datetime import time
 from typing import Any, Final, NamedTuple, final
 from uuid import uuid4
 
-from odradek.connect.connectors.change_rows import ChangeRows
 from odradek.connect.connectors.elasticsearch.settings import ElasticsearchSettings
 from odradek.connect.converters.json_text import document_bytes, json_bytes, json_text, with_quoted_floats
 from odradek.connect.data.deletes import DELETE_REMEDY, RecentDeletes, report_skipped_delete
@@ -25,6 +24,7 @@ from odradek.connect.data.logical_types import TIME_NAME, as_base, timestamp_of
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.data.schema import Schema
 from odradek.connect.data.target_differences import Difference, report_difference
+from odradek.connect.transforms.change_rows import ChangeRows
 from odradek.connect.transforms.part import BySchema
 from odradek.values.text import iso_text
 

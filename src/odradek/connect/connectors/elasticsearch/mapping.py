@@ -6,11 +6,11 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from odradek.changes.column_types import DEBEZIUM_TIMES
-from odradek.connect.connectors.change_rows import KEPT_ENCODED, is_encoded, is_variable_decimal
-from odradek.connect.connectors.debezium_types import BITS, ZONED_TIMESTAMP
+from odradek.connect.data.debezium_types import BITS, ZONED_TIMESTAMP
 from odradek.connect.data.logical_types import DATE_NAME, DECIMAL_NAME, TIME_NAME, TIMESTAMP_NAME
 from odradek.connect.data.nulls import keeps_nulls
 from odradek.connect.data.schema import Field, Schema, replace_schema
+from odradek.connect.transforms.change_rows import KEPT_ENCODED, is_encoded, is_variable_decimal
 from odradek.values.text import iso_text
 
 KEYWORD_LENGTH_MAX: Final = 256

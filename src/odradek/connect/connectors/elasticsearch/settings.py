@@ -7,11 +7,11 @@ from dataclasses import dataclass
 from typing import Final
 
 from odradek.config.setting import Importance
-from odradek.connect.connectors.change_rows import DecodingSettings
 from odradek.connect.connectors.http_server import tls_stores
-from odradek.connect.connectors.tls import TlsSettings
 from odradek.connect.plugin.compatibility import Unsupported, each
 from odradek.connect.plugin.settings import Password, setting
+from odradek.connect.plugin.tls import TlsSettings
+from odradek.connect.transforms.change_rows import DecodingSettings
 
 LOW: Final = Importance.LOW
 HIGH: Final = Importance.HIGH

@@ -18,7 +18,6 @@ from typing import TYPE_CHECKING, Any, ClassVar, Final, final
 
 from odradek.base.errors import OdradekError
 from odradek.base.identifiers import ZERO_UUID, TopicPartition, Uuid
-from odradek.connect.connectors.change_rows import decoding
 from odradek.connect.connectors.elasticsearch.bulk import BulkActions, BulkRequests, Rejected
 from odradek.connect.connectors.elasticsearch.documents import Action, Documents
 from odradek.connect.connectors.elasticsearch.generations import OFFSETS_PER_GENERATION, TopicIds, generation_of, mappings_in, with_topic
@@ -33,10 +32,11 @@ from odradek.connect.data.target_differences import Difference, report_differenc
 from odradek.connect.plugin.compatibility import Unsupported
 from odradek.connect.plugin.connector import SinkConnector
 from odradek.connect.plugin.errors import ConnectError, RetriableError
+from odradek.connect.transforms.change_rows import decoding
 from odradek.connect.transforms.part import SCHEMAS_MAX
 
 if TYPE_CHECKING:
-    from odradek.connect.copying.target import RowTarget
+    from odradek.connect.plugin.row_target import RowTarget
 
 log = logging.getLogger("odradek.connect.elasticsearch")
 
@@ -76,7 +76,7 @@ class ElasticsearchSink(SinkConnector[ElasticsearchSettings]):
     @classmethod
     def row_target(cls, settings: ElasticsearchSettings) -> RowTarget:
         """A copy is an index with an explicit mapping."""
-        from odradek.connect.connectors.row_targets.search import SearchTarget
+        from odradek.connect.connectors.targets.search import SearchTarget
 
         return SearchTarget(settings)
 

@@ -11,12 +11,12 @@ from base64 import b64decode
 from functools import lru_cache
 from typing import Any, Final
 
-from odradek.connect.connectors import debezium_types as debezium
-from odradek.connect.connectors.jdbc.library import mysql, sqlalchemy
-from odradek.connect.connectors.postgres.column_types import ColumnType
+from odradek.connect.data import debezium_types as debezium
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.logical_types import DAY_MS
 from odradek.connect.data.schema import BYTES, Schema, array_of
+from odradek.connect.databases.library import mysql, sqlalchemy
+from odradek.connect.databases.postgres.column_types import ColumnType
 
 log = logging.getLogger("odradek.connect")
 

@@ -8,11 +8,11 @@ from decimal import Context, Decimal
 from typing import Any, Final
 from uuid import UUID
 
-from odradek.connect.connectors.jdbc.library import mysql, sqlalchemy
 from odradek.connect.connectors.jdbc.values import ColumnValues
 from odradek.connect.converters.json_text import json_text
 from odradek.connect.data.logical_types import DATE, DECIMAL_NAME, LOGICAL_NAMES, TIME, TIMESTAMP, decimal_schema, scale_of
 from odradek.connect.data.schema import BOOLEAN, BYTES, FLOAT64, INT16, INT32, INT64, STRING, Schema, array_of
+from odradek.connect.databases.library import mysql, sqlalchemy
 
 # An integer with this many digits always fits 64 bits.
 INT64_DIGITS: Final = 18

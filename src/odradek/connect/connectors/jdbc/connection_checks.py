@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from odradek.base.errors import Misuse, SettingError
-from odradek.connect.connectors.jdbc.address import parse_address
-from odradek.connect.connectors.jdbc.connecting import tls_attempts
 from odradek.connect.connectors.jdbc.settings import DatabaseSettings
 from odradek.connect.connectors.jdbc.values import zone_named
+from odradek.connect.databases.address import parse_address
+from odradek.connect.databases.connecting import tls_attempts
 
 
 def connection_problems(settings: DatabaseSettings) -> dict[str, str]:

@@ -13,11 +13,11 @@ from odradek.changes.keys import former_identity, value_identity
 from odradek.changes.order import TIMESTAMP, Stamp, supersedes
 from odradek.changes.versions import ID_LENGTH, Versions
 from odradek.connect.connectors.jdbc.copy_status import CopyStatus, has_changed, primary_key
-from odradek.connect.connectors.jdbc.database import Database, is_passing, reason_of
 from odradek.connect.connectors.jdbc.ledger import Ledger, Target, entry_of
-from odradek.connect.connectors.jdbc.library import sqlalchemy
 from odradek.connect.connectors.jdbc.rows import Row, written_type
 from odradek.connect.connectors.jdbc.target_columns import follow_columns
+from odradek.connect.databases.database import Database, is_passing, reason_of
+from odradek.connect.databases.library import sqlalchemy
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection

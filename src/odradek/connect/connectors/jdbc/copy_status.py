@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING, Final, final
 from odradek.changes.differences import Cause, Copy, Difference, difference_texts, differences, version_of
 from odradek.changes.order import TIMESTAMP
 from odradek.changes.versions import Versions
-from odradek.connect.connectors.jdbc.database import Database
 from odradek.connect.connectors.jdbc.ledger import Ledger, Target
-from odradek.connect.connectors.jdbc.library import sqlalchemy
 from odradek.connect.connectors.jdbc.target_columns import unfit_columns
+from odradek.connect.databases.database import Database
+from odradek.connect.databases.library import sqlalchemy
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection, Table

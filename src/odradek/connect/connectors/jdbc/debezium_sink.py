@@ -20,27 +20,27 @@ from odradek.changes.envelopes import MESSAGE, TRUNCATE
 from odradek.changes.key_changes import new_key_of
 from odradek.changes.placeholders import Placeholder
 from odradek.changes.reader import Change, ChangeReader
-from odradek.connect.connectors.debezium_types import CONNECTOR_HEADER, UNAVAILABLE_VALUE
-from odradek.connect.connectors.jdbc.address import MYSQL_DRIVER, POSTGRESQL_DRIVER, parse_address
 from odradek.connect.connectors.jdbc.copies import Copies
-from odradek.connect.connectors.jdbc.database import is_passing, reason_of
 from odradek.connect.connectors.jdbc.foreign_keys import ForeignKeys
 from odradek.connect.connectors.jdbc.ledger import DIALECTS, Ledger
-from odradek.connect.connectors.jdbc.library import sqlalchemy
 from odradek.connect.connectors.jdbc.rows import TRUNCATION, Row, written_type
 from odradek.connect.connectors.jdbc.settings import JdbcSinkSettings, timeout_setting
 from odradek.connect.connectors.jdbc.sink import JdbcSink
 from odradek.connect.connectors.jdbc.tombstone_sources import TombstoneSources
-from odradek.connect.connectors.tls import TlsSettings
-from odradek.connect.copying.target import RowTarget
+from odradek.connect.data.debezium_types import CONNECTOR_HEADER, UNAVAILABLE_VALUE
 from odradek.connect.data.deletes import report_skipped_delete
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.losses import Loss, count_loss, warn_of_skipped_truncate
 from odradek.connect.data.record import ConnectHeader, ConnectRecord
+from odradek.connect.databases.address import MYSQL_DRIVER, POSTGRESQL_DRIVER, parse_address
+from odradek.connect.databases.database import is_passing, reason_of
+from odradek.connect.databases.library import sqlalchemy
 from odradek.connect.plugin.compatibility import Unsupported, each
 from odradek.connect.plugin.connector import SinkConnector
 from odradek.connect.plugin.errors import RetriableError
+from odradek.connect.plugin.row_target import RowTarget
 from odradek.connect.plugin.settings import Password, setting
+from odradek.connect.plugin.tls import TlsSettings
 
 log = logging.getLogger("odradek.connect")
 
@@ -139,8 +139,8 @@ class DebeziumJdbcSink(SinkConnector[DebeziumSinkSettings]):
     @classmethod
     def row_target(cls, settings: DebeziumSinkSettings) -> RowTarget | None:
         """Only the settings of the connection apply to a copy."""
-        from odradek.connect.connectors.jdbc.targets.mysql import MySqlTarget
-        from odradek.connect.connectors.jdbc.targets.postgres import PostgresTarget
+        from odradek.connect.connectors.targets.mysql import MySqlTarget
+        from odradek.connect.connectors.targets.postgres import PostgresTarget
 
         targets = {POSTGRESQL_DRIVER: PostgresTarget, MYSQL_DRIVER: MySqlTarget}
         target = targets.get(parse_address(settings.connection_url).driver)

@@ -10,9 +10,9 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import TYPE_CHECKING, Final, final
 
-from odradek.connect.connectors.jdbc.database import reason_of
-from odradek.connect.connectors.jdbc.library import sqlalchemy
-from odradek.connect.connectors.postgres.text_format import quoted
+from odradek.connect.databases.database import reason_of
+from odradek.connect.databases.library import sqlalchemy
+from odradek.connect.databases.postgres.text_format import quoted
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection

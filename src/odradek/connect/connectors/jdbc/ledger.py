@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, final
 
 from odradek.changes.order import PARTITION, Stamp
 from odradek.changes.versions import TableVersion, Versions
-from odradek.connect.connectors.jdbc.library import mysql, sqlalchemy
+from odradek.connect.databases.library import mysql, sqlalchemy
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection, Table

@@ -12,9 +12,9 @@ from datetime import UTC, date, datetime, time, timedelta, tzinfo
 from decimal import Decimal
 from typing import TYPE_CHECKING, Any, Final, final
 
-from odradek.connect.connectors.jdbc.library import sqlalchemy
 from odradek.connect.connectors.jdbc.values import ColumnValues
 from odradek.connect.data.logical_types import milliseconds_of, timestamp_of
+from odradek.connect.databases.library import sqlalchemy
 from odradek.connect.plugin.errors import ConnectError
 
 if TYPE_CHECKING:

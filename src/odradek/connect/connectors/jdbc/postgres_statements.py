@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from typing import NamedTuple
 
-from odradek.connect.connectors.postgres.text_format import quoted
+from odradek.connect.databases.postgres.text_format import quoted
 
 
 class NewRows(NamedTuple):

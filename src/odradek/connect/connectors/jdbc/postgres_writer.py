@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, final
 
 from odradek.base.long_numbers import LongNumber
 from odradek.changes.event_values import decode_bits
-from odradek.connect.connectors import debezium_types as debezium
 from odradek.connect.connectors.jdbc.column_schemas import UNCONSTRAINED_SCALE
 from odradek.connect.connectors.jdbc.postgres_statements import (
     NewRows,
@@ -23,18 +22,16 @@ from odradek.connect.connectors.jdbc.postgres_statements import (
     upsert_statement,
 )
 from odradek.connect.connectors.jdbc.values import ColumnValues, as_json, is_day_count, schemaless_decimal, without_debezium_struct
-from odradek.connect.connectors.postgres import text_format
-from odradek.connect.connectors.postgres.column_types import ColumnType, TypeCatalog, table_columns
-from odradek.connect.connectors.postgres.extension_types import (
-    sparse_vector_text,
-    spatial_text,
-)
-from odradek.connect.connectors.postgres.geometry import geometry_text
-from odradek.connect.connectors.postgres.text_format import DAY_US, quoted
 from odradek.connect.converters.json_text import json_text, parsed_json, rounded, with_quoted_floats
+from odradek.connect.data import debezium_types as debezium
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.logical_types import INFINITE_TIMESTAMPS
 from odradek.connect.data.schema import Schema
+from odradek.connect.databases.postgres import text_format
+from odradek.connect.databases.postgres.column_types import ColumnType, TypeCatalog, table_columns
+from odradek.connect.databases.postgres.extension_types import sparse_vector_text, spatial_text
+from odradek.connect.databases.postgres.geometry import geometry_text
+from odradek.connect.databases.postgres.text_format import DAY_US, quoted
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection, Table

@@ -11,14 +11,14 @@ from odradek.changes.column_types import connect_type
 from odradek.changes.envelopes import SCHEMAS_CACHED
 from odradek.changes.placeholders import Placeholder
 from odradek.changes.reader import Change
-from odradek.connect.connectors.change_rows import parsed_key
-from odradek.connect.connectors.debezium_types import CONNECTOR_HEADER
 from odradek.connect.connectors.jdbc.settings import JdbcSinkSettings
 from odradek.connect.converters.json_schema_text import schema_as_json
+from odradek.connect.data.debezium_types import CONNECTOR_HEADER
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.inference import inferred_schema
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.data.schema import INT32, INT64, STRING, Schema
+from odradek.connect.transforms.change_rows import parsed_key
 from odradek.connect.transforms.part import Part
 from odradek.values.model import ANY, Type
 

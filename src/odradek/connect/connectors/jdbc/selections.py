@@ -13,15 +13,15 @@ from decimal import Decimal
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, final
 
 from odradek.connect.connectors.jdbc.column_schemas import numeric_schema, scaled, schema_of_column, schema_of_value, struct_value
-from odradek.connect.connectors.jdbc.database import Database
-from odradek.connect.connectors.jdbc.library import mysql, sqlalchemy
 from odradek.connect.connectors.jdbc.table_selection import TableName
 from odradek.connect.connectors.jdbc.values import ColumnValues
-from odradek.connect.connectors.postgres import text_format
-from odradek.connect.connectors.postgres.column_types import ColumnType, TypeCatalog, table_columns
 from odradek.connect.data.inference import inferred_schema
 from odradek.connect.data.logical_types import DATE, DECIMAL_NAME, INFINITE_DATES, INFINITE_TIMESTAMPS, TIME, TIMESTAMP, scale_of
 from odradek.connect.data.schema import BOOLEAN, BYTES, FLOAT64, INT16, INT32, INT64, OPTIONAL_STRING, STRING, Schema, array_of
+from odradek.connect.databases.database import Database
+from odradek.connect.databases.library import mysql, sqlalchemy
+from odradek.connect.databases.postgres import text_format
+from odradek.connect.databases.postgres.column_types import ColumnType, TypeCatalog, table_columns
 from odradek.connect.plugin.errors import ConnectError
 
 if TYPE_CHECKING:

@@ -7,11 +7,11 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from odradek.config.setting import Importance
-from odradek.connect.connectors.debezium_types import UNAVAILABLE_VALUE
-from odradek.connect.connectors.exactness import ExactSourceSettings
-from odradek.connect.connectors.tls import TlsSettings
+from odradek.connect.data.debezium_types import UNAVAILABLE_VALUE
 from odradek.connect.plugin.compatibility import Unsupported, each
+from odradek.connect.plugin.exactness import ExactSourceSettings
 from odradek.connect.plugin.settings import Password, setting
+from odradek.connect.plugin.tls import TlsSettings
 
 LOW: Final = Importance.LOW
 HIGH: Final = Importance.HIGH

@@ -18,9 +18,7 @@ from odradek.connect.connectors.jdbc.change_values import SCHEMA_HINT
 from odradek.connect.connectors.jdbc.connection_checks import connection_problems
 from odradek.connect.connectors.jdbc.copies import Copies
 from odradek.connect.connectors.jdbc.copy_status import primary_key
-from odradek.connect.connectors.jdbc.database import Database, reason_of
 from odradek.connect.connectors.jdbc.foreign_keys import FOREIGN_KEY_REMEDY, ForeignKeys, is_violation
-from odradek.connect.connectors.jdbc.library import sqlalchemy
 from odradek.connect.connectors.jdbc.rows import Row, RowRules
 from odradek.connect.connectors.jdbc.settings import SINK_IGNORED, SINK_UNSUPPORTED, JdbcSinkSettings
 from odradek.connect.connectors.jdbc.statements import Statements
@@ -29,6 +27,8 @@ from odradek.connect.connectors.jdbc.values import ColumnValues, zone_named
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.losses import counted_on_success
 from odradek.connect.data.record import ConnectRecord
+from odradek.connect.databases.database import Database, reason_of
+from odradek.connect.databases.library import sqlalchemy
 from odradek.connect.plugin.compatibility import Unsupported
 from odradek.connect.plugin.connector import SinkConnector
 from odradek.connect.plugin.errors import ConnectError, RetriableError

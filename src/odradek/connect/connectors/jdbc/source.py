@@ -18,8 +18,6 @@ from typing import TYPE_CHECKING, Any, ClassVar, Final, final
 from odradek.base.errors import SettingError
 from odradek.connect.connectors.jdbc.column_schemas import granular_schema, granular_value
 from odradek.connect.connectors.jdbc.connection_checks import connection_problems
-from odradek.connect.connectors.jdbc.database import Database, is_passing
-from odradek.connect.connectors.jdbc.library import sqlalchemy
 from odradek.connect.connectors.jdbc.new_rows import NewRows, Position, Row, database_time
 from odradek.connect.connectors.jdbc.selections import Selection, Selections
 from odradek.connect.connectors.jdbc.settings import SOURCE_IGNORED, SOURCE_UNSUPPORTED, JdbcSourceSettings
@@ -28,6 +26,8 @@ from odradek.connect.connectors.jdbc.values import ColumnValues, zone_named
 from odradek.connect.data.logical_types import TIMESTAMP_NAME, timestamp_of
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.data.schema import Schema, struct_of
+from odradek.connect.databases.database import Database, is_passing
+from odradek.connect.databases.library import sqlalchemy
 from odradek.connect.plugin.compatibility import Unsupported
 from odradek.connect.plugin.connector import SourceConnector
 from odradek.connect.plugin.errors import ConnectError

@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, Any, final
 
 from odradek.changes.column_types import DEBEZIUM_TIMES
 from odradek.connect.connectors.jdbc.change_values import postgres_equivalent, restored
-from odradek.connect.connectors.jdbc.library import mysql, sqlalchemy, sqlite
 from odradek.connect.connectors.jdbc.mysql_writer import NULL, MySqlWriter
 from odradek.connect.connectors.jdbc.postgres_writer import PostgresColumn, PostgresWriter
 from odradek.connect.connectors.jdbc.rows import NO_CHANGE, Row
@@ -17,6 +16,7 @@ from odradek.connect.data.errors import DataError
 from odradek.connect.data.losses import Loss, count_loss
 from odradek.connect.data.schema import Schema
 from odradek.connect.data.target_differences import Difference, report_difference
+from odradek.connect.databases.library import mysql, sqlalchemy, sqlite
 from odradek.connect.plugin.errors import ConnectError
 from odradek.values.conversion import nullable
 

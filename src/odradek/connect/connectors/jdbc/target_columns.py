@@ -11,13 +11,13 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from odradek.changes.column_types import keeps_values
 from odradek.changes.versions import SourceColumn, TableVersion, Versions
-from odradek.connect.connectors.jdbc.database import Database
-from odradek.connect.connectors.jdbc.library import sqlalchemy
-from odradek.connect.connectors.mysql_changes.listings import rows_of_table
-from odradek.connect.connectors.postgres.column_types import table_columns
-from odradek.connect.connectors.postgres.text_format import quoted
 from odradek.connect.data.database_table import Table as ListedTable
 from odradek.connect.data.schema import Schema
+from odradek.connect.databases.database import Database
+from odradek.connect.databases.library import sqlalchemy
+from odradek.connect.databases.mysql_listings import rows_of_table
+from odradek.connect.databases.postgres.column_types import table_columns
+from odradek.connect.databases.postgres.text_format import quoted
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection, Table

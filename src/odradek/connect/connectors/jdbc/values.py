@@ -18,14 +18,14 @@ from odradek.changes.column_types import exact_decimal
 from odradek.changes.event_values import decode_bits
 from odradek.changes.row_objects import to_date, to_datetime
 from odradek.changes.row_text import DAY_US
-from odradek.connect.connectors import debezium_types as debezium
-from odradek.connect.connectors.jdbc.connecting import JsonText
-from odradek.connect.connectors.jdbc.library import mysql, sqlalchemy
-from odradek.connect.connectors.postgres.text_format import time_text
 from odradek.connect.converters.json_text import json_text, rounded
+from odradek.connect.data import debezium_types as debezium
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.logical_types import INFINITE_DAY_COUNTS, timestamp_of
 from odradek.connect.data.schema import Schema
+from odradek.connect.databases.connecting import JsonText
+from odradek.connect.databases.library import mysql, sqlalchemy
+from odradek.connect.databases.postgres.text_format import time_text
 
 # The most fraction digits of a number in PostgreSQL.
 _SCALE_MAX: Final = 16_383

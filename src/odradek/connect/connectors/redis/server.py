@@ -12,10 +12,10 @@ from typing import Any, Final
 
 from odradek.base.errors import Misuse, OdradekError, SettingError
 from odradek.base.install_hint import install_command
-from odradek.connect.connectors.tls import Tls, TlsSettings
 from odradek.connect.plugin.compatibility import Unsupported, each
 from odradek.connect.plugin.errors import ConnectError, RetriableError
 from odradek.connect.plugin.settings import Password, setting
+from odradek.connect.plugin.tls import Tls, TlsSettings
 
 DEFAULT_PORT: Final = 6379
 # This connector writes keys and values unchanged, to database 1 by default.

@@ -12,7 +12,6 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, ClassVar, Final, final
 
-from odradek.connect.connectors.change_rows import ChangeRows, DecodingSettings
 from odradek.connect.connectors.redis.commands import APPENDING, COMMAND_BY_TYPE, COMMANDS, TOPIC, Command, Layout, commands_of
 from odradek.connect.connectors.redis.server import (
     CACHE_CLASS,
@@ -31,9 +30,10 @@ from odradek.connect.plugin.compatibility import Unsupported
 from odradek.connect.plugin.connector import SinkConnector
 from odradek.connect.plugin.errors import ConnectError, RetriableError
 from odradek.connect.plugin.settings import setting
+from odradek.connect.transforms.change_rows import ChangeRows, DecodingSettings
 
 if TYPE_CHECKING:
-    from odradek.connect.copying.target import RowTarget
+    from odradek.connect.plugin.row_target import RowTarget
 
 # The type that a command's key must have, if it exists.
 _KEY_TYPES: Final = {
@@ -95,7 +95,7 @@ class RedisSink(SinkConnector[RedisSinkSettings]):
     @classmethod
     def row_target(cls, settings: RedisSinkSettings) -> RowTarget:
         """A copy has a hash for each row."""
-        from odradek.connect.connectors.row_targets.redis import RedisTarget
+        from odradek.connect.connectors.targets.redis import RedisTarget
 
         return RedisTarget(settings)
 

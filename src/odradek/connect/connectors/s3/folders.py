@@ -9,12 +9,12 @@ from typing import Any, Final, final
 
 from odradek.base.errors import SettingError
 from odradek.base.java.simple_date_format import JODA_LETTERS, SimpleDateFormat
-from odradek.connect.connectors.change_rows import ChangeRows
 from odradek.connect.connectors.jdbc.values import zone_named
 from odradek.connect.connectors.s3.settings import S3Settings
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.logical_types import milliseconds_of, timestamp_of
 from odradek.connect.data.record import ConnectRecord
+from odradek.connect.transforms.change_rows import ChangeRows
 
 HOUR_MS: Final = 3_600_000
 _DAY: Final = timedelta(days=1)

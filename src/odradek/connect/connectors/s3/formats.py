@@ -11,12 +11,12 @@ from typing import Final, NamedTuple
 
 from odradek.base.errors import SettingError
 from odradek.base.install_hint import install_command
-from odradek.connect.connectors.change_rows import ChangeRows
 from odradek.connect.converters.avro_schemas import avro_of, change_for_writing
 from odradek.connect.converters.json_text import json_bytes, with_quoted_floats
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.data.schema import struct_of
+from odradek.connect.transforms.change_rows import ChangeRows
 
 log = logging.getLogger("odradek.connect")
 

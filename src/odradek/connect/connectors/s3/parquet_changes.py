@@ -9,9 +9,9 @@ from typing import Any, Final, NamedTuple
 import pyarrow
 
 from odradek.changes.column_types import DEBEZIUM_TIMES, exact_decimal
-from odradek.connect.connectors import debezium_types as debezium
-from odradek.connect.connectors.change_rows import decoding, is_variable_decimal
+from odradek.connect.data import debezium_types as debezium
 from odradek.connect.data.schema import Schema
+from odradek.connect.transforms.change_rows import decoding, is_variable_decimal
 from odradek.values.conversion import Convert
 
 # Parquet has no infinities. These are DuckDB's, and they sort correctly in any engine.

@@ -7,9 +7,9 @@ from dataclasses import dataclass
 from typing import Final
 
 from odradek.config.setting import Importance
-from odradek.connect.connectors.tls import TlsSettings
 from odradek.connect.plugin.compatibility import Unsupported, each
 from odradek.connect.plugin.settings import Password, setting
+from odradek.connect.plugin.tls import TlsSettings
 
 LOW: Final = Importance.LOW
 HIGH: Final = Importance.HIGH

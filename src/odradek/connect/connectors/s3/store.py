@@ -13,8 +13,8 @@ from odradek.base.errors import Misuse, OdradekError, SettingError
 from odradek.base.install_hint import install_command
 from odradek.connect.connectors.s3.assumed_role import credential_provider
 from odradek.connect.connectors.s3.settings import BucketSettings
-from odradek.connect.connectors.tls import Tls
 from odradek.connect.plugin.errors import ConnectError, RetriableError
+from odradek.connect.plugin.tls import Tls
 from odradek.net.renewing_tls import file_versions
 from odradek.storage.tiered.store_response import reason
 from odradek.tables.object_stores import OBJECT_SCHEMES, UPLOAD_TIMEOUT, object_store

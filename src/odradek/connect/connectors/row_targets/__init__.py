@@ -1,1 +1,0 @@
-"""The targets of `CREATE SINK` that are not relational databases. Each one writes through the client of its connector."""
