@@ -125,6 +125,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has {{ $value }} corrupt segments."
           description: A repair has not finished, or crash recovery has moved records to `.truncated` files. Check the disk, and run `odradek doctor`.
+      - alert: OdradekLogFlushStalled
+        expr: odradek_log_flush_stalled_logs > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has not flushed {{ $value }} logs for five minutes."
+          description: Their recovery points are not advancing, so a power loss can take more records. Check the disk, its free space and the limit of open files.
       - alert: OdradekLeaderUnreachable
         expr: odradek_unreachable_leaders > 0
         for: 1m

@@ -67,6 +67,7 @@ TASKS: Final[Mapping[str, Failure]] = {
     "log start offsets": Failure(AGAIN, "DeleteRecords, and an election that waits for a deletion, complete a second later"),
     "reachability": Failure(AGAIN, "an unreachable broker hands its partitions over a second later"),
     "stale metadata": Failure(AGAIN, "a broker with stale metadata stops or resumes serving a second later"),
+    "flush watch": Failure(AGAIN, "a recovery point that is not advancing is reported half a minute later"),
     "log housekeeping": Failure(AGAIN, "retention, flushes and checkpoints come a second later"),
     "log cleaner": Failure(AGAIN, "compaction starts a second later"),
     "compaction of a log": Failure(GIVEN_UP, "one log is compacted later"),

@@ -188,9 +188,10 @@ class NodeProbes:
 
 
 def _fault_families(node: Node, upkeep: Upkeep) -> Iterable[Family]:
-    from odradek.broker.metrics.disks import disk_families, withdrawal_families
+    from odradek.broker.metrics.disks import disk_families, flush_families, withdrawal_families
 
     yield from disk_families(node.logs.directories, upkeep.disks.slow_paths)
+    yield from flush_families(len(upkeep.flush_watch.stalled))
     unreachable_count = len(upkeep.fetchers.unreachable_leaders())
     yield from withdrawal_families(
         upkeep.withdrawals.withdrawn_count,

@@ -16,6 +16,7 @@ from odradek.broker.foundation import Foundation
 from odradek.broker.logs.cleaner import LogCleaner
 from odradek.broker.logs.cleaner_peers import CleanerPeers
 from odradek.broker.logs.disk_watch import DiskWatch
+from odradek.broker.logs.flush_watch import FlushWatch
 from odradek.broker.logs.group_commit import GroupCommit
 from odradek.broker.logs.healing.healer import Healer
 from odradek.broker.logs.healing.parts import HealingParts
@@ -143,8 +144,16 @@ class Upkeep:
             pool=node.pool,
         )
         self._healer = Healer(healing_parts, scrub_state, self.cleaner.retry)
+        self.flush_watch = FlushWatch(logs, node.clock)
         node.problems = partial(
-            problems_of, node.settings, logs.directories, self._scrubber, self.disks, self.fetchers, reachability=self.reachability
+            problems_of,
+            node.settings,
+            logs.directories,
+            self._scrubber,
+            self.disks,
+            self.fetchers,
+            reachability=self.reachability,
+            flushes=self.flush_watch,
         )
 
     async def restore_findings(self) -> None:
@@ -163,6 +172,7 @@ class Upkeep:
             self._tasks.keep(node.deferred_logs.run, name="deferred logs"),
             self._tasks.keep(self.disks.run, name="disk watch"),
             self._tasks.keep(housekeeping.run, name="log housekeeping"),
+            self._tasks.keep(self.flush_watch.run, name="flush watch"),
             self._tasks.keep(TimedFlush(node.partitions, self.group_commit, node.clock).run, name="timed flush"),
             self._tasks.keep(self.cleaner.run, name="log cleaner"),
         ]

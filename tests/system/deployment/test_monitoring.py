@@ -37,6 +37,7 @@ BY_SAMPLES = {
     "LeaderUnreachable": {disks.UNREACHABLE.name: (0, 1)},
     "BrokerUnreachable": {disks.BLOCKED.name: (0, 1)},
     "CompactionHeldBack": {'odradek_log_cleaner_withheld_records{topic="orders",replica="3"}': (0, 5)},
+    "LogFlushStalled": {"odradek_log_flush_stalled_logs": (0, 1)},
     "CorruptSegments": {"odradek_log_corrupt_segments": (0, 1)},
     "ServiceLostBrokers": {BROKERS.name: (1, 0), READY.name: (1, 0)},
     "ServiceStalled": {STALLED.name + '{part="task"}': ("_", 1), READY.name: (1, 0)},

@@ -20,6 +20,9 @@ from odradek.storage.log.flush_work import FlushWork
 
 log = logging.getLogger("odradek.broker.group_commit")
 
+# In a round, only this many logs keep their files open. The files of the others are opened one at a time.
+LOGS_WITH_OPEN_FILES_MAX = 16
+
 Outcome = dict[Partition, StorageFailure]
 
 
@@ -77,7 +80,7 @@ class GroupCommit:
         errors: Outcome = {}
         for partition in beginning.partitions:
             try:
-                work = partition.log.begin_flush()
+                work = partition.log.begin_flush(holds_files=len(works) < LOGS_WITH_OPEN_FILES_MAX)
             except StorageFailure as error:
                 errors[partition] = error
                 continue

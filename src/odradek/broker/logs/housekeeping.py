@@ -59,6 +59,8 @@ TIMESTAMP_CHECKPOINT_INTERVAL_MS = 60_000
 REMOVAL_RETRY_MS = 60_000
 # This many logs are synced together before their segments are deleted. Usually only the first fsync is slow.
 LOGS_PER_WAIT_MAX = 64
+# A backlog is flushed in portions of this many segments, so that the recovery point advances and the other chores run in between.
+SEGMENTS_PER_FLUSH_MAX = 256
 
 
 @dataclass(slots=True)
@@ -137,42 +139,57 @@ class LogHousekeeping:
             log.error("housekeeping failed", extra={"chore": chore.name}, exc_info=error)
 
     async def _flush_due(self) -> None:
-        if await self._flush_rolled(self._logs.logs_to_flush()):
+        has_flushed = False
+        for held in self._logs.logs_to_flush():
+            portion_end = _end_of_portion(held)
+            has_more = portion_end < held.segments.active.base_offset
+            if await self._flush_up_to(held, portion_end):
+                has_flushed = True
+                if has_more:
+                    self._make_due(self._flush_due)
+        if has_flushed:
             # Kafka checkpoints once a minute, so after a crash it rescans durable segments that were rolled since then.
             await self._write_checkpoint(Checkpoint.RECOVERY_POINTS)
 
-    async def _flush_rolled(self, logs: list[Log]) -> bool:
-        """Make the rolled segments of `logs` durable. Returns whether there were any to flush."""
-        works: list[tuple[Log, FlushWork]] = []
+    async def _flush_rolled(self, logs: list[Log]) -> None:
+        """Make all segments durable that `logs` have rolled so far."""
         for held in logs:
-            if not held.is_offline:
-                works.extend(self._begin_flush(held, held.segments.active.base_offset))
-        for held, work in works:
-            await self._flush(held, work)
-        return bool(works)
+            end_offset = held.segments.active.base_offset
+            while await self._flush_up_to(held, min(end_offset, _end_of_portion(held))):
+                pass
 
-    def _begin_flush(self, held: Log, up_to: int | None = None) -> list[tuple[Log, FlushWork]]:
-        """The flush work for a log. Empty if there is nothing to flush, or no disk space for the writes that must precede it."""
+    async def _flush_up_to(self, held: Log, up_to: int) -> bool:
+        """Flush one log. Returns False if there was nothing to flush, or the flush failed."""
+        if held.is_offline:
+            return False
         try:
             work = held.begin_flush(up_to)
         except NoRoom:
-            return []
+            # The shortage is logged for the directory, and `FlushWatch` reports the log if it lasts.
+            return False
         except StorageFailure as error:
             log.error("flush failed", extra={"partition": str(held.topic_partition), "reason": str(error)})
-            return []
-        return [] if work is None else [(held, work)]
+            return False
+        return work is not None and await self._flush(held, work)
 
-    async def _flush(self, held: Log, work: FlushWork) -> None:
+    def _make_due(self, do: Callable[[], Awaitable[None]]) -> None:
+        """Run a chore again without waiting for its interval."""
+        for chore in self._chores:
+            if chore.do == do:
+                chore.due_ms = self._clock.monotonic_ms()
+
+    async def _flush(self, held: Log, work: FlushWork) -> bool:
         try:
             await asyncio.get_running_loop().run_in_executor(self._pool, work.run)
         except StorageFailure as error:
             held.flush_failed(error)
             log.error("flush failed", extra={"partition": str(held.topic_partition), "reason": str(error)})
-            return
+            return False
         held.end_flush(work)
         partition = self._partition_of(held)
         if partition is not None and partition.high_watermark < held.log_end_offset:
             partition.after_append()
+        return True
 
     async def _drop_old_segments(self) -> None:
         """Delete the segments that retention no longer keeps."""
@@ -292,9 +309,7 @@ class LogHousekeeping:
             self._logs.deletions.hasten(directory.path, self._clock.monotonic_ms())
         now_ms = self._clock.monotonic_ms()
         if self._last_retention_ms is None or now_ms - self._last_retention_ms >= RETENTION_WITHOUT_ROOM_INTERVAL_MS:
-            for chore in self._chores:
-                if chore.do == self._drop_old_segments:
-                    chore.due_ms = now_ms
+            self._make_due(self._drop_old_segments)
         full_paths = {directory.path for directory in full}
         for held in self._awaiting_retention:
             if (
@@ -344,6 +359,13 @@ class LogHousekeeping:
 
     async def _remove_expired_producers(self) -> None:
         self._logs.remove_expired_producers(self._clock.now_ms())
+
+
+def _end_of_portion(held: Log) -> int:
+    """The offset up to which the next flush of rolled segments goes."""
+    rolled_end = held.segments.active.base_offset
+    unflushed = held.segments.between(held.recovery_point, rolled_end)
+    return unflushed[SEGMENTS_PER_FLUSH_MAX].base_offset if len(unflushed) > SEGMENTS_PER_FLUSH_MAX else rolled_end
 
 
 def _report_dropped(held: Log, reasons: list[Reason]) -> None:

@@ -7,6 +7,7 @@ from typing import Final
 
 from odradek.base.units import bytes_text
 from odradek.broker.logs.disk_watch import DiskWatch
+from odradek.broker.logs.flush_watch import FlushWatch
 from odradek.broker.logs.scrubber import Scrubber
 from odradek.broker.replicas.follower_fetchers import FollowerFetchers
 from odradek.broker.replicas.reachability import Reachability
@@ -28,10 +29,14 @@ def problems_of(
     fetchers: FollowerFetchers,
     *,
     reachability: Reachability,
+    flushes: FlushWatch,
 ) -> Iterator[Problem]:
     broker = f"broker {settings[NODE_ID]}"
     if directories.lacks_descriptors:
         yield Problem(f"{broker} has run out of file descriptors", "raise its limit of open files, or lower max.connections")
+    if flushes.stalled:
+        remedy = "check its disks, their free space and its limit of open files"
+        yield Problem(f"logs on {broker} whose recovery point is not advancing: {len(flushes.stalled)}", remedy, is_early_warning=True)
     if corrupt := scrubber.corrupt_partitions():
         remedy = "check the disk; if the count stays, search the broker's log for `corrupt replica could not be repaired`"
         yield Problem(f"corrupt segments on {broker}: {len(corrupt)}", remedy)

@@ -17,6 +17,7 @@ USABLE: Final = Metric("odradek_log_directory_usable_bytes", ("directory",), "It
 RESERVE: Final = Metric("odradek_log_directory_reserve_bytes", ("directory",), "The free space that producers cannot use.")
 FULL: Final = Metric("odradek_log_directory_full", ("directory",), "1 while the directory rejects records for lack of space, otherwise 0.")
 NO_DESCRIPTORS: Final = Metric("odradek_file_descriptors_exhausted", (), "1 while the node keeps running out of file descriptors.")
+FLUSH_STALLED: Final = Metric("odradek_log_flush_stalled_logs", (), "Logs whose recovery point is overdue by five minutes or more.")
 WITHDRAWN: Final = Metric("odradek_withdrawn_replicas", (), "Local replicas that have left their ISRs because of a lasting fault.")
 UNREACHABLE: Final = Metric("odradek_unreachable_leaders", (), "Brokers from which this broker should replicate and gets no response.")
 BLOCKED: Final = Metric("odradek_broker_unreachable", (), "1 while other brokers cannot connect to this broker, otherwise 0.")
@@ -38,6 +39,10 @@ def withdrawal_families(withdrawn_count: int, unreachable_count: int, *, is_stal
     yield UNREACHABLE, [((), unreachable_count)]
     yield BLOCKED, [((), int(is_unreachable))]
     yield STALE, [((), int(is_stale))]
+
+
+def flush_families(stalled_count: int) -> Iterator[Family]:
+    yield FLUSH_STALLED, [((), stalled_count)]
 
 
 def disk_families(directories: DirectorySet, slow_paths: Collection[str]) -> Iterator[Family]:

@@ -1,10 +1,13 @@
 """The blocking part of a flush, which runs in a thread pool so that the event loop does not wait for the disk.
 
 `Log.begin_flush` writes buffered data and collects the files on the loop. The work then runs on any thread, and `Log.end_flush` advances
-the recovery point on the loop. The work keeps its files open, even if they are renamed or deleted.
+the recovery point on the loop. The work of a few segments keeps their files open, even if they are renamed or deleted. A backlog of
+segments is synced by path, one file at a time, so that it needs one descriptor whatever its size.
 """
 
 from __future__ import annotations
+
+from contextlib import suppress
 
 from odradek.base.errors import StorageFailure
 from odradek.base.quick_dataclass import dataclass
@@ -32,6 +35,8 @@ class FlushWork:
     # The parent log directory, if the entry for this log may be new; None if that entry is durable.
     parent: str | None = None
     started_ms: int = 0
+    # The segment files that are not in `files`.
+    segment_paths: tuple[str, ...] = ()
 
     def run(self) -> None:
         """Fsync the files.
@@ -50,6 +55,7 @@ class FlushWork:
     def _sync(self) -> None:
         for file in self.files:
             file.fsync()
+        self._sync_segment_paths()
         for path in self.paths:
             try:
                 self.filesystem.fsync(path)
@@ -63,3 +69,15 @@ class FlushWork:
                 return
         if self.parent is not None:
             self.filesystem.fsync_directory(self.parent)
+
+    def _sync_segment_paths(self) -> None:
+        removed_from: str | None = None
+        for path in self.segment_paths:
+            try:
+                self.filesystem.fsync(path)
+            except FileNotFoundError:
+                removed_from = path.rpartition("/")[0]
+        if removed_from is not None:
+            # The recovery point will pass a segment that was removed unsynced, so a power loss must not bring that segment back.
+            with suppress(FileNotFoundError):
+                self.filesystem.fsync_directory(removed_from)

@@ -7,17 +7,21 @@ advances the recovery point.
 from __future__ import annotations
 
 from contextlib import suppress
-from typing import final
+from typing import Final, final
 
 from odradek.base.errors import StorageFailure
 from odradek.storage.errors import NoDescriptors
 from odradek.storage.files.filesystem import File
 from odradek.storage.files.names import PARTITION_METADATA
+from odradek.storage.files.open_files import FileHandle
 from odradek.storage.log.flush_work import FlushWork
 from odradek.storage.log.leader_epochs import LeaderEpochs
 from odradek.storage.log.location import LogLocation
 from odradek.storage.log.writer import LogWriter
 from odradek.storage.segment.segments import Segments
+
+# A flush keeps at most this many files open, which covers two segments. A larger one syncs its files by path.
+HELD_FILES_MAX: Final = 8
 
 
 @final
@@ -44,7 +48,7 @@ class LogFlusher:
         """Whether no removed segment can reappear after a power loss."""
         return self._durable_removals_count == self.removals_count
 
-    def begin(self, up_to: int | None, *, spares_last_indexes: bool) -> FlushWork | None:
+    def begin(self, up_to: int | None, *, spares_last_indexes: bool, holds_files: bool) -> FlushWork | None:
         """As `Log.begin_flush`."""
         writer = self._writer
         tail = writer.tail
@@ -56,13 +60,14 @@ class LogFlusher:
         recovery_point = int(tail.recovery_point)
         if up_to <= recovery_point:
             return None
-        files: list[File] = []
+        handles: list[FileHandle] = []
         try:
             for segment in self._segments.between(recovery_point, up_to):
                 segment.write_indexes()
                 writer.names_version += segment.transaction_index.take_new_name()
                 is_spared = spares_last_indexes and segment is self._segments.active
-                files.extend([segment.log.file()] if is_spared else segment.files_to_sync())
+                handles.extend([segment.log] if is_spared else segment.handles_to_sync())
+            files, segment_paths = _files_or_paths(handles, HELD_FILES_MAX if holds_files else 0)
             self._leader_epochs.write_changes()
         except OSError as error:
             raise writer.side_file_failed(error) from error
@@ -73,7 +78,7 @@ class LogFlusher:
         return FlushWork(
             up_to,
             self._location.filesystem,
-            tuple(files),
+            files,
             (*paths, *self._new_metadata_paths()),
             self._location.directory if writer.has_new_names or epochs is not None or not self.are_removals_durable else None,
             names_version=writer.names_version,
@@ -82,14 +87,16 @@ class LogFlusher:
             removals_count=self.removals_count,
             parent=self._parent_to_sync(),
             started_ms=self._location.clock.monotonic_ms(),
+            segment_paths=segment_paths,
         )
 
     def begin_of_batches(self) -> FlushWork:
         """As `Log.begin_flush_of_batches`."""
         tail = self._writer.tail
         recovery_point = int(tail.recovery_point)
+        handles = [segment.log for segment in self._segments.between(recovery_point, int(tail.log_end_offset))]
         try:
-            files = tuple(segment.log.file() for segment in self._segments.between(recovery_point, int(tail.log_end_offset)))
+            files, segment_paths = _files_or_paths(handles, HELD_FILES_MAX)
         except OSError as error:
             raise self._writer.side_file_failed(error) from error
         return FlushWork(
@@ -101,6 +108,7 @@ class LogFlusher:
             truncations_count=self.truncations_count,
             parent=self._parent_to_sync(),
             started_ms=self._location.clock.monotonic_ms(),
+            segment_paths=segment_paths,
         )
 
     def _new_metadata_paths(self) -> tuple[str, ...]:
@@ -124,7 +132,9 @@ class LogFlusher:
         writer.durable_names_version = max(writer.durable_names_version, work.names_version)
         self._durable_removals_count = max(self._durable_removals_count, work.removals_count)
         self._leader_epochs.durable_version = max(self._leader_epochs.durable_version, work.epochs_version)
-        writer.paths_to_sync = tuple(path for path in writer.paths_to_sync if path not in work.paths)
+        if work.paths:
+            synced = set(work.paths)
+            writer.paths_to_sync = tuple(path for path in writer.paths_to_sync if path not in synced)
         if work.truncations_count == self.truncations_count and work.up_to > writer.tail.recovery_point:
             writer.tail.recovery_point = work.up_to
         self._location.disk.on_flushed(self._location.clock.monotonic_ms() - work.started_ms)
@@ -164,3 +174,10 @@ class LogFlusher:
         if writer.has_new_names or not self.are_removals_durable:
             self._location.filesystem.fsync_directory(self._location.directory)
             self._durable_removals_count = self.removals_count
+
+
+def _files_or_paths(handles: list[FileHandle], files_max: int) -> tuple[tuple[File, ...], tuple[str, ...]]:
+    """The open files of `handles`, or their paths if there are more than `files_max`."""
+    if len(handles) > files_max:
+        return (), tuple(handle.path for handle in handles)
+    return tuple(handle.file() for handle in handles), ()

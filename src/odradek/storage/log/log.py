@@ -392,16 +392,17 @@ class Log(ReadableLog):
         self._writer.roll_at(self.log_end_offset)
         return self.segments.active
 
-    def begin_flush(self, up_to: int | None = None, *, spares_last_indexes: bool = False) -> FlushWork | None:
+    def begin_flush(self, up_to: int | None = None, *, spares_last_indexes: bool = False, holds_files: bool = True) -> FlushWork | None:
         """Prepare the fsyncs that make everything below `up_to` durable, or return None if it is. Call `run` and `end_flush` next.
 
         `spares_last_indexes` is for a log that is fully scanned after every crash: an index is then synced only when its segment is rolled.
+        A caller that collects the work of many logs passes `holds_files=False`, so that the work keeps no file open while it waits.
 
         Raises:
             StorageFailure: the log is offline. After one failed fsync, a later one may succeed although data was lost.
             NoRoom: the indexes or epochs do not fit on the disk. The log is unchanged.
         """
-        return self._flusher.begin(up_to, spares_last_indexes=spares_last_indexes)
+        return self._flusher.begin(up_to, spares_last_indexes=spares_last_indexes, holds_files=holds_files)
 
     def begin_flush_of_batches(self) -> FlushWork:
         """Like `begin_flush`, for a disk too full for indexes and epochs. The batches become durable, but the recovery point stays.

@@ -34,6 +34,8 @@ from odradek.storage.recovery.closed_logs import reopened
 UNPLANNED_BYTES_MAX = 1 << 20
 # Logs per task: a few milliseconds of work, so that a shutdown is noticed quickly and threads get equal shares.
 LOGS_PER_PORTION = 64
+# Recovery scans one segment after another, and several logs are recovered concurrently.
+OPEN_FILES_PER_TASK_MAX = 16
 
 
 class OpeningStopped(Exception):
@@ -125,7 +127,7 @@ class LogToOpen:
         if holds_something_else(names):
             self.is_foreign = True
             return
-        location.open_files = OpenFiles(location.filesystem)
+        location.open_files = OpenFiles(location.filesystem, OPEN_FILES_PER_TASK_MAX)
         location.rng = random.Random(self.rng_seed) if self.configuration.segment_jitter_ms > 0 else location.rng
         location.deletions = DelayedDeletions(location.filesystem)
         salvaged = location.salvaged = Salvaged()

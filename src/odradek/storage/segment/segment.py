@@ -24,7 +24,6 @@ from odradek.records.record import Record
 from odradek.records.record_size import check_record_sizes
 from odradek.storage.errors import CorruptIndex, NotInMemory
 from odradek.storage.files.cached_reads import read_part
-from odradek.storage.files.filesystem import File
 from odradek.storage.files.names import LOG_SUFFIX, TIME_INDEX_SUFFIX, offset_name
 from odradek.storage.files.open_files import FileHandle, OpenFiles
 from odradek.storage.files.page_cache import ColdPages
@@ -415,15 +414,15 @@ class Segment:
     def sync(self) -> None:
         """Make batches and indexes durable."""
         self.write_indexes()
-        for file in self.files_to_sync():
-            file.fsync()
+        for handle in self.handles_to_sync():
+            handle.file().fsync()
 
-    def files_to_sync(self) -> list[File]:
+    def handles_to_sync(self) -> list[FileHandle]:
         """The files that `sync` flushes. Pending index entries must be written first."""
-        files = [self.log.file(), self.offset_index.entries.handle.file(), self.time_index.entries.handle.file()]
+        handles = [self.log, self.offset_index.entries.handle, self.time_index.entries.handle]
         if self.transaction_index.entries():
-            files.append(self.transaction_index.handle.file())
-        return files
+            handles.append(self.transaction_index.handle)
+        return handles
 
     def paths(self) -> list[str]:
         """The paths of the log file, the offset index and the time index."""
