@@ -134,7 +134,7 @@ def test_partition_is_repeated_after_a_lost_response_of_the_same_epoch() -> None
     again = scenario.consumer_heartbeat("two", epoch, owned=holds)
 
     assert again.assignment == lost.assignment
-    assert scenario.consumer_heartbeat("two", epoch).assignment is None, "a member that does not say what it has gets no assignment"
+    assert scenario.consumer_heartbeat("two", epoch).assignment is not None, "librdkafka does not report its partitions after a timeout"
 
 
 def test_epochs_that_cannot_be_are_fenced() -> None:

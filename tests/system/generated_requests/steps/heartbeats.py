@@ -46,17 +46,23 @@ class HeartbeatGroups(GroupRequests):
     async def heartbeat(self):
         member_id = self.pick(*self.member_ids)
         if member_id not in self.epochs or self.chance(0.04):
-            await self.call({"member_id": member_id, "member_epoch": JOIN} | self.join_fields(member_id))
+            await self._join(member_id, {})
             return
         known = self.epochs[member_id]
         epoch = self.mostly(known, max(known - 1, 1), known + 1)
-        fields = (self.acknowledgement(member_id) if self.chance(0.7) else {}) | (self.changed_fields() if self.chance(0.15) else {})
-        await self.call({"member_id": member_id, "member_epoch": epoch} | fields, situations=["old epoch"] * (epoch < known))
+        report = self.acknowledgement(member_id) if self.chance(0.7) else {}
+        fields = report | (self.changed_fields() if self.chance(0.15) else {})
+        situations = ["old epoch"] * (epoch < known) + ["no report"] * (not report)
+        await self.call({"member_id": member_id, "member_epoch": epoch} | fields, situations=situations)
+
+    async def _join(self, member_id, fault):
+        request = {"member_id": member_id, "member_epoch": JOIN} | self.join_fields(member_id) | fault
+        await self.call(request, situations=["repeated join"] * (member_id in self.epochs))
 
     @step(1)
     async def heartbeat_invalid(self):
         fault = self.pick({"group_id": ""}, {"member_epoch": -3}, {"member_epoch": 99}, {"rack_id": ""}, *self.invalid_fields())
-        await self.call({"member_id": "a", "member_epoch": JOIN} | self.join_fields("a") | fault)
+        await self._join("a", fault)
 
     @step(1.5)
     async def leave(self):

@@ -20,6 +20,8 @@ from odradek.coordinator.group.assignment_interval import is_within_interval
 from odradek.coordinator.group.assignors.assignor import NO_PARTITIONS, Partitions
 from odradek.coordinator.group.consumer import records as consumer_records
 from odradek.coordinator.group.consumer.member import ConsumerMember
+from odradek.coordinator.group.consumer.reconciliation import OwnedPartitions
+from odradek.coordinator.group.member_report import MemberReport
 from odradek.coordinator.group.offsets.committed_offset import CommittedOffset
 from odradek.coordinator.record import CoordinatorRecord
 from odradek.protocol.internal_records import group as records
@@ -83,6 +85,7 @@ class ConsumerGroup:
         "metadata_deadline_ms",
         "metadata_hash",
         "regex_counts",
+        "reports",
         "resolved_regexes",
         "static_members",
         "target_epoch",
@@ -95,6 +98,7 @@ class ConsumerGroup:
         self.epoch = INITIAL_EPOCH
         self.metadata_hash = 0
         self.members: dict[str, ConsumerMember] = {}
+        self.reports: dict[str, MemberReport[OwnedPartitions]] = {}
         # Member id by instance id.
         self.static_members: dict[str, str] = {}
         self.target_epoch = INITIAL_EPOCH
@@ -273,6 +277,7 @@ class ConsumerGroup:
         self._subscribed_names = None
         if value is None:
             self._release(self.members.pop(member_id, None))
+            self.reports.pop(member_id, None)
             return
         before = self.members.get(member_id) or ConsumerMember(member_id=member_id)
         names = frozenset(value.subscribed_topic_names)

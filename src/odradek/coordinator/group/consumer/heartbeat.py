@@ -18,7 +18,15 @@ from odradek.coordinator.group.classic.group import ClassicGroup, ClassicState
 from odradek.coordinator.group.consumer import records as consumer_records
 from odradek.coordinator.group.consumer.group import ConsumerGroup
 from odradek.coordinator.group.consumer.heartbeat_interval import heartbeat_interval_ms
-from odradek.coordinator.group.consumer.member import JOIN_EPOCH, LEAVE_EPOCH, NO_TIMEOUT, NOTHING, STATIC_LEAVE_EPOCH, ConsumerMember
+from odradek.coordinator.group.consumer.member import (
+    JOIN_EPOCH,
+    LEAVE_EPOCH,
+    NO_TIMEOUT,
+    NOTHING,
+    STATIC_LEAVE_EPOCH,
+    ConsumerMember,
+    partition_sets,
+)
 from odradek.coordinator.group.consumer.reconciliation import OwnedPartitions
 from odradek.coordinator.group.consumer.sessions import ConsumerSessions
 from odradek.coordinator.group.consumer.steps import (
@@ -31,6 +39,7 @@ from odradek.coordinator.group.consumer.steps import (
     replacement_for,
 )
 from odradek.coordinator.group.group import Groups
+from odradek.coordinator.group.member_report import is_assignment_in_doubt, next_report
 from odradek.coordinator.group.migration import conversion as migration
 from odradek.coordinator.group.settings import GroupSettings
 from odradek.coordinator.record import CoordinatorRecord
@@ -106,7 +115,13 @@ class ConsumerHeartbeat:
     def _go_on(self, ticket: Ticket, request: ConsumerGroupHeartbeatRequest, caller: Caller, now: Moment) -> Outcome:
         work, converted = self._enter(request, caller)
         self._take_what_is_said(work, request, caller)
+        before, reports = work.before, work.group.reports
+        report = next_report(reports.get(before.member_id), request.member_epoch, work.owned)
+        is_in_doubt = is_assignment_in_doubt(report, before.epoch, before.previous_epoch, partition_sets(before.assigned))
+        if is_in_doubt and work.owned is None:
+            work.owned_in_doubt = report.owned
         self._steps.take(work, now)
+        reports[before.member_id] = report
         member = work.member
         response = ConsumerGroupHeartbeatResponse(
             member_id=member.member_id,
@@ -114,7 +129,7 @@ class ConsumerHeartbeat:
             heartbeat_interval_ms=heartbeat_interval_ms(work.group, member, work.settings, now.wall_ms, has_changed=bool(work.records)),
         )
         is_asking = request.member_epoch == JOIN_EPOCH or _is_full(request)
-        if is_asking or member.assigned != work.before.assigned or _has_missed_a_response(request, work):
+        if is_asking or member.assigned != before.assigned or is_in_doubt or _lacks_partitions(work):
             response.assignment = _assignment(member)
         outcome = outcome_of(work, ticket, response)
         if converted is not None:
@@ -138,7 +153,7 @@ class ConsumerHeartbeat:
             if found is None and not is_joining:
                 raise Refused(ErrorCode.UNKNOWN_MEMBER_ID, f"Member {member_id} is not a member of group {request.group_id}.")
             member = found or ConsumerMember(member_id=member_id)
-            _refuse_wrong_epoch(member, request)
+            _refuse_wrong_epoch(group, member, request)
         work = Working(
             group=group,
             settings=settings,
@@ -186,10 +201,13 @@ class ConsumerHeartbeat:
             if holder is None:
                 raise Refused(ErrorCode.UNKNOWN_MEMBER_ID, f"Instance id {instance_id} is unknown.")
             refuse_if_fenced(holder, member_id, instance_id)
-            _refuse_wrong_epoch(holder, request)
+            _refuse_wrong_epoch(group, holder, request)
             return holder, None
         if holder is None:
             return group.members.get(member_id) or ConsumerMember(member_id=member_id), None
+        if holder.member_id == member_id and holder.classic is None and not holder.has_left_for_a_while:
+            # The member has lost the response to its join, or was fenced. Apache Kafka rejects it, which is fatal for its clients.
+            return holder, None
         # A classic member cannot announce a temporary leave before it restarts with the consumer protocol.
         if holder.classic is None and not holder.has_left_for_a_while:
             raise Refused(
@@ -252,7 +270,8 @@ def owned_by(request: ConsumerGroupHeartbeatRequest) -> OwnedPartitions | None:
         return None
     owned: dict[Uuid, set[int]] = {}
     for entry in request.topic_partitions:
-        owned.setdefault(entry.topic_id, set()).update(entry.partitions)
+        if entry.partitions:
+            owned.setdefault(entry.topic_id, set()).update(entry.partitions)
     return dict(owned)
 
 
@@ -262,14 +281,8 @@ def _is_full(request: ConsumerGroupHeartbeatRequest) -> bool:
     return request.rebalance_timeout_ms != NO_TIMEOUT and is_subscribed and request.topic_partitions is not None
 
 
-def _has_missed_a_response(request: ConsumerGroupHeartbeatRequest, work: Working) -> bool:
-    """Whether the member missed an assignment without requesting it again: its epoch is old, or it reports fewer partitions.
-
-    Apache Kafka does not resend the assignment in this case, because its own clients send a full request. When a response takes longer than
-    the heartbeat interval, librdkafka resends only its owned partitions. It would never learn of a partition that no other member can own.
-    """
-    if request.member_epoch != work.before.epoch:
-        return True
+def _lacks_partitions(work: Working) -> bool:
+    """Whether the request reports fewer partitions than the member is assigned."""
     owned = work.owned
     return owned is not None and any(partitions.keys() - owned.get(topic, set()) for topic, partitions in work.member.assigned.items())
 
@@ -288,17 +301,21 @@ def _refuse_if(is_wrong: bool, message: str) -> None:
         raise Refused(ErrorCode.INVALID_REQUEST, message)
 
 
-def _refuse_wrong_epoch(member: ConsumerMember, request: ConsumerGroupHeartbeatRequest) -> None:
-    """Fence a wrong epoch. The previous epoch is accepted (the response was lost) if the member owns only assigned partitions."""
+def _refuse_wrong_epoch(group: ConsumerGroup, member: ConsumerMember, request: ConsumerGroupHeartbeatRequest) -> None:
+    """Fence a wrong epoch. An older one is accepted if it follows from lost responses, and the member owns no foreign partitions."""
     received = request.member_epoch
     if received in (JOIN_EPOCH, member.epoch):
         return
     if received < member.epoch:
         owned = owned_by(request)
-        has_no_more = owned is not None and all(
-            index in member.assigned.get(topic, ()) for topic, indexes in owned.items() for index in indexes
-        )
-        if received == member.previous_epoch and has_no_more:
+        listed = [(topic, index) for topic, indexes in (owned or {}).items() for index in indexes]
+        has_no_more = all(index in member.assigned.get(topic, ()) for topic, index in listed)
+        if received == member.previous_epoch and owned is not None and has_no_more:
+            return
+        # Apache Kafka fences these too. The shorter interval of a rebalance would make librdkafka lose its partitions in a short stall.
+        report = group.reports.get(member.member_id)
+        is_repeated = report is not None and report.epoch == received
+        if is_repeated and all(member.assignment_epoch(topic, index) is not None for topic, index in listed):
             return
     size = "greater" if received > member.epoch else "smaller"
     raise Refused(

@@ -22,7 +22,7 @@ from odradek.coordinator.group.consumer import records as consumer_records
 from odradek.coordinator.group.consumer import topic_regex
 from odradek.coordinator.group.consumer.background_assignment import Assigning, BackgroundAssignments
 from odradek.coordinator.group.consumer.group import NO_NAMES, ConsumerGroup, names_subscribed_by
-from odradek.coordinator.group.consumer.member import JOIN_EPOCH, ConsumerMember, MemberState
+from odradek.coordinator.group.consumer.member import JOIN_EPOCH, ConsumerMember, MemberState, partition_sets
 from odradek.coordinator.group.consumer.reconciliation import OwnedPartitions, Reconciliation, next_step
 from odradek.coordinator.group.consumer.sessions import ConsumerSessions
 from odradek.coordinator.group.consumer.subscription_hash import subscribed_ids, subscription_hash
@@ -68,6 +68,8 @@ class Working:
     # Whether the group was just upgraded during a classic rebalance. It then needs a new assignment even if the member only replaces a
     # static member.
     is_rebalance_due: bool = False
+    # The partitions that the member last reported, if it may have lost a later assignment and this request does not report any.
+    owned_in_doubt: OwnedPartitions | None = None
     # The regular expressions that this request resolved.
     resolved: dict[str, frozenset[str]] = field(default_factory=dict)
 
@@ -241,7 +243,7 @@ class ConsumerSteps:
                 ErrorCode.FENCED_MEMBER_EPOCH,
                 "The consumer group member is in a unknown state. The member must abandon all its partitions and rejoin.",
             )
-        if after == member:
+        if after == member or (not has_subscription_changed and _is_unnoticeable_revocation(work, after)):
             return member
         group_id = work.group.group_id
         work.records.append(consumer_records.current_assignment(group_id, after))
@@ -259,6 +261,14 @@ class ConsumerSteps:
         return lambda topic, index: work.group.is_owned(topic, index) and former.assignment_epoch(topic, index) is None
 
 
+def _is_unnoticeable_revocation(work: Working, after: ConsumerMember) -> bool:
+    """Whether `after` revokes exactly the partitions that the member may never have received.
+
+    The member would see no change, and so would never acknowledge. The revocation therefore waits until it has reported them.
+    """
+    return after.state is MemberState.UNREVOKED_PARTITIONS and partition_sets(after.assigned) == work.owned_in_doubt
+
+
 def _changes_assignor(work: Working) -> bool:
     """Whether the member's new choice changes the group's assignor. Static members can rejoin with another one."""
     if work.member.assignor == work.before.assignor:
@@ -273,6 +283,7 @@ def outcome_of(work: Working, ticket: Ticket, response: Response) -> Outcome:
 
     def refuse(late: Moment) -> Outcome:
         work.group.metadata_deadline_ms = 0
+        work.group.reports.pop(work.member.member_id, None)
         return Outcome.refusal(ticket, ErrorCode.UNKNOWN_SERVER_ERROR)
 
     outcome.if_too_large = refuse

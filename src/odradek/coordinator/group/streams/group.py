@@ -17,6 +17,7 @@ from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import Uuid
 from odradek.coordinator.group.assignment_interval import is_within_interval
 from odradek.coordinator.group.consumer.group import EPOCH_IN_COMMIT_SINCE_VERSION, INITIAL_EPOCH, NO_EPOCH
+from odradek.coordinator.group.member_report import MemberReport
 from odradek.coordinator.group.offsets.committed_offset import CommittedOffset
 from odradek.coordinator.group.streams import records as streams_records
 from odradek.coordinator.group.streams.configured_topology import ConfiguredTopology
@@ -75,6 +76,7 @@ class StreamsGroup:
         self.shutdown_member_id: str | None = None
         # Bumped when the tasks of a member with an endpoint change, so that every member fetches the endpoints again.
         self.endpoints_epoch = 0
+        self.reports: dict[str, MemberReport[Tasks]] = {}
         self.task_offsets: dict[str, TaskOffsets] = {}
         self.endpoint_by_member: dict[str, EndpointToPartitions] = {}
         self.configured: ConfiguredTopology | None = None
@@ -205,6 +207,7 @@ class StreamsGroup:
         self._release(member_id)
         self.members.pop(member_id, None)
         self.task_offsets.pop(member_id, None)
+        self.reports.pop(member_id, None)
         if not self.members:
             self.shutdown_member_id = None
 

@@ -17,11 +17,22 @@ from odradek.config.group import settings as config
 from odradek.config.settings import Settings
 from odradek.coordinator.group.caller import Caller
 from odradek.coordinator.group.consumer.group import NO_EPOCH
+from odradek.coordinator.group.member_report import is_assignment_in_doubt, next_report
 from odradek.coordinator.group.streams import records as streams_records
 from odradek.coordinator.group.streams.configured_topology import ConfiguredTopology
 from odradek.coordinator.group.streams.endpoints import endpoints_of
 from odradek.coordinator.group.streams.group import StreamsGroup
-from odradek.coordinator.group.streams.member import JOIN_EPOCH, NO_TASKS, NO_TIMEOUT, StreamsMember, Tasks, by_subtopology, tasks_of
+from odradek.coordinator.group.streams.member import (
+    JOIN_EPOCH,
+    NO_TASKS,
+    NO_TIMEOUT,
+    STATIC_LEAVE_EPOCH,
+    MemberState,
+    StreamsMember,
+    Tasks,
+    by_subtopology,
+    tasks_of,
+)
 from odradek.coordinator.group.streams.reconciliation import reconcile
 from odradek.coordinator.group.streams.static_members import affects_assignment, current_static_member, successor_of
 from odradek.coordinator.group.streams.status import StatusCode
@@ -57,6 +68,8 @@ class Heartbeat:
         self.former_id = request.member_id
         # The member before and after the request.
         self.before = self._known_member()
+        self._member_report = next_report(group.reports.get(request.member_id), request.member_epoch, self._owned)
+        self._is_in_doubt = is_assignment_in_doubt(self._member_report, self.before.epoch, self.before.previous_epoch, self.before.assigned)
         self.member = _updated(self.before, request, caller)
         if self.member.metadata != self.before.metadata:
             self.records.append(streams_records.member_metadata(group.group_id, self.member))
@@ -72,6 +85,9 @@ class Heartbeat:
             former = self._group.static_member(instance_id)
             if former is None:
                 return member or StreamsMember(member_id=member_id)
+            if former.member_id == member_id and former.epoch != STATIC_LEAVE_EPOCH:
+                # The member has lost the response to its join, or was fenced. Apache Kafka rejects it, which is fatal for its clients.
+                return former
             self.former_id = former.member_id
             successor, self.records = successor_of(self._group, former, member_id)
             return successor
@@ -127,7 +143,7 @@ class Heartbeat:
             self.records += target_records(group.group_id, previous, targets, epoch, now_ms)
             target_epoch, target = epoch, targets[self.member.member_id]
         reconciled = reconcile(self.member, target_epoch, target, self._owned, group.holders_of)
-        if reconciled is not self.member and reconciled != self.member:
+        if reconciled is not self.member and reconciled != self.member and not self._is_unnoticeable_revocation(reconciled):
             self.member = reconciled
             self.records.append(streams_records.current_assignment(group.group_id, reconciled))
 
@@ -162,6 +178,7 @@ class Heartbeat:
         response.acceptable_recovery_lag = self._configs[config.STREAMS_ACCEPTABLE_RECOVERY_LAG]
         if self._offsets is not NO_OFFSETS:
             group.task_offsets[member.member_id] = self._offsets
+        group.reports[member.member_id] = self._member_report
         has_new_tasks = member.assigned != self.before.assigned
         if request.member_epoch == JOIN_EPOCH or has_new_tasks or self._has_missed_assignment():
             response.active_tasks, response.standby_tasks, response.warmup_tasks = (
@@ -199,14 +216,18 @@ class Heartbeat:
             )
 
     def _has_missed_assignment(self) -> bool:
-        """Whether the member reports other tasks than it was sent, and the response that carried them may have been lost.
+        """Whether the member has not reported the tasks that it was sent, and the response that carried them may have been lost.
 
         Apache Kafka does not resend the assignment, so such a member idles until the next rebalance or misses its rebalance timeout.
         """
-        if self._owned is None or self._owned == self.member.assigned:
+        if self._owned == self.member.assigned:
             return False
-        # A member that knows its epoch has received the tasks that came with it. Tasks that were added or revoked later keep the epoch.
-        return self._request.member_epoch == self.before.previous_epoch or bool(self._owned - self.member.assigned)
+        return self._is_in_doubt or (self._owned is not None and bool(self._owned - self.member.assigned))
+
+    def _is_unnoticeable_revocation(self, reconciled: StreamsMember) -> bool:
+        """Whether this revokes exactly the tasks that the member may never have received, so that it would never acknowledge."""
+        may_be_unaware = self._is_in_doubt and self._owned is None
+        return may_be_unaware and reconciled.state is MemberState.UNREVOKED_TASKS and reconciled.assigned == self._member_report.owned
 
     def _report(self, code: StatusCode, detail: str) -> None:
         self._statuses.append(Status(int(code), detail))

@@ -157,10 +157,15 @@ class StreamsGroups:
         if self._may_request_description(heartbeat, caller):
             response.topology_description_required = self._descriptions[group_id].take_request(now.monotonic_ms)
         missing = configured.missing_topics
+
+        def reject(late: Moment) -> Outcome:
+            group.reports.pop(member.member_id, None)
+            return Outcome.refusal(ticket, ErrorCode.UNKNOWN_SERVER_ERROR, TOO_LARGE)
+
         return Outcome(
             records + heartbeat.records,
             [(ticket, Payload(TopicsMissing(response, missing, group.topic_creation, usual_ms)) if missing else response)],
-            if_too_large=lambda _: Outcome.refusal(ticket, ErrorCode.UNKNOWN_SERVER_ERROR, TOO_LARGE),
+            if_too_large=reject,
         )
 
     def _may_request_description(self, heartbeat: Heartbeat, caller: Caller) -> bool:
