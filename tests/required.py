@@ -1,23 +1,23 @@
-"""The tests that no sample may omit: the release tests, and those that the docs cite.
+"""The tests that no sample may omit: the release tests, and those that `required_tests.toml` cites for the manual's claims.
 
-A page cites `tests/x/test_y.py`, `tests/x/test_y.py::test_z`, or one case as `tests/x/test_y.py::test_z[case]`. Each cited function
+A citation is `tests/x/test_y.py`, `tests/x/test_y.py::test_z`, or one case as `tests/x/test_y.py::test_z[case]`. Each cited function
 runs with at least one case, so the seeds of a long search stay sampled. A release test runs with all of its cases.
 """
 
 import re
+import tomllib
 from collections import defaultdict
-from functools import cache
 from pathlib import Path
 
 PROJECT = Path(__file__).resolve().parents[1]
-CITATION = re.compile(r"tests/[\w/]+/test_\w+\.py(?:::\w+)*(?:\[[^]\n]+\])?")
+_LISTED = tomllib.loads(Path(__file__).with_name("required_tests.toml").read_text(encoding="utf-8"))
+TESTS_BY_GUARANTEE = _LISTED["guarantees"]
+TESTS_BY_PAGE = _LISTED["pages"]
 RELEASE_TEST = re.compile(r"/test_(\w*releases|released_\w+)\.py::")
 
 
-@cache
 def citations():
-    pages = [*PROJECT.glob("*.md"), *PROJECT.glob("docs/**/*.md")]
-    return frozenset(citation for page in pages for citation in CITATION.findall(page.read_text(encoding="utf-8")))
+    return frozenset(test for tests in [*TESTS_BY_GUARANTEE.values(), *TESTS_BY_PAGE.values()] for test in tests)
 
 
 def _function_of(test_id):

@@ -1,27 +1,36 @@
-"""Every guarantee in the docs names a test that exists."""
+"""Every guarantee in the docs has a test that exists."""
 
 import re
 from pathlib import Path
 
 import pytest
 
-from tests import searches
+from tests import required, searches
 
 PROJECT = Path(__file__).resolve().parents[2]
 GUARANTEES = (PROJECT / "docs" / "guarantees.md").read_text(encoding="utf-8")
 TESTING = (PROJECT / "docs" / "internals" / "testing.md").read_text(encoding="utf-8")
-TEST_ID = re.compile(r"(tests/[\w/]+\.py)::(\w+)")
 
 
-def test_every_named_test_exists():
-    named = TEST_ID.findall(GUARANTEES + TESTING)
+def listed_guarantees():
+    """The text of each guarantee, on one line and without its links and emphasis."""
+    page = GUARANTEES.partition("## What is not guaranteed")[0]
+    page = re.sub(r"\[([^]]*)\]\([^)]*\)", r"\1", page).replace("**", "")
+    return [" ".join(item.split()) for item in re.split(r"^- ", page, flags=re.MULTILINE)[1:]]
 
-    def exists(path, name):
-        definition = rf"^(?:(?:def|class|async def) {name}\b|{name} = \w+\.TestCase)"
-        return (PROJECT / path).is_file() and re.search(definition, (PROJECT / path).read_text(), re.MULTILINE)
 
-    assert len(named) > 50
-    assert [(path, name) for path, name in named if not exists(path, name)] == []
+def is_defined(citation):
+    path, _, name = citation.partition("[")[0].partition("::")
+    if not (PROJECT / path).is_file():
+        return False
+    name = name.partition("::")[0]
+    definition = rf"^(?:(?:def|class|async def) {name}\b|{name} = \w+\.TestCase)"
+    return not name or re.search(definition, (PROJECT / path).read_text(), re.MULTILINE) is not None
+
+
+def test_every_cited_test_and_its_page_exist():
+    assert [citation for citation in required.citations() if not is_defined(citation)] == []
+    assert [page for page in required.TESTS_BY_PAGE if not (PROJECT / page).is_file()] == []
 
 
 @pytest.mark.parametrize("page", [GUARANTEES, TESTING], ids=["guarantees", "testing"])
@@ -30,10 +39,19 @@ def test_every_named_file_exists(page):
 
 
 def test_every_guarantee_has_a_test():
-    guarantees = re.split(r"^- ", GUARANTEES.partition("## What is not guaranteed")[0], flags=re.MULTILINE)[1:]
+    """Add a new or reworded guarantee to `tests/required_tests.toml`."""
+    guarantees = listed_guarantees()
+    tested = tuple(first_words for first_words, tests in required.TESTS_BY_GUARANTEE.items() if tests)
 
     assert len(guarantees) > 20
-    assert [guarantee.splitlines()[0] for guarantee in guarantees if not TEST_ID.search(guarantee)] == []
+    assert [guarantee for guarantee in guarantees if not guarantee.startswith(tested)] == []
+
+
+def test_every_entry_of_the_table_names_one_guarantee():
+    guarantees = listed_guarantees()
+    counts = {words: sum(guarantee.startswith(words) for guarantee in guarantees) for words in required.TESTS_BY_GUARANTEE}
+
+    assert {words: count for words, count in counts.items() if count != 1} == {}
 
 
 def test_every_command_has_a_make_target_or_a_test_path():

@@ -1,4 +1,4 @@
-"""CI runs the release tests and the tests that the docs cite."""
+"""CI runs the release tests and the tests that `required_tests.toml` cites."""
 
 import os
 
