@@ -1,4 +1,4 @@
-"""What every test shares: Hypothesis without wall-clock deadlines (machines differ), seeds that are printed on failure, and no stale code.
+"""What every test shares: Hypothesis's settings, seeds that are printed on failure, and no stale code.
 
 A compiled module wins over its source. Tests of a source that was changed after it was compiled would check something else than what one
 reads, so such a run is refused.
@@ -22,22 +22,11 @@ from pathlib import Path
 from typing import Final
 
 import pytest
-from hypothesis import HealthCheck, settings
 
 from odradek.base.interpreted import stale_modules
 from odradek.base.structured_log import ROOT_LOGGER_NAME
-from tests import cpu_times, ordering, sampling, skips
+from tests import cpu_times, hypothesis_settings, ordering, sampling, skips
 from tests.support.setup_retries import SetupRetry
-
-# A run with another seed than the fixed one is a search, so it tries more examples.
-IS_SEARCH: Final = os.environ.get(sampling.SEED_VARIABLE, sampling.FIXED) != sampling.FIXED
-EXAMPLES_MAX: Final = 100 if IS_SEARCH else {sampling.QUICK: 15, sampling.FIXED: 40}.get(sampling.SAMPLE, 100)
-
-# With CI=true, Hypothesis would default to `derandomize`, and ignore the seed.
-settings.register_profile(
-    "odradek", max_examples=EXAMPLES_MAX, deadline=None, derandomize=False, print_blob=True, suppress_health_check=[HealthCheck.too_slow]
-)
-settings.load_profile("odradek")
 
 YOUNG_OBJECTS_MAX: Final = 10_000
 
@@ -55,7 +44,7 @@ def pytest_configure(config: pytest.Config) -> None:
     os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
     config.pluginmanager.register(skips)
     config.pluginmanager.register(cpu_times)
-    config.option.hypothesis_seed = config.option.hypothesis_seed or sampling.run_seed()
+    hypothesis_settings.pytest_configure(config)
 
 
 def load_certificates_on_demand() -> None:

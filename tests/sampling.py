@@ -1,12 +1,13 @@
 """Selects the tests of a run from ODRADEK_SAMPLE, which the Makefile sets, and seeds them.
 
 - `quick`: the tests in `quick_selection.txt`. Other files are not even imported.
-- `fixed`, or unset: a fixed seed, and a sample of the slow tests that the commit selects, or ODRADEK_ROTATION. CI runs this.
+- `fixed`, or unset: a fixed seed, and the slow tests of the commit's date, or of the date in ODRADEK_ROTATION. CI runs this.
 - `fresh`: another sample, with a fresh seed. Any other word is used as that seed.
 - `all`: every test, with a fresh seed.
 
 A sample has one in so many of a file's tests with the mark `sampled`. With `sampled_files` it has one in so many files, for tests that
-share an expensive start and for `slow_files.txt`. Every test is in at least one sample in five, on average.
+share an expensive start and for `slow_files.txt`. Any five consecutive dates run every test. The commits of one day have
+the same sample, so a fix is checked by the tests that found the fault.
 The mark `always`, the quick selection and `required.py` override this, as does naming a file or a test.
 
 ODRADEK_SEED overrides the seed. A test's input depends only on that seed and on the test's id.
@@ -15,11 +16,13 @@ ODRADEK_SEED overrides the seed. A test's input depends only on that seed and on
 from __future__ import annotations
 
 import hashlib
+import math
 import os
 import random
 import subprocess
 from collections import defaultdict
 from collections.abc import Collection, Sequence
+from datetime import UTC, date, datetime
 from pathlib import Path
 from typing import Final
 
@@ -77,13 +80,26 @@ def configure(config: pytest.Config) -> None:
 
 
 def rotation_of(seed: str, checkout: Path) -> str:
-    """The word that selects the slow tests. With the fixed seed it is the commit, or a fresh word outside a repository."""
+    """The word that selects the slow tests. With the fixed seed it is the commit's date in UTC, or today outside a repository."""
     if seed != FIXED:
         return seed
     try:
-        return subprocess.check_output(["git", "rev-parse", "HEAD"], cwd=checkout, text=True, stderr=subprocess.DEVNULL)[:8]
+        committed_s = subprocess.check_output(["git", "log", "-1", "--format=%ct"], cwd=checkout, stderr=subprocess.DEVNULL)
     except (OSError, subprocess.CalledProcessError):
-        return fresh_seed()
+        return datetime.now(UTC).date().isoformat()
+    return datetime.fromtimestamp(int(committed_s), UTC).date().isoformat()
+
+
+def turn_of(rotation: str) -> int:
+    """Consecutive dates have consecutive turns. Any other word has an arbitrary one."""
+    try:
+        return date.fromisoformat(rotation).toordinal()
+    except ValueError:
+        return _hash_of(rotation)
+
+
+def _hash_of(text: str) -> int:
+    return int.from_bytes(hashlib.sha256(text.encode()).digest())
 
 
 def fresh_seed() -> str:
@@ -124,17 +140,17 @@ def sample(config: pytest.Config, items: list[pytest.Item]) -> None:
     items[:] = [item for item in items if item.nodeid in kept]
 
 
-def selected(items: Sequence[pytest.Item], seed: str | None) -> set[str]:
-    """The ids of the quick selection, and with a seed those of its sample too."""
+def selected(items: Sequence[pytest.Item], rotation: str | None) -> set[str]:
+    """The ids of the quick selection, and with a rotation those of its sample too."""
     quick = {item.nodeid for item in items if QUICK_SELECTION.has(item.nodeid)}
-    if seed is None:
+    if rotation is None:
         return quick
     always = {item.nodeid for item in items if item.get_closest_marker(ALWAYS_MARK)}
-    return quick | always | _drawn([item for item in items if item.nodeid not in always], seed)
+    return quick | always | _drawn([item for item in items if item.nodeid not in always], turn_of(rotation))
 
 
-def _drawn(items: Sequence[pytest.Item], seed: str) -> set[str]:
-    tests: defaultdict[tuple[str, int], set[str]] = defaultdict(set)
+def _drawn(items: Sequence[pytest.Item], turn: int) -> set[str]:
+    tests: defaultdict[tuple[str, int, int], set[str]] = defaultdict(set)
     files: defaultdict[int, defaultdict[str, set[str]]] = defaultdict(lambda: defaultdict(set))
     for item in items:
         # The path is relative, so that the sample does not depend on where the checkout is.
@@ -143,9 +159,12 @@ def _drawn(items: Sequence[pytest.Item], seed: str) -> set[str]:
         files[file_one_in][path].add(item.nodeid)
         # The chances of both draws multiply.
         test_one_in = min(_one_in(item, MARK, 1), ONE_IN_MAX // file_one_in)
-        tests[path, test_one_in].add(item.nodeid)
-    omitted = {name for (_, one_in), names in tests.items() for name in left_out(names, one_in, seed)}
-    omitted |= {name for one_in, by_path in files.items() for path in left_out(by_path, one_in, seed) for name in by_path[path]}
+        tests[path, file_one_in, test_one_in].add(item.nodeid)
+    omitted = set()
+    for (_, file_one_in, test_one_in), names in tests.items():
+        # A file's tests advance by one turn each time that the file runs.
+        omitted.update(left_out(names, test_one_in, turn // file_one_in))
+    omitted |= {name for one_in, by_path in files.items() for path in left_out(by_path, one_in, turn) for name in by_path[path]}
     return {item.nodeid for item in items} - omitted
 
 
@@ -170,7 +189,12 @@ def summary(config: pytest.Config) -> str:
     )
 
 
-def left_out(names: Collection[str], one_in: int, seed: str) -> Sequence[str]:
-    """All but one in so many; at least one stays."""
-    drawn = sorted(names, key=lambda name: hashlib.sha256(f"{seed} {name}".encode()).digest())
-    return drawn[-(-len(names) // one_in) :]
+def left_out(names: Collection[str], one_in: int, turn: int) -> Sequence[str]:
+    """All but one in so many; at least one stays.
+
+    The names have a fixed order, and each turn keeps the next part of it. So a new test displaces only a few others.
+    """
+    ordered = sorted(names, key=_hash_of)
+    start = turn % one_in * len(ordered) // one_in
+    kept_count = math.ceil(len(ordered) / one_in)
+    return ordered[:start] + ordered[start + kept_count :]

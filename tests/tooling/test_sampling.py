@@ -2,33 +2,43 @@
 
 from __future__ import annotations
 
+import os
 import subprocess
-from collections import Counter
+import sys
 from types import SimpleNamespace
 
 import pytest
 from hypothesis import given, strategies
 
-from tests.sampling import FIXED, QUICK_SELECTION, SLOW_FILES, Selection, left_out, rotation_of, selected
+from tests.sampling import FIXED, QUICK_SELECTION, SEED_VARIABLE, SLOW_FILES, Selection, left_out, rotation_of, selected
 
 NAMES = [f"tests/test_kills.py::test_{number}" for number in range(10)]
 
 
 @pytest.mark.parametrize(("one_in", "kept_count"), [(1, 10), (2, 5), (3, 4), (10, 1), (100, 1)])
 def test_one_in_so_many_stays_and_never_none(one_in: int, kept_count: int) -> None:
-    gone = left_out(NAMES, one_in, "4a5cea7a")
+    gone = left_out(NAMES, one_in, 739_985)
 
     assert len(set(NAMES) - set(gone)) == kept_count
 
 
 def test_all_workers_of_a_run_leave_out_the_same_whatever_the_order() -> None:
-    assert left_out(NAMES, 3, "4a5cea7a") == left_out(NAMES[::-1], 3, "4a5cea7a")
+    assert left_out(NAMES, 3, 7) == left_out(NAMES[::-1], 3, 7)
 
 
-def test_every_test_has_its_turn_when_there_are_enough_runs() -> None:
-    kept = {name for run in range(100) for name in set(NAMES) - set(left_out(NAMES, 10, str(run)))}
+@pytest.mark.parametrize("one_in", range(1, 6))
+def test_consecutive_turns_keep_every_name(one_in):
+    for count in range(1, len(NAMES) + 1):
+        names = set(NAMES[:count])
+        assert {name for turn in range(7, 7 + one_in) for name in names - set(left_out(names, one_in, turn))} == names
 
-    assert kept == set(NAMES)
+
+def test_new_test_displaces_at_most_two_others():
+    names = {f"test_{number}" for number in range(100)}
+    for turn in range(4):
+        kept = names - set(left_out(names, 4, turn))
+        for number in range(50):
+            assert len(kept.intersection(left_out({*names, f"test_new_{number}"}, 4, turn))) <= 2
 
 
 def item(name, *marks):
@@ -48,27 +58,33 @@ def test_every_sample_includes_the_quick_selection_and_the_kill_tests():
         assert omitted < {one.nodeid for one in files}
 
 
-def test_every_slow_test_is_in_one_sample_in_five_even_with_both_marks():
-    marks = pytest.mark.sampled_files(one_in=4), pytest.mark.sampled(one_in=3)
-    items = [item(f"tests/test_{file}.py::test_{number}", *marks) for file in range(4) for number in range(3)]
+@pytest.mark.parametrize(("file_one_in", "test_one_in"), [(4, 3), (2, 2), (1, 5), (5, 1)])
+def test_any_five_consecutive_dates_run_every_slow_test(file_one_in, test_one_in):
+    marks = pytest.mark.sampled_files(one_in=file_one_in), pytest.mark.sampled(one_in=test_one_in)
+    items = [item(f"tests/test_{file}.py::test_{number}", *marks) for file in range(7) for number in range(6)]
     items += [item(f"{path}::test") for path in sorted(SLOW_FILES)[:4]]
+    samples = [selected(items, f"2027-01-{day:02}") for day in range(1, 26)]
 
-    counts = Counter(name for rotation in range(1_000) for name in selected(items, str(rotation)))
+    assert max(map(len, samples)) < len(items) / 2
+    for first in range(20):
+        assert set().union(*samples[first : first + 5]) == {test.nodeid for test in items}
 
-    assert [test.nodeid for test in items if not 200 <= counts[test.nodeid] <= 300] == []
+
+def test_rarer_sample_than_one_in_five_is_rejected():
     with pytest.raises(pytest.UsageError, match="at least once in 5"):
         selected([item(NAMES[0], pytest.mark.sampled(one_in=6))], "any")
 
 
-def test_fixed_sample_rotates_with_the_commit(tmp_path):
+def test_fixed_sample_rotates_with_the_date_of_the_commit(tmp_path):
     git = ["git", "-C", tmp_path, "-c", "user.name=test", "-c", "user.email=test@example.com", "-c", "commit.gpgsign=false"]
     subprocess.run([*git, "init", "--quiet"], check=True)
     rotations = []
-    for subject in ("first", "second"):
-        subprocess.run([*git, "commit", "--quiet", "--allow-empty", "--message", subject], check=True)
+    for committed in ("2027-01-04T08:00:00Z", "2027-01-05T00:30:00+01:00", "2027-01-05T08:00:00Z"):
+        environment = os.environ | {"GIT_COMMITTER_DATE": committed}
+        subprocess.run([*git, "commit", "--quiet", "--allow-empty", "--message", committed], env=environment, check=True)
         rotations.append(rotation_of(FIXED, tmp_path))
 
-    assert rotations[0] != rotations[1] == rotation_of(FIXED, tmp_path)
+    assert rotations == ["2027-01-04", "2027-01-04", "2027-01-05"]
     assert rotation_of("4a5cea7a", tmp_path) == "4a5cea7a"
 
 
@@ -113,3 +129,30 @@ def test_hypothesis_repeats_its_examples():
     draw(second := [])
 
     assert first == second
+
+
+DRAWING_TEST = """
+import importlib
+import os
+
+from hypothesis import given, strategies
+
+
+@given(number=strategies.integers(), text=strategies.text())
+def test_draw(number, text):
+    importlib.import_module(os.environ["IMPORTED"])
+    print("drawn", number, ascii(text))
+"""
+
+
+def test_fixed_seed_draws_the_same_examples_whatever_source_is_imported(tmp_path, pytestconfig):
+    (tmp_path / "test_draw.py").write_text(DRAWING_TEST)
+    (tmp_path / "constants.py").write_text(f"CONSTANTS = {[*range(1_000, 1_200), *(f'word {number}' for number in range(200))]}")
+
+    def examples(imported):
+        environment = os.environ | {SEED_VARIABLE: FIXED, "IMPORTED": imported, "PYTHONPATH": f"{pytestconfig.rootpath}:{tmp_path}"}
+        command = [sys.executable, "-m", "pytest", "-qs", "-p", "tests.hypothesis_settings"]
+        output = subprocess.check_output(command, cwd=tmp_path, env=environment, text=True)
+        return [line for line in output.splitlines() if "drawn" in line]
+
+    assert examples("constants") == examples("os") != []
