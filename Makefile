@@ -6,7 +6,7 @@ DATA ?= $(CURDIR)/data
 HOST ?= 127.0.0.1
 PORT ?= 9092
 # Workers get files in the order that tests/ordering.py sets. Tests of services wait most of the time, so there are more workers than cores.
-PYTEST_ARGUMENTS ?= -n $(if $(SAMPLE),6,3) --dist loadfile --no-loadscope-reorder
+PYTEST_ARGUMENTS ?= -n $(if $(SAMPLE)$(CHANGED),6,3) --dist loadfile --no-loadscope-reorder
 
 ifeq ($(MAKECMDGOALS),test)
 MAKEFLAGS += --jobs=2
@@ -41,6 +41,7 @@ help:
 	@echo 'make test             lint, import layers, the fast tests of every package and the README, interpreted (three minutes)'
 	@echo '                      SAMPLE=fixed compiles and runs all checks and the tests of CI, and SAMPLE=all every test'
 	@echo '                      FOLDER=storage or FOLDER=coordinator/group does that for one folder of tests'
+	@echo '                      CHANGED=main runs, unsampled, the tests that the changes since that revision can affect'
 	@echo 'make test-fresh       as CI, but with a fresh seed and another sample of the long searches (FOLDER=)'
 	@echo 'make search           list the long searches; NAME= runs one, with SEED=, COUNT= and MINUTES='
 	@echo 'make check            formatting, lint, types, import layers and generated files'
@@ -66,7 +67,17 @@ run: $(VENV)/.installed
 	fi; \
 	exec $(BIN)/odradek up --all --host '$(HOST)' --port '$(PORT)' --data '$(DATA)' $(UP_ARGUMENTS)
 
-ifeq ($(filter-out quick,$(SAMPLE))$(FOLDER),)
+ifdef CHANGED
+ifneq ($(FOLDER)$(SAMPLE),)
+$(error CHANGED= selects the tests itself and runs all of them; omit FOLDER= and SAMPLE=)
+endif
+# The selection is printed first, so that a wrong revision fails before the build.
+test: $(VENV)/.development
+	@$(BIN)/python -m tests.changed '$(CHANGED)' --list
+	@$(MAKE) --no-print-directory --jobs=2 check
+	@PYTHON='$(abspath $(BIN)/python)' bash tests/system/conformance/setup
+	$(BIN)/python -m tests.changed '$(CHANGED)' --durations=30 --junitxml=build/junit.xml $(PYTEST_ARGUMENTS)
+else ifeq ($(filter-out quick,$(SAMPLE))$(FOLDER),)
 # Interpreted, so that a missing, outdated or running build makes no difference.
 test: $(VENV)/.test check-layers check-format check-lint
 	ODRADEK_PURE=1 ODRADEK_SAMPLE=quick $(BIN)/pytest $(PYTEST_ARGUMENTS)

@@ -18,7 +18,8 @@ pytestmark = pytest.mark.skipif(shutil.which("make") is None, reason="there is n
 
 def planned(*arguments: str, goal: str = "test") -> subprocess.CompletedProcess[str]:
     # A make above this one would hand down its own folder, and have folders printed.
-    environment = {name: value for name, value in os.environ.items() if not name.startswith(("ROOM", "FOLDER", "SAMPLE", "MAKE", "MFLAGS"))}
+    inherited = ("ROOM", "FOLDER", "SAMPLE", "CHANGED", "MAKE", "MFLAGS")
+    environment = {name: value for name, value in os.environ.items() if not name.startswith(inherited)}
     command = ["make", "-n", goal, *arguments]
     return subprocess.run(command, cwd=PROJECT, env=environment, capture_output=True, text=True, check=False)
 
@@ -40,6 +41,14 @@ def test_only_the_wider_selection_compiles_and_installs_everything(tmp_path) -> 
     assert [step for step in [*slow, *CHECKS] if step not in wider] == []
     assert [check for check in CHECKS if check not in quick] == ["mypy"]
     assert quick.splitlines()[-1].startswith("ODRADEK_PURE=1 ODRADEK_SAMPLE=quick ")
+
+
+def test_make_test_runs_the_checks_and_then_the_selection_of_a_change():
+    plan = planned("CHANGED=v0.6.0").stdout
+
+    assert [step for step in [*CHECKS, SETUP] if step not in plan] == []
+    assert "-m tests.changed 'v0.6.0' --durations" in plan.splitlines()[-1]
+    assert "omit FOLDER= and SAMPLE=" in planned("CHANGED=main", "FOLDER=raft").stderr
 
 
 def test_make_test_rejects_an_unknown_folder_with_the_list() -> None:
