@@ -14,6 +14,7 @@ from pathlib import Path
 
 from odradek.base.error_codes import ErrorCode
 from tools.import_definitions import SCHEMA_FOLDER
+from tools.protocol_code.extensions import add_extensions, extension_tags
 from tools.protocol_code.field_versions import constant_name, field_version_constants
 from tools.protocol_code.modules import module_text, range_text
 from tools.schema_notation import FOREVER, Schema, Versions, parse_schema
@@ -49,12 +50,14 @@ def generated_files() -> dict[Path, str]:
     """Every generated file's path and text."""
     files: dict[Path, str] = {}
     apis = load_schemas(SCHEMA_FOLDER)
+    add_extensions(apis.values())
     for module, schema in apis.items():
         docstring = f"{schema.name}: request and response, API key {schema.key}, {range_text(schema.messages[0].versions)}."
         files[PROTOCOL / "messages" / f"{module}.py"] = module_text([schema], f"{SCHEMA_PATH}/{module}.schema", docstring)
     files[PROTOCOL / "messages" / "__init__.py"] = '"""Generated messages, one module for each API; import the one that is needed."""\n'
     for family, docstring in FAMILIES.items():
         schemas = list(load_schemas(SCHEMA_FOLDER / "internal_records" / family).values())
+        add_extensions(schemas)
         source = f"{SCHEMA_PATH}/internal_records/{family}/"
         files[PROTOCOL / "internal_records" / f"{family}.py"] = module_text(schemas, source, docstring)
     files[PROTOCOL / "internal_records" / "__init__.py"] = '"""Generated records, one module for each log or file that holds them."""\n'
@@ -62,6 +65,9 @@ def generated_files() -> dict[Path, str]:
     keys = {constant_name(schema.name): schema.key for schema in sorted(apis.values(), key=lambda schema: schema.key)}
     files[PROTOCOL / "api_keys.py"] = constants_text(keys, f"{SCHEMA_PATH}/", "The number of each API.")
     files[PROTOCOL / "field_versions.py"] = constants_text(field_version_constants(apis), f"{SCHEMA_PATH}/", FIELD_VERSIONS_DOCSTRING)
+    files[PROTOCOL / "extension_tags.py"] = constants_text(
+        extension_tags(), "tools/protocol_code/extensions.py", "The tags of the fields that Odradek adds to Kafka's messages."
+    )
     numbers = {code.name: int(code) for code in ErrorCode if code is not ErrorCode.NONE}
     files[BASE / "error_numbers.py"] = constants_text(numbers, "src/odradek/base/error_codes.py", ERROR_NUMBERS_DOCSTRING)
     return files

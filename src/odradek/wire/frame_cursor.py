@@ -100,6 +100,22 @@ class FrameCursor:
             self.take(self.unsigned_varint())
             count -= 1
 
+    def tagged_integer(self, tag: i64, size: i64) -> i64:
+        """Read a section of tagged fields. Return the value of `tag` if it has `size` bytes (1 or 8), and otherwise 0."""
+        value: i64 = 0
+        count = self.unsigned_varint()
+        while count > 0:
+            found_tag = self.unsigned_varint()
+            found_size = self.unsigned_varint()
+            if found_tag != tag or found_size != size:
+                self.take(found_size)
+            elif size == 1:
+                value = self.i8()
+            else:
+                value = self.int64()
+            count -= 1
+        return value
+
     def nullable_string(self, is_flexible: bool) -> str | None:
         size = self.string_size(is_flexible)
         if size < 0:

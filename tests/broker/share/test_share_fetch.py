@@ -301,6 +301,14 @@ def test_metrics_count_the_records_in_each_state():
             a.poll((0, 0, ACCEPT), (1, 2, RELEASE), (3, 5, REJECT), (6, 6, ACCEPT))
             with urlopen(node.report.metrics_address) as response:
                 lines = response.read().decode().splitlines()
+            assert not any(line.startswith("odradek_share_discarded_records_total") for line in lines)
+
+            def has_discarded_the_waiting_records():
+                with urlopen(node.report.metrics_address) as response:
+                    return 'odradek_share_discarded_records_total{group="workers"} 3' in response.read().decode().splitlines()
+
+            assert queue.configure({DLQ: ""}) == 0
+            wait_until(has_discarded_the_waiting_records, "the records are archived without their DLQ")
 
     labels = '{group="workers",topic="jobs",partition="0"}'
     assert set(lines) >= {

@@ -5,7 +5,7 @@ import random
 import pytest
 
 from odradek.base.errors import RequestRefused
-from odradek.broker.share.acknowledgements import ACCEPT, REJECT, RELEASE, RENEW
+from odradek.broker.share.acknowledgements import ACCEPT, GAP, REJECT, RELEASE, RENEW
 from odradek.broker.share.acquisition import Demand, FetchedBatches
 from odradek.broker.share.in_flight import ACKNOWLEDGED, ARCHIVED, ARCHIVING, AVAILABLE, WRITING, is_complete
 from odradek.broker.share.rules import DeliveryRules
@@ -45,6 +45,24 @@ def test_released_records_wait_for_their_state_write():
     assert acquire(state, "b") == [(10, 19, 1)]
     state.commit(transition, RULES, 0)
     assert acquire(state, "b") == [(0, 9, 2)]
+
+
+def test_unseen_release_needs_no_write_and_has_no_backoff():
+    state, rules = SharePartition(0), DeliveryRules(backoff_ms=1_000, delivery_count_limit=2)
+    for _ in range(3):
+        assert acquire(state, rules=rules) == [(0, 9, 1)]
+        assert state.acknowledge("a", [AcknowledgementBatch(0, 9, [RELEASE], is_unseen=True)], rules, 0) == []
+
+
+@pytest.mark.parametrize(("dead_letter_topic", "count"), [("", 4), ("dlq.jobs", 0)])
+def test_rejected_records_are_discarded_only_without_a_dlq(dead_letter_topic, count):
+    state, rules = SharePartition(0), DeliveryRules(dead_letter_topic=dead_letter_topic)
+    acquire(state)
+    state.roll_back(acknowledge(state, 0, 5, REJECT, rules=rules), 0)
+    for first, last, kind in ((0, 3, REJECT), (4, 5, ACCEPT), (6, 9, GAP)):
+        state.commit(acknowledge(state, first, last, kind, rules=rules), rules, 0)
+
+    assert state.discarded_count == count
 
 
 def test_member_keeps_its_lock_if_the_write_fails():

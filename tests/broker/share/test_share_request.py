@@ -16,13 +16,16 @@ LIMITS = dict.fromkeys(("max_wait_ms", "min_bytes", "max_bytes", "max_records", 
 
 
 def topics(topic_type, partition_type, batch_type):
-    batches = st.lists(st.builds(batch_type, INT64, INT64, st.lists(INT8, max_size=40)), max_size=3)
+    batches = st.lists(st.builds(batch_type, INT64, INT64, st.lists(INT8, max_size=40), st.booleans()), max_size=3)
     partitions = st.lists(st.builds(partition_type, st.integers(-1, 2), batches), max_size=3)
     return st.lists(st.builds(topic_type, TOPIC_IDS, partitions), max_size=3)
 
 
 def batches_by_partition(listed):
-    return [(name, [(it.first_offset, it.last_offset, it.acknowledge_types) for it in batches]) for name, batches in listed.items()]
+    return [
+        (name, [(it.first_offset, it.last_offset, it.acknowledge_types, it.is_unseen) for it in batches])
+        for name, batches in listed.items()
+    ]
 
 
 def parsed_alike(read, request, version, fields):
@@ -44,7 +47,7 @@ def parsed_alike(read, request, version, fields):
 @given(data=st.data())
 def test_share_fetch_is_parsed_as_by_the_codec(version, data):
     newer = {"share_acquire_mode": INT8, "is_renew_ack": st.booleans()} if version >= 2 else {}
-    fields = data.draw(st.fixed_dictionaries(MEMBER | LIMITS | newer))
+    fields = data.draw(st.fixed_dictionaries(MEMBER | LIMITS | newer | {"has_extensions": st.booleans()}))
     listed = data.draw(topics(share_fetch.FetchTopic, share_fetch.FetchPartition, share_fetch.AcknowledgementBatch))
     forgotten = data.draw(st.lists(st.builds(share_fetch.ForgottenTopic, TOPIC_IDS, st.lists(INT32, max_size=3)), max_size=2))
     request = share_fetch.ShareFetchRequest(**fields, topics=listed, forgotten_topics_data=forgotten)

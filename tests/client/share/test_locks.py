@@ -28,7 +28,7 @@ def test_one_expired_lock_does_not_fail_the_other_acknowledgements():
         sent.append(as_batches(locks.take_acknowledgements()))
         locks.resolve(lambda _: ErrorCode.INVALID_RECORD_STATE if sent[-1][0][0] == 0 else ErrorCode.NONE, 0)
 
-    assert sent == [[(0, 2, [1])], [(2, 2, [1])], [(0, 0, [1])], [(1, 1, [1])]]
+    assert sent == [[(first, last, [1], False)] for first, last in ((0, 2), (2, 2), (0, 0), (1, 1))]
     assert (failures, list(locks)) == ([ErrorCode.INVALID_RECORD_STATE], [])
 
 
@@ -36,7 +36,7 @@ def test_renewal_ends_at_its_limit_and_the_lock_is_then_forgotten():
     locks = locks_with([])
     lock = locks.acquire(JOBS, 5, 0, renew_until_s=15)
     assert locks.take_renewals(9) == []
-    assert as_batches(locks.take_renewals(10)) == [(5, 5, [RENEW])]
+    assert as_batches(locks.take_renewals(10)) == [(5, 5, [RENEW], False)]
     locks.resolve(lambda _: ErrorCode.NONE, 10)
 
     assert (locks.take_renewals(30), lock.is_lost) == ([], False)

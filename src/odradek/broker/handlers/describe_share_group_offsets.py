@@ -49,7 +49,7 @@ async def handle(node: Node, request: DescribeShareGroupOffsetsRequest, context:
         try:
             require_share_groups(node)
             topics = await _selected_topics(node, group, context)
-            await _fill_in(node, group.group_id, topics)
+            await _fill_in(node, group.group_id, topics, include_discarded=request.include_discarded)
             response.groups.append(GroupResult(group.group_id, topics))
         except RequestRefused as refused:
             response.groups.append(GroupResult(group.group_id, [], refused.code, refused.message or error_entry(refused.code).sentence))
@@ -81,7 +81,7 @@ async def _selected_topics(node: Node, group: DescribeShareGroupOffsetsRequestGr
     return results
 
 
-async def _fill_in(node: Node, group_id: str, topics: list[TopicResult]) -> None:
+async def _fill_in(node: Node, group_id: str, topics: list[TopicResult], *, include_discarded: bool) -> None:
     known = node.image.topics
     if SHARE_GROUP_STATE_TOPIC not in known.by_name or not group_id:
         return
@@ -102,6 +102,8 @@ async def _fill_in(node: Node, group_id: str, topics: list[TopicResult]) -> None
         elif isinstance(end, Refusal):
             _fail(result, end.code)
         else:
+            if include_discarded:
+                result.discarded = state.discarded_count
             result.leader_epoch = max(state.leader_epoch, 0)
             # A leader stores its start offset when it loads the state. In a partition that never had a record, that is no progress.
             if end == state.start_offset == 0 and state.leader_epoch != UNSET:

@@ -19,11 +19,15 @@ RENEW: Final = 4
 
 
 class AcknowledgementBatch(Protocol):
-    """A range of offsets with one type for all of them, or one type for each."""
+    """A range of offsets with one type for all of them, or one type for each.
+
+    `is_unseen` is Odradek's extension: the records are released, and the consumer's application never received them.
+    """
 
     first_offset: int
     last_offset: int
     acknowledge_types: list[int]
+    is_unseen: bool
 
 
 def are_well_formed(batches: Sequence[AcknowledgementBatch], *, may_renew: bool) -> bool:
@@ -37,6 +41,8 @@ def are_well_formed(batches: Sequence[AcknowledgementBatch], *, may_renew: bool)
         if len(types) != 1 and len(types) != batch.last_offset - batch.first_offset + 1:
             return False
         if min(types) < GAP or max(types) > type_max:
+            return False
+        if batch.is_unseen and types != [RELEASE]:
             return False
         previous_offset = batch.last_offset
     return True

@@ -53,6 +53,7 @@ class Exchange:
         "_context",
         "_fetch",
         "_fetched",
+        "_has_extensions",
         "_held",
         "_leaders",
         "_may_read",
@@ -79,6 +80,7 @@ class Exchange:
         self._may_read: dict[str, bool] = {}
         self._fetch: WaitingFetch | None = None
         self._held: HeldResponse | None = None
+        self._has_extensions = False
         # The state writes and the fetch in progress, plus one until `finish`.
         self._pending_count = 1
 
@@ -137,6 +139,7 @@ class Exchange:
     def fetch(self, request: ShareRequest) -> None:
         """Start fetching from the partitions of the session."""
         session = self._session
+        self._has_extensions = request.has_extensions
         bytes_max = min(request.max_bytes, self._parts.node.settings[FETCH_MAX_BYTES])
         topics = self._readable_partitions()
         if request.max_records <= 0 or bytes_max <= 0 or not topics:
@@ -231,7 +234,9 @@ class Exchange:
         self._add_acknowledged(outcomes)
         lock_duration_ms = self._parts.rules_of(session.group_id).lock_duration_ms
         self._report_errors(error, outcomes)
-        return share_fetch_pieces(self._context.correlation_id, error, lock_duration_ms, outcomes, endpoints)
+        return share_fetch_pieces(
+            self._context.correlation_id, error, lock_duration_ms, outcomes, endpoints, has_extensions=self._has_extensions
+        )
 
     def _acknowledge_response(self) -> list[bytes | FileRange]:
         outcomes: dict[TopicIdPartition, PartitionOutcome] = {}

@@ -177,7 +177,9 @@ class SharePartitionLeader:
             )
             if refusal := await written:
                 raise RequestRefused(_client_error(refusal.code))
-        return SharePartition(start_offset, kept or stored.batches)
+        state = SharePartition(start_offset, kept or stored.batches)
+        state.discarded_count = stored.discarded_count
+        return state
 
     def _truncation_since(self, leader_epoch: int) -> int | None:
         held = self.partition.log
@@ -341,6 +343,8 @@ class SharePartitionLeader:
         else:
             self._schedule()
             then(None)
+        if any(batch.is_unseen for batch in batches):
+            self._wake()
 
     def release_member(self, member_id: str, rules: DeliveryRules) -> None:
         """Release the records of a member whose session has ended."""
@@ -351,11 +355,18 @@ class SharePartitionLeader:
         assert self.state is not None, "only a loaded share partition has transitions"
         records = self.state.records
         complete_count = min(records.complete_count, COMPLETE_COUNT_MAX)
-        update = StateUpdate(self._state_epoch, self.leader_epoch, records.start_offset, complete_count, state_batches(transition))
+        batches = state_batches(transition)
+        update = StateUpdate(
+            self._state_epoch, self.leader_epoch, records.start_offset, complete_count, batches, self.state.discarded_count
+        )
         self._work_count += 1
         self._parts.persister.write(self.key, update, partial(self._on_stored, transition, then))
 
     def _on_stored(self, transition: Transition, then: Written | None, refusal: Refusal | None) -> None:
+        if refusal is None:
+            for run in transition:
+                if run.is_discarded:
+                    self._parts.counts.count_discarded(self.key.group_id, run.size)
         state = self.state
         if state is not None:
             if refusal is None:
@@ -417,7 +428,10 @@ class SharePartitionLeader:
                 # If the group's dead letter queue has been turned off, the records are archived as in any group without one.
                 written = await queue.write(waiting) if rules.dead_letter_topic else waiting
                 if not self.is_closed:
-                    self._store([run for it in written for run in state.on_dead_lettered(it.first_offset, it.last_offset)])
+                    transition: Transition = []
+                    for run in written:
+                        transition += state.on_dead_lettered(run.first_offset, run.last_offset, is_discarded=not rules.dead_letter_topic)
+                    self._store(transition)
             pause_ms, self._dead_letter_problem = 0, ""
         except DeadLetterFailure as failure:
             if str(failure) != self._dead_letter_problem:

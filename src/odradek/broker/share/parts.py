@@ -29,14 +29,20 @@ COUNTED_GROUPS_MAX: Final = 1_000
 
 @final
 class ShareCounts:
-    """Counters for the metrics. `acknowledged` counts records by acknowledgement type. The DLQ's counters are by group id."""
+    """Counters for the metrics. `acknowledged` counts records by acknowledgement type. The other counters are by group id."""
 
     def __init__(self) -> None:
         self.acknowledged: Counter[int] = Counter()
         self.expired_locks = 0
+        self.discarded: Counter[str] = Counter()
         self.dead_letters: Counter[str] = Counter()
         self.dead_letter_writes: Counter[str] = Counter()
         self.failed_dead_letter_writes: Counter[str] = Counter()
+
+    def count_discarded(self, group_id: str, count: int) -> None:
+        """Count records that were archived without a DLQ. Beyond `COUNTED_GROUPS_MAX`, further groups share the empty id."""
+        is_counted = group_id in self.discarded or len(self.discarded) < COUNTED_GROUPS_MAX
+        self.discarded[group_id if is_counted else ""] += count
 
     def label_of(self, group_id: str) -> str:
         """Return the group id under which to count. Beyond `COUNTED_GROUPS_MAX`, further groups share the empty one."""

@@ -12,6 +12,7 @@ from mypy_extensions import i64
 from odradek.base.identifiers import Uuid
 from odradek.broker.share.acknowledgements import AcknowledgementBatch
 from odradek.broker.share.sessions import TopicIdPartition
+from odradek.protocol.extension_tags import HAS_EXTENSIONS_TAG, IS_UNSEEN_TAG
 from odradek.protocol.field_versions import (
     SHARE_ACKNOWLEDGE_IS_RENEW_ACK_SINCE,
     SHARE_FETCH_IS_RENEW_ACK_SINCE,
@@ -24,12 +25,13 @@ from odradek.wire.frame_cursor import FrameCursor
 class ParsedBatch:
     """An `AcknowledgementBatch`."""
 
-    __slots__ = ("acknowledge_types", "first_offset", "last_offset")
+    __slots__ = ("acknowledge_types", "first_offset", "is_unseen", "last_offset")
 
     def __init__(self, first_offset: int, last_offset: int) -> None:
         self.first_offset = first_offset
         self.last_offset = last_offset
         self.acknowledge_types: list[int] = []
+        self.is_unseen = False
 
 
 @final
@@ -40,6 +42,7 @@ class ShareRequest:
         "batch_size",
         "forgotten",
         "group_id",
+        "has_extensions",
         "is_renew_ack",
         "listed",
         "max_bytes",
@@ -62,6 +65,7 @@ class ShareRequest:
         self.batch_size = 0
         self.share_acquire_mode = 0
         self.is_renew_ack = False
+        self.has_extensions = False
         self.listed: dict[TopicIdPartition, list[AcknowledgementBatch]] = {}
         self.forgotten: list[TopicIdPartition] = []
 
@@ -88,7 +92,7 @@ def read_share_fetch(cursor: FrameCursor, version: i64) -> ShareRequest:
         for _ in range(cursor.array_length(True)):
             request.forgotten.append((topic_id, int(cursor.i32())))
         cursor.skip_tagged_fields()
-    cursor.skip_tagged_fields()
+    request.has_extensions = cursor.tagged_integer(HAS_EXTENSIONS_TAG, 1) != 0
     return request
 
 
@@ -127,5 +131,5 @@ def _read_batch(cursor: FrameCursor) -> ParsedBatch:
     types = FrameCursor(cursor.data, start, start + count)
     for _ in range(count):
         batch.acknowledge_types.append(int(types.i8()))
-    cursor.skip_tagged_fields()
+    batch.is_unseen = cursor.tagged_integer(IS_UNSEEN_TAG, 1) != 0
     return batch

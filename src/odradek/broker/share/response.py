@@ -19,8 +19,9 @@ from odradek.broker.cluster_view.leader_hints import LeaderEndpoint
 from odradek.broker.share.acquisition import AcquiredRange
 from odradek.broker.share.sessions import TopicIdPartition
 from odradek.net.output import FileRange
+from odradek.protocol.extension_tags import HAS_EXTENSIONS_TAG
 from odradek.protocol.messages import share_acknowledge, share_fetch
-from odradek.wire.frame_writing import flexible_response, write_compact_string, write_length
+from odradek.wire.frame_writing import flexible_response, write_compact_string, write_length, write_unsigned_varint
 
 SIZE_BYTES: Final = 4
 
@@ -45,7 +46,13 @@ Outcomes = dict[TopicIdPartition, PartitionOutcome]
 
 
 def share_fetch_pieces(
-    correlation_id: int, error: int, lock_duration_ms: int, outcomes: Outcomes, endpoints: Mapping[int, LeaderEndpoint]
+    correlation_id: int,
+    error: int,
+    lock_duration_ms: int,
+    outcomes: Outcomes,
+    endpoints: Mapping[int, LeaderEndpoint],
+    *,
+    has_extensions: bool = False,
 ) -> list[bytes | FileRange]:
     """Return the whole response, including the size prefix. It is the same in all versions."""
     out = flexible_response(correlation_id)
@@ -78,7 +85,13 @@ def share_fetch_pieces(
         encoded = bytearray()
         share_fetch.NodeEndpoint(node_id, *endpoint).encode(encoded, 1)
         out.write(bytes(encoded))
-    out.append(0)
+    if has_extensions:
+        # One tagged field, whose single byte is true.
+        out.append(1)
+        write_unsigned_varint(out, HAS_EXTENSIONS_TAG)
+        out.write(b"\x01\x01")
+    else:
+        out.append(0)
     size += len(out)
     pieces.append(out.getvalue())
     first = pieces[0]

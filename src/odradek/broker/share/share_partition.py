@@ -3,11 +3,13 @@
     AVAILABLE -> ACQUIRED -> ACKNOWLEDGED                       accepted
                           -> (BACKING_OFF ->) AVAILABLE         released, or the lock expired
                           -> (ARCHIVING ->) ARCHIVED            rejected, or the delivery limit is reached
+                          -> AVAILABLE, without counting        released as unseen
 
-It is pure: the time and the group's rules are arguments. An acquisition is not stored. Every change out of ACQUIRED or ARCHIVING is a
-`Transition`, which the caller stores with the share coordinator and then passes to `commit` or `roll_back`. Until then its records can be
-neither acquired nor acknowledged, and the start offset does not pass them. A record is therefore redelivered only after its previous
-delivery has been counted durably, and an acknowledgement below the start offset can be confirmed without a write.
+It is pure: the time and the group's rules are arguments. An acquisition is not stored, so undoing it needs no write either.
+Every other change out of ACQUIRED or ARCHIVING is a `Transition`, which the caller stores with the share coordinator and then passes to
+`commit` or `roll_back`. Until then its records can be neither acquired nor acknowledged, and the start offset does not pass them. A record
+is therefore redelivered only after its previous delivery has been counted durably, and an acknowledgement below the start offset can be
+confirmed without a write.
 
 mypyc compiles this module.
 """
@@ -59,7 +61,7 @@ RENEW_DISABLED: Final = "Renewing acquisition locks is not enabled for the group
 class SharePartition:
     """`deadline_ms` is never later than the next time at which `expire` has work."""
 
-    __slots__ = ("_available_from", "deadline_ms", "has_dead_letters", "records")
+    __slots__ = ("_available_from", "deadline_ms", "discarded_count", "has_dead_letters", "records")
 
     def __init__(self, start_offset: int, stored: Iterable[StateBatch] = ()) -> None:
         """`stored` is the share coordinator's state: sorted batches that do not overlap.
@@ -76,6 +78,8 @@ class SharePartition:
             records.append(Run(first_offset, last_offset, state, delivery_count, last_offset - first_offset + 1))
         records.advance()
         self.deadline_ms = NEVER
+        # The records that were archived without a dead letter queue, including those whose write is in progress.
+        self.discarded_count = 0
         # May be true although no record is ARCHIVING; `dead_letters` corrects it.
         self.has_dead_letters = any(run.state == ARCHIVING for run in records.runs)
         # No record below this offset is available.
@@ -169,9 +173,15 @@ class SharePartition:
                     if acknowledge_type == RENEW:
                         run.deadline_ms = now_ms + rules.lock_duration_ms
                         self.deadline_ms = min(self.deadline_ms, run.deadline_ms)
+                    elif batch.is_unseen:
+                        run.member_id = NO_MEMBER
+                        run.delivery_count -= 1
+                        self._make_available(run)
                     else:
+                        next_state = _state_after(acknowledge_type, run, rules)
                         run.is_rejected = acknowledge_type == REJECT
-                        transition.append(self._begin(run, _state_after(acknowledge_type, run, rules)))
+                        run.is_discarded = next_state == ARCHIVED and acknowledge_type != GAP
+                        transition.append(self._begin(run, next_state))
         return transition
 
     def _check_held(self, member_id: str, batch: AcknowledgementBatch, rules: DeliveryRules) -> None:
@@ -215,7 +225,9 @@ class SharePartition:
     def _take_away(self, run: Run, rules: DeliveryRules) -> Run:
         run.member_id = NO_MEMBER
         run.is_rejected = False
-        return self._begin(run, _state_after_failure(run, rules))
+        next_state = _state_after_failure(run, rules)
+        run.is_discarded = next_state == ARCHIVED
+        return self._begin(run, next_state)
 
     # The dead letter queue
 
@@ -225,11 +237,12 @@ class SharePartition:
         self.has_dead_letters = bool(waiting)
         return waiting
 
-    def on_dead_lettered(self, first_offset: int, last_offset: int) -> Transition:
-        """Archive the waiting records of the range, which are now in the dead letter queue."""
+    def on_dead_lettered(self, first_offset: int, last_offset: int, *, is_discarded: bool = False) -> Transition:
+        """Archive the waiting records of the range. They are now in the dead letter queue, or `is_discarded` because it was turned off."""
         transition = self.records.isolate(first_offset, last_offset, (ARCHIVING,))
         for run in transition:
             run.state = DEAD_LETTERED
+            run.is_discarded = is_discarded
             self._begin(run, ARCHIVED)
         return transition
 
@@ -241,6 +254,8 @@ class SharePartition:
         run.state = WRITING
         if is_complete(next_state):
             self.records.complete_count += run.size
+        if run.is_discarded:
+            self.discarded_count += run.size
         return run
 
     def commit(self, transition: Transition, rules: DeliveryRules, now_ms: int) -> None:
@@ -263,6 +278,8 @@ class SharePartition:
         for run in transition:
             if is_complete(run.next_state):
                 self.records.complete_count -= run.size
+            if run.is_discarded:
+                self.discarded_count -= run.size
             run.state = run.previous_state
             if run.member_id == NO_MEMBER:
                 run.deadline_ms = now_ms + RETRY_MS

@@ -83,6 +83,7 @@ class StateRpc:
         if isinstance(response, Payload):
             state = cast(SharePartitionState, response.value)
             result.state_epoch, result.start_offset = state.state_epoch, state.start_offset
+            result.discarded_count = state.discarded_count
             if self is READ:
                 result.state_batches = [read.StateBatch(*batch) for batch in state.batches]
             else:
@@ -114,14 +115,21 @@ def _by_topic(partitions: Iterable[tuple[ShareKey, object]]) -> Mapping[Uuid, li
 
 
 def update_of(data: write.PartitionData) -> StateUpdate:
-    return StateUpdate(data.state_epoch, data.leader_epoch, data.start_offset, data.delivery_complete_count, batches_of(data.state_batches))
+    batches = batches_of(data.state_batches)
+    return StateUpdate(data.state_epoch, data.leader_epoch, data.start_offset, data.delivery_complete_count, batches, data.discarded_count)
 
 
 def write_data(key: ShareKey, update: StateUpdate) -> write.PartitionData:
     """The inverse of `update_of`."""
     batches = [write.StateBatch(*batch) for batch in update.batches]
     return write.PartitionData(
-        key.partition, update.state_epoch, update.leader_epoch, update.start_offset, update.delivery_complete_count, batches
+        key.partition,
+        update.state_epoch,
+        update.leader_epoch,
+        update.start_offset,
+        update.delivery_complete_count,
+        batches,
+        update.discarded_count,
     )
 
 

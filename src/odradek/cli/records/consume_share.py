@@ -16,6 +16,7 @@ from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.cli.records.record_printing import RecordPrinting
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
 from odradek.client.share.consumer import ShareConsumer
+from odradek.client.share.record import mark_seen
 from odradek.config.client.share_consumer_settings import SHARE_CONSUMER_SETTINGS
 
 RECORDS_PER_POLL: Final = 500
@@ -66,6 +67,8 @@ async def _print_records(consumer: ShareConsumer, printing: RecordPrinting, left
         if is_note_due and not records:
             print("waiting for records; a new share group starts at the end unless share.auto.offset.reset is set", file=sys.stderr)
         is_note_due = False
+        # If the output fails or is interrupted, no application has seen these records.
+        mark_seen(records, is_seen=False)
         plain = [ConsumerRecord(it.topic, it.partition, it.offset, it.timestamp_ms, it.key, it.value, it.headers) for it in records]
         text = partial(printing.text, plain, None)
         write_stdout((await asyncio.to_thread(text) if printing.waits else text())[0])

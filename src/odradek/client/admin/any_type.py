@@ -79,7 +79,7 @@ async def group_lags(cluster: ClusterView | AdminClient, groups: Collection[Grou
             committed = (
                 None if start is None or start.offset < 0 else Committed(offset=start.offset, leader_epoch=start.leader_epoch, metadata="")
             )
-            rows.append(PartitionLag(partition, committed, end, None, completed_count))
+            rows.append(PartitionLag(partition, committed, end, None, completed_count, None if start is None else start.discarded_count))
     return lags
 
 

@@ -32,7 +32,7 @@ from odradek.client.serialization import Deserializer, RecordDeserializer
 from odradek.client.share import consumer as asynchronous
 from odradek.client.share import handlers
 from odradek.client.share.core.locks import AcknowledgeType
-from odradek.client.share.record import ShareRecord
+from odradek.client.share.record import ShareRecord, mark_seen
 from odradek.config.client.load import Given
 
 Result = TypeVar("Result")
@@ -199,6 +199,7 @@ class ShareConsumer(Generic[KeyOrBytes, ValueOrBytes]):
     def _call_handler(
         self, handler: Callable[[ShareRecord[KeyOrBytes, ValueOrBytes]], object], record: ShareRecord, retry: Retry | None
     ) -> AcknowledgeType:
+        mark_seen([record])
         failed_attempts = 0
         while True:
             try:

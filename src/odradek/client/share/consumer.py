@@ -49,7 +49,7 @@ from odradek.client.share import handlers
 from odradek.client.share.core.locks import NEVER, AcknowledgeType, Locks, SharePartition
 from odradek.client.share.inbox import Inbox
 from odradek.client.share.member import ShareMember
-from odradek.client.share.record import AcknowledgementFailed, ShareRecord
+from odradek.client.share.record import AcknowledgementFailed, ShareRecord, mark_seen
 from odradek.client.share.session import IDLE_S_MAX, ShareSession
 from odradek.config.client import common_settings as common
 from odradek.config.client import consumer_settings as setting
@@ -265,6 +265,7 @@ class ShareConsumer(ClosedWhenAbandoned, Generic[KeyOrBytes, ValueOrBytes]):
         self, handler: Callable[[ShareRecord[KeyOrBytes, ValueOrBytes]], object], record: ShareRecord, retry: Retry | None
     ) -> None:
         """A record that this does not acknowledge is released when the task ends."""
+        mark_seen([record])
         failed_attempts = 0
         while True:
             try:
@@ -343,7 +344,9 @@ class ShareConsumer(ClosedWhenAbandoned, Generic[KeyOrBytes, ValueOrBytes]):
             raise Misuse(f"count_max is a number of records, not {count}; pass a timeout as timeout_s=")
         if count < 1:
             raise Misuse(f"count_max must be at least 1, not {count}")
-        return await self._poll(count, timeout_s, is_for_handlers=False)
+        records = await self._poll(count, timeout_s, is_for_handlers=False)
+        mark_seen(records)
+        return records
 
     async def _poll(self, count: int, timeout_s: float | None, *, is_for_handlers: bool) -> list[ShareRecord[KeyOrBytes, ValueOrBytes]]:
         self._check_open()
@@ -469,7 +472,13 @@ class ShareConsumer(ClosedWhenAbandoned, Generic[KeyOrBytes, ValueOrBytes]):
 
     def _open_session(self, node_id: int) -> ShareSession:
         session = ShareSession(
-            node_id, self._member.member_id, self._session_pool, self._inbox, self._settings, self._background._refresh_metadata
+            node_id,
+            self._member.member_id,
+            self._session_pool,
+            self._inbox,
+            self._settings,
+            self._sessions.values(),
+            self._background._refresh_metadata,
         )
         self._sessions[node_id] = self._session_by_locks[session.locks] = session
         self._session_tasks.append(self._tasks.begin(session.run(), f"share session {node_id}"))

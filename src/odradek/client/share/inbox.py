@@ -17,6 +17,7 @@ from odradek.client.consumer.core.fetched_part import ConsumerRecord
 from odradek.client.errors import BrokerError
 from odradek.client.runtime.signals import Signal
 from odradek.client.serialization import Deserializer, RecordDeserializer, WouldWait, deserializing, without_waiting
+from odradek.client.share.core.locks import Lock, Locks
 from odradek.client.share.record import ShareRecord
 
 log = logging.getLogger("odradek.client")
@@ -67,6 +68,12 @@ class Inbox:
         if taken:
             self.unmet_count = 0
         return taken
+
+    def remove_buffered(self, owner: Locks) -> list[Lock]:
+        """Remove the buffered records of one session, and return their locks."""
+        locks = [record._lock for record in self.records if record._lock is not None and record._lock.owner is owner]
+        self.records = deque(record for record in self.records if record._lock is None or record._lock.owner is not owner)
+        return locks
 
     def keep_buffered(self, now_s: float) -> None:
         """Apply `renew_until_s` to the buffered records before a renewal.

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Generic, final
 
@@ -40,6 +40,13 @@ class ShareRecord(Generic[Key, Value]):
             self.headers,
             self.delivery_count,
         )
+
+
+def mark_seen(records: Iterable[ShareRecord], *, is_seen: bool = True) -> None:
+    """Record whether the application has received these records. Only then does their release count as a delivery."""
+    for record in records:
+        if record._lock is not None:
+            record._lock.is_seen = is_seen
 
 
 @final

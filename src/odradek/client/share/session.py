@@ -2,14 +2,18 @@
 
 A session has one request in flight. Acknowledgements travel with the next fetch if there is one, so they can wait up to
 `fetch.max.wait.ms` for an earlier fetch to return. When a session ends for any reason, the broker releases its records.
+
+The sessions of a consumer take turns to fetch (`core.fetch_turns`). Records that the application has not received are released as unseen
+before the session is closed, which Odradek's brokers do not count as a delivery.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from typing import Final, TypeVar, final
 
+from odradek.base.dependency_errors import dependency_failure
 from odradek.base.error_codes import ErrorCode, error_entry
 from odradek.base.identifiers import Uuid
 from odradek.client.connection.core.backoff import retry_backoff_ms
@@ -19,6 +23,7 @@ from odradek.client.errors import BrokerError, ClientError, ConnectionLost
 from odradek.client.runtime.signals import Signal, first_of
 from odradek.client.serialization import UnreadableRecord
 from odradek.client.share.core.acquired import read_acquired
+from odradek.client.share.core.fetch_turns import TURN_WAIT_MS, FetchTurn, next_turn
 from odradek.client.share.core.locks import (
     GAP,
     NEVER,
@@ -49,14 +54,28 @@ VERSION_MIN: Final = 2
 # How long an acknowledgement waits for other acknowledgements or for a fetch.
 LINGER_S: Final = 0.005
 IDLE_S_MAX: Final = 60.0
+# The pause after a deserializer has found a dependency unavailable.
+DEPENDENCY_PAUSE_S: Final = 1.0
+# How often a session that waits for its turn checks again, in case the chosen session has to send acknowledgements first.
+TURN_CHECK_S: Final = 0.02
 
 
 @final
 class ShareSession:
-    """The consumer runs `run` as a task, and sets `partitions` to the assigned partitions that this broker leads."""
+    """The consumer runs `run` as a task, and sets `partitions` to the assigned partitions that this broker leads.
+
+    `sessions` has all sessions of the consumer, including this one.
+    """
 
     def __init__(
-        self, node_id: int, member_id: str, pool: NodePool, inbox: Inbox, settings: Settings, refresh_metadata: Callable[[], None]
+        self,
+        node_id: int,
+        member_id: str,
+        pool: NodePool,
+        inbox: Inbox,
+        settings: Settings,
+        sessions: Collection[ShareSession],
+        refresh_metadata: Callable[[], None],
     ) -> None:
         self._node_id = node_id
         self._member_id = member_id
@@ -72,6 +91,11 @@ class ShareSession:
         self._fetch_at_s = 0.0
         self._failures_count = 0
         self._is_closing = False
+        self._is_requesting = False
+        # Whether the broker has confirmed Odradek's extensions of ShareFetch.
+        self._has_extensions = False
+        self._sessions = sessions
+        self._turn = FetchTurn(self._clock())
         self.partitions: frozenset[SharePartition] = frozenset()
         self.locks = Locks(inbox.fail_acknowledgement)
         self.wake = Signal()
@@ -99,7 +123,14 @@ class ShareSession:
     async def _step(self) -> None:
         now_s, pending = self._clock(), self.locks.pending
         is_wanted = bool(self.partitions) and self._inbox.wanted_count > 0 and not self._is_closing
-        may_fetch = is_wanted and now_s >= self._fetch_at_s
+        may_fetch = is_wanted and now_s >= self._fetch_at_s and (not self._needs_turn or self._is_next(now_s))
+        if self._is_closing:
+            self.locks.release_unseen()
+        elif now_s >= self.locks.renew_at_s and self._has_extensions:
+            # Other members can process these records sooner. This also works if the group has disabled renewal.
+            for lock in self._inbox.remove_buffered(self.locks):
+                self.acknowledge(lock, AcknowledgeType.RELEASE)
+            self._wake_others()
         # A fetch would delay the result, or would add a revoked partition to the session.
         is_urgent = (
             self._is_closing or self._inbox.commits_count or any(it.is_sent_alone or it.partition not in self.partitions for it in pending)
@@ -115,10 +146,40 @@ class ShareSession:
             self._epoch = FINAL_EPOCH
             await self._send_acknowledgements((), is_renewal=False)
         elif may_fetch:
-            await self._fetch()
+            await (self._fetch_in_turn() if self._needs_turn else self._fetch(self._settings[setting.FETCH_MAX_WAIT_MS]))
         else:
-            at_s = min(self.locks.renew_at_s, self._acknowledge_at_s if pending else NEVER, self._fetch_at_s if is_wanted else NEVER)
+            fetch_at_s = max(self._fetch_at_s, self._turn.next_s if self._needs_turn else 0.0)
+            if fetch_at_s <= now_s:
+                fetch_at_s = now_s + TURN_CHECK_S
+            at_s = min(self.locks.renew_at_s, self._acknowledge_at_s if pending else NEVER, fetch_at_s if is_wanted else NEVER)
             await first_of([self.wake], min(at_s - now_s, IDLE_S_MAX))
+
+    @property
+    def _needs_turn(self) -> bool:
+        return not self._turn.is_long_polling and any(session.partitions for session in self._sessions if session is not self)
+
+    def _is_next(self, now_s: float) -> bool:
+        """Return whether this session may take the turn. If another one may, wake it."""
+        if any(now_s < session._turn.ends_s for session in self._sessions):
+            return False
+        ready = {it._turn: it for it in self._sessions if it.partitions and not it._is_requesting and now_s >= it._fetch_at_s}
+        turn = next_turn(ready, now_s)
+        if turn is not None and turn is not self._turn:
+            ready[turn].wake.set()
+        return turn is self._turn
+
+    async def _fetch_in_turn(self) -> None:
+        self._turn.start(self._clock())
+        try:
+            await self._fetch(min(TURN_WAIT_MS, self._settings[setting.FETCH_MAX_WAIT_MS]))
+        finally:
+            self._turn.ends_s = 0.0
+            self._wake_others()
+
+    def _wake_others(self) -> None:
+        if self._inbox.wanted_count:
+            for session in self._sessions:
+                session.wake.set()
 
     def _on_session_lost(self, error: ClientError) -> None:
         self._epoch, self._in_session = INITIAL_EPOCH, frozenset()
@@ -135,9 +196,13 @@ class ShareSession:
     async def _request(self, request: Message, response_type: type[Response], wait_s: float = 0) -> Response:
         """Raises ClientError if the session cannot continue."""
         timeout_s = self._settings[REQUEST_TIMEOUT_MS] / 1_000
-        connection = await self._pool.to_node(self._node_id, timeout_s)
-        route = Route([partition.name for partition in self.partitions], wait_s=wait_s)
-        response = await connection.request(request, response_type, timeout_s + wait_s, version_min=VERSION_MIN, route=route)
+        self._is_requesting = True
+        try:
+            connection = await self._pool.to_node(self._node_id, timeout_s)
+            route = Route([partition.name for partition in self.partitions], wait_s=wait_s)
+            response = await connection.request(request, response_type, timeout_s + wait_s, version_min=VERSION_MIN, route=route)
+        finally:
+            self._is_requesting = False
         if response.error_code != ErrorCode.NONE:
             # Closing the connection ends the broker's session, so that its records do not stay locked.
             await connection.close()
@@ -165,14 +230,17 @@ class ShareSession:
     def _resolve(self, codes: Mapping[tuple[Uuid, int], int], sent_s: float) -> None:
         self.locks.resolve(lambda it: codes.get((it.topic_id, it.name.partition), ErrorCode.INVALID_RECORD_STATE), sent_s)
 
-    async def _fetch(self) -> None:
+    async def _fetch(self, wait_ms_max: int) -> None:
         partitions, sent_s = self.partitions, self._clock()
-        request = self._fetch_request(partitions, sent_s)
+        request = self._fetch_request(partitions, wait_ms_max, sent_s)
         response = await self._request(request, share_fetch.ShareFetchResponse, request.max_wait_ms / 1_000)
         self._inbox.unmet_count = 0
         self._in_session = partitions
+        self._has_extensions = response.has_extensions
         results = {(topic.topic_id, it.partition_index): it for topic in response.responses for it in topic.partitions}
         self._resolve({key: it.acknowledge_error_code for key, it in results.items()}, sent_s)
+        has_records = any(it.acquired_records for it in results.values())
+        self._turn.on_response(self._clock(), has_records=has_records, has_extensions=self._has_extensions)
         by_key = {(it.topic_id, it.name.partition): it for it in partitions}
         for key, result in results.items():
             if key in by_key and result.acquired_records:
@@ -181,7 +249,7 @@ class ShareSession:
                 self._on_partition_error(by_key[key], result)
         if any(it.error_code for it in results.values()):
             self._back_off()
-            if any(it.acquired_records for it in results.values()):
+            if has_records:
                 # One failing partition must not slow down the others.
                 self._fetch_at_s = 0.0
         else:
@@ -193,19 +261,20 @@ class ShareSession:
             reason = result.error_message or error_entry(result.error_code).sentence
             self._inbox.fail(BrokerError(result.error_code, f"{partition.name}: {reason}"))
 
-    def _fetch_request(self, partitions: frozenset[SharePartition], now_s: float) -> share_fetch.ShareFetchRequest:
+    def _fetch_request(self, partitions: frozenset[SharePartition], wait_ms_max: int, now_s: float) -> share_fetch.ShareFetchRequest:
         settings, count = self._settings, self._inbox.wanted_count
         request = share_fetch.ShareFetchRequest(
             group_id=settings[setting.GROUP_ID],
             member_id=self._member_id,
             share_session_epoch=self._epoch,
             # The fetch must return in time for the next renewal.
-            max_wait_ms=int(min(settings[setting.FETCH_MAX_WAIT_MS], max(self.locks.renew_at_s - now_s, 0) * 1_000)),
+            max_wait_ms=int(min(wait_ms_max, max(self.locks.renew_at_s - now_s, 0) * 1_000)),
             min_bytes=settings[setting.FETCH_MIN_BYTES],
             max_bytes=settings[setting.FETCH_MAX_BYTES],
             max_records=count,
             batch_size=count,
             share_acquire_mode=int(settings[SHARE_ACQUIRE_MODE].lower() == "record_limit"),
+            has_extensions=True,
         )
         grouped = by_partition(self.locks.take_acknowledgements())
         for topic_id, listed in _by_topic((partitions - self._in_session).union(grouped)).items():
@@ -226,9 +295,9 @@ class ShareSession:
             partition.name, result.records or b"", result.acquired_records, is_checked=self._settings[setting.CHECK_CRCS]
         )
         for offsets in acquired.gaps:
-            self.locks.acknowledge_unseen(partition, offsets, GAP)
+            self.locks.acknowledge_range(partition, offsets, GAP)
         for offsets in acquired.unread:
-            self.locks.acknowledge_unseen(partition, offsets, AcknowledgeType.RELEASE)
+            self.locks.acknowledge_range(partition, offsets, AcknowledgeType.RELEASE)
         if self.locks.pending:
             self._acknowledge_at_s = min(self._acknowledge_at_s, now_s + LINGER_S)
         if acquired.error is not None:
@@ -238,6 +307,10 @@ class ShareSession:
         for (record, delivery_count), content in zip(acquired.records, contents, strict=True):
             lock = self.locks.acquire(partition, record.offset, now_s, renew_until_s)
             if isinstance(content, Exception):
+                # An outage of the schema registry is not the record's fault, so it must not use up the record's deliveries.
+                lock.is_seen = dependency_failure(content) is None
+                if not lock.is_seen:
+                    self._fetch_at_s = self._clock() + DEPENDENCY_PAUSE_S
                 self.acknowledge(lock, AcknowledgeType.RELEASE)
                 error = UnreadableRecord(record, content, advice="it was released")
                 error.__cause__ = content

@@ -61,6 +61,7 @@ class _Stored:
         self.leader_epoch = 0
         self.start_offset = UNSET
         self.delivery_complete_count = UNSET
+        self.discarded_count = 0
         self.batches: list[StateBatch] = []
         # The highest leader epoch seen. Unlike `leader_epoch`, it survives an initialization.
         self.fencing_leader_epoch = 0
@@ -73,7 +74,9 @@ class _Stored:
     def state(self) -> SharePartitionState:
         self.batches = combine(self.batches, self.start_offset)
         batches = tuple(self.batches)
-        return SharePartitionState(self.state_epoch, self.start_offset, batches, self.delivery_complete_count, self.leader_epoch)
+        return SharePartitionState(
+            self.state_epoch, self.start_offset, batches, self.delivery_complete_count, self.leader_epoch, self.discarded_count
+        )
 
 
 @final
@@ -137,7 +140,10 @@ class ShareShard:
             start_offset, count = stored.start_offset, stored.delivery_complete_count
         elif start_offset == stored.start_offset:
             count = max(count, stored.delivery_complete_count)
-        change = StateUpdate(stored.state_epoch, stored.leader_epoch, start_offset, count, combine(update.batches, start_offset))
+        # Only an increase is stored, so that other updates have exactly Kafka's bytes.
+        discarded_count = update.discarded_count if update.discarded_count > stored.discarded_count else 0
+        batches = combine(update.batches, start_offset)
+        change = StateUpdate(stored.state_epoch, stored.leader_epoch, start_offset, count, batches, discarded_count)
         return Outcome([self._record(key, stored, change, now)], [(ticket, ACCEPTED)])
 
     def summarize(self, ticket: Ticket, key: ShareKey) -> Outcome:
@@ -186,7 +192,10 @@ class ShareShard:
             return share_records.UpdateRecord(key, change, stored.snapshot_epoch)
         start_offset = max(change.start_offset, stored.start_offset)
         batches = tuple(combine([*stored.batches, *change.batches], start_offset))
-        state = SharePartitionState(stored.state_epoch, start_offset, batches, change.delivery_complete_count, change.leader_epoch)
+        discarded_count = max(change.discarded_count, stored.discarded_count)
+        state = SharePartitionState(
+            stored.state_epoch, start_offset, batches, change.delivery_complete_count, change.leader_epoch, discarded_count
+        )
         return share_records.snapshot(key, state, stored.snapshot_epoch + 1, created_ms=now.wall_ms, written_ms=now.wall_ms)
 
     # State
@@ -215,7 +224,9 @@ class ShareShard:
                 return
         elif isinstance(value, records.ShareUpdateValue):
             batches = [StateBatch(it.first_offset, it.last_offset, it.delivery_state, it.delivery_count) for it in value.state_batches]
-            change = StateUpdate(UNSET, value.leader_epoch, value.start_offset, value.delivery_complete_count, batches)
+            change = StateUpdate(
+                UNSET, value.leader_epoch, value.start_offset, value.delivery_complete_count, batches, value.discarded_count
+            )
             self._replay_update(key, change, value.snapshot_epoch, offset)
         elif isinstance(record_key, records.ShareSnapshotKey):
             self._stored.pop(key, None)
@@ -228,6 +239,7 @@ class ShareShard:
         stored.leader_epoch = value.leader_epoch
         stored.start_offset = value.start_offset
         stored.delivery_complete_count = value.delivery_complete_count
+        stored.discarded_count = value.discarded_count
         stored.batches = [StateBatch(it.first_offset, it.last_offset, it.delivery_state, it.delivery_count) for it in value.state_batches]
         stored.fencing_leader_epoch = value.leader_epoch if before is None else max(value.leader_epoch, before.fencing_leader_epoch)
         stored.created_ms = value.create_timestamp
@@ -246,6 +258,7 @@ class ShareShard:
             stored.leader_epoch = change.leader_epoch
             stored.fencing_leader_epoch = max(stored.fencing_leader_epoch, change.leader_epoch)
         stored.delivery_complete_count = change.delivery_complete_count
+        stored.discarded_count = max(stored.discarded_count, change.discarded_count)
         stored.batches += change.batches
         stored.updates_count += 1
 

@@ -40,6 +40,7 @@ class StateUpdate(NamedTuple):
     """A change that the leader of a share partition persists.
 
     `delivery_complete_count` is the number of acknowledged or archived offsets at or after the start offset.
+    `discarded_count` is the number of records that were archived without a dead letter queue, since the state was initialized.
     """
 
     state_epoch: int
@@ -47,12 +48,13 @@ class StateUpdate(NamedTuple):
     start_offset: int
     delivery_complete_count: int
     batches: Sequence[StateBatch]
+    discarded_count: int = 0
 
 
 class SharePartitionState(NamedTuple):
     """The stored state. `batches` are sorted and disjoint.
 
-    ReadShareGroupState returns only the first three fields, and ReadShareGroupStateSummary returns all but `batches`.
+    ReadShareGroupState returns the first three fields and the last, and ReadShareGroupStateSummary returns all but `batches`.
     """
 
     state_epoch: int = 0
@@ -60,6 +62,7 @@ class SharePartitionState(NamedTuple):
     batches: tuple[StateBatch, ...] = ()
     delivery_complete_count: int = UNSET
     leader_epoch: int = 0
+    discarded_count: int = 0
 
 
 @lru_cache(maxsize=PLACES_KEPT_MAX)

@@ -13,23 +13,28 @@ from odradek.wire.reading import (
     read_compact_nullable_string,
     read_compact_string,
     read_int32_elements,
+    read_tag,
     skip_tagged_fields,
 )
-from odradek.wire.refusals import MALFORMED, UNENCODABLE, malformed, unencodable, unencodable_version, unknown_version
+from odradek.wire.refusals import MALFORMED, UNENCODABLE, malformed, tag_size_mismatch, unencodable, unencodable_version, unknown_version
 from odradek.wire.structure import FRESH, Structure
+from odradek.wire.varint import read_unsigned_varint
 from odradek.wire.writing import (
     write_compact_count,
     write_compact_nullable_count,
     write_compact_nullable_string,
     write_compact_string,
     write_int32_elements,
+    write_tagged_field,
 )
 
-_LAYOUT_0 = Struct(">iqiqh")
-_LAYOUT_1 = Struct(">iqih")
-_LAYOUT_2 = Struct(">16s")
-_LAYOUT_3 = Struct(">h")
-_LAYOUT_4 = Struct(">i")
+_LAYOUT_0 = Struct(">?")
+_LAYOUT_1 = Struct(">iqiqh")
+_LAYOUT_2 = Struct(">iqih")
+_LAYOUT_3 = Struct(">q")
+_LAYOUT_4 = Struct(">16s")
+_LAYOUT_5 = Struct(">h")
+_LAYOUT_6 = Struct(">i")
 
 
 class DescribeShareGroupOffsetsRequestTopic(Structure):
@@ -103,10 +108,11 @@ class DescribeShareGroupOffsetsRequest(Structure):
     VERSION_MAX: ClassVar[int] = 1
     FLEXIBLE_VERSION_MIN: ClassVar[int] = 0
 
-    __slots__ = ("groups",)
+    __slots__ = ("groups", "include_discarded")
 
-    def __init__(self, groups: list[DescribeShareGroupOffsetsRequestGroup] = FRESH) -> None:
+    def __init__(self, groups: list[DescribeShareGroupOffsetsRequestGroup] = FRESH, include_discarded: bool = False) -> None:
         self.groups = [] if groups is FRESH else groups
+        self.include_discarded = include_discarded
 
     def encode(self, out: bytearray, version: int) -> None:
         if version < 0 or version > 1:
@@ -115,7 +121,15 @@ class DescribeShareGroupOffsetsRequest(Structure):
             write_compact_count(out, self.groups)
             for groups_element in self.groups:
                 groups_element.encode(out, version)
-            out.append(0)
+            count = 0
+            tagged = bytearray()
+            if self.include_discarded:
+                count += 1
+                value = bytearray()
+                value += _LAYOUT_0.pack(self.include_discarded)
+                write_tagged_field(tagged, 23003, value)
+            out.append(count)
+            out += tagged
         except UNENCODABLE as error:
             raise unencodable(self.NAME, version, error) from error
 
@@ -129,11 +143,18 @@ class DescribeShareGroupOffsetsRequest(Structure):
             for _ in range(count):
                 groups_element, position = DescribeShareGroupOffsetsRequestGroup.decode(data, position, version)
                 groups.append(groups_element)
-            if data[position]:
-                position = skip_tagged_fields(data, position)
-            else:
-                position += 1
-            return cls(groups), position
+            include_discarded: bool = False
+            count, position = read_unsigned_varint(data, position)
+            for _ in range(count):
+                tag, position, end = read_tag(data, position)
+                if tag == 23003:
+                    (include_discarded,) = _LAYOUT_0.unpack_from(data, position)
+                    position += 1
+                else:
+                    position = end
+                if position != end:
+                    raise tag_size_mismatch(cls.__name__, tag)
+            return cls(groups, include_discarded), position
         except MALFORMED as error:
             raise malformed(cls.NAME, version, error) from error
 
@@ -141,7 +162,7 @@ class DescribeShareGroupOffsetsRequest(Structure):
 class DescribeShareGroupOffsetsResponsePartition(Structure):
     """Part of DescribeShareGroupOffsetsResponse, versions 0 to 1."""
 
-    __slots__ = ("partition_index", "start_offset", "leader_epoch", "lag", "error_code", "error_message")
+    __slots__ = ("partition_index", "start_offset", "leader_epoch", "lag", "error_code", "error_message", "discarded")
 
     def __init__(
         self,
@@ -151,6 +172,7 @@ class DescribeShareGroupOffsetsResponsePartition(Structure):
         lag: int = -1,
         error_code: int = 0,
         error_message: str | None = None,
+        discarded: int = -1,
     ) -> None:
         self.partition_index = partition_index
         self.start_offset = start_offset
@@ -158,30 +180,46 @@ class DescribeShareGroupOffsetsResponsePartition(Structure):
         self.lag = lag
         self.error_code = error_code
         self.error_message = error_message
+        self.discarded = discarded
 
     def encode(self, out: bytearray, version: int) -> None:
         if version >= 1:
-            out += _LAYOUT_0.pack(self.partition_index, self.start_offset, self.leader_epoch, self.lag, self.error_code)
+            out += _LAYOUT_1.pack(self.partition_index, self.start_offset, self.leader_epoch, self.lag, self.error_code)
         else:
-            out += _LAYOUT_1.pack(self.partition_index, self.start_offset, self.leader_epoch, self.error_code)
+            out += _LAYOUT_2.pack(self.partition_index, self.start_offset, self.leader_epoch, self.error_code)
         write_compact_nullable_string(out, self.error_message)
-        out.append(0)
+        count = 0
+        tagged = bytearray()
+        if self.discarded != -1:
+            count += 1
+            value = bytearray()
+            value += _LAYOUT_3.pack(self.discarded)
+            write_tagged_field(tagged, 23004, value)
+        out.append(count)
+        out += tagged
 
     @classmethod
     def decode(cls, data: bytes, position: int, version: int) -> tuple[Self, int]:
         if version >= 1:
-            partition_index, start_offset, leader_epoch, lag, error_code = _LAYOUT_0.unpack_from(data, position)
+            partition_index, start_offset, leader_epoch, lag, error_code = _LAYOUT_1.unpack_from(data, position)
             position += 26
         else:
-            partition_index, start_offset, leader_epoch, error_code = _LAYOUT_1.unpack_from(data, position)
+            partition_index, start_offset, leader_epoch, error_code = _LAYOUT_2.unpack_from(data, position)
             position += 18
             lag = -1
         error_message, position = read_compact_nullable_string(data, position)
-        if data[position]:
-            position = skip_tagged_fields(data, position)
-        else:
-            position += 1
-        return cls(partition_index, start_offset, leader_epoch, lag, error_code, error_message), position
+        discarded: int = -1
+        count, position = read_unsigned_varint(data, position)
+        for _ in range(count):
+            tag, position, end = read_tag(data, position)
+            if tag == 23004:
+                (discarded,) = _LAYOUT_3.unpack_from(data, position)
+                position += 8
+            else:
+                position = end
+            if position != end:
+                raise tag_size_mismatch(cls.__name__, tag)
+        return cls(partition_index, start_offset, leader_epoch, lag, error_code, error_message, discarded), position
 
 
 class DescribeShareGroupOffsetsResponseTopic(Structure):
@@ -198,7 +236,7 @@ class DescribeShareGroupOffsetsResponseTopic(Structure):
 
     def encode(self, out: bytearray, version: int) -> None:
         write_compact_string(out, self.topic_name)
-        out += _LAYOUT_2.pack(self.topic_id)
+        out += _LAYOUT_4.pack(self.topic_id)
         write_compact_count(out, self.partitions)
         for partitions_element in self.partitions:
             partitions_element.encode(out, version)
@@ -207,7 +245,7 @@ class DescribeShareGroupOffsetsResponseTopic(Structure):
     @classmethod
     def decode(cls, data: bytes, position: int, version: int) -> tuple[Self, int]:
         topic_name, position = read_compact_string(data, position)
-        (topic_id,) = _LAYOUT_2.unpack_from(data, position)
+        (topic_id,) = _LAYOUT_4.unpack_from(data, position)
         position += 16
         count, position = read_compact_count(data, position, 20)
         partitions = []
@@ -243,7 +281,7 @@ class DescribeShareGroupOffsetsResponseGroup(Structure):
         write_compact_count(out, self.topics)
         for topics_element in self.topics:
             topics_element.encode(out, version)
-        out += _LAYOUT_3.pack(self.error_code)
+        out += _LAYOUT_5.pack(self.error_code)
         write_compact_nullable_string(out, self.error_message)
         out.append(0)
 
@@ -255,7 +293,7 @@ class DescribeShareGroupOffsetsResponseGroup(Structure):
         for _ in range(count):
             topics_element, position = DescribeShareGroupOffsetsResponseTopic.decode(data, position, version)
             topics.append(topics_element)
-        (error_code,) = _LAYOUT_3.unpack_from(data, position)
+        (error_code,) = _LAYOUT_5.unpack_from(data, position)
         position += 2
         error_message, position = read_compact_nullable_string(data, position)
         if data[position]:
@@ -284,7 +322,7 @@ class DescribeShareGroupOffsetsResponse(Structure):
         if version < 0 or version > 1:
             raise unencodable_version(self.NAME, version)
         try:
-            out += _LAYOUT_4.pack(self.throttle_time_ms)
+            out += _LAYOUT_6.pack(self.throttle_time_ms)
             write_compact_count(out, self.groups)
             for groups_element in self.groups:
                 groups_element.encode(out, version)
@@ -297,7 +335,7 @@ class DescribeShareGroupOffsetsResponse(Structure):
         if version < 0 or version > 1:
             raise unknown_version(cls.NAME, version)
         try:
-            (throttle_time_ms,) = _LAYOUT_4.unpack_from(data, position)
+            (throttle_time_ms,) = _LAYOUT_6.unpack_from(data, position)
             position += 4
             count, position = read_compact_count(data, position, 6)
             groups = []

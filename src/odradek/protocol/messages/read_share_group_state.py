@@ -7,16 +7,18 @@ from struct import Struct
 from typing import ClassVar, Self
 
 from odradek.base.identifiers import ZERO_UUID, Uuid
-from odradek.wire.reading import read_compact_count, read_compact_nullable_string, read_compact_string, skip_tagged_fields
-from odradek.wire.refusals import MALFORMED, UNENCODABLE, malformed, unencodable, unencodable_version, unknown_version
+from odradek.wire.reading import read_compact_count, read_compact_nullable_string, read_compact_string, read_tag, skip_tagged_fields
+from odradek.wire.refusals import MALFORMED, UNENCODABLE, malformed, tag_size_mismatch, unencodable, unencodable_version, unknown_version
 from odradek.wire.structure import FRESH, Structure
-from odradek.wire.writing import write_compact_count, write_compact_nullable_string, write_compact_string
+from odradek.wire.varint import read_unsigned_varint
+from odradek.wire.writing import write_compact_count, write_compact_nullable_string, write_compact_string, write_tagged_field
 
 _LAYOUT_0 = Struct(">ii")
 _LAYOUT_1 = Struct(">16s")
 _LAYOUT_2 = Struct(">qqbh")
 _LAYOUT_3 = Struct(">ih")
 _LAYOUT_4 = Struct(">iq")
+_LAYOUT_5 = Struct(">q")
 
 
 class PartitionData(Structure):
@@ -151,7 +153,7 @@ class StateBatch(Structure):
 class PartitionResult(Structure):
     """Part of ReadShareGroupStateResponse, version 0."""
 
-    __slots__ = ("partition", "error_code", "error_message", "state_epoch", "start_offset", "state_batches")
+    __slots__ = ("partition", "error_code", "error_message", "state_epoch", "start_offset", "state_batches", "discarded_count")
 
     def __init__(
         self,
@@ -161,6 +163,7 @@ class PartitionResult(Structure):
         state_epoch: int = 0,
         start_offset: int = 0,
         state_batches: list[StateBatch] = FRESH,
+        discarded_count: int = 0,
     ) -> None:
         self.partition = partition
         self.error_code = error_code
@@ -168,6 +171,7 @@ class PartitionResult(Structure):
         self.state_epoch = state_epoch
         self.start_offset = start_offset
         self.state_batches = [] if state_batches is FRESH else state_batches
+        self.discarded_count = discarded_count
 
     def encode(self, out: bytearray, version: int) -> None:
         out += _LAYOUT_3.pack(self.partition, self.error_code)
@@ -176,7 +180,15 @@ class PartitionResult(Structure):
         write_compact_count(out, self.state_batches)
         for state_batches_element in self.state_batches:
             state_batches_element.encode(out, version)
-        out.append(0)
+        count = 0
+        tagged = bytearray()
+        if self.discarded_count != 0:
+            count += 1
+            value = bytearray()
+            value += _LAYOUT_5.pack(self.discarded_count)
+            write_tagged_field(tagged, 23002, value)
+        out.append(count)
+        out += tagged
 
     @classmethod
     def decode(cls, data: bytes, position: int, version: int) -> tuple[Self, int]:
@@ -190,11 +202,18 @@ class PartitionResult(Structure):
         for _ in range(count):
             state_batches_element, position = StateBatch.decode(data, position, version)
             state_batches.append(state_batches_element)
-        if data[position]:
-            position = skip_tagged_fields(data, position)
-        else:
-            position += 1
-        return cls(partition, error_code, error_message, state_epoch, start_offset, state_batches), position
+        discarded_count: int = 0
+        count, position = read_unsigned_varint(data, position)
+        for _ in range(count):
+            tag, position, end = read_tag(data, position)
+            if tag == 23002:
+                (discarded_count,) = _LAYOUT_5.unpack_from(data, position)
+                position += 8
+            else:
+                position = end
+            if position != end:
+                raise tag_size_mismatch(cls.__name__, tag)
+        return cls(partition, error_code, error_message, state_epoch, start_offset, state_batches, discarded_count), position
 
 
 class ReadStateResult(Structure):

@@ -7,16 +7,18 @@ from struct import Struct
 from typing import ClassVar, Self
 
 from odradek.base.identifiers import ZERO_UUID, Uuid
-from odradek.wire.reading import read_compact_count, read_compact_nullable_string, read_compact_string, skip_tagged_fields
-from odradek.wire.refusals import MALFORMED, UNENCODABLE, malformed, unencodable, unencodable_version, unknown_version
+from odradek.wire.reading import read_compact_count, read_compact_nullable_string, read_compact_string, read_tag, skip_tagged_fields
+from odradek.wire.refusals import MALFORMED, UNENCODABLE, malformed, tag_size_mismatch, unencodable, unencodable_version, unknown_version
 from odradek.wire.structure import FRESH, Structure
-from odradek.wire.writing import write_compact_count, write_compact_nullable_string, write_compact_string
+from odradek.wire.varint import read_unsigned_varint
+from odradek.wire.writing import write_compact_count, write_compact_nullable_string, write_compact_string, write_tagged_field
 
 _LAYOUT_0 = Struct(">ii")
 _LAYOUT_1 = Struct(">16s")
 _LAYOUT_2 = Struct(">ih")
 _LAYOUT_3 = Struct(">iiqi")
 _LAYOUT_4 = Struct(">iiq")
+_LAYOUT_5 = Struct(">q")
 
 
 class PartitionData(Structure):
@@ -125,7 +127,16 @@ class ReadShareGroupStateSummaryRequest(Structure):
 class PartitionResult(Structure):
     """Part of ReadShareGroupStateSummaryResponse, versions 0 to 1."""
 
-    __slots__ = ("partition", "error_code", "error_message", "state_epoch", "leader_epoch", "start_offset", "delivery_complete_count")
+    __slots__ = (
+        "partition",
+        "error_code",
+        "error_message",
+        "state_epoch",
+        "leader_epoch",
+        "start_offset",
+        "delivery_complete_count",
+        "discarded_count",
+    )
 
     def __init__(
         self,
@@ -136,6 +147,7 @@ class PartitionResult(Structure):
         leader_epoch: int = 0,
         start_offset: int = 0,
         delivery_complete_count: int = -1,
+        discarded_count: int = 0,
     ) -> None:
         self.partition = partition
         self.error_code = error_code
@@ -144,6 +156,7 @@ class PartitionResult(Structure):
         self.leader_epoch = leader_epoch
         self.start_offset = start_offset
         self.delivery_complete_count = delivery_complete_count
+        self.discarded_count = discarded_count
 
     def encode(self, out: bytearray, version: int) -> None:
         out += _LAYOUT_2.pack(self.partition, self.error_code)
@@ -152,7 +165,15 @@ class PartitionResult(Structure):
             out += _LAYOUT_3.pack(self.state_epoch, self.leader_epoch, self.start_offset, self.delivery_complete_count)
         else:
             out += _LAYOUT_4.pack(self.state_epoch, self.leader_epoch, self.start_offset)
-        out.append(0)
+        count = 0
+        tagged = bytearray()
+        if self.discarded_count != 0:
+            count += 1
+            value = bytearray()
+            value += _LAYOUT_5.pack(self.discarded_count)
+            write_tagged_field(tagged, 23002, value)
+        out.append(count)
+        out += tagged
 
     @classmethod
     def decode(cls, data: bytes, position: int, version: int) -> tuple[Self, int]:
@@ -166,11 +187,18 @@ class PartitionResult(Structure):
             state_epoch, leader_epoch, start_offset = _LAYOUT_4.unpack_from(data, position)
             position += 16
             delivery_complete_count = -1
-        if data[position]:
-            position = skip_tagged_fields(data, position)
-        else:
-            position += 1
-        return cls(partition, error_code, error_message, state_epoch, leader_epoch, start_offset, delivery_complete_count), position
+        discarded_count: int = 0
+        count, position = read_unsigned_varint(data, position)
+        for _ in range(count):
+            tag, position, end = read_tag(data, position)
+            if tag == 23002:
+                (discarded_count,) = _LAYOUT_5.unpack_from(data, position)
+                position += 8
+            else:
+                position = end
+            if position != end:
+                raise tag_size_mismatch(cls.__name__, tag)
+        return cls(partition, error_code, error_message, state_epoch, leader_epoch, start_offset, delivery_complete_count, discarded_count), position
 
 
 class ReadStateSummaryResult(Structure):

@@ -12,35 +12,62 @@ from odradek.wire.reading import (
     read_compact_nullable_string,
     read_compact_string,
     read_int8_elements,
+    read_tag,
     skip_tagged_fields,
 )
-from odradek.wire.refusals import MALFORMED, UNENCODABLE, malformed, unencodable, unencodable_version, unknown_version, unsupported_field
+from odradek.wire.refusals import (
+    MALFORMED,
+    UNENCODABLE,
+    malformed,
+    tag_size_mismatch,
+    unencodable,
+    unencodable_version,
+    unknown_version,
+    unsupported_field,
+)
 from odradek.wire.structure import FRESH, Structure
-from odradek.wire.writing import write_compact_count, write_compact_nullable_string, write_compact_string, write_int8_elements
+from odradek.wire.varint import read_unsigned_varint
+from odradek.wire.writing import (
+    write_compact_count,
+    write_compact_nullable_string,
+    write_compact_string,
+    write_int8_elements,
+    write_tagged_field,
+)
 
 _LAYOUT_0 = Struct(">qq")
-_LAYOUT_1 = Struct(">i")
-_LAYOUT_2 = Struct(">16s")
-_LAYOUT_3 = Struct(">i?")
-_LAYOUT_4 = Struct(">ii")
-_LAYOUT_5 = Struct(">ih")
+_LAYOUT_1 = Struct(">?")
+_LAYOUT_2 = Struct(">i")
+_LAYOUT_3 = Struct(">16s")
+_LAYOUT_4 = Struct(">i?")
+_LAYOUT_5 = Struct(">ii")
+_LAYOUT_6 = Struct(">ih")
 
 
 class AcknowledgementBatch(Structure):
     """Part of ShareAcknowledgeRequest, versions 1 to 2."""
 
-    __slots__ = ("first_offset", "last_offset", "acknowledge_types")
+    __slots__ = ("first_offset", "last_offset", "acknowledge_types", "is_unseen")
 
-    def __init__(self, first_offset: int = 0, last_offset: int = 0, acknowledge_types: list[int] = FRESH) -> None:
+    def __init__(self, first_offset: int = 0, last_offset: int = 0, acknowledge_types: list[int] = FRESH, is_unseen: bool = False) -> None:
         self.first_offset = first_offset
         self.last_offset = last_offset
         self.acknowledge_types = [] if acknowledge_types is FRESH else acknowledge_types
+        self.is_unseen = is_unseen
 
     def encode(self, out: bytearray, version: int) -> None:
         out += _LAYOUT_0.pack(self.first_offset, self.last_offset)
         write_compact_count(out, self.acknowledge_types)
         write_int8_elements(out, self.acknowledge_types)
-        out.append(0)
+        count = 0
+        tagged = bytearray()
+        if self.is_unseen:
+            count += 1
+            value = bytearray()
+            value += _LAYOUT_1.pack(self.is_unseen)
+            write_tagged_field(tagged, 23001, value)
+        out.append(count)
+        out += tagged
 
     @classmethod
     def decode(cls, data: bytes, position: int, version: int) -> tuple[Self, int]:
@@ -48,11 +75,18 @@ class AcknowledgementBatch(Structure):
         position += 16
         count, position = read_compact_count(data, position, 1)
         acknowledge_types, position = read_int8_elements(data, position, count)
-        if data[position]:
-            position = skip_tagged_fields(data, position)
-        else:
-            position += 1
-        return cls(first_offset, last_offset, acknowledge_types), position
+        is_unseen: bool = False
+        count, position = read_unsigned_varint(data, position)
+        for _ in range(count):
+            tag, position, end = read_tag(data, position)
+            if tag == 23001:
+                (is_unseen,) = _LAYOUT_1.unpack_from(data, position)
+                position += 1
+            else:
+                position = end
+            if position != end:
+                raise tag_size_mismatch(cls.__name__, tag)
+        return cls(first_offset, last_offset, acknowledge_types, is_unseen), position
 
 
 class AcknowledgePartition(Structure):
@@ -65,7 +99,7 @@ class AcknowledgePartition(Structure):
         self.acknowledgement_batches = [] if acknowledgement_batches is FRESH else acknowledgement_batches
 
     def encode(self, out: bytearray, version: int) -> None:
-        out += _LAYOUT_1.pack(self.partition_index)
+        out += _LAYOUT_2.pack(self.partition_index)
         write_compact_count(out, self.acknowledgement_batches)
         for acknowledgement_batches_element in self.acknowledgement_batches:
             acknowledgement_batches_element.encode(out, version)
@@ -73,7 +107,7 @@ class AcknowledgePartition(Structure):
 
     @classmethod
     def decode(cls, data: bytes, position: int, version: int) -> tuple[Self, int]:
-        (partition_index,) = _LAYOUT_1.unpack_from(data, position)
+        (partition_index,) = _LAYOUT_2.unpack_from(data, position)
         position += 4
         count, position = read_compact_count(data, position, 18)
         acknowledgement_batches = []
@@ -97,7 +131,7 @@ class AcknowledgeTopic(Structure):
         self.partitions = [] if partitions is FRESH else partitions
 
     def encode(self, out: bytearray, version: int) -> None:
-        out += _LAYOUT_2.pack(self.topic_id)
+        out += _LAYOUT_3.pack(self.topic_id)
         write_compact_count(out, self.partitions)
         for partitions_element in self.partitions:
             partitions_element.encode(out, version)
@@ -105,7 +139,7 @@ class AcknowledgeTopic(Structure):
 
     @classmethod
     def decode(cls, data: bytes, position: int, version: int) -> tuple[Self, int]:
-        (topic_id,) = _LAYOUT_2.unpack_from(data, position)
+        (topic_id,) = _LAYOUT_3.unpack_from(data, position)
         position += 16
         count, position = read_compact_count(data, position, 6)
         partitions = []
@@ -151,9 +185,9 @@ class ShareAcknowledgeRequest(Structure):
             write_compact_nullable_string(out, self.group_id)
             write_compact_nullable_string(out, self.member_id)
             if version >= 2:
-                out += _LAYOUT_3.pack(self.share_session_epoch, self.is_renew_ack)
+                out += _LAYOUT_4.pack(self.share_session_epoch, self.is_renew_ack)
             else:
-                out += _LAYOUT_1.pack(self.share_session_epoch)
+                out += _LAYOUT_2.pack(self.share_session_epoch)
                 if self.is_renew_ack:
                     raise unsupported_field("ShareAcknowledgeRequest", "is_renew_ack", version)
             write_compact_count(out, self.topics)
@@ -171,10 +205,10 @@ class ShareAcknowledgeRequest(Structure):
             group_id, position = read_compact_nullable_string(data, position)
             member_id, position = read_compact_nullable_string(data, position)
             if version >= 2:
-                share_session_epoch, is_renew_ack = _LAYOUT_3.unpack_from(data, position)
+                share_session_epoch, is_renew_ack = _LAYOUT_4.unpack_from(data, position)
                 position += 5
             else:
-                (share_session_epoch,) = _LAYOUT_1.unpack_from(data, position)
+                (share_session_epoch,) = _LAYOUT_2.unpack_from(data, position)
                 position += 4
                 is_renew_ack = False
             count, position = read_compact_count(data, position, 18)
@@ -201,12 +235,12 @@ class LeaderIdAndEpoch(Structure):
         self.leader_epoch = leader_epoch
 
     def encode(self, out: bytearray, version: int) -> None:
-        out += _LAYOUT_4.pack(self.leader_id, self.leader_epoch)
+        out += _LAYOUT_5.pack(self.leader_id, self.leader_epoch)
         out.append(0)
 
     @classmethod
     def decode(cls, data: bytes, position: int, version: int) -> tuple[Self, int]:
-        leader_id, leader_epoch = _LAYOUT_4.unpack_from(data, position)
+        leader_id, leader_epoch = _LAYOUT_5.unpack_from(data, position)
         position += 8
         if data[position]:
             position = skip_tagged_fields(data, position)
@@ -227,18 +261,18 @@ class NodeEndpoint(Structure):
         self.rack = rack
 
     def encode(self, out: bytearray, version: int) -> None:
-        out += _LAYOUT_1.pack(self.node_id)
+        out += _LAYOUT_2.pack(self.node_id)
         write_compact_string(out, self.host)
-        out += _LAYOUT_1.pack(self.port)
+        out += _LAYOUT_2.pack(self.port)
         write_compact_nullable_string(out, self.rack)
         out.append(0)
 
     @classmethod
     def decode(cls, data: bytes, position: int, version: int) -> tuple[Self, int]:
-        (node_id,) = _LAYOUT_1.unpack_from(data, position)
+        (node_id,) = _LAYOUT_2.unpack_from(data, position)
         position += 4
         host, position = read_compact_string(data, position)
-        (port,) = _LAYOUT_1.unpack_from(data, position)
+        (port,) = _LAYOUT_2.unpack_from(data, position)
         position += 4
         rack, position = read_compact_nullable_string(data, position)
         if data[position]:
@@ -262,14 +296,14 @@ class PartitionData(Structure):
         self.current_leader = LeaderIdAndEpoch() if current_leader is FRESH else current_leader
 
     def encode(self, out: bytearray, version: int) -> None:
-        out += _LAYOUT_5.pack(self.partition_index, self.error_code)
+        out += _LAYOUT_6.pack(self.partition_index, self.error_code)
         write_compact_nullable_string(out, self.error_message)
         self.current_leader.encode(out, version)
         out.append(0)
 
     @classmethod
     def decode(cls, data: bytes, position: int, version: int) -> tuple[Self, int]:
-        partition_index, error_code = _LAYOUT_5.unpack_from(data, position)
+        partition_index, error_code = _LAYOUT_6.unpack_from(data, position)
         position += 6
         error_message, position = read_compact_nullable_string(data, position)
         current_leader, position = LeaderIdAndEpoch.decode(data, position, version)
@@ -290,7 +324,7 @@ class ShareAcknowledgeTopicResponse(Structure):
         self.partitions = [] if partitions is FRESH else partitions
 
     def encode(self, out: bytearray, version: int) -> None:
-        out += _LAYOUT_2.pack(self.topic_id)
+        out += _LAYOUT_3.pack(self.topic_id)
         write_compact_count(out, self.partitions)
         for partitions_element in self.partitions:
             partitions_element.encode(out, version)
@@ -298,7 +332,7 @@ class ShareAcknowledgeTopicResponse(Structure):
 
     @classmethod
     def decode(cls, data: bytes, position: int, version: int) -> tuple[Self, int]:
-        (topic_id,) = _LAYOUT_2.unpack_from(data, position)
+        (topic_id,) = _LAYOUT_3.unpack_from(data, position)
         position += 16
         count, position = read_compact_count(data, position, 17)
         partitions = []
@@ -343,10 +377,10 @@ class ShareAcknowledgeResponse(Structure):
         if version < 1 or version > 2:
             raise unencodable_version(self.NAME, version)
         try:
-            out += _LAYOUT_5.pack(self.throttle_time_ms, self.error_code)
+            out += _LAYOUT_6.pack(self.throttle_time_ms, self.error_code)
             write_compact_nullable_string(out, self.error_message)
             if version >= 2:
-                out += _LAYOUT_1.pack(self.acquisition_lock_timeout_ms)
+                out += _LAYOUT_2.pack(self.acquisition_lock_timeout_ms)
             write_compact_count(out, self.responses)
             for responses_element in self.responses:
                 responses_element.encode(out, version)
@@ -362,11 +396,11 @@ class ShareAcknowledgeResponse(Structure):
         if version < 1 or version > 2:
             raise unknown_version(cls.NAME, version)
         try:
-            throttle_time_ms, error_code = _LAYOUT_5.unpack_from(data, position)
+            throttle_time_ms, error_code = _LAYOUT_6.unpack_from(data, position)
             position += 6
             error_message, position = read_compact_nullable_string(data, position)
             if version >= 2:
-                (acquisition_lock_timeout_ms,) = _LAYOUT_1.unpack_from(data, position)
+                (acquisition_lock_timeout_ms,) = _LAYOUT_2.unpack_from(data, position)
                 position += 4
             else:
                 acquisition_lock_timeout_ms = 0

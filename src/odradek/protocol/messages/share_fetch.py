@@ -14,10 +14,21 @@ from odradek.wire.reading import (
     read_compact_string,
     read_int8_elements,
     read_int32_elements,
+    read_tag,
     skip_tagged_fields,
 )
-from odradek.wire.refusals import MALFORMED, UNENCODABLE, malformed, unencodable, unencodable_version, unknown_version, unsupported_field
+from odradek.wire.refusals import (
+    MALFORMED,
+    UNENCODABLE,
+    malformed,
+    tag_size_mismatch,
+    unencodable,
+    unencodable_version,
+    unknown_version,
+    unsupported_field,
+)
 from odradek.wire.structure import FRESH, Structure
+from odradek.wire.varint import read_unsigned_varint
 from odradek.wire.writing import (
     write_compact_bytes,
     write_compact_count,
@@ -25,34 +36,45 @@ from odradek.wire.writing import (
     write_compact_string,
     write_int8_elements,
     write_int32_elements,
+    write_tagged_field,
 )
 
 _LAYOUT_0 = Struct(">qq")
-_LAYOUT_1 = Struct(">16s")
-_LAYOUT_2 = Struct(">i")
-_LAYOUT_3 = Struct(">iiiiiib?")
-_LAYOUT_4 = Struct(">iiiiii")
-_LAYOUT_5 = Struct(">ii")
-_LAYOUT_6 = Struct(">qqh")
-_LAYOUT_7 = Struct(">ih")
-_LAYOUT_8 = Struct(">h")
+_LAYOUT_1 = Struct(">?")
+_LAYOUT_2 = Struct(">16s")
+_LAYOUT_3 = Struct(">i")
+_LAYOUT_4 = Struct(">iiiiiib?")
+_LAYOUT_5 = Struct(">iiiiii")
+_LAYOUT_6 = Struct(">ii")
+_LAYOUT_7 = Struct(">qqh")
+_LAYOUT_8 = Struct(">ih")
+_LAYOUT_9 = Struct(">h")
 
 
 class AcknowledgementBatch(Structure):
     """Part of ShareFetchRequest, versions 1 to 2."""
 
-    __slots__ = ("first_offset", "last_offset", "acknowledge_types")
+    __slots__ = ("first_offset", "last_offset", "acknowledge_types", "is_unseen")
 
-    def __init__(self, first_offset: int = 0, last_offset: int = 0, acknowledge_types: list[int] = FRESH) -> None:
+    def __init__(self, first_offset: int = 0, last_offset: int = 0, acknowledge_types: list[int] = FRESH, is_unseen: bool = False) -> None:
         self.first_offset = first_offset
         self.last_offset = last_offset
         self.acknowledge_types = [] if acknowledge_types is FRESH else acknowledge_types
+        self.is_unseen = is_unseen
 
     def encode(self, out: bytearray, version: int) -> None:
         out += _LAYOUT_0.pack(self.first_offset, self.last_offset)
         write_compact_count(out, self.acknowledge_types)
         write_int8_elements(out, self.acknowledge_types)
-        out.append(0)
+        count = 0
+        tagged = bytearray()
+        if self.is_unseen:
+            count += 1
+            value = bytearray()
+            value += _LAYOUT_1.pack(self.is_unseen)
+            write_tagged_field(tagged, 23001, value)
+        out.append(count)
+        out += tagged
 
     @classmethod
     def decode(cls, data: bytes, position: int, version: int) -> tuple[Self, int]:
@@ -60,11 +82,18 @@ class AcknowledgementBatch(Structure):
         position += 16
         count, position = read_compact_count(data, position, 1)
         acknowledge_types, position = read_int8_elements(data, position, count)
-        if data[position]:
-            position = skip_tagged_fields(data, position)
-        else:
-            position += 1
-        return cls(first_offset, last_offset, acknowledge_types), position
+        is_unseen: bool = False
+        count, position = read_unsigned_varint(data, position)
+        for _ in range(count):
+            tag, position, end = read_tag(data, position)
+            if tag == 23001:
+                (is_unseen,) = _LAYOUT_1.unpack_from(data, position)
+                position += 1
+            else:
+                position = end
+            if position != end:
+                raise tag_size_mismatch(cls.__name__, tag)
+        return cls(first_offset, last_offset, acknowledge_types, is_unseen), position
 
 
 class ForgottenTopic(Structure):
@@ -77,14 +106,14 @@ class ForgottenTopic(Structure):
         self.partitions = [] if partitions is FRESH else partitions
 
     def encode(self, out: bytearray, version: int) -> None:
-        out += _LAYOUT_1.pack(self.topic_id)
+        out += _LAYOUT_2.pack(self.topic_id)
         write_compact_count(out, self.partitions)
         write_int32_elements(out, self.partitions)
         out.append(0)
 
     @classmethod
     def decode(cls, data: bytes, position: int, version: int) -> tuple[Self, int]:
-        (topic_id,) = _LAYOUT_1.unpack_from(data, position)
+        (topic_id,) = _LAYOUT_2.unpack_from(data, position)
         position += 16
         count, position = read_compact_count(data, position, 4)
         partitions, position = read_int32_elements(data, position, count)
@@ -105,7 +134,7 @@ class FetchPartition(Structure):
         self.acknowledgement_batches = [] if acknowledgement_batches is FRESH else acknowledgement_batches
 
     def encode(self, out: bytearray, version: int) -> None:
-        out += _LAYOUT_2.pack(self.partition_index)
+        out += _LAYOUT_3.pack(self.partition_index)
         write_compact_count(out, self.acknowledgement_batches)
         for acknowledgement_batches_element in self.acknowledgement_batches:
             acknowledgement_batches_element.encode(out, version)
@@ -113,7 +142,7 @@ class FetchPartition(Structure):
 
     @classmethod
     def decode(cls, data: bytes, position: int, version: int) -> tuple[Self, int]:
-        (partition_index,) = _LAYOUT_2.unpack_from(data, position)
+        (partition_index,) = _LAYOUT_3.unpack_from(data, position)
         position += 4
         count, position = read_compact_count(data, position, 18)
         acknowledgement_batches = []
@@ -137,7 +166,7 @@ class FetchTopic(Structure):
         self.partitions = [] if partitions is FRESH else partitions
 
     def encode(self, out: bytearray, version: int) -> None:
-        out += _LAYOUT_1.pack(self.topic_id)
+        out += _LAYOUT_2.pack(self.topic_id)
         write_compact_count(out, self.partitions)
         for partitions_element in self.partitions:
             partitions_element.encode(out, version)
@@ -145,7 +174,7 @@ class FetchTopic(Structure):
 
     @classmethod
     def decode(cls, data: bytes, position: int, version: int) -> tuple[Self, int]:
-        (topic_id,) = _LAYOUT_1.unpack_from(data, position)
+        (topic_id,) = _LAYOUT_2.unpack_from(data, position)
         position += 16
         count, position = read_compact_count(data, position, 6)
         partitions = []
@@ -181,6 +210,7 @@ class ShareFetchRequest(Structure):
         "is_renew_ack",
         "topics",
         "forgotten_topics_data",
+        "has_extensions",
     )
 
     def __init__(
@@ -197,6 +227,7 @@ class ShareFetchRequest(Structure):
         is_renew_ack: bool = False,
         topics: list[FetchTopic] = FRESH,
         forgotten_topics_data: list[ForgottenTopic] = FRESH,
+        has_extensions: bool = False,
     ) -> None:
         self.group_id = group_id
         self.member_id = member_id
@@ -210,6 +241,7 @@ class ShareFetchRequest(Structure):
         self.is_renew_ack = is_renew_ack
         self.topics = [] if topics is FRESH else topics
         self.forgotten_topics_data = [] if forgotten_topics_data is FRESH else forgotten_topics_data
+        self.has_extensions = has_extensions
 
     def encode(self, out: bytearray, version: int) -> None:
         if version < 1 or version > 2:
@@ -218,9 +250,9 @@ class ShareFetchRequest(Structure):
             write_compact_nullable_string(out, self.group_id)
             write_compact_nullable_string(out, self.member_id)
             if version >= 2:
-                out += _LAYOUT_3.pack(self.share_session_epoch, self.max_wait_ms, self.min_bytes, self.max_bytes, self.max_records, self.batch_size, self.share_acquire_mode, self.is_renew_ack)
+                out += _LAYOUT_4.pack(self.share_session_epoch, self.max_wait_ms, self.min_bytes, self.max_bytes, self.max_records, self.batch_size, self.share_acquire_mode, self.is_renew_ack)
             else:
-                out += _LAYOUT_4.pack(self.share_session_epoch, self.max_wait_ms, self.min_bytes, self.max_bytes, self.max_records, self.batch_size)
+                out += _LAYOUT_5.pack(self.share_session_epoch, self.max_wait_ms, self.min_bytes, self.max_bytes, self.max_records, self.batch_size)
                 if self.is_renew_ack:
                     raise unsupported_field("ShareFetchRequest", "is_renew_ack", version)
             write_compact_count(out, self.topics)
@@ -229,7 +261,15 @@ class ShareFetchRequest(Structure):
             write_compact_count(out, self.forgotten_topics_data)
             for forgotten_topics_data_element in self.forgotten_topics_data:
                 forgotten_topics_data_element.encode(out, version)
-            out.append(0)
+            count = 0
+            tagged = bytearray()
+            if self.has_extensions:
+                count += 1
+                value = bytearray()
+                value += _LAYOUT_1.pack(self.has_extensions)
+                write_tagged_field(tagged, 23000, value)
+            out.append(count)
+            out += tagged
         except UNENCODABLE as error:
             raise unencodable(self.NAME, version, error) from error
 
@@ -241,10 +281,10 @@ class ShareFetchRequest(Structure):
             group_id, position = read_compact_nullable_string(data, position)
             member_id, position = read_compact_nullable_string(data, position)
             if version >= 2:
-                share_session_epoch, max_wait_ms, min_bytes, max_bytes, max_records, batch_size, share_acquire_mode, is_renew_ack = _LAYOUT_3.unpack_from(data, position)
+                share_session_epoch, max_wait_ms, min_bytes, max_bytes, max_records, batch_size, share_acquire_mode, is_renew_ack = _LAYOUT_4.unpack_from(data, position)
                 position += 26
             else:
-                share_session_epoch, max_wait_ms, min_bytes, max_bytes, max_records, batch_size = _LAYOUT_4.unpack_from(data, position)
+                share_session_epoch, max_wait_ms, min_bytes, max_bytes, max_records, batch_size = _LAYOUT_5.unpack_from(data, position)
                 position += 24
                 share_acquire_mode = 0
                 is_renew_ack = False
@@ -258,11 +298,18 @@ class ShareFetchRequest(Structure):
             for _ in range(count):
                 forgotten_topics_data_element, position = ForgottenTopic.decode(data, position, version)
                 forgotten_topics_data.append(forgotten_topics_data_element)
-            if data[position]:
-                position = skip_tagged_fields(data, position)
-            else:
-                position += 1
-            return cls(group_id, member_id, share_session_epoch, max_wait_ms, min_bytes, max_bytes, max_records, batch_size, share_acquire_mode, is_renew_ack, topics, forgotten_topics_data), position
+            has_extensions: bool = False
+            count, position = read_unsigned_varint(data, position)
+            for _ in range(count):
+                tag, position, end = read_tag(data, position)
+                if tag == 23000:
+                    (has_extensions,) = _LAYOUT_1.unpack_from(data, position)
+                    position += 1
+                else:
+                    position = end
+                if position != end:
+                    raise tag_size_mismatch(cls.__name__, tag)
+            return cls(group_id, member_id, share_session_epoch, max_wait_ms, min_bytes, max_bytes, max_records, batch_size, share_acquire_mode, is_renew_ack, topics, forgotten_topics_data, has_extensions), position
         except MALFORMED as error:
             raise malformed(cls.NAME, version, error) from error
 
@@ -277,12 +324,12 @@ class LeaderIdAndEpoch(Structure):
         self.leader_epoch = leader_epoch
 
     def encode(self, out: bytearray, version: int) -> None:
-        out += _LAYOUT_5.pack(self.leader_id, self.leader_epoch)
+        out += _LAYOUT_6.pack(self.leader_id, self.leader_epoch)
         out.append(0)
 
     @classmethod
     def decode(cls, data: bytes, position: int, version: int) -> tuple[Self, int]:
-        leader_id, leader_epoch = _LAYOUT_5.unpack_from(data, position)
+        leader_id, leader_epoch = _LAYOUT_6.unpack_from(data, position)
         position += 8
         if data[position]:
             position = skip_tagged_fields(data, position)
@@ -302,12 +349,12 @@ class AcquiredRecords(Structure):
         self.delivery_count = delivery_count
 
     def encode(self, out: bytearray, version: int) -> None:
-        out += _LAYOUT_6.pack(self.first_offset, self.last_offset, self.delivery_count)
+        out += _LAYOUT_7.pack(self.first_offset, self.last_offset, self.delivery_count)
         out.append(0)
 
     @classmethod
     def decode(cls, data: bytes, position: int, version: int) -> tuple[Self, int]:
-        first_offset, last_offset, delivery_count = _LAYOUT_6.unpack_from(data, position)
+        first_offset, last_offset, delivery_count = _LAYOUT_7.unpack_from(data, position)
         position += 18
         if data[position]:
             position = skip_tagged_fields(data, position)
@@ -328,18 +375,18 @@ class NodeEndpoint(Structure):
         self.rack = rack
 
     def encode(self, out: bytearray, version: int) -> None:
-        out += _LAYOUT_2.pack(self.node_id)
+        out += _LAYOUT_3.pack(self.node_id)
         write_compact_string(out, self.host)
-        out += _LAYOUT_2.pack(self.port)
+        out += _LAYOUT_3.pack(self.port)
         write_compact_nullable_string(out, self.rack)
         out.append(0)
 
     @classmethod
     def decode(cls, data: bytes, position: int, version: int) -> tuple[Self, int]:
-        (node_id,) = _LAYOUT_2.unpack_from(data, position)
+        (node_id,) = _LAYOUT_3.unpack_from(data, position)
         position += 4
         host, position = read_compact_string(data, position)
-        (port,) = _LAYOUT_2.unpack_from(data, position)
+        (port,) = _LAYOUT_3.unpack_from(data, position)
         position += 4
         rack, position = read_compact_nullable_string(data, position)
         if data[position]:
@@ -384,9 +431,9 @@ class PartitionData(Structure):
         self.acquired_records = [] if acquired_records is FRESH else acquired_records
 
     def encode(self, out: bytearray, version: int) -> None:
-        out += _LAYOUT_7.pack(self.partition_index, self.error_code)
+        out += _LAYOUT_8.pack(self.partition_index, self.error_code)
         write_compact_nullable_string(out, self.error_message)
-        out += _LAYOUT_8.pack(self.acknowledge_error_code)
+        out += _LAYOUT_9.pack(self.acknowledge_error_code)
         write_compact_nullable_string(out, self.acknowledge_error_message)
         self.current_leader.encode(out, version)
         write_compact_bytes(out, self.records)
@@ -397,10 +444,10 @@ class PartitionData(Structure):
 
     @classmethod
     def decode(cls, data: bytes, position: int, version: int) -> tuple[Self, int]:
-        partition_index, error_code = _LAYOUT_7.unpack_from(data, position)
+        partition_index, error_code = _LAYOUT_8.unpack_from(data, position)
         position += 6
         error_message, position = read_compact_nullable_string(data, position)
-        (acknowledge_error_code,) = _LAYOUT_8.unpack_from(data, position)
+        (acknowledge_error_code,) = _LAYOUT_9.unpack_from(data, position)
         position += 2
         acknowledge_error_message, position = read_compact_nullable_string(data, position)
         current_leader, position = LeaderIdAndEpoch.decode(data, position, version)
@@ -427,7 +474,7 @@ class ShareFetchableTopicResponse(Structure):
         self.partitions = [] if partitions is FRESH else partitions
 
     def encode(self, out: bytearray, version: int) -> None:
-        out += _LAYOUT_1.pack(self.topic_id)
+        out += _LAYOUT_2.pack(self.topic_id)
         write_compact_count(out, self.partitions)
         for partitions_element in self.partitions:
             partitions_element.encode(out, version)
@@ -435,7 +482,7 @@ class ShareFetchableTopicResponse(Structure):
 
     @classmethod
     def decode(cls, data: bytes, position: int, version: int) -> tuple[Self, int]:
-        (topic_id,) = _LAYOUT_1.unpack_from(data, position)
+        (topic_id,) = _LAYOUT_2.unpack_from(data, position)
         position += 16
         count, position = read_compact_count(data, position, 22)
         partitions = []
@@ -458,7 +505,15 @@ class ShareFetchResponse(Structure):
     VERSION_MAX: ClassVar[int] = 2
     FLEXIBLE_VERSION_MIN: ClassVar[int] = 0
 
-    __slots__ = ("throttle_time_ms", "error_code", "error_message", "acquisition_lock_timeout_ms", "responses", "node_endpoints")
+    __slots__ = (
+        "throttle_time_ms",
+        "error_code",
+        "error_message",
+        "acquisition_lock_timeout_ms",
+        "responses",
+        "node_endpoints",
+        "has_extensions",
+    )
 
     def __init__(
         self,
@@ -468,6 +523,7 @@ class ShareFetchResponse(Structure):
         acquisition_lock_timeout_ms: int = 0,
         responses: list[ShareFetchableTopicResponse] = FRESH,
         node_endpoints: list[NodeEndpoint] = FRESH,
+        has_extensions: bool = False,
     ) -> None:
         self.throttle_time_ms = throttle_time_ms
         self.error_code = error_code
@@ -475,21 +531,30 @@ class ShareFetchResponse(Structure):
         self.acquisition_lock_timeout_ms = acquisition_lock_timeout_ms
         self.responses = [] if responses is FRESH else responses
         self.node_endpoints = [] if node_endpoints is FRESH else node_endpoints
+        self.has_extensions = has_extensions
 
     def encode(self, out: bytearray, version: int) -> None:
         if version < 1 or version > 2:
             raise unencodable_version(self.NAME, version)
         try:
-            out += _LAYOUT_7.pack(self.throttle_time_ms, self.error_code)
+            out += _LAYOUT_8.pack(self.throttle_time_ms, self.error_code)
             write_compact_nullable_string(out, self.error_message)
-            out += _LAYOUT_2.pack(self.acquisition_lock_timeout_ms)
+            out += _LAYOUT_3.pack(self.acquisition_lock_timeout_ms)
             write_compact_count(out, self.responses)
             for responses_element in self.responses:
                 responses_element.encode(out, version)
             write_compact_count(out, self.node_endpoints)
             for node_endpoints_element in self.node_endpoints:
                 node_endpoints_element.encode(out, version)
-            out.append(0)
+            count = 0
+            tagged = bytearray()
+            if self.has_extensions:
+                count += 1
+                value = bytearray()
+                value += _LAYOUT_1.pack(self.has_extensions)
+                write_tagged_field(tagged, 23000, value)
+            out.append(count)
+            out += tagged
         except UNENCODABLE as error:
             raise unencodable(self.NAME, version, error) from error
 
@@ -498,10 +563,10 @@ class ShareFetchResponse(Structure):
         if version < 1 or version > 2:
             raise unknown_version(cls.NAME, version)
         try:
-            throttle_time_ms, error_code = _LAYOUT_7.unpack_from(data, position)
+            throttle_time_ms, error_code = _LAYOUT_8.unpack_from(data, position)
             position += 6
             error_message, position = read_compact_nullable_string(data, position)
-            (acquisition_lock_timeout_ms,) = _LAYOUT_2.unpack_from(data, position)
+            (acquisition_lock_timeout_ms,) = _LAYOUT_3.unpack_from(data, position)
             position += 4
             count, position = read_compact_count(data, position, 18)
             responses = []
@@ -513,10 +578,17 @@ class ShareFetchResponse(Structure):
             for _ in range(count):
                 node_endpoints_element, position = NodeEndpoint.decode(data, position, version)
                 node_endpoints.append(node_endpoints_element)
-            if data[position]:
-                position = skip_tagged_fields(data, position)
-            else:
-                position += 1
-            return cls(throttle_time_ms, error_code, error_message, acquisition_lock_timeout_ms, responses, node_endpoints), position
+            has_extensions: bool = False
+            count, position = read_unsigned_varint(data, position)
+            for _ in range(count):
+                tag, position, end = read_tag(data, position)
+                if tag == 23000:
+                    (has_extensions,) = _LAYOUT_1.unpack_from(data, position)
+                    position += 1
+                else:
+                    position = end
+                if position != end:
+                    raise tag_size_mismatch(cls.__name__, tag)
+            return cls(throttle_time_ms, error_code, error_message, acquisition_lock_timeout_ms, responses, node_endpoints, has_extensions), position
         except MALFORMED as error:
             raise malformed(cls.NAME, version, error) from error

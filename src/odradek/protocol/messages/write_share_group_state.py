@@ -7,16 +7,18 @@ from struct import Struct
 from typing import ClassVar, Self
 
 from odradek.base.identifiers import ZERO_UUID, Uuid
-from odradek.wire.reading import read_compact_count, read_compact_nullable_string, read_compact_string, skip_tagged_fields
-from odradek.wire.refusals import MALFORMED, UNENCODABLE, malformed, unencodable, unencodable_version, unknown_version
+from odradek.wire.reading import read_compact_count, read_compact_nullable_string, read_compact_string, read_tag, skip_tagged_fields
+from odradek.wire.refusals import MALFORMED, UNENCODABLE, malformed, tag_size_mismatch, unencodable, unencodable_version, unknown_version
 from odradek.wire.structure import FRESH, Structure
-from odradek.wire.writing import write_compact_count, write_compact_nullable_string, write_compact_string
+from odradek.wire.varint import read_unsigned_varint
+from odradek.wire.writing import write_compact_count, write_compact_nullable_string, write_compact_string, write_tagged_field
 
 _LAYOUT_0 = Struct(">qqbh")
 _LAYOUT_1 = Struct(">iiiqi")
 _LAYOUT_2 = Struct(">iiiq")
-_LAYOUT_3 = Struct(">16s")
-_LAYOUT_4 = Struct(">ih")
+_LAYOUT_3 = Struct(">q")
+_LAYOUT_4 = Struct(">16s")
+_LAYOUT_5 = Struct(">ih")
 
 
 class StateBatch(Structure):
@@ -48,7 +50,15 @@ class StateBatch(Structure):
 class PartitionData(Structure):
     """Part of WriteShareGroupStateRequest, versions 0 to 1."""
 
-    __slots__ = ("partition", "state_epoch", "leader_epoch", "start_offset", "delivery_complete_count", "state_batches")
+    __slots__ = (
+        "partition",
+        "state_epoch",
+        "leader_epoch",
+        "start_offset",
+        "delivery_complete_count",
+        "state_batches",
+        "discarded_count",
+    )
 
     def __init__(
         self,
@@ -58,6 +68,7 @@ class PartitionData(Structure):
         start_offset: int = 0,
         delivery_complete_count: int = -1,
         state_batches: list[StateBatch] = FRESH,
+        discarded_count: int = 0,
     ) -> None:
         self.partition = partition
         self.state_epoch = state_epoch
@@ -65,6 +76,7 @@ class PartitionData(Structure):
         self.start_offset = start_offset
         self.delivery_complete_count = delivery_complete_count
         self.state_batches = [] if state_batches is FRESH else state_batches
+        self.discarded_count = discarded_count
 
     def encode(self, out: bytearray, version: int) -> None:
         if version >= 1:
@@ -74,7 +86,15 @@ class PartitionData(Structure):
         write_compact_count(out, self.state_batches)
         for state_batches_element in self.state_batches:
             state_batches_element.encode(out, version)
-        out.append(0)
+        count = 0
+        tagged = bytearray()
+        if self.discarded_count != 0:
+            count += 1
+            value = bytearray()
+            value += _LAYOUT_3.pack(self.discarded_count)
+            write_tagged_field(tagged, 23002, value)
+        out.append(count)
+        out += tagged
 
     @classmethod
     def decode(cls, data: bytes, position: int, version: int) -> tuple[Self, int]:
@@ -90,11 +110,18 @@ class PartitionData(Structure):
         for _ in range(count):
             state_batches_element, position = StateBatch.decode(data, position, version)
             state_batches.append(state_batches_element)
-        if data[position]:
-            position = skip_tagged_fields(data, position)
-        else:
-            position += 1
-        return cls(partition, state_epoch, leader_epoch, start_offset, delivery_complete_count, state_batches), position
+        discarded_count: int = 0
+        count, position = read_unsigned_varint(data, position)
+        for _ in range(count):
+            tag, position, end = read_tag(data, position)
+            if tag == 23002:
+                (discarded_count,) = _LAYOUT_3.unpack_from(data, position)
+                position += 8
+            else:
+                position = end
+            if position != end:
+                raise tag_size_mismatch(cls.__name__, tag)
+        return cls(partition, state_epoch, leader_epoch, start_offset, delivery_complete_count, state_batches, discarded_count), position
 
 
 class WriteStateData(Structure):
@@ -107,7 +134,7 @@ class WriteStateData(Structure):
         self.partitions = [] if partitions is FRESH else partitions
 
     def encode(self, out: bytearray, version: int) -> None:
-        out += _LAYOUT_3.pack(self.topic_id)
+        out += _LAYOUT_4.pack(self.topic_id)
         write_compact_count(out, self.partitions)
         for partitions_element in self.partitions:
             partitions_element.encode(out, version)
@@ -115,7 +142,7 @@ class WriteStateData(Structure):
 
     @classmethod
     def decode(cls, data: bytes, position: int, version: int) -> tuple[Self, int]:
-        (topic_id,) = _LAYOUT_3.unpack_from(data, position)
+        (topic_id,) = _LAYOUT_4.unpack_from(data, position)
         position += 16
         count, position = read_compact_count(data, position, 22)
         partitions = []
@@ -187,13 +214,13 @@ class PartitionResult(Structure):
         self.error_message = error_message
 
     def encode(self, out: bytearray, version: int) -> None:
-        out += _LAYOUT_4.pack(self.partition, self.error_code)
+        out += _LAYOUT_5.pack(self.partition, self.error_code)
         write_compact_nullable_string(out, self.error_message)
         out.append(0)
 
     @classmethod
     def decode(cls, data: bytes, position: int, version: int) -> tuple[Self, int]:
-        partition, error_code = _LAYOUT_4.unpack_from(data, position)
+        partition, error_code = _LAYOUT_5.unpack_from(data, position)
         position += 6
         error_message, position = read_compact_nullable_string(data, position)
         if data[position]:
@@ -213,7 +240,7 @@ class WriteStateResult(Structure):
         self.partitions = [] if partitions is FRESH else partitions
 
     def encode(self, out: bytearray, version: int) -> None:
-        out += _LAYOUT_3.pack(self.topic_id)
+        out += _LAYOUT_4.pack(self.topic_id)
         write_compact_count(out, self.partitions)
         for partitions_element in self.partitions:
             partitions_element.encode(out, version)
@@ -221,7 +248,7 @@ class WriteStateResult(Structure):
 
     @classmethod
     def decode(cls, data: bytes, position: int, version: int) -> tuple[Self, int]:
-        (topic_id,) = _LAYOUT_3.unpack_from(data, position)
+        (topic_id,) = _LAYOUT_4.unpack_from(data, position)
         position += 16
         count, position = read_compact_count(data, position, 8)
         partitions = []

@@ -125,6 +125,7 @@ class _Printing:
     async def run(self, consumer: ShareConsumer) -> int:
         """Print records until the limit or the timeout is reached, and return the exit code."""
         from odradek.client.share.core.locks import AcknowledgeType
+        from odradek.client.share.record import mark_seen
 
         chosen = next((name for name in ("reject", "release") if self._options.has(name)), "accept")
         while self._count_max is None or self.count < self._count_max:
@@ -132,11 +133,14 @@ class _Printing:
             records = await consumer.poll(wanted, timeout_s=self._timeout_s)
             if not records:
                 break
+            # If the command ends early, only the records that it has printed or failed to format use up a delivery.
+            mark_seen(records, is_seen=False)
             for record in records:
                 self.count += 1
                 try:
                     line = self._formatter.line(record, record.delivery_count)
                 except ValueError as error:
+                    mark_seen([record])
                     print(f"error: the record at {record.offset} of {record.topic}-{record.partition}: {error}", file=sys.stderr)
                     if not self._options.has("reject-message-on-error"):
                         return FAILED
@@ -144,6 +148,7 @@ class _Printing:
                     continue
                 write_stdout(line)
                 sys.stdout.buffer.flush()
+                mark_seen([record])
                 consumer.acknowledge(record, AcknowledgeType[chosen.upper()])
         return 0
 

@@ -31,6 +31,8 @@ class PartitionLag:
     member: MemberDescription | None
     # In a share group, `committed` is the start offset, and this many records after it are already complete.
     completed_count: int = 0
+    # The records that a share group has archived without a dead letter queue.
+    discarded_count: int | None = None
 
     @property
     def lag(self) -> int | None:

@@ -65,11 +65,15 @@ class ShareGroupDescription:
 @final
 @dataclass(frozen=True, slots=True)
 class ShareStart:
-    """The start offset, below which all records are complete. `lag` is None if the coordinator does not report it."""
+    """The start offset, below which all records are complete. `lag` is None if the coordinator does not report it.
+
+    `discarded_count` is the number of records that were archived without a dead letter queue. Apache Kafka does not report it.
+    """
 
     offset: int
     lag: int | None
     leader_epoch: int | None = field(default=None, compare=False)
+    discarded_count: int | None = field(default=None, compare=False)
 
 
 @final
@@ -131,7 +135,7 @@ class FetchShareStarts:
     def asks(self, keys: Collection[str]) -> Iterator[Ask[str]]:
         for part in in_parts(keys):
             groups = [DescribeShareGroupOffsetsRequestGroup(group_id, None) for group_id in part]
-            yield Ask(DescribeShareGroupOffsetsRequest(groups=groups), DescribeShareGroupOffsetsResponse, part)
+            yield Ask(DescribeShareGroupOffsetsRequest(groups=groups, include_discarded=True), DescribeShareGroupOffsetsResponse, part)
 
     def read(self, node_id: int, ask: Ask[str], response: Message) -> ApiResult[str, Mapping[TopicPartition, ShareStart]]:
         assert isinstance(response, DescribeShareGroupOffsetsResponse)
@@ -146,7 +150,10 @@ class FetchShareStarts:
                 continue
             api_result.done[group.group_id] = {
                 TopicPartition(topic.topic_name, one.partition_index): ShareStart(
-                    one.start_offset, one.lag if one.lag >= 0 else None, one.leader_epoch if one.leader_epoch >= 0 else None
+                    one.start_offset,
+                    one.lag if one.lag >= 0 else None,
+                    one.leader_epoch if one.leader_epoch >= 0 else None,
+                    one.discarded if one.discarded >= 0 else None,
                 )
                 for topic in group.topics
                 for one in topic.partitions

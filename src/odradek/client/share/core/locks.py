@@ -39,13 +39,17 @@ class SharePartition(NamedTuple):
 @final
 @dataclass(slots=True, eq=False)
 class Lock:
-    """The lock on one delivery of one record. `is_lost` means that the broker has released it, or is about to."""
+    """The lock on one delivery of one record. `is_lost` means that the broker has released it, or is about to.
+
+    `is_seen` means that the application has received the record. Releasing an unseen record does not count as a delivery on Odradek.
+    """
 
     owner: Locks
     partition: SharePartition
     offset: int
     expires_s: float
     renew_until_s: float
+    is_seen: bool = False
     is_acknowledged: bool = False
     is_lost: bool = False
 
@@ -62,6 +66,10 @@ class Acknowledgement:
     type: int
     lock: Lock | None
     is_sent_alone: bool = False
+
+    @property
+    def is_unseen(self) -> bool:
+        return self.type == AcknowledgeType.RELEASE and self.lock is not None and not self.lock.is_seen
 
 
 @final
@@ -95,7 +103,13 @@ class Locks:
         lock.is_acknowledged = True
         self.pending.append(Acknowledgement(next(self._numbers), lock.partition, lock.offset, lock.offset, acknowledge_type, lock))
 
-    def acknowledge_unseen(self, partition: SharePartition, offsets: range, acknowledge_type: int) -> None:
+    def release_unseen(self) -> None:
+        """Release the records that the application has not received."""
+        for lock in self:
+            if not lock.is_seen and not lock.is_acknowledged:
+                self.acknowledge(lock, AcknowledgeType.RELEASE)
+
+    def acknowledge_range(self, partition: SharePartition, offsets: range, acknowledge_type: int) -> None:
         self.pending.append(Acknowledgement(next(self._numbers), partition, offsets.start, offsets.stop - 1, acknowledge_type, None))
 
     def mark(self) -> int:
@@ -183,10 +197,10 @@ def by_partition(acknowledgements: Iterable[Acknowledgement]) -> dict[ShareParti
     return grouped
 
 
-def as_batches(acknowledgements: Iterable[Acknowledgement]) -> list[tuple[int, int, list[int]]]:
+def as_batches(acknowledgements: Iterable[Acknowledgement]) -> list[tuple[int, int, list[int], bool]]:
     """Return the acknowledgement batches of one partition, in the ascending order that brokers require."""
-    batches: list[tuple[int, int, list[int]]] = []
+    batches: list[tuple[int, int, list[int], bool]] = []
     for it in sorted(acknowledgements, key=lambda it: it.first_offset):
-        extends = bool(batches) and batches[-1][1:] == (it.first_offset - 1, [it.type])
-        batches.append((batches.pop()[0] if extends else it.first_offset, it.last_offset, [int(it.type)]))
+        extends = bool(batches) and batches[-1][1:] == (it.first_offset - 1, [it.type], it.is_unseen)
+        batches.append((batches.pop()[0] if extends else it.first_offset, it.last_offset, [int(it.type)], it.is_unseen))
     return batches
