@@ -21,7 +21,8 @@ from benchmarks.brokers.odradek_install import CHECKOUT, NotMeasurable
 from benchmarks.brokers.session import Effort
 from benchmarks.clusters import CLUSTERS
 from benchmarks.report import machine
-from benchmarks.report.page import with_headlines, with_result, with_sections
+from benchmarks.report.headlines import with_headlines
+from benchmarks.report.page import with_result, with_sections
 from benchmarks.rows import application, cluster
 from benchmarks.rows.table import chosen_rows
 

@@ -13,7 +13,8 @@ from pathlib import Path
 from typing import Final
 
 from benchmarks.brokers.odradek_install import CHECKOUT, NotMeasurable
-from benchmarks.report.page import with_headlines, with_sections
+from benchmarks.report.headlines import with_headlines
+from benchmarks.report.page import with_sections
 from benchmarks.secured_cluster import tables
 from benchmarks.secured_cluster.loads import LOADS
 from benchmarks.secured_cluster.results import Results, read_results

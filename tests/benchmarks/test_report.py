@@ -9,9 +9,10 @@ import pytest
 from benchmarks import publish
 from benchmarks.brokers.odradek_install import NotMeasurable
 from benchmarks.report.comparison import Report, RowResult, less, more
-from benchmarks.report.families import families_table
-from benchmarks.report.page import HEADLINES, with_headlines, with_result, with_sections
+from benchmarks.report.headlines import HEADLINES, with_headlines
+from benchmarks.report.page import with_result, with_sections
 from benchmarks.report.table import figure_text, markdown_table, spread_text, text_table
+from benchmarks.report.worst_loss import worst_loss
 from benchmarks.rows.clients import consumer_tool_figures, tool_figures
 from benchmarks.rows.table import ROWS, chosen_rows
 
@@ -118,30 +119,32 @@ def test_readme_has_the_figures_of_the_performance_page():
 
 
 @pytest.mark.parametrize(
-    ("ratio", "winners"), [("0.8 (0.7-0.9)", ["**Kafka**"]), ("1.2 (1.1-1.3)", ["Odradek"]), ("1.2 (0.9-1.3)", ["neither"])]
+    ("ratio", "result"),
+    [
+        ("0.8 (0.7-0.9)", "**1.2 times worse**"),
+        ("1.2 (1.1-1.3)", "1.2 times better"),
+        ("1.2 (0.9-1.3)", "a tie"),
+        ("0.98 (0.97-0.99)", "a tie"),
+    ],
 )
-def test_headline_has_a_winner_only_if_its_range_excludes_one(ratio, winners):
+def test_headline_has_a_winner_only_if_its_ratio_is_clearly_not_one(ratio, result):
     page = f"| Full speed (`capacity`) | records, k/s | 1 | 1 | {ratio} | higher |\n{publish.PAGE.read_text(encoding='utf-8')}"
     table = with_headlines("<!-- headlines -->\n<!-- end -->", page)
 
-    assert [line.split("|")[5].strip() for line in table.splitlines() if line.startswith("| Capacity")] == winners
+    assert [line.split("|")[4].strip() for line in table.splitlines() if line.startswith("| Capacity")] == [result]
 
 
 @pytest.mark.parametrize(
-    ("table", "summary"),
+    ("table", "factor", "rival"),
     [
-        (
-            "| Job | Streams |\n|---|--:|\n| a | 1,439 (1.5×) |\n| b | 20 (0.9×) |\n| c | 30 (2.1×) |",
-            "| Kafka Streams | 3 | 1.5 | 0.9 | b | higher |",
-        ),
-        (
-            "| Call | ÷ confluent-kafka |\n|---|--:|\n| a | 0.8 (0.7–0.9) |\n| b | 12 |\n| c | 0.1 |",
-            "| confluent-kafka | 3 | 0.8 | 12 | b | lower |",
-        ),
+        ("| Job | Streams |\n|---|--:|\n| a | 1,439 (1.5×) |\n| b | 20 (0.0005×) |\n| c | 30 (9000×) |", 2_000, "Kafka Streams"),
+        ("| Call | ÷ confluent-kafka |\n|---|--:|\n| a | 0.8 (0.7–0.9) |\n| b | 1,200 |\n| c | 0.0001 |", 1_200, "confluent-kafka"),
     ],
 )
-def test_family_has_its_median_and_its_worst_case(table, summary):
-    assert summary in families_table(f"\n{table}\n\n{publish.PAGE.read_text(encoding='utf-8')}")
+def test_worst_loss_is_found_in_any_table_and_in_either_direction(table, factor, rival):
+    loss = worst_loss(f"\n{table}\n\n{publish.PAGE.read_text(encoding='utf-8')}")
+
+    assert (loss.factor, loss.case, loss.family.rival) == (pytest.approx(factor), "b", rival)
 
 
 def test_rows_are_chosen_by_name_and_by_beginning_in_the_order_of_the_table() -> None:

@@ -191,11 +191,12 @@ def test_saved_results_are_published_on_all_three_pages(results, checkout):
     performance, readme, sizing = ((checkout / page).read_text(encoding="utf-8") for page in pages)
     rates = "1,200 (machine) / 600 (machine)"
     assert line_with("(`commits`)", performance) == ["150", "2,000 / 4,000", "0.500", "2,000 / 2,000", "1.00", rates, "2.00"]
-    assert line_with("Three secured nodes", readme) == ["median 0.500, worst 0.900", "Kafka: 1", "0.500", "Odradek"]
+    worst_thread = float(line_with("Busiest thread, all loads", performance)[3])
+    assert f"worst of 12 loads on three nodes, the busiest thread needs **{worst_thread:g} times**" in readme
     assert line_with("A commit", sizing) == ["0.30 at 150 per s", "1,200 (machine)", "0.30", "30"]
 
 
-def test_doubts_reach_the_readme_and_failures_the_page(results, checkout):
+def test_doubts_and_failures_reach_the_page_and_the_readme_has_no_marks(results, checkout):
     results.measurements["Apache Kafka"]["commits"] = searched(cluster_that_sustains(1_300, compiler_cores=0.5))
     results.measurements["Odradek"]["share"] = Measurement(failure="a record is missing")
 
@@ -204,7 +205,8 @@ def test_doubts_reach_the_readme_and_failures_the_page(results, checkout):
     performance, readme, _ = ((checkout / page).read_text(encoding="utf-8") for page in pages)
     assert line_with("(`commits`)", performance)[1] == "2,000 / 4,000†"
     assert "† JVM still warming.\n\n`share` failed on Odradek: a record is missing." in performance
-    assert line_with("relative to Kafka, 11 loads", readme)[0] == "median 0.500†, worst 0.500"
+    assert "worst of 11 loads" in readme
+    assert "†" not in readme
 
 
 def test_cost_is_marked_when_the_cleaner_was_behind(results, tmp_path):

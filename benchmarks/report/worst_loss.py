@@ -1,9 +1,8 @@
-"""Summarizes tables of the performance page by their median and their worst ratio, so that the README cannot omit a loss."""
+"""Finds the worst ratio in the comparisons of the performance page, so that the README cannot omit it."""
 
 from __future__ import annotations
 
 import re
-import statistics
 from itertools import takewhile
 from typing import Final, NamedTuple
 
@@ -21,9 +20,12 @@ class Family(NamedTuple):
     better_is: str
 
 
-class _Case(NamedTuple):
-    ratio: float
-    name: str
+class Loss(NamedTuple):
+    """Odradek is `factor` times worse than the rival in one case of a family."""
+
+    factor: float
+    case: str
+    family: Family
 
 
 FAMILIES: Final = (
@@ -32,27 +34,23 @@ FAMILIES: Final = (
     Family("Views of topics, changes per CPU second", "Flink SQL", "| Query | View, changes", "Ratio", "higher"),
     Family("Reads of a view, CPU", "PostgreSQL", "| Read | Statement |", "Odradek ÷ PostgreSQL", "lower"),
     Family("Following a database", "PostgreSQL's logical replication", "| Phase | Odradek | Peer |", "Ratio", "lower"),
+    Family("Small reads of a followed database, CPU", "PostgreSQL", "| Statement | Simple |", "Prepared", "lower"),
+    Family("A Django site, CPU", "PostgreSQL", "| CPU time of the SQL server ÷", "Ratio", "lower"),
     Family("30 views of a database", "PostgreSQL's `REFRESH`", "| Phase | Odradek | PostgreSQL |", "Ratio", "lower"),
 )
 
 
-def families_table(page: str) -> str:
-    lines = ["| Ratios of | Rival | Cases | Median | Worst | The worst case | Better is |", "|---|---|--:|--:|--:|---|---|"]
-    for family in FAMILIES:
-        cases = _cases(page, family)
-        median = statistics.median(case.ratio for case in cases)
-        worst = max(cases) if family.better_is == "lower" else min(cases)
-        cells = [family.title, family.rival, str(len(cases)), f"{median:.3g}", f"{worst.ratio:.3g}", worst.name, family.better_is]
-        lines.append(f"| {' | '.join(cells)} |")
-    return "\n".join(lines)
+def worst_loss(page: str) -> Loss:
+    return max(loss for family in FAMILIES for loss in _losses(page, family))
 
 
-def _cases(page: str, family: Family) -> list[_Case]:
+def _losses(page: str, family: Family) -> list[Loss]:
     """Raises ValueError if the page lacks the table, or a row lacks its ratio."""
     lines = page[page.index(f"\n{family.header}") + 1 :].splitlines()
     titles, _, *rows = ([cell.strip() for cell in line.split("|")[1:-1]] for line in takewhile(bool, lines))
     column = titles.index(family.column)
-    return [_Case(_ratio(row[column]), row[0]) for row in rows]
+    exponent = 1 if family.better_is == "lower" else -1
+    return [Loss(_ratio(row[column]) ** exponent, row[0], family) for row in rows]
 
 
 def _ratio(cell: str) -> float:
