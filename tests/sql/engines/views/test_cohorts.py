@@ -6,7 +6,7 @@ import pytest
 
 from odradek.client import GroupMembership, NewTopic, Producer, TopicPartition
 from odradek.client.history.core.position import Landmark, LogPosition
-from odradek.sql.engines.views.compute_task import Circuit
+from odradek.sql.engines.views.compute_task import ComputeTask
 from odradek.streams.runtime import cohort, shared_commit, shared_fetch
 from odradek.streams.runtime.record_writer import RecordWriter
 from tests.sql.engines.views.comparison.cases import Case, Change, Source, View
@@ -112,15 +112,15 @@ def test_a_suspended_view_processes_nothing_and_continues_at_its_own_offset(monk
 
 
 def test_a_failing_operator_does_not_touch_the_other_views(monkeypatch):
-    flush = Circuit.flush
+    flush = ComputeTask.flush
     failures = []
 
-    def failing_flush(circuit):
-        flush(circuit)
+    def failing_flush(task):
+        flush(task)
         if failures:
             raise failures.pop()
 
-    monkeypatch.setattr(Circuit, "flush", failing_flush)
+    monkeypatch.setattr(ComputeTask, "flush", failing_flush)
 
     async def scenario(cluster):
         server = await sharing_server(cluster)

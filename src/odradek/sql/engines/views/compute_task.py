@@ -72,7 +72,7 @@ class UnfinishedLoad(FatalError):
 
 
 @final
-class Circuit:
+class ComputeTask:
     def __init__(self, view: View, node: NodeContext, state: ViewState, publisher: Publisher) -> None:
         self._view, self._node, self._context = view, node, node.context
         self._exchange = Exchange(view, node, is_reader=False)

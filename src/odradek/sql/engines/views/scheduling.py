@@ -28,7 +28,7 @@ class Scheduler:
 
     def __init__(self, operator: Operator, state: ViewState, step_number: int, pacer: Pacer) -> None:
         self.operator = operator
-        # The rows that have entered the queue, less those that have left it. The circuit collects and resets this.
+        # The rows that have entered the queue, less those that have left it. The task collects and resets this.
         self.queued_rows = 0
         self._pacer = pacer
         self._deadline_s = 0.0

@@ -10,7 +10,7 @@ from typing import Any, Final
 from odradek.sql.engines.streaming.environment import Environment
 from odradek.sql.engines.streaming.processing_log import ProcessingFailure
 from odradek.sql.engines.streaming.topology import TableAccess
-from odradek.sql.engines.views.compute_task import Circuit
+from odradek.sql.engines.views.compute_task import ComputeTask
 from odradek.sql.engines.views.encoding import are_plain, normalized, pack, row_decoder
 from odradek.sql.engines.views.exchange import TOPIC, View
 from odradek.sql.engines.views.indexes import stored_sort_key
@@ -150,6 +150,6 @@ def _reading(view: View, topic: str, node: NodeContext) -> Process:
 
 def _computing(view: View, sink: Source, topic: str, node: NodeContext) -> Process:
     state = node.store(_STATE)
-    circuit = Circuit(view, node, state, Publisher(view, sink, topic, node, state))
-    node.on_flush = circuit.flush
-    return circuit.process
+    task = ComputeTask(view, node, state, Publisher(view, sink, topic, node, state))
+    node.on_flush = task.flush
+    return task.process

@@ -1,4 +1,4 @@
-"""Derives the labels of typed nodes, and marks those that need MySQL's collation. `source_types/labels.py` defines labels."""
+"""Derives the labels of typed nodes, and marks those that need MySQL's collation. `database_types/labels.py` defines labels."""
 
 from __future__ import annotations
 

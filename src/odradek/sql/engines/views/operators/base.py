@@ -1,4 +1,4 @@
-"""The interface between a circuit and its operators."""
+"""The interface between a compute task and its operators."""
 
 from __future__ import annotations
 
