@@ -37,6 +37,12 @@ EXTENSIONS: Final[dict[str, tuple[str, int, str | None, tuple[str, ...]]]] = {
     ),
     "IncludeDiscarded": ("bool", 23_003, None, ("DescribeShareGroupOffsetsRequest",)),
     "Discarded": ("int64", 23_004, "-1", ("DescribeShareGroupOffsetsResponse.Groups.Topics.Partitions",)),
+    # The client has kept the records from the first offset up to the end offset, which it received in this leader epoch. If the epoch is
+    # still `RecordsLeaderEpoch` and the range has the first acquired offset, the response omits the batches below the end offset.
+    "CachedFirstOffset": ("int64", 23_005, None, ("ShareFetchRequest.Topics.Partitions",)),
+    "CachedEndOffset": ("int64", 23_006, None, ("ShareFetchRequest.Topics.Partitions",)),
+    "CachedLeaderEpoch": ("int64", 23_007, None, ("ShareFetchRequest.Topics.Partitions",)),
+    "RecordsLeaderEpoch": ("int64", 23_008, "-1", ("ShareFetchResponse.Responses.Partitions",)),
 }
 
 

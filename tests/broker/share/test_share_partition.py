@@ -9,7 +9,7 @@ from odradek.broker.share.acknowledgements import ACCEPT, GAP, REJECT, RELEASE, 
 from odradek.broker.share.acquisition import Demand, FetchedBatches
 from odradek.broker.share.in_flight import ACKNOWLEDGED, ARCHIVED, ARCHIVING, AVAILABLE, WRITING, is_complete
 from odradek.broker.share.rules import DeliveryRules
-from odradek.broker.share.share_partition import NO_OFFSET, RETRY_MS, SharePartition, state_batches
+from odradek.broker.share.share_partition import MERGED_RUNS_MIN, NO_OFFSET, RETRY_MS, RUNS_MAX, SharePartition, state_batches
 from odradek.coordinator.share.state import StateBatch, combine
 from odradek.protocol.messages.share_fetch import AcknowledgementBatch
 
@@ -102,6 +102,38 @@ def test_backoff_doubles_up_to_its_maximum():
         state.expire(rules, now_ms - 1)
         assert acquire(state, log=[(0, 0)], rules=rules) == []
         state.expire(rules, now_ms)
+
+
+def drain_with_one_delayed_record(rules):
+    """Release offset 0, and accept everything else until the partition stops delivering."""
+    state, log = SharePartition(0), [(first, first + 9) for first in range(0, 3_000, 10)]
+    acquire(state, records_max=1, log=log, rules=rules, is_record_limit=True)
+    state.commit(acknowledge(state, 0, 0, RELEASE, rules=rules), rules, 0)
+    while ranges := acquire(state, log=log, rules=rules):
+        for first, last, _ in ranges:
+            state.commit(acknowledge(state, first, last, ACCEPT, rules=rules), rules, 0)
+    return state, log
+
+
+def test_delayed_record_does_not_hold_up_the_others():
+    rules = DeliveryRules(backoff_ms=1_000, record_locks_max=100)
+    state, log = drain_with_one_delayed_record(rules)
+
+    assert (state.records.start_offset, state.records.end_offset, state.records.complete_count) == (0, 3_000, 2_999)
+    assert len(state.records.runs) <= MERGED_RUNS_MIN
+    state.expire(rules, 1_000)
+    assert state.last_offset_wanted(0, 500, rules) == 9, "the response must not span the complete records"
+    assert acquire(state, log=log, rules=rules) == [(0, 0, 2)]
+    state.commit(acknowledge(state, 0, 0, ACCEPT, rules=rules), rules, 0)
+    assert state.records.start_offset == 3_000
+
+
+@pytest.mark.parametrize(("count", "offset"), [(RUNS_MAX - 1, RUNS_MAX - 1), (RUNS_MAX, NO_OFFSET)])
+def test_runs_that_cannot_be_merged_are_limited(count, offset):
+    complete = [StateBatch(offset, offset, ACKNOWLEDGED, 1 + offset % 2) for offset in range(1, count)]
+    state = SharePartition(0, [StateBatch(0, 0, ARCHIVING, 5), *complete])
+
+    assert state.fetch_offset(DeliveryRules(backoff_ms=1_000)) == offset
 
 
 def test_offsets_without_stored_state_are_delivered_as_new():

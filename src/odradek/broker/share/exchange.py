@@ -160,7 +160,7 @@ class Exchange:
             demand = Demand(session.member_id, request.max_records, request.batch_size, request.share_acquire_mode == RECORD_LIMIT_MODE)
             bytes_range = (min(request.min_bytes, bytes_max), bytes_max)
             self._pending_count += 1
-            self._fetch = WaitingFetch(self._parts, session, leaders, demand, bytes_range, self._fetched, self._finish_part)
+            self._fetch = WaitingFetch(self._parts, session, leaders, demand, bytes_range, request.cached, self._fetched, self._finish_part)
             self._fetch.begin(request.max_wait_ms if self._leaders.is_delivering else min(request.max_wait_ms, SHUTDOWN_WAIT_MS_MAX))
 
     def _readable_partitions(self) -> list[tuple[TopicIdPartition, str]]:
@@ -225,7 +225,7 @@ class Exchange:
             outcomes = {
                 name: outcome
                 for name, outcome in outcomes.items()
-                if session.must_list(name, has_records=outcome.records is not None, has_error=outcome.error != NO_ERROR)
+                if session.must_list(name, has_records=bool(outcome.acquired), has_error=outcome.error != NO_ERROR)
             }
         endpoints: dict[int, LeaderEndpoint] = {}
         for name, outcome in outcomes.items():

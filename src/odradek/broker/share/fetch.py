@@ -19,6 +19,7 @@ from odradek.broker.requests.purgatory import Parking
 from odradek.broker.share.acquisition import Demand
 from odradek.broker.share.leader import SharePartitionLeader
 from odradek.broker.share.parts import ShareParts
+from odradek.broker.share.request import CachedOffsets
 from odradek.broker.share.response import PartitionOutcome
 from odradek.broker.share.rules import DeliveryRules
 from odradek.broker.share.sessions import ShareSession, TopicIdPartition
@@ -41,6 +42,7 @@ class WaitingFetch:
         "_by_key",
         "_bytes_max",
         "_bytes_min",
+        "_cached",
         "_demand",
         "_done",
         "_epoch",
@@ -60,6 +62,7 @@ class WaitingFetch:
         leaders: dict[TopicIdPartition, SharePartitionLeader],
         demand: Demand,
         bytes_range: tuple[int, int],
+        cached: dict[TopicIdPartition, CachedOffsets],
         outcomes: dict[TopicIdPartition, PartitionOutcome],
         done: Callable[[], None],
     ) -> None:
@@ -70,6 +73,7 @@ class WaitingFetch:
         self._leaders = leaders
         self._demand = demand
         self._bytes_min, self._bytes_max = bytes_range
+        self._cached = cached
         self._outcomes = outcomes
         self._done: Callable[[], None] | None = done
         self._by_key: dict[Hashable, SharePartitionLeader] = {}
@@ -186,7 +190,9 @@ class WaitingFetch:
                 if source is None:
                     continue
                 is_first = bytes_left == self._bytes_max
-                result = leader.acquire(demand, rules, source, offset, min(bytes_each, bytes_left), at_least_one=is_first)
+                result = leader.acquire(
+                    demand, rules, source, offset, min(bytes_each, bytes_left), self._cached.get(name), at_least_one=is_first
+                )
             except RequestRefused as refused:
                 outcome.error = refused.code
                 has_news = True
@@ -198,6 +204,7 @@ class WaitingFetch:
             if outcome.records is not None:
                 bytes_left -= outcome.records.size
                 leader.partition.note_fetch(outcome.records.size, is_follower=False)
-                for first_offset, last_offset, _ in outcome.acquired:
-                    demand.records_max -= last_offset - first_offset + 1
+            outcome.records_epoch = leader.leader_epoch
+            for first_offset, last_offset, _ in outcome.acquired:
+                demand.records_max -= last_offset - first_offset + 1
         return has_news

@@ -155,6 +155,16 @@ class InFlightRecords:
             self.append(Run(self.end_offset, offset - 1, ARCHIVED, 0, 0))
         self.advance()
 
+    def merge_complete(self) -> None:
+        """Merge adjacent complete runs that the share coordinator also stores as one batch."""
+        merged: list[Run] = []
+        for run in self.runs:
+            if merged and is_complete(run.state) and merged[-1].state == run.state and merged[-1].delivery_count == run.delivery_count:
+                merged[-1].last_offset = run.last_offset
+            else:
+                merged.append(run)
+        self.runs = merged
+
     def advance(self) -> None:
         """Move the start offset past the complete records."""
         count = 0

@@ -27,6 +27,7 @@ from odradek.broker.share.dead_letter_queue import DeadLetterFailure, DeadLetter
 from odradek.broker.share.in_flight import ACKNOWLEDGED, ACQUIRED, ARCHIVED, Run
 from odradek.broker.share.log_reader import LogReader, Source
 from odradek.broker.share.parts import ShareParts
+from odradek.broker.share.request import CachedOffsets
 from odradek.broker.share.rules import DeliveryRules
 from odradek.broker.share.share_partition import NEVER, NO_OFFSET, NOTHING_IN_FLIGHT, RETRY_MS, SharePartition, Transition, state_batches
 from odradek.broker.share.start_offset import initial_start_offset
@@ -304,11 +305,19 @@ class SharePartitionLeader:
         return None if self._reader is None else self._reader.open(offset, rules.is_read_committed)
 
     def acquire(
-        self, demand: Demand, rules: DeliveryRules, source: Source, offset: int, bytes_max: int, *, at_least_one: bool
+        self,
+        demand: Demand,
+        rules: DeliveryRules,
+        source: Source,
+        offset: int,
+        bytes_max: int,
+        cached: CachedOffsets | None,
+        *,
+        at_least_one: bool,
     ) -> tuple[list[AcquiredRange], FileRange | None] | None:
         """Lock records from `source`, and return them with their batches. Returns None if there was nothing to read.
 
-        The result is empty if all the records that were read are aborted or compacted away.
+        The result is empty if all the records that were read are aborted or compacted away. The client's `cached` batches are omitted.
 
         Raises:
             RequestRefused: the log cannot be read.
@@ -324,7 +333,10 @@ class SharePartitionLeader:
         if not acquired:
             return acquired, None
         self._schedule()
-        return acquired, scan.range_of(acquired[0][0], acquired[-1][1])
+        first_offset, last_offset = acquired[0][0], acquired[-1][1]
+        if cached is not None:
+            first_offset = cached.first_missing(first_offset, self.leader_epoch)
+        return acquired, scan.range_of(first_offset, last_offset) if first_offset <= last_offset else None
 
     # Ending deliveries
 

@@ -12,7 +12,13 @@ from mypy_extensions import i64
 from odradek.base.identifiers import Uuid
 from odradek.broker.share.acknowledgements import AcknowledgementBatch
 from odradek.broker.share.sessions import TopicIdPartition
-from odradek.protocol.extension_tags import HAS_EXTENSIONS_TAG, IS_UNSEEN_TAG
+from odradek.protocol.extension_tags import (
+    CACHED_END_OFFSET_TAG,
+    CACHED_FIRST_OFFSET_TAG,
+    CACHED_LEADER_EPOCH_TAG,
+    HAS_EXTENSIONS_TAG,
+    IS_UNSEEN_TAG,
+)
 from odradek.protocol.field_versions import (
     SHARE_ACKNOWLEDGE_IS_RENEW_ACK_SINCE,
     SHARE_FETCH_IS_RENEW_ACK_SINCE,
@@ -35,11 +41,28 @@ class ParsedBatch:
 
 
 @final
+class CachedOffsets:
+    """The records of a partition that the client has kept from an earlier response. `end_offset` is exclusive."""
+
+    __slots__ = ("end_offset", "first_offset", "leader_epoch")
+
+    def __init__(self, first_offset: int, end_offset: int, leader_epoch: int) -> None:
+        self.first_offset = first_offset
+        self.end_offset = end_offset
+        self.leader_epoch = leader_epoch
+
+    def first_missing(self, offset: int, leader_epoch: int) -> int:
+        """Return the first offset from `offset` on that the client lacks. In another leader epoch, the log may have other records."""
+        return self.end_offset if leader_epoch == self.leader_epoch and self.first_offset <= offset < self.end_offset else offset
+
+
+@final
 class ShareRequest:
     """Either request, with the field names of `ShareFetchRequest`. Of a repeated partition, `listed` has the last entry."""
 
     __slots__ = (
         "batch_size",
+        "cached",
         "forgotten",
         "group_id",
         "has_extensions",
@@ -67,6 +90,7 @@ class ShareRequest:
         self.is_renew_ack = False
         self.has_extensions = False
         self.listed: dict[TopicIdPartition, list[AcknowledgementBatch]] = {}
+        self.cached: dict[TopicIdPartition, CachedOffsets] = {}
         self.forgotten: list[TopicIdPartition] = []
 
 
@@ -118,9 +142,22 @@ def _read_topics(cursor: FrameCursor, request: ShareRequest) -> None:
         for _ in range(cursor.array_length(True)):
             index = int(cursor.i32())
             batches: list[AcknowledgementBatch] = [_read_batch(cursor) for _ in range(cursor.array_length(True))]
-            cursor.skip_tagged_fields()
             request.listed[topic_id, index] = batches
+            if (cached := _read_cached(cursor)) is not None:
+                request.cached[topic_id, index] = cached
         cursor.skip_tagged_fields()
+
+
+def _read_cached(cursor: FrameCursor) -> CachedOffsets | None:
+    """Read the tagged fields of a partition, once for each value."""
+    position = cursor.position
+    end_offset = int(cursor.tagged_integer(CACHED_END_OFFSET_TAG, 8))
+    if end_offset == 0:
+        return None
+    cursor.position = position
+    first_offset = int(cursor.tagged_integer(CACHED_FIRST_OFFSET_TAG, 8))
+    cursor.position = position
+    return CachedOffsets(first_offset, end_offset, int(cursor.tagged_integer(CACHED_LEADER_EPOCH_TAG, 8)))
 
 
 def _read_batch(cursor: FrameCursor) -> ParsedBatch:

@@ -19,7 +19,7 @@ from odradek.broker.cluster_view.leader_hints import LeaderEndpoint
 from odradek.broker.share.acquisition import AcquiredRange
 from odradek.broker.share.sessions import TopicIdPartition
 from odradek.net.output import FileRange
-from odradek.protocol.extension_tags import HAS_EXTENSIONS_TAG
+from odradek.protocol.extension_tags import HAS_EXTENSIONS_TAG, RECORDS_LEADER_EPOCH_TAG
 from odradek.protocol.messages import share_acknowledge, share_fetch
 from odradek.wire.frame_writing import flexible_response, write_compact_string, write_length, write_unsigned_varint
 
@@ -30,7 +30,7 @@ SIZE_BYTES: Final = 4
 class PartitionOutcome:
     """One partition of a response. As in Kafka, the leader is (0, 0) unless the error says that it has moved."""
 
-    __slots__ = ("acknowledge_error", "acknowledge_message", "acquired", "error", "leader_epoch", "leader_id", "records")
+    __slots__ = ("acknowledge_error", "acknowledge_message", "acquired", "error", "leader_epoch", "leader_id", "records", "records_epoch")
 
     def __init__(self, error: int = 0) -> None:
         self.error = error
@@ -39,6 +39,8 @@ class PartitionOutcome:
         self.leader_id = 0
         self.leader_epoch = 0
         self.records: FileRange | None = None
+        # The leader epoch in which the records were acquired.
+        self.records_epoch = 0
         self.acquired: Sequence[AcquiredRange] = ()
 
 
@@ -78,7 +80,14 @@ def share_fetch_pieces(
                 pieces.append(records)
                 out = BytesWriter()
             _write_acquired(out, outcome.acquired)
-            out.append(0)
+            if has_extensions and outcome.acquired:
+                # One tagged field of eight bytes.
+                out.append(1)
+                write_unsigned_varint(out, RECORDS_LEADER_EPOCH_TAG)
+                out.append(8)
+                write_i64_be(out, outcome.records_epoch)
+            else:
+                out.append(0)
         out.append(0)
     write_length(out, len(endpoints), True)
     for node_id, endpoint in endpoints.items():

@@ -11,6 +11,9 @@ Every other change out of ACQUIRED or ARCHIVING is a `Transition`, which the cal
 is therefore redelivered only after its previous delivery has been counted durably, and an acknowledgement below the start offset can be
 confirmed without a write.
 
+Kafka limits the distance between the start offset and the last acquired offset. A record in backoff would then stop its partition, so in a
+group with a backoff only the incomplete records count. The complete ones in between are merged into few runs.
+
 mypyc compiles this module.
 """
 
@@ -47,6 +50,11 @@ NO_OFFSET: Final = -1
 NEVER: Final = 1 << 62
 # The delay before the leader repeats a failed state write that no client will repeat.
 RETRY_MS: Final = 1_000
+# With a backoff, no new records are acquired beyond this many runs. It bounds the memory, and a stored snapshot to about 200 kB.
+RUNS_MAX: Final = 10_000
+# Nor beyond this many offsets in flight, because the count of the complete ones is an int32.
+SPAN_MAX: Final = 1 << 30
+MERGED_RUNS_MIN: Final = 64
 
 # Kafka's error messages.
 NOTHING_IN_FLIGHT: Final = "Batch record not found. The request batch offsets are not found in the cache."
@@ -61,7 +69,7 @@ RENEW_DISABLED: Final = "Renewing acquisition locks is not enabled for the group
 class SharePartition:
     """`deadline_ms` is never later than the next time at which `expire` has work."""
 
-    __slots__ = ("_available_from", "deadline_ms", "discarded_count", "has_dead_letters", "records")
+    __slots__ = ("_available_from", "_merge_at_count", "deadline_ms", "discarded_count", "has_dead_letters", "records")
 
     def __init__(self, start_offset: int, stored: Iterable[StateBatch] = ()) -> None:
         """`stored` is the share coordinator's state: sorted batches that do not overlap.
@@ -84,8 +92,19 @@ class SharePartition:
         self.has_dead_letters = any(run.state == ARCHIVING for run in records.runs)
         # No record below this offset is available.
         self._available_from = start_offset
+        self._merge_at_count = MERGED_RUNS_MIN
 
     # Acquiring
+
+    def _free_locks(self, rules: DeliveryRules) -> int:
+        """Return how many new records the in-flight limit allows. It is negative if a batch has exceeded the limit."""
+        records = self.records
+        span = records.end_offset - records.start_offset
+        if not rules.backoff_ms:
+            return rules.record_locks_max - span
+        if len(records.runs) >= RUNS_MAX or span >= SPAN_MAX:
+            return 0
+        return rules.record_locks_max - (span - records.complete_count)
 
     def fetch_offset(self, rules: DeliveryRules) -> int:
         """Return the offset of the next record to deliver, or NO_OFFSET if none is available and the in-flight limit is reached."""
@@ -97,12 +116,12 @@ class SharePartition:
                     self._available_from = runs[index].first_offset
                     return self._available_from
         self._available_from = records.end_offset
-        return records.end_offset if records.end_offset - records.start_offset < rules.record_locks_max else NO_OFFSET
+        return records.end_offset if self._free_locks(rules) > 0 else NO_OFFSET
 
     def last_offset_wanted(self, first_offset: int, records_max: int, rules: DeliveryRules) -> int:
         """Return the highest offset that `acquire` needs to see if the fetched batches start at `first_offset`."""
         records = self.records
-        room = rules.record_locks_max - (records.end_offset - records.start_offset)
+        room = self._free_locks(rules)
         left = min(records_max, room) if room > 0 else records_max
         last_offset = first_offset
         if self._available_from < records.end_offset:
@@ -112,11 +131,15 @@ class SharePartition:
                 if run.state != AVAILABLE or run.last_offset < first_offset:
                     continue
                 begin = max(run.first_offset, first_offset)
+                if _is_far(last_offset, begin, rules):
+                    return last_offset
                 last_offset = run.batch_offset + run.batch_size - 1 if run.batch_size else min(run.last_offset, begin + left - 1)
                 left -= run.last_offset - begin + 1
                 if left <= 0:
                     return last_offset
-        return max(first_offset, records.end_offset) + left - 1 if room > 0 else last_offset
+        if room <= 0 or _is_far(last_offset, records.end_offset, rules):
+            return last_offset
+        return max(first_offset, records.end_offset) + left - 1
 
     def acquire(self, demand: Demand, batches: FetchedBatches, rules: DeliveryRules, now_ms: int) -> list[AcquiredRange]:
         """Lock records for a member. `batches` were read from `fetch_offset`, and there is at least one."""
@@ -124,7 +147,7 @@ class SharePartition:
         fetch_offset = self.fetch_offset(rules)
         if fetch_offset == NO_OFFSET:
             return []
-        room = rules.record_locks_max - (records.end_offset - records.start_offset)
+        room = self._free_locks(rules)
         if batches.first_offsets[0] > fetch_offset:
             # Compaction has removed the offsets in between.
             fetch_offset = batches.first_offsets[0]
@@ -271,7 +294,11 @@ class SharePartition:
                     self._back_off(run, now_ms + backoff_ms)
                 else:
                     self._make_available(run)
-        self.records.advance()
+        records = self.records
+        records.advance()
+        if rules.backoff_ms and len(records.runs) >= self._merge_at_count:
+            records.merge_complete()
+            self._merge_at_count = min(max(2 * len(records.runs), MERGED_RUNS_MIN), RUNS_MAX)
 
     def roll_back(self, transition: Transition, now_ms: int) -> None:
         """Undo a transition that could not be stored. A member keeps its lock and may acknowledge again; `expire` retries the others."""
@@ -317,6 +344,11 @@ def state_batches(transition: Transition) -> tuple[StateBatch, ...]:
             first_offset = batches.pop().first_offset
         batches.append(StateBatch(first_offset, run.last_offset, run.next_state, run.delivery_count))
     return tuple(batches)
+
+
+def _is_far(last_offset: int, next_offset: int, rules: DeliveryRules) -> bool:
+    """Whether a fetch should end before `next_offset`. Its response is one range of the log, which would include all records in between."""
+    return rules.backoff_ms > 0 and next_offset - last_offset > rules.record_locks_max
 
 
 def _state_after(acknowledge_type: int, run: Run, rules: DeliveryRules) -> int:

@@ -23,6 +23,7 @@ from odradek.client.errors import BrokerError, ClientError, ConnectionLost
 from odradek.client.runtime.signals import Signal, first_of
 from odradek.client.serialization import UnreadableRecord
 from odradek.client.share.core.acquired import read_acquired
+from odradek.client.share.core.batch_cache import BatchCache
 from odradek.client.share.core.fetch_turns import TURN_WAIT_MS, FetchTurn, next_turn
 from odradek.client.share.core.locks import (
     GAP,
@@ -94,6 +95,7 @@ class ShareSession:
         self._is_requesting = False
         # Whether the broker has confirmed Odradek's extensions of ShareFetch.
         self._has_extensions = False
+        self._cache = BatchCache()
         self._sessions = sessions
         self._turn = FetchTurn(self._clock())
         self.partitions: frozenset[SharePartition] = frozenset()
@@ -184,6 +186,7 @@ class ShareSession:
     def _on_session_lost(self, error: ClientError) -> None:
         self._epoch, self._in_session = INITIAL_EPOCH, frozenset()
         self.locks.lose_all(error.code if isinstance(error, BrokerError) else ErrorCode.NETWORK_EXCEPTION)
+        self._cache.keep_only(())
         self._back_off()
         if not error.retriable:
             self._inbox.fail(error)
@@ -241,6 +244,9 @@ class ShareSession:
         self._resolve({key: it.acknowledge_error_code for key, it in results.items()}, sent_s)
         has_records = any(it.acquired_records for it in results.values())
         self._turn.on_response(self._clock(), has_records=has_records, has_extensions=self._has_extensions)
+        if not has_records:
+            # Other members have acquired the rest.
+            self._cache.keep_only(())
         by_key = {(it.topic_id, it.name.partition): it for it in partitions}
         for key, result in results.items():
             if key in by_key and result.acquired_records:
@@ -277,11 +283,16 @@ class ShareSession:
             has_extensions=True,
         )
         grouped = by_partition(self.locks.take_acknowledgements())
-        for topic_id, listed in _by_topic((partitions - self._in_session).union(grouped)).items():
+        self._cache.keep_only(partitions)
+        for topic_id, listed in _by_topic((partitions - self._in_session).union(grouped, self._cache.ranges)).items():
             topic = share_fetch.FetchTopic(topic_id)
             for partition in listed:
                 batches = [share_fetch.AcknowledgementBatch(*batch) for batch in as_batches(grouped.get(partition, ()))]
-                topic.partitions.append(share_fetch.FetchPartition(partition.name.partition, batches))
+                entry = share_fetch.FetchPartition(partition.name.partition, batches)
+                if (cached := self._cache.ranges.get(partition)) is not None:
+                    entry.cached_first_offset, entry.cached_end_offset = cached.decoded.first_offset, cached.decoded.end_offset
+                    entry.cached_leader_epoch = cached.leader_epoch
+                topic.partitions.append(entry)
             request.topics.append(topic)
         for topic_id, listed in _by_topic(self._in_session - partitions).items():
             request.forgotten_topics_data.append(share_fetch.ForgottenTopic(topic_id, [it.name.partition for it in listed]))
@@ -291,9 +302,13 @@ class ShareSession:
         if self.locks.duration_s <= 0:
             raise ConnectionLost(f"broker {self._node_id} returned records without a lock duration")
         now_s, inbox = self._clock(), self._inbox
+        ranges, leader_epoch = result.acquired_records, result.records_leader_epoch
+        omitted = self._cache.omitted(partition, ranges[0].first_offset, leader_epoch)
         acquired = read_acquired(
-            partition.name, result.records or b"", result.acquired_records, is_checked=self._settings[setting.CHECK_CRCS]
+            partition.name, result.records or b"", ranges, is_checked=self._settings[setting.CHECK_CRCS], omitted=omitted
         )
+        if self._has_extensions and acquired.error is None:
+            self._cache.update(partition, acquired.decoded, ranges[-1].last_offset, leader_epoch)
         for offsets in acquired.gaps:
             self.locks.acknowledge_range(partition, offsets, GAP)
         for offsets in acquired.unread:

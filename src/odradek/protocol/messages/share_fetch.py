@@ -43,12 +43,13 @@ _LAYOUT_0 = Struct(">qq")
 _LAYOUT_1 = Struct(">?")
 _LAYOUT_2 = Struct(">16s")
 _LAYOUT_3 = Struct(">i")
-_LAYOUT_4 = Struct(">iiiiiib?")
-_LAYOUT_5 = Struct(">iiiiii")
-_LAYOUT_6 = Struct(">ii")
-_LAYOUT_7 = Struct(">qqh")
-_LAYOUT_8 = Struct(">ih")
-_LAYOUT_9 = Struct(">h")
+_LAYOUT_4 = Struct(">q")
+_LAYOUT_5 = Struct(">iiiiiib?")
+_LAYOUT_6 = Struct(">iiiiii")
+_LAYOUT_7 = Struct(">ii")
+_LAYOUT_8 = Struct(">qqh")
+_LAYOUT_9 = Struct(">ih")
+_LAYOUT_10 = Struct(">h")
 
 
 class AcknowledgementBatch(Structure):
@@ -127,18 +128,46 @@ class ForgottenTopic(Structure):
 class FetchPartition(Structure):
     """Part of ShareFetchRequest, versions 1 to 2."""
 
-    __slots__ = ("partition_index", "acknowledgement_batches")
+    __slots__ = ("partition_index", "acknowledgement_batches", "cached_first_offset", "cached_end_offset", "cached_leader_epoch")
 
-    def __init__(self, partition_index: int = 0, acknowledgement_batches: list[AcknowledgementBatch] = FRESH) -> None:
+    def __init__(
+        self,
+        partition_index: int = 0,
+        acknowledgement_batches: list[AcknowledgementBatch] = FRESH,
+        cached_first_offset: int = 0,
+        cached_end_offset: int = 0,
+        cached_leader_epoch: int = 0,
+    ) -> None:
         self.partition_index = partition_index
         self.acknowledgement_batches = [] if acknowledgement_batches is FRESH else acknowledgement_batches
+        self.cached_first_offset = cached_first_offset
+        self.cached_end_offset = cached_end_offset
+        self.cached_leader_epoch = cached_leader_epoch
 
     def encode(self, out: bytearray, version: int) -> None:
         out += _LAYOUT_3.pack(self.partition_index)
         write_compact_count(out, self.acknowledgement_batches)
         for acknowledgement_batches_element in self.acknowledgement_batches:
             acknowledgement_batches_element.encode(out, version)
-        out.append(0)
+        count = 0
+        tagged = bytearray()
+        if self.cached_first_offset != 0:
+            count += 1
+            value = bytearray()
+            value += _LAYOUT_4.pack(self.cached_first_offset)
+            write_tagged_field(tagged, 23005, value)
+        if self.cached_end_offset != 0:
+            count += 1
+            value = bytearray()
+            value += _LAYOUT_4.pack(self.cached_end_offset)
+            write_tagged_field(tagged, 23006, value)
+        if self.cached_leader_epoch != 0:
+            count += 1
+            value = bytearray()
+            value += _LAYOUT_4.pack(self.cached_leader_epoch)
+            write_tagged_field(tagged, 23007, value)
+        out.append(count)
+        out += tagged
 
     @classmethod
     def decode(cls, data: bytes, position: int, version: int) -> tuple[Self, int]:
@@ -149,11 +178,26 @@ class FetchPartition(Structure):
         for _ in range(count):
             acknowledgement_batches_element, position = AcknowledgementBatch.decode(data, position, version)
             acknowledgement_batches.append(acknowledgement_batches_element)
-        if data[position]:
-            position = skip_tagged_fields(data, position)
-        else:
-            position += 1
-        return cls(partition_index, acknowledgement_batches), position
+        cached_first_offset: int = 0
+        cached_end_offset: int = 0
+        cached_leader_epoch: int = 0
+        count, position = read_unsigned_varint(data, position)
+        for _ in range(count):
+            tag, position, end = read_tag(data, position)
+            if tag == 23005:
+                (cached_first_offset,) = _LAYOUT_4.unpack_from(data, position)
+                position += 8
+            elif tag == 23006:
+                (cached_end_offset,) = _LAYOUT_4.unpack_from(data, position)
+                position += 8
+            elif tag == 23007:
+                (cached_leader_epoch,) = _LAYOUT_4.unpack_from(data, position)
+                position += 8
+            else:
+                position = end
+            if position != end:
+                raise tag_size_mismatch(cls.__name__, tag)
+        return cls(partition_index, acknowledgement_batches, cached_first_offset, cached_end_offset, cached_leader_epoch), position
 
 
 class FetchTopic(Structure):
@@ -250,9 +294,9 @@ class ShareFetchRequest(Structure):
             write_compact_nullable_string(out, self.group_id)
             write_compact_nullable_string(out, self.member_id)
             if version >= 2:
-                out += _LAYOUT_4.pack(self.share_session_epoch, self.max_wait_ms, self.min_bytes, self.max_bytes, self.max_records, self.batch_size, self.share_acquire_mode, self.is_renew_ack)
+                out += _LAYOUT_5.pack(self.share_session_epoch, self.max_wait_ms, self.min_bytes, self.max_bytes, self.max_records, self.batch_size, self.share_acquire_mode, self.is_renew_ack)
             else:
-                out += _LAYOUT_5.pack(self.share_session_epoch, self.max_wait_ms, self.min_bytes, self.max_bytes, self.max_records, self.batch_size)
+                out += _LAYOUT_6.pack(self.share_session_epoch, self.max_wait_ms, self.min_bytes, self.max_bytes, self.max_records, self.batch_size)
                 if self.is_renew_ack:
                     raise unsupported_field("ShareFetchRequest", "is_renew_ack", version)
             write_compact_count(out, self.topics)
@@ -281,10 +325,10 @@ class ShareFetchRequest(Structure):
             group_id, position = read_compact_nullable_string(data, position)
             member_id, position = read_compact_nullable_string(data, position)
             if version >= 2:
-                share_session_epoch, max_wait_ms, min_bytes, max_bytes, max_records, batch_size, share_acquire_mode, is_renew_ack = _LAYOUT_4.unpack_from(data, position)
+                share_session_epoch, max_wait_ms, min_bytes, max_bytes, max_records, batch_size, share_acquire_mode, is_renew_ack = _LAYOUT_5.unpack_from(data, position)
                 position += 26
             else:
-                share_session_epoch, max_wait_ms, min_bytes, max_bytes, max_records, batch_size = _LAYOUT_5.unpack_from(data, position)
+                share_session_epoch, max_wait_ms, min_bytes, max_bytes, max_records, batch_size = _LAYOUT_6.unpack_from(data, position)
                 position += 24
                 share_acquire_mode = 0
                 is_renew_ack = False
@@ -324,12 +368,12 @@ class LeaderIdAndEpoch(Structure):
         self.leader_epoch = leader_epoch
 
     def encode(self, out: bytearray, version: int) -> None:
-        out += _LAYOUT_6.pack(self.leader_id, self.leader_epoch)
+        out += _LAYOUT_7.pack(self.leader_id, self.leader_epoch)
         out.append(0)
 
     @classmethod
     def decode(cls, data: bytes, position: int, version: int) -> tuple[Self, int]:
-        leader_id, leader_epoch = _LAYOUT_6.unpack_from(data, position)
+        leader_id, leader_epoch = _LAYOUT_7.unpack_from(data, position)
         position += 8
         if data[position]:
             position = skip_tagged_fields(data, position)
@@ -349,12 +393,12 @@ class AcquiredRecords(Structure):
         self.delivery_count = delivery_count
 
     def encode(self, out: bytearray, version: int) -> None:
-        out += _LAYOUT_7.pack(self.first_offset, self.last_offset, self.delivery_count)
+        out += _LAYOUT_8.pack(self.first_offset, self.last_offset, self.delivery_count)
         out.append(0)
 
     @classmethod
     def decode(cls, data: bytes, position: int, version: int) -> tuple[Self, int]:
-        first_offset, last_offset, delivery_count = _LAYOUT_7.unpack_from(data, position)
+        first_offset, last_offset, delivery_count = _LAYOUT_8.unpack_from(data, position)
         position += 18
         if data[position]:
             position = skip_tagged_fields(data, position)
@@ -408,6 +452,7 @@ class PartitionData(Structure):
         "current_leader",
         "records",
         "acquired_records",
+        "records_leader_epoch",
     )
 
     def __init__(
@@ -420,6 +465,7 @@ class PartitionData(Structure):
         current_leader: LeaderIdAndEpoch = FRESH,
         records: bytes = b"",
         acquired_records: list[AcquiredRecords] = FRESH,
+        records_leader_epoch: int = -1,
     ) -> None:
         self.partition_index = partition_index
         self.error_code = error_code
@@ -429,25 +475,34 @@ class PartitionData(Structure):
         self.current_leader = LeaderIdAndEpoch() if current_leader is FRESH else current_leader
         self.records = records
         self.acquired_records = [] if acquired_records is FRESH else acquired_records
+        self.records_leader_epoch = records_leader_epoch
 
     def encode(self, out: bytearray, version: int) -> None:
-        out += _LAYOUT_8.pack(self.partition_index, self.error_code)
+        out += _LAYOUT_9.pack(self.partition_index, self.error_code)
         write_compact_nullable_string(out, self.error_message)
-        out += _LAYOUT_9.pack(self.acknowledge_error_code)
+        out += _LAYOUT_10.pack(self.acknowledge_error_code)
         write_compact_nullable_string(out, self.acknowledge_error_message)
         self.current_leader.encode(out, version)
         write_compact_bytes(out, self.records)
         write_compact_count(out, self.acquired_records)
         for acquired_records_element in self.acquired_records:
             acquired_records_element.encode(out, version)
-        out.append(0)
+        count = 0
+        tagged = bytearray()
+        if self.records_leader_epoch != -1:
+            count += 1
+            value = bytearray()
+            value += _LAYOUT_4.pack(self.records_leader_epoch)
+            write_tagged_field(tagged, 23008, value)
+        out.append(count)
+        out += tagged
 
     @classmethod
     def decode(cls, data: bytes, position: int, version: int) -> tuple[Self, int]:
-        partition_index, error_code = _LAYOUT_8.unpack_from(data, position)
+        partition_index, error_code = _LAYOUT_9.unpack_from(data, position)
         position += 6
         error_message, position = read_compact_nullable_string(data, position)
-        (acknowledge_error_code,) = _LAYOUT_9.unpack_from(data, position)
+        (acknowledge_error_code,) = _LAYOUT_10.unpack_from(data, position)
         position += 2
         acknowledge_error_message, position = read_compact_nullable_string(data, position)
         current_leader, position = LeaderIdAndEpoch.decode(data, position, version)
@@ -457,11 +512,18 @@ class PartitionData(Structure):
         for _ in range(count):
             acquired_records_element, position = AcquiredRecords.decode(data, position, version)
             acquired_records.append(acquired_records_element)
-        if data[position]:
-            position = skip_tagged_fields(data, position)
-        else:
-            position += 1
-        return cls(partition_index, error_code, error_message, acknowledge_error_code, acknowledge_error_message, current_leader, records, acquired_records), position
+        records_leader_epoch: int = -1
+        count, position = read_unsigned_varint(data, position)
+        for _ in range(count):
+            tag, position, end = read_tag(data, position)
+            if tag == 23008:
+                (records_leader_epoch,) = _LAYOUT_4.unpack_from(data, position)
+                position += 8
+            else:
+                position = end
+            if position != end:
+                raise tag_size_mismatch(cls.__name__, tag)
+        return cls(partition_index, error_code, error_message, acknowledge_error_code, acknowledge_error_message, current_leader, records, acquired_records, records_leader_epoch), position
 
 
 class ShareFetchableTopicResponse(Structure):
@@ -537,7 +599,7 @@ class ShareFetchResponse(Structure):
         if version < 1 or version > 2:
             raise unencodable_version(self.NAME, version)
         try:
-            out += _LAYOUT_8.pack(self.throttle_time_ms, self.error_code)
+            out += _LAYOUT_9.pack(self.throttle_time_ms, self.error_code)
             write_compact_nullable_string(out, self.error_message)
             out += _LAYOUT_3.pack(self.acquisition_lock_timeout_ms)
             write_compact_count(out, self.responses)
@@ -563,7 +625,7 @@ class ShareFetchResponse(Structure):
         if version < 1 or version > 2:
             raise unknown_version(cls.NAME, version)
         try:
-            throttle_time_ms, error_code = _LAYOUT_8.unpack_from(data, position)
+            throttle_time_ms, error_code = _LAYOUT_9.unpack_from(data, position)
             position += 6
             error_message, position = read_compact_nullable_string(data, position)
             (acquisition_lock_timeout_ms,) = _LAYOUT_3.unpack_from(data, position)
