@@ -12,7 +12,7 @@ from odradek.client import AcknowledgeType, Admin, NewTopic, Producer, Unreadabl
 from odradek.client.share import session
 from odradek.client.share.core.fetch_turns import LOADING_S, FetchTurn, next_turn
 from odradek.testing import Kafka, KafkaCluster
-from tests.client.share.queue_scenarios import BROKER_SETTINGS, PATIENCE_S, SHORT_LOCKS, Queue, take
+from tests.client.share.queue_scenarios import BROKER_SETTINGS, PATIENCE_S, Queue, take
 
 TWO_DELIVERIES = {"share.delivery.count.limit": "2"}
 
@@ -49,16 +49,17 @@ def test_close_counts_only_the_records_that_were_polled(kafka):
     run(close_early())
 
 
-def test_busy_consumer_returns_its_buffered_records_to_the_group(kafka):
+def test_busy_consumer_returns_its_buffered_records_to_the_group(kafka, monkeypatch):
     async def stay_busy():
         queue = Queue(kafka.bootstrap, "busy")
-        await queue.fill(4, SHORT_LOCKS)
+        await queue.fill(4)
         queue.settings["share.acquire.mode"] = "batch_optimized"
         busy = await queue.consumer()
         busy.acknowledge(*await take(busy, 1))
         assert await delivery_counts(queue, 3) == {1: 1, 2: 1, 3: 1}
         await busy.close()
 
+    monkeypatch.setattr("odradek.client.share.core.locks.RENEWAL_RATIO", 0.01)
     run(stay_busy())
 
 
