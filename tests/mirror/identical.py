@@ -67,9 +67,9 @@ class Link:
             options = " ".join(f"--set '{name}={value}'" for name, value in settings.items())
             return run_line(f"odradek mirror {words} --from {source}={address} --to {target}={self.target.bootstrap} {options}")
 
-    def status(self, **options):
-        ran = self.command("status -o json", **options)
-        assert ran.code == 0, ran
+    def status(self, *, is_source_lost=False):
+        ran = self.command("status -o json", is_source_lost=is_source_lost)
+        assert ran.code == (1 if is_source_lost else 0), ran
         return {row["topic"]: row for row in map(json.loads, ran.out.splitlines())}
 
     def mirror(self, condition, **changes):

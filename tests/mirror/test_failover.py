@@ -109,7 +109,7 @@ def test_lost_source_fails_over_from_checkpoints_of_mirror_maker_or_from_none(li
     assert committed(link.target, link.topic) == [1]
 
 
-def test_status_without_the_source_shows_the_last_known_lag(link):
+def test_status_without_the_source_fails_and_shows_the_last_known_lag(link):
     link.target.create_topic(link.topic, settings={"max.message.bytes": "100"})
     write(link.source, link.topic, "a", bytes(range(256)), "c")
     link.mirror(

@@ -1,4 +1,7 @@
-"""`odradek mirror status`: shows replication lag in records and seconds. Neither the mirror nor the source has to be running."""
+"""`odradek mirror status`: shows replication lag in records and seconds. Neither the mirror nor the source has to be running.
+
+Health checks rely on the exit code, so the command fails if a source is unreachable, although it still prints the last known lag.
+"""
 
 from __future__ import annotations
 
@@ -30,34 +33,42 @@ def run(options: argparse.Namespace) -> int:
 
 async def _status(flows: Sequence[Flow], output: str) -> Report:
     from odradek.client.errors import ClientError
-    from odradek.mirror.lag import is_outage
+    from odradek.mirror.lag import is_outage, source_outage
 
     rows: list[dict[str, object]] = []
     notes: list[str] = []
-    failures = []
+    failures: list[CommandFailed] = []
+    has_lost_source = False
     for flow in flows:
         try:
-            rows += await _rows(flow, notes)
+            outage = await source_outage(flow)
+            rows += await _rows(flow, outage, notes)
         except ClientError as error:
             # The lost source of one flow is the target of the opposite one.
             if len(flows) == 1 or not is_outage(error):
                 raise
             failures.append(CommandFailed(f"the flow {flow} has no status", why=str(error)))
+            continue
+        if outage:
+            has_lost_source = True
+            failures.append(CommandFailed(f"the current lag of {flow} is unknown", why=f"{flow.source.alias} is unreachable"))
     has_outage = any("last_known_lag" in row for row in rows)
     if has_outage:
         rows = [{**row, "last_known_lag": row.get("last_known_lag")} for row in rows]
     columns = (*COLUMNS, "last_known_lag") if has_outage else COLUMNS
     report = listing(output, columns, rows, none="no topic is mirrored", dispensable=("partitions",))
     report.notes += notes
-    report.failures, report.done_count = failures, len(flows) - len(failures)
+    report.failures = failures
+    report.done_count = 0 if has_lost_source else len(flows) - len(failures)
     return report
 
 
-async def _rows(flow: Flow, notes: list[str]) -> list[dict[str, object]]:
+async def _rows(flow: Flow, outage: str | None, notes: list[str]) -> list[dict[str, object]]:
+    """`outage` is the reason why the source is unreachable, or None."""
     from odradek.client.admin.admin import Admin
     from odradek.client.admin.admin_client import wall_clock_ms
     from odradek.mirror.failover_log import FailoverLog
-    from odradek.mirror.lag import source_outage, stored_lags, topic_lags
+    from odradek.mirror.lag import stored_lags, topic_lags
 
     async with Admin(settings=flow.target.admin()) as target:
         failovers = FailoverLog(flow, target)
@@ -66,7 +77,7 @@ async def _rows(flow: Flow, notes: list[str]) -> list[dict[str, object]]:
         notes.append(f"note: {flow} failed over at {local_text(failovers.fenced_ms)}, and copies nothing until `odradek mirror resume`")
     lags: list[TopicLag | StoredLag] = []
     measured: list[dict[str, object]]
-    if outage := await source_outage(flow):
+    if outage:
         stored = await stored_lags(flow)
         lags += stored
         notes.append(f"warning: {flow.source.alias} is unreachable ({outage}): {last_contact(stored)}")
