@@ -5,10 +5,14 @@ import json
 import pytest
 
 from odradek.config.properties import parse_properties
+from tests.connect.scripted_http import ScriptedServer
+from tests.support.polling import eventually, wait_until
 from tests.system.deployment.chart import CHART, COMPONENT, PLATFORM, data_of, helm, needs_helm, of_kind, pod_manifests, render, selects
 from tests.system.deployment.local_pods import LocalCluster, tls_secret
 
 pytestmark = needs_helm
+
+SERVICE_PATHS = {"registry": "/subjects", "connect": "/connectors", "sql": "/info", "rest": "/topics"}
 
 
 @pytest.fixture(scope="module")
@@ -97,13 +101,53 @@ def test_nodes_send_no_password_to_a_registry_that_the_operator_named():
     assert "BASIC_AUTH" not in json.dumps(pods["controller"])
 
 
-def test_services_start_with_the_users_and_acls_of_the_job(tmp_path):
-    paths = {"registry": "/subjects", "connect": "/connectors", "sql": "/info", "rest": "/topics"}
-    objects = render("--set=controllers=1,tls.existingSecret=kafka-tls", *(f"--set={one}.enabled=true" for one in (*paths, "console")))
-    admin = "admin", data_of(objects, "Secret", "shop-odradek")["admin-password"]
-    with LocalCluster([*objects, tls_secret(tmp_path, "shop")], tmp_path) as cluster:
-        for stage in (["controller"], ["users"], [*paths, "console"]):
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory):
+    """One node with the users and ACLs of the chart's Job, and the services."""
+    directory = tmp_path_factory.mktemp("pods")
+    services = [*SERVICE_PATHS, "console"]
+    objects = render("--set=controllers=1,tls.existingSecret=kafka-tls", *(f"--set={name}.enabled=true" for name in services))
+    with LocalCluster([*objects, tls_secret(directory, "shop")], directory) as cluster:
+        for stage in (["controller"], ["users"], services):
             cluster.start(cluster.of(*stage))
-        for component, path in paths.items():
-            (pod,) = cluster.of(component)
-            assert [pod.call(f"GET {path}", login=login).status_code for login in (None, admin)] == [401, 200], component
+        yield cluster
+
+
+@pytest.fixture
+def admin(cluster):
+    return "admin", data_of(cluster.objects, "Secret", "shop-odradek")["admin-password"]
+
+
+def test_services_start_with_the_users_and_acls_of_the_job(cluster, admin):
+    for component, path in SERVICE_PATHS.items():
+        (pod,) = cluster.of(component)
+        assert [pod.call(f"GET {path}", login=login).status_code for login in (None, admin)] == [401, 200], component
+
+
+def test_acls_of_the_job_allow_a_sink_of_a_view(cluster, admin):
+    (sql,) = cluster.of("sql")
+
+    def execute(statement):
+        response = sql.call("POST /ksql", {"ksql": f"{statement};"}, admin)
+        assert response.is_success, response.text
+
+    def has_heartbeat_group():
+        groups = sql.execute("odradek", "group", "list", "-o", "json")
+        assert groups.returncode == 0, groups.stderr
+        return "VISITED.view-heartbeat" in groups.stdout
+
+    with ScriptedServer() as webhook:
+        execute("CREATE STREAM visits (n INT) WITH (KAFKA_TOPIC = 'visits', PARTITIONS = 1, VALUE_FORMAT = 'JSON')")
+        execute("INSERT INTO visits VALUES (7)")
+        execute("CREATE MATERIALIZED VIEW visited AS SELECT SUM(n) AS total FROM visits")
+        execute(f"CREATE SINK hook FROM visited INTO '{webhook.url}/visited'")
+
+        def totals():
+            events = [event for request in webhook.asked for event in json.loads(request.body)]
+            return [event["row"]["total"] for event in events if event["op"] == "upsert"]
+
+        wait_until(totals, accept=lambda found: 7 in found)
+        wait_until(has_heartbeat_group)
+        execute("DROP MATERIALIZED VIEW visited CASCADE")
+        eventually(has_heartbeat_group, False)
+    assert "AUTHORIZATION_FAILED" not in sql.log

@@ -227,7 +227,8 @@ connect:
 sql:
   - {cluster: true, operations: [Describe]}
   - {topic: "*", operations: [Read, Write, Create, Delete, DescribeConfigs]}
-  - {group: "*", operations: [Describe]}
+  # The groups that describe a view to its sinks share only a suffix, which no ACL pattern can match.
+  - {group: "*", operations: [Read, Delete]}
   - {user: "*", operations: [CreateTokens]}
 mirror:
   - {cluster: true, operations: [Describe]}
