@@ -3,7 +3,7 @@
     python -m tests.system.interop.sources_release CHECKOUT COMMIT
 
 The archive includes PostgreSQL's data directory, with the slot, the publications and the event triggers that the release created.
-Since format 8, it also has stacked views, a sink and a mirror.
+Since format 8, it also has stacked views, a sink and a mirror. Since format 9, it has `CREATE SINK` of a table and of a view.
 """
 
 import json
@@ -55,6 +55,11 @@ VIEWS = {
 STACKED_VIEWS = {
     "regulars": "SELECT id, total FROM revenue WHERE n > 1",
     "summary": "SELECT count(*) AS customers, sum(total) AS total FROM regulars",
+}
+# For each `CREATE SINK`: its relation, its table in the target, and the query that gives the same rows in the database.
+SQL_SINKS = {
+    "customers_sink": ("shop.customers", "customers", "SELECT id, email::text, notes, tier FROM customers"),
+    "revenue_sink": ("revenue", "revenue", VIEWS["revenue"].replace("shop.", "")),
 }
 SINK = "orders-copy"
 ORDERS_TOPIC = "shop.public.orders"
@@ -123,10 +128,13 @@ class Sources(Processing):
         """Whether there are stacked views, a sink and a mirror."""
         return SINK in self.connectors()
 
+    def sql_sink_connectors(self):
+        return {name for name in self.connectors() if "-sink-" in name}
+
     def call_connector(self, method, action, body=None, name=None):
         """The default is the source's connector."""
         if name is None:
-            (name,) = self.connectors() - {SINK}
+            (name,) = self.connectors() - {SINK} - self.sql_sink_connectors()
         return httpx.request(method, f"{self.connect}/connectors/{name}/{action}", json=body, timeout=WAIT_S).raise_for_status()
 
     def stop_connector(self, name):
@@ -147,13 +155,21 @@ class Sources(Processing):
 
     def check_sink(self, server, database):
         query = "SELECT id, customer, price, placed, coupon FROM orders ORDER BY id"
-        with psycopg.connect(server.sink_url, autocommit=True) as copies:
+        _wait_for_copy(server, query, database.execute(query).fetchall())
 
-            def rows():
-                with suppress(psycopg.errors.UndefinedTable, psycopg.errors.UndefinedColumn):
-                    return copies.execute(query).fetchall()
+    def put_sql_sinks(self, server):
+        """Create the sinks, or give the stored ones the server's new port."""
+        with self.sql() as sql:
+            for name, (relation, _, _) in SQL_SINKS.items():
+                sql.execute(f"CREATE OR REPLACE SINK {name} FROM {relation} INTO '{server.sink_url}'")
 
-            eventually(rows, database.execute(query).fetchall(), WAIT_S)
+    def check_sql_sinks(self, server, database):
+        for _, table, query in SQL_SINKS.values():
+            expected = database.execute(f"{query} ORDER BY 1")
+            columns = ", ".join(column.name for column in expected.description)
+            _wait_for_copy(server, f"SELECT {columns} FROM {table} ORDER BY 1", expected.fetchall())
+        with self.sql() as sql:
+            eventually(lambda: [row[3] for row in sql.execute("SHOW SINKS")], ["RUNNING"] * len(SQL_SINKS), WAIT_S)
 
     def events(self, topic=ORDERS_TOPIC):
         """Empty if the topic does not exist yet."""
@@ -164,6 +180,16 @@ class Sources(Processing):
         """Run the mirror until it has each event exactly once."""
         with self.started(f"mirror run --from a={self.bootstrap} --to b={self.bootstrap} --topics {ORDERS_TOPIC}"):
             eventually(lambda: self.events(f"a.{ORDERS_TOPIC}"), self.events(), WAIT_S)
+
+
+def _wait_for_copy(server, query, expected):
+    with psycopg.connect(server.sink_url, autocommit=True) as copies:
+
+        def rows():
+            with suppress(psycopg.errors.UndefinedTable, psycopg.errors.UndefinedColumn):
+                return copies.execute(query).fetchall()
+
+        eventually(rows, expected, WAIT_S)
 
 
 def _rows_or_problem(sql, name):
@@ -186,11 +212,13 @@ def main(checkout, name):
                 sql.execute(f"CREATE MATERIALIZED VIEW {view} AS {query}")
             database.execute("CREATE DATABASE copies")
             platform.call_connector("PUT", "config", SINK_CONFIG | server.sink_connection, SINK)
+            platform.put_sql_sinks(server)
             platform.check(database)
             for change in STORED_CHANGES:
                 database.execute(change)
             platform.check(database)
             platform.check_sink(server, database)
+            platform.check_sql_sinks(server, database)
             platform.mirror_orders()
             # They must not connect to this port again, which may belong to another program when the archive is opened.
             for connector in platform.connectors():

@@ -1,4 +1,4 @@
-"""A source resumes from the slot that a release created, and its views, sink and mirror follow (see `sources_release.py`)."""
+"""A source resumes from the slot that a release created, and its views, sinks and mirror follow (see `sources_release.py`)."""
 
 import json
 
@@ -53,6 +53,12 @@ def check_move_to_circuit(platform, sql):
     eventually(lambda: [row[0] for row in sql.execute("SHOW ALL TOPICS") if "_query_VIEW_" in row[0]], [], stored.WAIT_S)
 
 
+def resume_sql_sinks(platform, sql, server):
+    platform.put_sql_sinks(server)
+    for name in stored.SQL_SINKS:
+        sql.execute(f"RESUME SINK {name}")
+
+
 def check_pipeline(platform, server, database):
     platform.call_connector("PATCH", "config", server.sink_connection, stored.SINK)
     platform.call_connector("PUT", "resume", name=stored.SINK)
@@ -77,6 +83,7 @@ def test_source_resumes_follows_migrations_and_is_dropped_whole(archive, tmp_pat
 
     with server, psycopg.connect(server.url, autocommit=True) as database, platform.up(*stored.SERVERS), platform.sql() as sql:
         stored_operations = operations(platform)
+        sink_connectors = platform.sql_sink_connectors()
         database.execute(CHANGES_DURING_THE_UPGRADE)
         # Apart from the port, the connector keeps the release's configuration.
         platform.call_connector("PATCH", "config", {"database.port": str(server.port)})
@@ -86,6 +93,10 @@ def test_source_resumes_follows_migrations_and_is_dropped_whole(archive, tmp_pat
         check_move_to_circuit(platform, sql)
         if platform.has_pipeline():
             check_pipeline(platform, server, database)
+        if sink_connectors:
+            resume_sql_sinks(platform, sql, server)
+            platform.check_sql_sinks(server, database)
+            assert platform.sql_sink_connectors() == sink_connectors
 
         for migration in MIGRATIONS:
             database.execute(migration)
@@ -94,8 +105,11 @@ def test_source_resumes_follows_migrations_and_is_dropped_whole(archive, tmp_pat
         sql.execute(f"CREATE OR REPLACE SOURCE shop FROM '{server.url}'")
         database.execute("UPDATE orders SET price = price + 1")
         platform.check(database)
+        if sink_connectors:
+            platform.check_sql_sinks(server, database)
 
         sql.execute("DROP SOURCE shop CASCADE")
+        assert platform.sql_sink_connectors() == set()
         assert [row[0] for row in sql.execute("SHOW ALL TOPICS") if row[0].startswith("shop")] == []
         for catalog in ("pg_replication_slots", "pg_publication", "pg_event_trigger"):
             assert database.execute(f"SELECT * FROM {catalog}").fetchall() == []
