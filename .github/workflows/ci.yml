@@ -64,8 +64,8 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      # Its options are in pyproject.toml.
-      - uses: pypa/cibuildwheel@v3.2.1
+      # Its options are in pyproject.toml, whose `dev` extra must have the same version.
+      - uses: pypa/cibuildwheel@v4.4.0
       - uses: actions/upload-artifact@v4
         with:
           name: wheels-${{ matrix.os }}

@@ -16,6 +16,10 @@ from odradek.base.release import DATA_FORMAT, commit_of
 from odradek.cli.main import main
 
 PROJECT = Path(__file__).resolve().parents[2]
+LIBRARIES_WITH_USED_INTERNALS = (
+    *("authlib", "duckdb", "fastavro", "hypercorn", "jsonata-python", "librt", "mypy"),
+    *("mysql-replication", "pyiceberg", "pymysql", "sqlglot", "uvicorn"),
+)
 
 
 def text_of(name):
@@ -62,3 +66,12 @@ def test_lock_file_pins_every_requirement_within_its_range(python):
         return versions and all(version in requirement.specifier for version in versions)
 
     assert [str(one) for one in declared if one.name != "odradek" and applies(one) and not is_pinned(one)] == [], "run `make lock`"
+
+
+@pytest.mark.parametrize("library", LIBRARIES_WITH_USED_INTERNALS)
+def test_library_whose_internals_we_use_has_an_upper_bound(library):
+    project = tomllib.loads(text_of("pyproject.toml"))["project"]
+    declared = [Requirement(line) for lines in (project["dependencies"], *project["optional-dependencies"].values()) for line in lines]
+    bounds = [bound for requirement in declared if requirement.name == library for bound in requirement.specifier]
+
+    assert "<" in {bound.operator for bound in bounds}
