@@ -10,7 +10,7 @@ import pytest
 
 from tools.check_release import LAST_RELEASE, PROJECT
 
-# Prefixes of the release's files below `tests`.
+# Prefixes of the files below `tests` as the release has them, so they do not change when a test moves.
 PARTS = {
     "handlers-and-streams": "client/processing streams/test_ docs/test_streams_joins_page",
     "producer-and-consumer": """
@@ -24,7 +24,7 @@ PARTS = {
     "fixtures-and-queues": "testing/ client/share/test_share_consumer docs/test_queues_page",
     "services": """
         apply/test_api apply/test_folder_files connect/test_plugin connect/test_converters connect/test_dry_run
-        sql/serving/rest/test_remote_queries""",
+        sql/rest/test_remote_queries""",
 }
 
 
