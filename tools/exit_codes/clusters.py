@@ -177,7 +177,7 @@ def _node(source: Path, folder: Path, settings: Mapping[str, object], *format_op
 @contextmanager
 def _started(source: Path, folder: Path, *words: str) -> Iterator[subprocess.Popen[bytes]]:
     command = [sys.executable, "-m", "odradek", *words]
-    environment = environment_for(source) | {"HOME": str(folder)}
+    environment = environment_for(source) | dict.fromkeys(("HOME", "TMPDIR"), str(folder))
     with (
         (folder / "cluster.log").open("ab") as log,
         subprocess.Popen(command, cwd=folder, env=environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log) as process,

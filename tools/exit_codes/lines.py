@@ -56,7 +56,7 @@ NEEDED_SERVICES: Final = {
 _WORD_COUNT: Final = """
 from odradek.streams import Streams
 
-app = Streams("word-count")
+app = Streams("word-count", settings={"state.dir": "state"})
 app.stream("orders", value=str).group_by(lambda line: line).count("word-counts").to("counts")
 """
 _BILLING: Final = """

@@ -66,7 +66,7 @@ def run_in_child(line: Mapping[str, Any], job: Mapping[str, Any]) -> NoReturn:
     code = 1
     try:
         os.chdir(line["folder"])
-        os.environ |= {"HOME": line["folder"], "XDG_CONFIG_HOME": line["folder"]}
+        os.environ |= dict.fromkeys(("HOME", "XDG_CONFIG_HOME", "TMPDIR"), line["folder"])
         os.setsid()
         os.dup2(os.open(line["input"] or os.devnull, os.O_RDONLY), 0)
         os.dup2(os.open(os.devnull, os.O_WRONLY), 1)
