@@ -8,12 +8,13 @@ from importlib import import_module
 import pytest
 
 import odradek.sql
+from odradek.base.moved_modules import CONNECT_MOVES, SQL_MOVES
 from odradek.connect.plugin.catalog import Catalog
 
 
-@pytest.mark.parametrize("package", ["odradek.sql", "odradek.connect"])
-def test_each_former_path_imports_the_current_module(package):
-    for former, current in import_module(f"{package}.moved_modules").MOVES.items():
+@pytest.mark.parametrize(("package", "moves"), [("odradek.sql", SQL_MOVES), ("odradek.connect", CONNECT_MOVES)])
+def test_each_former_path_imports_the_current_module(package, moves):
+    for former, current in moves.items():
         assert import_module(f"{package}.{former}") is import_module(f"{package}.{current}")
 
 
