@@ -22,6 +22,7 @@ class HeartbeatGroups(GroupRequests):
     def __init__(self, sequence):
         super().__init__(sequence)
         sequence.situations.add(f"{self.KIND.lower()} members")
+        # `owned` also keeps former members, which may still be in the group.
         self.epochs, self.owned = {}, {}
 
     async def check_state(self):
@@ -57,7 +58,7 @@ class HeartbeatGroups(GroupRequests):
 
     async def _join(self, member_id, fault):
         request = {"member_id": member_id, "member_epoch": JOIN} | self.join_fields(member_id) | fault
-        await self.call(request, situations=["repeated join"] * (member_id in self.epochs))
+        await self.call(request, situations=["repeated join"] * (member_id in self.owned))
 
     @step(1)
     async def heartbeat_invalid(self):
