@@ -8,6 +8,7 @@ import tomllib
 from pathlib import Path
 
 import pytest
+from packaging.requirements import Requirement
 
 from odradek.base.install_hint import command_for, install_command
 
@@ -17,7 +18,11 @@ REQUIREMENTS = ["lz4>=4.4", 'pyarrow>=17; extra == "tables"', 'obstore>=0.8; ext
 
 
 def test_command_names_this_python_and_the_libraries_of_the_extra():
-    assert shlex.split(install_command("tables")) == [sys.executable, "-m", "pip", "install", *EXTRAS["tables"]]
+    words = shlex.split(install_command("tables"))
+
+    assert words[:4] == [sys.executable, "-m", "pip", "install"]
+    # The installed metadata has a library's bounds in another order.
+    assert list(map(Requirement, words[4:])) == list(map(Requirement, EXTRAS["tables"]))
 
 
 def test_command_uses_uv_where_there_is_no_pip():
