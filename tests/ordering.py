@@ -34,6 +34,7 @@ LONG_FILES = (
     "tests/system/standby/",
     "tests/system/streams/test_processes.py",
     "tests/tooling/test_distribution.py",
+    "tests/tooling/test_exit_codes.py",
     "tests/tooling/test_install.py",
     "tests/tooling/test_make_run.py",
     "tests/tooling/test_last_release.py",
