@@ -1,11 +1,10 @@
-"""A seeded simulation of a streams application whose instances start, stop, die and are cut off while the cluster has faults.
+"""A seeded simulation of a streams application whose instances start, stop, die, freeze and are cut off while the cluster has faults.
 
     python -m tests.simulator.simulate --scenario streams
 
 The application counts words through a repartition topic. With exactly_once_v2, the committed output must be that of an undisturbed run.
-With at_least_once, no final count may be too low, unless a member was evicted: nothing fences its late changelog records, in Kafka
-Streams either. The instances use real SQLite files, and one that is killed continues with a copy of the files as
-they were at that moment.
+With at_least_once, no final count may be too low, in the output or in the changelog. The instances use real SQLite files, and one that is
+killed continues with a copy of the files as they were at that moment.
 """
 
 from __future__ import annotations
@@ -16,6 +15,7 @@ import random
 import shutil
 import tempfile
 from collections import Counter, defaultdict
+from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -42,7 +42,9 @@ from tests.simulator.record_simulation import Outcome, run_scenario
 
 SOURCE, SINK, APPLICATION = "lines", "counts", "words"
 PARTITION_COUNT: Final = 2
-WORDS: Final = tuple(f"w{number}" for number in range(12))
+CHANGELOG: Final = f"{APPLICATION}-counts-changelog"
+# Each second, one word is retired and another is added. Later counts of a word would hide one that was written too late.
+WORDS_IN_USE: Final = 3
 MACHINE_COUNT: Final = 3
 SESSION_MS: Final = 3_000
 SETTLING_S_MAX: Final = 240
@@ -52,7 +54,7 @@ NODE_SETTINGS: Final = {
     "transaction.abort.timed.out.transaction.cleanup.interval.ms": "1000",
 }
 CHOICES: Final = {
-    "processing.guarantee": ("exactly_once_v2",) * 4 + ("at_least_once",),
+    "processing.guarantee": ("exactly_once_v2", "exactly_once_v2", "at_least_once"),
     "statestore.cache.max.bytes": (0, 0, 2_000, 1 << 20),
     "commit.interval.ms": (100, 400),
     "num.standby.replicas": (0, 1),
@@ -78,14 +80,16 @@ FIXED: Final = {
 }
 
 
-def simulate_streams(seed: int, plan: ClusterPlan | None = None, *, lines_max: int | None = LINES_KEPT_DEFAULT) -> Outcome:
-    """Run the simulation of `seed`. The last `lines_max` lines of its trace are kept, all for None."""
+def simulate_streams(
+    seed: int, plan: ClusterPlan | None = None, *, lines_max: int | None = LINES_KEPT_DEFAULT, given: Mapping[str, object] | None = None
+) -> Outcome:
+    """Run the simulation of `seed`. The last `lines_max` lines of its trace are kept, all for None. `given` replaces drawn settings."""
     plan, world = plan or ClusterPlan(), World(seed, lines_max=lines_max)
     rng = world.rng_for("settings")
     settings = drawn_cluster_settings(rng) | coordinator_settings(rng) | SETTINGS | NODE_SETTINGS | dict(plan.settings)
     scene = cluster_scene(world, plan, settings)
     with tempfile.TemporaryDirectory() as directory:
-        return run_scenario(world, _Scenario(scene, plan, Path(directory)).run(), scene)
+        return run_scenario(world, _Scenario(scene, plan, Path(directory), given or {}).run(), scene)
 
 
 class StreamsMachine:
@@ -163,8 +167,13 @@ class StreamsMachine:
         self._dying.append(self.task)
         self.task = None
 
+    async def freeze(self, seconds: float) -> None:
+        self._scene.note(self.name, "is frozen", {"seconds": seconds})
+        self._scene.count("freezes")
+        await self._scene.around.loop.freeze(self._life, seconds)
+
     async def cut_off(self, seconds: float) -> None:
-        """Its requests arrive late, like those of a process that was paused."""
+        """Its requests arrive late, unless it resets their connections."""
         self._scene.note(self.name, "is cut off", {"seconds": seconds})
         self._scene.count("cuts")
         links, network = list(both_ways([self.name], [node.name for node in self._scene.nodes])), self._scene.around.network
@@ -178,10 +187,10 @@ class StreamsMachine:
 
 
 class _Scenario:
-    def __init__(self, scene: ClusterScene, plan: ClusterPlan, directory: Path) -> None:
+    def __init__(self, scene: ClusterScene, plan: ClusterPlan, directory: Path, given: Mapping[str, object]) -> None:
         self._scene, self._plan = scene, plan
         self._rng = rng = scene.rng_for("application")
-        drawn = {name: rng.choice(values) for name, values in CHOICES.items()}
+        drawn = {name: rng.choice(values) for name, values in CHOICES.items()} | dict(given)
         self._is_exact = drawn["processing.guarantee"] == "exactly_once_v2"
         self._is_cached = drawn["statestore.cache.max.bytes"] != 0
         app = Streams(
@@ -226,7 +235,9 @@ class _Scenario:
         rng = self._scene.rng_for("writer")
         async with self._client.producer({"delivery.timeout.ms": 120_000}) as producer:
             while not self._scene.is_over:
-                producer.send(SOURCE, " ".join(rng.choices(WORDS, k=3)), partition=rng.randrange(PARTITION_COUNT))
+                first = int(asyncio.get_running_loop().time())
+                words = [f"w{first + rng.randrange(WORDS_IN_USE)}" for _ in range(3)]
+                producer.send(SOURCE, " ".join(words), partition=rng.randrange(PARTITION_COUNT))
                 await asyncio.sleep(rng.random() / 4)
 
     async def _disturb(self, machine: StreamsMachine) -> None:
@@ -240,7 +251,9 @@ class _Scenario:
                 machine.start()
             elif (chance := rng.random()) < 0.5:
                 machine.kill(loses_disk=chance < 0.1)
-            elif chance < 0.8 and self._is_exact:
+            elif chance < 0.65:
+                await machine.freeze(rng.uniform(0.5, 4 * SESSION_MS / 1_000))
+            elif chance < 0.8:
                 await machine.cut_off(rng.uniform(0.5, 2.5 * SESSION_MS / 1_000))
             else:
                 await machine.stop()
@@ -251,7 +264,7 @@ class _Scenario:
         if last.task is None:
             last.start()
         await asyncio.gather(*(machine.finish() for machine in others))
-        expected = Counter(word for _, line in await self._read(SOURCE) for word in line.split())
+        expected = Counter(word for _, line in await self._read(SOURCE) for word in line.decode().split())
         self._scene.count("words", expected.total())
         with suppress(TimeoutError):
             async with asyncio.timeout(SETTLING_S_MAX):
@@ -261,8 +274,12 @@ class _Scenario:
         await last.finish()
         if (problem := self._problem(await self._read(SINK), expected)) is not None:
             raise BrokenPromise("the output of an undisturbed run", problem)
+        stored = {word: int.from_bytes(count) for word, count in await self._read(CHANGELOG)}
+        for word, total in sorted(expected.items()):
+            if stored.get(word, 0) < total:
+                raise BrokenPromise("no state is lost", f"{word} occurs {total} times, and its changelog has {stored.get(word)}")
 
-    def _problem(self, output: list[tuple[str, str]], expected: Counter[str]) -> str | None:
+    def _problem(self, output: list[tuple[str, bytes]], expected: Counter[str]) -> str | None:
         counts = defaultdict(list)
         for word, count in output:
             counts[word].append(int(count))
@@ -272,11 +289,11 @@ class _Scenario:
                 found != (sorted(set(found)) if self._is_cached else list(range(1, len(found) + 1))) or found[-1:] > [total]
             ):
                 raise BrokenPromise("exactly once", f"{word} occurs {total} times, and has the counts {found}")
-            if found[-1:] < [total] and (self._is_exact or not self._scene.counts.get("evictions")):
+            if found[-1:] < [total]:
                 return f"{word} occurs {total} times, and has the counts {found}"
         return None
 
-    async def _read(self, topic: str) -> list[tuple[str, str]]:
+    async def _read(self, topic: str) -> list[tuple[str, bytes]]:
         """All committed records."""
         settings = {"isolation.level": "read_committed", "auto.offset.reset": "earliest", "max.poll.records": 1_000}
         while True:
@@ -286,5 +303,5 @@ class _Scenario:
                     await consumer.assign([TopicPartition(topic, index) for index in range(PARTITION_COUNT)])
                     while list(consumer.lag().values()) != [0] * PARTITION_COUNT:
                         records += await consumer.get_many(timeout_s=0.5)
-                return [((record.key or b"").decode(), record.value.decode()) for record in records]
+                return [((record.key or b"").decode(), record.value) for record in records]
             await asyncio.sleep(1)

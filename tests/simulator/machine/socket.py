@@ -151,6 +151,7 @@ class SimulatedSocket:
     is_served_first = False
 
     __slots__ = (
+        "_discards_on_close",
         "_has_said_end",
         "_incoming",
         "_local",
@@ -173,7 +174,7 @@ class SimulatedSocket:
         self._number = wire.number()
         self.peer_address = peer_address
         self.peer: SimulatedSocket | None = None
-        self._has_said_end = False
+        self._has_said_end = self._discards_on_close = False
         self.is_closed = False
         self.is_reset = False
         self.is_silenced = False
@@ -213,7 +214,8 @@ class SimulatedSocket:
         assert not flag, "who waits in a simulation waits for ever"
 
     def setsockopt(self, level: int, name: int, value: int, /) -> None:
-        """There is nothing to set."""
+        """Only SO_LINGER has an effect, and its time is taken to be 0."""
+        self._discards_on_close |= (level, name) == (socket.SOL_SOCKET, socket.SO_LINGER)
 
     def accept(self) -> tuple[Self, tuple[str, int]]:
         raise OSError(errno.EINVAL, os.strerror(errno.EINVAL))
@@ -261,6 +263,9 @@ class SimulatedSocket:
 
     def close(self) -> None:
         if self.is_closed:
+            return
+        if self._discards_on_close:
+            self.vanish()
             return
         self._say_end()
         self._forget()

@@ -55,6 +55,9 @@ class SimulatedTransport(asyncio.Transport):
     def is_closing(self) -> bool:
         return self._is_closing
 
+    def get_write_buffer_size(self) -> int:
+        return len(self._unsent)
+
     def write(self, data: bytes | bytearray | memoryview) -> None:
         if self._is_closing:
             return

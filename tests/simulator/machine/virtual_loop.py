@@ -52,12 +52,14 @@ class TimeStandsStill(Exception):
 class Life:
     """One life of a machine, from its start to its crash or stop."""
 
-    __slots__ = ("is_dying", "is_over", "machine")
+    __slots__ = ("is_dying", "is_over", "machine", "postponed")
 
     def __init__(self, machine: str) -> None:
         self.machine = machine
         self.is_dying = False
         self.is_over = False
+        # While the process is frozen, the calls that have become due.
+        self.postponed: list[_Call] | None = None
 
 
 LIFE: ContextVar[Life | None] = ContextVar("life", default=None)
@@ -181,6 +183,7 @@ class VirtualLoop(asyncio.BaseEventLoop):
         self._watching: dict[int, tuple[dict[int, None], int]] = {}
         self._tasks_count = 0
         self._passes_since_jump = 0
+        self._frozen_count = 0
         self.set_task_factory(self._new_task)
 
     def _new_task(self, _: asyncio.AbstractEventLoop, work: Work[T], /, *, context: Context | None = None) -> _Task[T]:
@@ -263,6 +266,31 @@ class VirtualLoop(asyncio.BaseEventLoop):
             if call.context.get(LIFE) is life:
                 call.cancel()
 
+    async def freeze(self, life: Life, seconds: float) -> None:
+        """Run no code of `life` for this long, as after SIGSTOP. Its sockets still send and receive what fits in their buffers."""
+        life.postponed = []
+        self._frozen_count += 1
+        try:
+            await asyncio.sleep(seconds)
+        finally:
+            self._frozen_count -= 1
+            self._ready += life.postponed
+            life.postponed = None
+            self._readiness.stirred.update(dict.fromkeys([*self._readiness.readers, *self._readiness.writers]))
+
+    def _postpone(self, call: _Call) -> bool:
+        """Return whether the call belongs to a frozen process. A socket's callback is called again when the process resumes."""
+        life = call.context.get(LIFE)
+        if life is None or life.postponed is None:
+            return False
+        readiness = self._readiness
+        numbers = [number for watched in (readiness.readers, readiness.writers) for number, own in watched.items() if own is call]
+        for number in numbers:
+            readiness.stirred.pop(number, None)
+        if not numbers:
+            life.postponed.append(call)
+        return True
+
     def _run_once(self) -> None:
         """One pass: sockets that are ready, then what is due, then all that was asked for before."""
         ready, timers = self._ready, self._timers
@@ -316,6 +344,8 @@ class VirtualLoop(asyncio.BaseEventLoop):
             clock.advance(max(1, math.ceil((wait_s - CLOCK_RESOLUTION_S) * 1000)))
 
     def _run(self, call: _Call) -> None:
+        if self._frozen_count and self._postpone(call):
+            return
         try:
             call.context.run(call.callback, *call.arguments)
         except (SystemExit, KeyboardInterrupt):

@@ -111,8 +111,12 @@ class ClassicDriver:
             protocol_name=joined.protocol_name,
             assignments=[SyncGroupRequestAssignment(member_id=member_id, assignment=data) for member_id, data in assignments.items()],
         )
+        sent_s = asyncio.get_running_loop().time()
         synced = await self._coordinator.ask(sync, SyncGroupResponse, timeout_s)
-        return self._apply(synced.error_code, state.on_sync), synced.error_code, synced.assignment
+        outcome = self._apply(synced.error_code, state.on_sync)
+        if outcome is Outcome.ACCEPTED:
+            state.confirmed_s = sent_s
+        return outcome, synced.error_code, synced.assignment
 
     async def heartbeat(self, timeout_s: float) -> tuple[Outcome, int]:
         """Send a heartbeat, and return its outcome and error code. Raises ClientError if the coordinator does not respond."""

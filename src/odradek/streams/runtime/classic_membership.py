@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import asyncio
 import logging
 import re
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
+from math import inf
 from typing import Final, final
 
+from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import OdradekError
 from odradek.client import (
     AdminClient,
@@ -19,7 +22,9 @@ from odradek.client import (
     Subscriber,
     TopicPartition,
 )
-from odradek.client.streams_group.keepalive import classic_heartbeat
+from odradek.client.streams_group.keepalive import classic_confirmed_s, classic_heartbeat, send_heartbeat
+from odradek.config.client.consumer_settings import CONSUMER_SETTINGS, HEARTBEAT_INTERVAL_MS, MAX_POLL_INTERVAL_MS, SESSION_TIMEOUT_MS
+from odradek.config.client.load import load_client_settings
 from odradek.protocol.message import Message
 from odradek.streams.assignment.group_assignment import Member, MemberAssignment, assign_group, error_assignments
 from odradek.streams.assignment.partitions import AssignmentError, MissingSourceTopics, SubtopologyTopics, TaskLayout
@@ -43,6 +48,8 @@ from odradek.streams.runtime.membership import ShutdownRequested, TaskAssignment
 log = logging.getLogger("odradek.streams")
 
 _SHUTDOWN_POLL_S: Final = 0.1
+# A shorter lease would end between two heartbeats.
+_LEASE_HEARTBEATS_MIN: Final = 1.5
 
 
 @final
@@ -67,10 +74,29 @@ class ClassicMembership(PartitionAssignor):
         self._next_rebalance_ms = NO_REBALANCE
         # Members receive only an error code, but the leader knows the cause.
         self._assignment_error: AssignmentError | None = None
+        values = load_client_settings(CONSUMER_SETTINGS, clients.main_consumer_settings)
+        # A rebalance evicts a silent member after `max.poll.interval.ms`, even if its session is longer.
+        eviction_ms = min(values[SESSION_TIMEOUT_MS], values[MAX_POLL_INTERVAL_MS])
+        self.lease_s: float = max(eviction_ms / 2, _LEASE_HEARTBEATS_MIN * values[HEARTBEAT_INTERVAL_MS]) / 1_000
+        self._confirmed_in_join_s = -inf
 
     @property
     def identity(self) -> GroupMembership:
         return self.consumer.membership
+
+    @property
+    def confirmed_s(self) -> float:
+        return max(classic_confirmed_s(self.consumer), self._confirmed_in_join_s)
+
+    async def confirm_while_joining(self) -> None:
+        """The coordinator reads nothing else from the member's own connection until the rebalance ends."""
+        if self.is_rebalancing and (request := self.spare_heartbeat()) is not None:
+            given, settings = self._clients.environment, self._clients.main_consumer_settings
+            sent_s = asyncio.get_running_loop().time()
+            with suppress(ClientError):
+                code = await send_heartbeat(self.identity.group_id, request, settings, given.connector, given.token, given.new_rng())
+                if code in (ErrorCode.NONE, ErrorCode.REBALANCE_IN_PROGRESS):
+                    self._confirmed_in_join_s = sent_s
 
     async def start(self) -> None:
         await self._topics.prepare()

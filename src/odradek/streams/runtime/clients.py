@@ -10,12 +10,16 @@ from typing import TYPE_CHECKING, final
 from uuid import UUID
 
 from odradek.client import Admin, Connector, Consumer, PartitionAssignor, Producer, TokenSource, TopicPartition
+from odradek.client.connection.connector import connector_for
+from odradek.config.client.load import load_client_settings
+from odradek.config.client.producer_settings import PRODUCER_SETTINGS
 from odradek.streams.assignment.high_availability import Placement
 from odradek.streams.settings import CLIENT_ID, StreamsSettings
 
 if TYPE_CHECKING:
     from odradek.streams.runtime.cohort import Cohorts
     from odradek.streams.runtime.time_sharing import TimeAccount
+    from odradek.streams.runtime.write_lease import WriteLease
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -104,17 +108,13 @@ class Clients:
     def waits_for_replicas(self) -> bool:
         return str(self.producer_settings.get("acks", "all")) in ("all", "-1")
 
-    def producer(self, extra: Mapping[str, object] | None = None) -> Producer:
+    def producer(self, extra: Mapping[str, object] | None = None, *, lease: WriteLease | None = None) -> Producer:
         """The producer of output and changelog records."""
-        given = self.environment
-        return Producer(
-            None,
-            {**self.producer_settings, **(extra or {})},
-            connector=given.connector,
-            token=given.token,
-            rng=given.new_rng(),
-            time_ns=given.time_ns,
-        )
+        given, settings = self.environment, {**self.producer_settings, **(extra or {})}
+        connector = given.connector
+        if lease is not None:
+            connector = lease.restrict(connector or connector_for(load_client_settings(PRODUCER_SETTINGS, settings), given.token))
+        return Producer(None, settings, connector=connector, token=given.token, rng=given.new_rng(), time_ns=given.time_ns)
 
     def admin(self) -> Admin:
         """The admin client."""

@@ -66,6 +66,17 @@ class Membership(Protocol):
     def is_rebalancing(self) -> bool:
         """Whether the member is waiting for an assignment."""
 
+    @property
+    def confirmed_s(self) -> float:
+        """The event loop's time at which the member sent the latest heartbeat that the coordinator has accepted."""
+
+    @property
+    def lease_s(self) -> float:
+        """How long the member may write after `confirmed_s`. The rest of its session is left for the requests to arrive."""
+
+    async def confirm_while_joining(self) -> None:
+        """Try to advance `confirmed_s` if the member sends no heartbeats because it waits for a rebalance."""
+
     async def start(self) -> None:
         """Open the consumer and start to join the group."""
 

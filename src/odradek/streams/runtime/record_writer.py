@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections import defaultdict, deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import AbstractAsyncContextManager, contextmanager, nullcontext, suppress
 from operator import itemgetter
 from typing import Final, TypeAlias, final
 
@@ -35,9 +35,12 @@ from odradek.streams.records import OutputRecord
 from odradek.streams.runtime.batch_scans import with_largest_value
 from odradek.streams.runtime.clients import Clients
 from odradek.streams.runtime.error_handling import ErrorHandlers, ProductionError
+from odradek.streams.runtime.membership import Membership
 from odradek.streams.runtime.oversized_records import size_of, too_large
 from odradek.streams.runtime.retention_markers import RetentionMarkers
 from odradek.streams.runtime.status import WorkerCounters
+from odradek.streams.runtime.write_lease import WriteLease
+from odradek.streams.settings import POLL_MS
 from odradek.streams.stores.store import StoreSpec
 
 # How long a producer that is replaced or closed may take to abort its transaction.
@@ -87,6 +90,10 @@ class RecordWriter:
         self.has_written = False
         # None with exactly-once, where a transaction ties the output to its offsets.
         self.history: WriteHistory | None = None
+        # The worker sets this before `start`.
+        self.membership: Membership
+        # None with exactly-once, where the coordinator rejects the transaction of an evicted member.
+        self._lease: WriteLease | None = None
 
     @property
     def producer(self) -> Producer:
@@ -98,8 +105,36 @@ class RecordWriter:
     async def start(self) -> None:
         """With exactly_once_v2, this aborts the transaction that a killed predecessor has left open."""
         if self._producer is None:
-            self._producer = await self._clients.producer().start()
+            if not self._is_transactional:
+                self._lease = WriteLease(self.membership, self._clients.environment.now_ms, poll_s=self._clients.settings[POLL_MS] / 1_000)
+            self._producer = await self._clients.producer(lease=self._lease).start()
             self.history = None if self._is_transactional else self._producer.track_history()
+
+    def on_poll(self) -> None:
+        if self._lease is not None:
+            self._lease.note_running()
+
+    def abandon(self) -> None:
+        """Send nothing more until `reset`, because other members may already run the tasks."""
+        if self._lease is not None:
+            self._lease.revoke()
+
+    def _until_abandoned(self) -> AbstractAsyncContextManager[None]:
+        return nullcontext() if self._lease is None else self._lease.until_revoked()
+
+    @property
+    def has_unfenced_records(self) -> bool:
+        """Whether records may still be on their way that no transaction would keep from a task's next owner."""
+        return self._lease is not None and self._lease.has_records
+
+    async def partition_count(self, topic: str) -> int:
+        async with self._until_abandoned():
+            return await self.producer.partitions(topic)
+
+    async def wait_until_sent(self) -> None:
+        """Unlike `flush`, this reports no failed record."""
+        async with self._until_abandoned():
+            await self.producer.flush()
 
     async def choose_timeout(self, *, is_long: bool) -> None:
         """Set the timeout of the next transaction, which takes a new producer. A long one would delay every failover after a kill."""
@@ -135,6 +170,10 @@ class RecordWriter:
 
     async def send(self, task: TaskContext, output: list[OutputRecord]) -> None:
         """Send the output of one task, and the dead letters so far."""
+        async with self._until_abandoned():
+            await self._send_output(task, output)
+
+    async def _send_output(self, task: TaskContext, output: list[OutputRecord]) -> None:
         by_topic = _by_topic(output)
         for topic, records in by_topic.items():
             self._largest[topic] = with_largest_value(records, self._largest.get(topic))
@@ -156,6 +195,13 @@ class RecordWriter:
         if sum(map(len, self._held_changes.values())) > _HELD_CHANGES_MAX:
             await self._send_held_changes()
 
+    async def send_positions(self, records: Sequence[OutputRecord]) -> None:
+        """Call this between two calls of `flush`: a position must never be saved before the output that precedes it."""
+        if records:
+            self._begin()
+            async with self._until_abandoned():
+                await self._send_all(records[0][0], records)
+
     async def _send_held_changes(self) -> None:
         """Log the deletion of a result only after the result is written. In the other order, a crash in between would lose it."""
         await self.producer.flush()
@@ -167,6 +213,8 @@ class RecordWriter:
 
     def _begin(self) -> None:
         self.has_written = True
+        if self._lease is not None:
+            self._lease.on_records()
         if self._is_transactional and not self._is_in_transaction and self._host is None:
             self.producer.begin_transaction()
             self._is_in_transaction = True
@@ -273,15 +321,18 @@ class RecordWriter:
 
     async def flush(self) -> dict[TopicPartition, int]:
         """Wait until all records are written. Return the offset after the last record of each changelog that was written."""
-        if self._held_changes:
-            await self._send_held_changes()
-        await self.producer.flush()
-        await self._check_watched()
-        if self._handlers.dead_letters:
-            await self._send_dead_letters()
+        async with self._until_abandoned():
+            if self._held_changes:
+                await self._send_held_changes()
             await self.producer.flush()
+            await self._check_watched()
+            if self._handlers.dead_letters:
+                await self._send_dead_letters()
+                await self.producer.flush()
         if (error := self._block.error) is not None:
             raise error
+        if self._lease is not None:
+            self._lease.on_flushed()
         # Without an offset, the store keeps its older position, from which restoration gives the same state.
         offsets = {changelog: delivery.result().offset for changelog, delivery in self._last_changes.items()}
         self._block, self._last_changes, self._largest = BlockDelivery(), {}, {}
@@ -304,7 +355,8 @@ class RecordWriter:
         self._watched.clear()
         self._held_changes.clear()
         self._markers.reset()
-        if replaces_producer or (self.has_written and not await self._abort()):
+        is_abandoned = self._lease is not None and self._lease.is_revoked
+        if replaces_producer or is_abandoned or (self.has_written and not await self._abort()):
             await self.close()
         self.has_written = False
         await self.start()
@@ -330,8 +382,13 @@ class RecordWriter:
         finally:
             producer, self._producer, self._has_long_timeout = self._producer, None, False
             self._guests = {}
-            if producer is not None:
-                await producer.close(timeout_s=0 if self._is_transactional else _CLOSE_S)
+            lease, self._lease = self._lease, None
+            try:
+                if producer is not None:
+                    await producer.close(timeout_s=0 if lease is None or lease.is_revoked else _CLOSE_S)
+            finally:
+                if lease is not None:
+                    await lease.close()
 
 
 def _rejection(delivery: Delivery) -> BrokerError | None:

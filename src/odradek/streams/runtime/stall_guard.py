@@ -67,6 +67,6 @@ class StallGuard:
         try:
             if (request := self._membership.spare_heartbeat()) is not None:
                 group_id, settings = clients.settings.application_id, clients.main_consumer_settings
-                asyncio.run(send_heartbeat(group_id, request, settings, given.connector, given.token))
+                asyncio.run(send_heartbeat(group_id, request, settings, given.connector, given.token, given.new_rng()))
         except Exception as error:  # also from the application's connector
             log.info("a heartbeat failed while the event loop was blocked", extra={"reason": repr(error)})

@@ -17,7 +17,7 @@ from odradek.client import (
     StreamsTopic,
     TopicPartition,
 )
-from odradek.client.streams_group.keepalive import streams_heartbeat
+from odradek.client.streams_group.keepalive import streams_heartbeat, streams_state
 from odradek.protocol.message import Message
 from odradek.streams.assignment.partitions import (
     AssignmentError,
@@ -40,6 +40,9 @@ log = logging.getLogger("odradek.streams")
 # The coordinator may learn of a new source topic later than this instance. This is two default heartbeat intervals, as in Java.
 _MISSING_SOURCE_MS_MAX: Final = 10_000
 _DESCRIBE_INTERVAL_MS: Final = 5_000
+# The coordinator does not report its session timeout. By default that is nine heartbeat intervals, and at least three.
+_LEASE_HEARTBEATS: Final = 2
+_LEASE_S_MIN: Final = 2.0
 
 
 @final
@@ -80,6 +83,17 @@ class StreamsMembership:
     @property
     def is_rebalancing(self) -> bool:
         return self._member.is_rebalancing
+
+    @property
+    def confirmed_s(self) -> float:
+        return streams_state(self._member).renewed_s
+
+    @property
+    def lease_s(self) -> float:
+        return max(_LEASE_HEARTBEATS * streams_state(self._member).interval_s, _LEASE_S_MIN)
+
+    async def confirm_while_joining(self) -> None:
+        """The heartbeats of a streams group never pause."""
 
     async def start(self) -> None:
         for setting in (NUM_STANDBY_REPLICAS, RACK_AWARE_TAGS):

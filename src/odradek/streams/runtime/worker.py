@@ -57,6 +57,7 @@ from odradek.streams.runtime.time_sharing import TimeSharing
 from odradek.streams.runtime.topology_topics import subtopology_topics
 from odradek.streams.runtime.watermark_exchange import WatermarkExchange
 from odradek.streams.runtime.worker_input import WorkerInput
+from odradek.streams.runtime.write_lease import LeaseRevoked
 from odradek.streams.settings import DEAD_LETTER_TOPIC, GROUP_PROTOCOL, LATE_TOPIC, POLL_MS, TASK_TIMEOUT_MS, UNCAUGHT_RESPONSE
 from odradek.streams.stores.store import StateStore
 from odradek.streams.topology.topology import Topology
@@ -220,6 +221,7 @@ class Worker:
             self._membership = StreamsMembership(self._clients, admin, topics, self, self.topology)
         else:
             self._membership = ClassicMembership(self._clients, admin, topics, self)
+        self._writer.membership = self._membership
         stack.push_async_callback(self._membership.close)
         stack.push_async_callback(self._writer.close)
         self._restorer = reader = await self._start_reader(stack, admin, "restore")
@@ -509,7 +511,7 @@ class Worker:
         await self._send_output(task)
         if is_slow:
             # Records would expire in the producer during further slow calls, and responses need several turns of the loop.
-            await self._writer.producer.flush()
+            await self._writer.wait_until_sent()
             await asyncio.sleep(_SHORT_POLL_S)
 
     async def _send_output(self, task: RunningTask) -> None:
@@ -672,14 +674,15 @@ class Worker:
         try:
             if not self._needs_reset:
                 await _finish_running_calls([task for task in self._tasks.running.values() if task.id in task_ids])
-                await self._commit(is_last=True)
+                if not await self._commit(is_last=True) and self._writer.has_unfenced_records:
+                    raise LeaseRevoked
         except BaseException as error:
             self._recover(error)
         self._tasks.stop(task_ids)
 
     async def _refresh_partition_counts(self) -> None:
         for topic in self._factory.partition_counts:
-            self._factory.partition_counts[topic] = await self._writer.producer.partitions(topic)
+            self._factory.partition_counts[topic] = await self._writer.partition_count(topic)
 
     # The cohort
 
@@ -810,6 +813,8 @@ class Worker:
                     self._revocation.result()
         finally:
             await self._cancel_revocation()
+            if self._needs_reset:
+                self._writer.abandon()
             self._tasks.give_up(partitions)
 
     async def _cancel_revocation(self) -> None:
@@ -822,7 +827,8 @@ class Worker:
         if not self._settings.is_exactly_once and any(
             task.state.is_dirty and task.state.changelogs for task in self._tasks.running.values()
         ):
-            log.warning("the worker lost its tasks before it could commit; with at_least_once, its late writes can replace newer state")
+            log.warning("the worker lost its tasks before it could commit; with at_least_once, aggregates can count records twice")
+        self._writer.abandon()
         self._needs_reset = self._needs_producer = True
         self._tasks.give_up(None)
 
@@ -906,7 +912,7 @@ def _committed_offsets(tasks: Collection[RunningTask]) -> dict[TopicPartition, O
 
 
 def _is_recoverable(error: BaseException) -> bool:
-    if isinstance(error, Fenced | CommitFailed | SharedCommitFailed | LogDiverged | WritesLost | PartitionCountUnknown):
+    if isinstance(error, Fenced | CommitFailed | SharedCommitFailed | LogDiverged | WritesLost | LeaseRevoked | PartitionCountUnknown):
         return True
     return isinstance(error, ClientError) and (error.retriable or (isinstance(error, BrokerError) and error.code in _RECOVERABLE))
 

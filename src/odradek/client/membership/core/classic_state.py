@@ -24,6 +24,8 @@ class ClassicState:
         self.member_id = ""
         self.generation = NO_GENERATION
         self.is_joining = False
+        # When the latest Heartbeat or SyncGroup request was sent that the coordinator has accepted.
+        self.confirmed_s = -inf
         self._renewed_s = -inf
 
     @property
@@ -60,6 +62,7 @@ class ClassicState:
         if outcome in (Outcome.ACCEPTED, Outcome.REJOIN):
             # The coordinator's session timer started no earlier.
             self._renewed_s = max(self._renewed_s, sent_s)
+            self.confirmed_s = max(self.confirmed_s, sent_s)
         return outcome
 
     def forget(self) -> None:

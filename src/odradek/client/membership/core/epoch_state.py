@@ -63,6 +63,11 @@ class EpochState:
     def identity(self) -> GroupMembership:
         return GroupMembership(self.group_id, self.epoch, self.member_id, self.instance_id)
 
+    @property
+    def interval_s(self) -> float:
+        """The heartbeat interval that the coordinator has reported, or 0."""
+        return self._interval_s or 0.0
+
     def delay_s(self) -> float:
         """The wait before the next heartbeat."""
         return self._retries.delay_s(self._interval_s)
