@@ -4,7 +4,7 @@
 
 The application counts words through a repartition topic. With exactly_once_v2, the committed output must be that of an undisturbed run.
 With at_least_once, no final count may be too low, in the output or in the changelog. The instances use real SQLite files, and one that is
-killed continues with a copy of the files as they were at that moment.
+killed continues with a copy of the files as they were at that moment. Half of the runs lose the group's offsets before they finish.
 """
 
 from __future__ import annotations
@@ -261,6 +261,8 @@ class _Scenario:
     async def _finish(self) -> None:
         """Scale in to one instance, which has to process the rest."""
         last, *others = self._machines
+        if self._rng.random() < 0.5:
+            await self._lose_offsets()
         if last.task is None:
             last.start()
         await asyncio.gather(*(machine.finish() for machine in others))
@@ -278,6 +280,18 @@ class _Scenario:
         for word, total in sorted(expected.items()):
             if stored.get(word, 0) < total:
                 raise BrokenPromise("no state is lost", f"{word} occurs {total} times, and its changelog has {stored.get(word)}")
+
+    async def _lose_offsets(self) -> None:
+        """Kill all instances, and delete the group, as the coordinator does after `offsets.retention.minutes`."""
+        for machine in self._machines:
+            if machine.task is not None:
+                machine.kill(loses_disk=False)
+        async with self._client.admin() as admin:
+            while (await admin.committed_offsets([APPLICATION])).done.get(APPLICATION) != {}:
+                await admin.delete_groups([APPLICATION])
+                await asyncio.sleep(1)
+        self._scene.note("application", "has lost its offsets")
+        self._scene.count("lost offsets")
 
     def _problem(self, output: list[tuple[str, bytes]], expected: Counter[str]) -> str | None:
         counts = defaultdict(list)

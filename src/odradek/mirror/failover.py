@@ -18,6 +18,7 @@ from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.core.group_description import DEAD, EMPTY
 from odradek.client.admin.core.offset_calls import Committed
 from odradek.client.errors import BrokerError, ClientError
+from odradek.mirror.applications import commit_translated, is_application, verified_applications
 from odradek.mirror.copy_checks import Condition, StoredCopies
 from odradek.mirror.core.copied_offsets import CopiedOffsets
 from odradek.mirror.core.flow import Flow
@@ -43,6 +44,8 @@ class GroupMove:
     there: Mapping[TopicPartition, Committed]
     used_in: Sequence[str]
     missing: Collection[str] = ()
+    # Whether the group is a Streams application whose state in the target may not belong to these offsets.
+    is_unverified: bool = False
 
     @property
     def is_share_group(self) -> bool:
@@ -78,6 +81,8 @@ class _Translation:
     warnings: dict[str, list[str]] = field(default_factory=dict)
     # The target's topics whose offset mapping describes a topic that no longer exists.
     stale: set[str] = field(default_factory=set)
+    # The Streams applications whose state was copied completely.
+    verified: Collection[str] = ()
 
 
 async def plan_moves(flow: Flow, groups: Collection[str], *, with_all: bool = False, outage: str | None = None) -> MovePlan:
@@ -136,7 +141,8 @@ async def _moves(flow: Flow, target: AdminClient, groups: Sequence[str], transla
         beyond = {place.copy.topic for place in places[name] if ends.get(place.copy, 0) < place.copy_offset}
         stale = {place.copy.topic for place in places[name]} & translation.stale
         used_in = [alias for alias, names in used.items() if name in names]
-        moves.append(GroupMove(name, places[name], there.get(name, {}), used_in, sorted(beyond | stale)))
+        is_unverified = is_application(places[name]) and name not in translation.verified
+        moves.append(GroupMove(name, places[name], there.get(name, {}), used_in, sorted(beyond | stale), is_unverified))
     return moves
 
 
@@ -178,6 +184,7 @@ async def _places_by_source(flow: Flow, target: AdminClient, groups: Collection[
             known_copies = {place.copy for place in places}
             places += [place for place in places_in_original(back, committed[name], offsets) if place.copy not in known_copies]
     found.warnings = {name: list(translation_warnings(flow, name, committed[name], places)) for name, places in found.places.items()}
+    found.verified = await verified_applications(flow, found.places, source_ids, copies)
     return found
 
 
@@ -235,7 +242,7 @@ async def move(target: AdminClient, planned: GroupMove) -> list[BrokerError]:
         if planned.is_share_group:
             errors = await target.share_groups.set_starts(planned.group, offsets)
         else:
-            errors = await target.commit_offsets(planned.group, offsets)
+            errors = await commit_translated(target, planned.group, offsets, is_unverified=planned.is_unverified)
     except BrokerError as error:
         return [error]
     return [error for error in errors.values() if error is not None]

@@ -41,6 +41,11 @@ def group_risks(flow: Flow, moves: Sequence[GroupMove]) -> Iterator[str]:
                 f"the group {planned.group} loses its offset metadata, which can refer to offsets of {flow.source.alias}: "
                 "a worker repeats what it finished after its oldest unfinished record, and a materialized view must be created again"
             )
+        if planned.is_unverified:
+            yield (
+                f"the state of the application {planned.group} in {flow.target.alias} may not match its offsets, so it does not start "
+                "if it has state; wait until all its topics are copied under their own names and repeat this, or rebuild its state"
+            )
         if back := [
             str(place.copy)
             for place in planned.places

@@ -13,6 +13,7 @@ from odradek.client.admin.core.group_lag import is_heartbeat_group
 from odradek.client.admin.core.group_listing import GroupListing
 from odradek.client.admin.core.offset_calls import Committed, CommittedByPartition
 from odradek.mirror.announcing import Announcing
+from odradek.mirror.applications import commit_translated, is_application
 from odradek.mirror.core.copied_offsets import CopiedOffsets
 from odradek.mirror.core.flow import Flow
 from odradek.mirror.core.group_places import GroupPlace, ahead_of, places_in_copy
@@ -90,7 +91,7 @@ class Groups:
             offsets = ahead_of(places[name], committed)
             if not offsets:
                 continue
-            results = await self._target.commit_offsets(name, offsets)
+            results = await commit_translated(self._target, name, offsets, is_unverified=is_application(places[name]))
             self._note_commit(name, committed, {one: offsets[one] for one, error in results.items() if error is None})
             errors = {str(error) for error in results.values() if error is not None}
             if errors:

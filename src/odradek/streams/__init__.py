@@ -14,7 +14,15 @@ with import_hint(__name__, "streams"):
     from odradek.streams.dsl.versioned_definition import versioned_store
     from odradek.streams.dsl.windows import hopping, session, sliding, tumbling, unlimited, until_time_limit, until_window_closes
     from odradek.streams.durations import days, hours, minutes, seconds
-    from odradek.streams.errors import DeserializationError, ProcessingError, RecordError, SerializationError, StreamsError, TopologyError
+    from odradek.streams.errors import (
+        DeserializationError,
+        PositionLost,
+        ProcessingError,
+        RecordError,
+        SerializationError,
+        StreamsError,
+        TopologyError,
+    )
     from odradek.streams.processors.api import Processor, ProcessorContext
     from odradek.streams.processors.table_transformer import ValueTransformer
     from odradek.streams.records import Record, RecordMetadata, Windowed
@@ -31,6 +39,7 @@ __all__ = [
     "GlobalTable",
     "KeyValueStore",
     "Materialized",
+    "PositionLost",
     "ProcessingError",
     "Processor",
     "ProcessorContext",

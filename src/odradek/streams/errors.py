@@ -40,6 +40,20 @@ class ValueTooLarge(FatalError):
         )
 
 
+class PositionLost(FatalError):
+    """The state fits no offset of the input. `problem` has the cause, and `command` sets the offsets of a user who accepts the effect."""
+
+    def __init__(self, problem: str, command: str) -> None:
+        super().__init__(problem, command)
+        self.problem, self.command = problem, command
+
+    def __str__(self) -> str:
+        return (
+            f"the application cannot continue exactly: {self.problem}. To compute the state again from the input, run "
+            f"`odradek streams rebuild`. To keep the state, although it may miss or repeat records, run `{self.command}`"
+        )
+
+
 class RecordError(StreamsError):
     """An operator failed on a record. `__cause__` is the original exception.
 

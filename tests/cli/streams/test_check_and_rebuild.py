@@ -12,6 +12,7 @@ import pytest
 from odradek.cli.streams.rebuild_steps import Rebuild
 from odradek.client import TopicPartition
 from odradek.streams.assignment.topology_change import IncompatibleTopology
+from odradek.streams.errors import PositionLost
 from odradek.streams.query import LocalStore
 from odradek.testing import Kafka
 from tests.docs.guide_text import fenced_blocks, fragment_with, guide
@@ -122,6 +123,9 @@ def test_rebuild_remembers_that_its_input_was_recreated(revenue):
     assert f"its input {revenue.source} does not exist" in run_line(REBUILD).err
     asyncio.run(revenue.create(2, **{"retention.ms": "-1"}))
     assert "was recreated" in run_line(REBUILD).err
+    with pytest.raises(PositionLost) as raised:
+        revenue.total()
+    assert run_line(f"{raised.value.command} --yes -b {revenue.bootstrap}").code == 0
     assert revenue.total(10) == 110
     assert "was recreated" in run_line(REBUILD).err
 
@@ -158,7 +162,7 @@ def test_store_behind_a_shifted_repartition_topic_is_found_by_queries_and_by_a_r
     revenue.total(100)
     revenue.edit('orders = app.stream("orders", value=dict).filter(bool).repartition()')
     assert revenue.total(200, then=query) == 300
-    assert run_line("odradek streams reset revenue.py --dry-run").out.count("delete topic") == 2
+    assert run_line("odradek streams reset revenue.py --dry-run").out.count("delete topic") == 3
 
 
 def test_streams_group_continues_after_a_filter_and_is_rebuilt_with_another_topology(revenue):

@@ -83,9 +83,9 @@ def test_the_help_examples_run_query_and_reset_an_application_with_worker_proces
         topics = succeeds("odradek topic list")
         assert succeeds(examples["check"][0]).count("kept") == 2
         assert [json.loads(line)["status"] for line in succeeds(examples["check"][1]).splitlines()] == ["kept", "kept"]
-        assert succeeds(examples["rebuild"][0]).count("delete topic") == 2
+        assert succeeds(examples["rebuild"][0]).count("delete topic") == 3
         assert "cannot tell whether" in run_line("odradek streams reset word-count --yes").err
-        assert succeeds(examples["reset"][0]).count("delete topic") == 2
+        assert succeeds(examples["reset"][0]).count("delete topic") == 3
         assert succeeds("odradek topic list") == topics
         succeeds(examples["reset"][1])
         assert re.findall(r"word-count\S+", succeeds("odradek topic list")) == ["word-count-eu-totals-changelog"]

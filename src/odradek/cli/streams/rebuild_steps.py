@@ -16,6 +16,7 @@ from odradek.cli.common.cluster_command import failed
 from odradek.cli.problems import CommandFailed
 from odradek.cli.streams.reset_plan import Evidence, TopicPlan, plan_topics
 from odradek.client.admin.admin_client import AdminClient
+from odradek.client.history.core.offset_values import position_topic_name
 from odradek.streams.assignment.partitions import AssignmentError, lay_out_tasks
 from odradek.streams.edits.deployed import REBUILDING
 from odradek.streams.edits.verdicts import Comparison
@@ -191,6 +192,7 @@ def _own_topics(program: Topology, comparison: Comparison, clients: Clients) -> 
     deployed, prefix = comparison.deployed, f"{program.application_id}-"
     parts = [*subtopology_topics(program, clients.settings), *subtopology_topics(comparison.topology, clients.settings)]
     topics = {name for part in parts for name in (*part.changelogs, *part.repartition_sources)}
+    topics.add(position_topic_name(program.application_id))
     stores = [name for name in (*comparison.removed_stores, *comparison.topology.stores) if deployed.partitions_with(name)]
     topics.update(map(deployed.changelog, stores))
     for name in deployed.internal_names(("-repartition", "-topic")):

@@ -30,6 +30,7 @@ from odradek.client.admin.any_type import describe_groups
 from odradek.client.admin.core.group_description import STREAMS
 from odradek.client.consumer.core.fetch_calls import IsolationLevel
 from odradek.client.errors import BrokerError
+from odradek.client.history.core.offset_values import is_position_topic, position_topic_name
 from odradek.client.selection.offset_finder import OffsetFinder
 from odradek.client.selection.position import BEGINNING, Position
 
@@ -92,6 +93,7 @@ def _from_program(options: argparse.Namespace) -> _Application:
     settings = clients.settings
     parts = subtopology_topics(topology, settings)
     internal = frozenset(name for part in parts for name in (*part.changelogs, *part.repartition_sources))
+    internal |= {position_topic_name(app.application_id)}
     named = frozenset(name for part in topology.sub_topologies() for name in (*part.source_topics, *part.sink_topics))
     return _Application(
         id=app.application_id,
@@ -166,7 +168,8 @@ async def _reset(admin: AdminClient, options: argparse.Namespace, app: _Applicat
     # The prompt may have waited for a long time.
     if await check_inactive(admin, app.id) == STREAMS:
         report.notes.append(f"a streams group keeps its topology; if that has changed, also run `odradek group delete {app.id}`")
-    if topics.deleted and not options.keep_topic and (others := sources.difference(inputs)):
+    deletes_state = not all(map(is_position_topic, topics.deleted))
+    if deletes_state and not options.keep_topic and (others := sources.difference(inputs)):
         # The other inputs keep their offsets but not their metadata, whose stream times would make the rewound records late.
         current = (await admin.committed_offsets([app.id])).all()[app.id]
         offsets |= {one: found.offset for one, found in current.items() if one.topic in others and found.metadata}
@@ -208,6 +211,7 @@ def _inputs(app: _Application, existing: Collection[str], committed: Collection[
         # An application commits no offsets for its own changelogs, so such a topic is an input whatever its prefix.
         return {name for name in committed if name in existing and (name.endswith("-changelog") or not looks_internal(app.id, name))}
     matching = {name for name in existing if not name.startswith("__") and any(pattern.fullmatch(name) for pattern in app.patterns)}
+    matching = {name for name in matching if not is_position_topic(name)}
     return (matching | app.inputs.intersection(existing)) - app.internal_topics
 
 

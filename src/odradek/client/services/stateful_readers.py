@@ -10,6 +10,7 @@ from typing import Final
 
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.errors import ClientError
+from odradek.client.history.core.offset_values import is_position_topic
 
 # An Odradek task commits a value with such a name for each of its stores (`streams.stores.signatures`, which needs the streams extra).
 _STORE_SIGNATURE: Final = b"type:"
@@ -19,6 +20,7 @@ _SQL_GROUP: Final = re.compile(r"_confluent-ksql-.*?query_(.+)")
 async def growth_warnings(admin: AdminClient, topic: str) -> list[str]:
     try:
         changelogs = [name for name in (await admin.describe_topics(None)).topics if name.endswith("-changelog")]
+        changelogs = [name for name in changelogs if not is_position_topic(name)]
         prefixes = {name[: dash.start()] for name in changelogs for dash in re.finditer("-", name)}
         groups = [one.group_id for one in await admin.list_groups() if one.group_id in prefixes] if prefixes else []
         committed = (await admin.committed_offsets(groups)).all() if groups else {}

@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 
 from odradek.base.errors import OdradekError
 from odradek.base.identifiers import TopicPartition
+from odradek.client.history.core.offset_values import is_position_topic
 from odradek.streams.assignment.task_id import TaskId
 
 
@@ -102,7 +103,7 @@ def _sources_by_subtopology(subtopologies: Sequence[SubtopologyTopics], existing
     """A topic that a source names explicitly, and an internal topic, never matches a pattern."""
     sources = {one.id: {*one.source_topics, *one.repartition_sources} for one in subtopologies}
     named = {topic for one in subtopologies for topic in (*sources[one.id], *one.changelogs)}
-    for topic in sorted(set(existing) - named):
+    for topic in sorted(name for name in existing if name not in named and not is_position_topic(name)):
         matches = [(one.id, pattern) for one in subtopologies for pattern in one.source_patterns if pattern.fullmatch(topic)]
         if len(matches) > 1:
             raise AssignmentError(f"the topic {topic} matches two source patterns: {matches[0][1].pattern} and {matches[1][1].pattern}")

@@ -12,6 +12,7 @@ from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from odradek.client.history.core.offset_values import is_position_topic
 from odradek.streams.assignment.partitions import AssignmentError, InternalTopic
 
 _GENERATED = r"(?:KSTREAM|KTABLE|COGROUPKSTREAM)-[A-Z-]+-[0-9]{10}[a-zA-Z-]*|.+-STATE-STORE-[0-9]{10}-changelog"
@@ -35,7 +36,8 @@ class ExistingTopics:
 def unused_topics(application_id: str, used: Collection[str], names: Collection[str]) -> set[str]:
     """The topics that are named like this application's internal topics, but that the topology does not use."""
     suffixes = ("-changelog", "-repartition", "-topic")
-    return {name for name in names if name.startswith(f"{application_id}-") and name.endswith(suffixes) and name not in used}
+    own = {name for name in names if name.startswith(f"{application_id}-") and name.endswith(suffixes)}
+    return {name for name in own if name not in used and not is_position_topic(name)}
 
 
 class Incompatibility(NamedTuple):

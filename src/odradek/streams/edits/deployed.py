@@ -8,7 +8,7 @@ from functools import cached_property
 from typing import Final
 
 from odradek.base.identifiers import TopicPartition
-from odradek.client.history.core.offset_values import value_name
+from odradek.client.history.core.offset_values import is_position_topic, value_name
 from odradek.streams.edits.manifest import Manifest, Recorded, manifest_key, read_manifests
 from odradek.streams.stores.signatures import signature_name
 from odradek.streams.topology.nodes import SourceNode
@@ -30,6 +30,8 @@ class Deployed:
     offsets: Mapping[TopicPartition, int] = field(default_factory=dict)
     values: Mapping[TopicPartition, Mapping[str, int]] = field(default_factory=dict)
     ends: Mapping[TopicPartition, int] = field(default_factory=dict)
+    # The topics that are known to have been created again since the application read them.
+    recreated: Collection[str] = ()
 
     @cached_property
     def manifests(self) -> dict[TopicPartition, dict[str, Recorded]]:
@@ -68,7 +70,8 @@ class Deployed:
     def internal_names(self, suffixes: str | tuple[str, ...]) -> list[str]:
         """The names of the existing topics with this ending, without the application id. Some can be another application's."""
         prefix = f"{self.application_id}-"
-        return sorted(name.removeprefix(prefix) for name in self.partition_counts if name.startswith(prefix) and name.endswith(suffixes))
+        names = (name for name in self.partition_counts if not is_position_topic(name))
+        return sorted(name.removeprefix(prefix) for name in names if name.startswith(prefix) and name.endswith(suffixes))
 
     def has_records(self, topic: str) -> bool:
         return any(self.ends.get(TopicPartition(topic, index)) for index in range(self.partition_counts.get(topic, 0)))
@@ -81,4 +84,5 @@ class Deployed:
         """The input topics that these sources read."""
         patterns = [source.pattern for source in sources if source.pattern is not None]
         matching = {name for name in self.partition_counts if any(pattern.fullmatch(name) for pattern in patterns)}
+        matching = {name for name in matching if not is_position_topic(name)}
         return matching.union(*(source.topics for source in sources))

@@ -100,7 +100,8 @@ class Comparison:
             origins = [manifest.origin for manifest in deployed.manifests_of(holder.name, partitions) if manifest.origin]
             for topic in deployed.topics_of(holder.inputs):
                 was_read = any(short_checksum(topic) in origin.inputs for origin in origins) or not partitions
-                if was_read and topic not in deployed.committed_topics and deployed.has_records(deployed.changelog(holder.name)):
+                has_lost_offsets = topic not in deployed.committed_topics or topic in deployed.recreated
+                if was_read and has_lost_offsets and deployed.has_records(deployed.changelog(holder.name)):
                     lost.add(topic)
                 if any(value_name(LOST_INPUT, topic) in values for values in deployed.values.values()):
                     lost.add(topic)

@@ -51,6 +51,8 @@ class Environment:
     offset_values: dict[str, int] = field(default_factory=dict, compare=False)
     # Where to start in partitions without a committed offset. The application accounts for the earlier records.
     start_offsets: Mapping[TopicPartition, int] = field(default_factory=dict, compare=False)
+    # Whether the application rejects its own results after input was deleted before it was read. Otherwise the runtime stops it.
+    reports_lost_input: bool = False
     # Whether the program is compared with its deployed state, and takes over its generated names. SQL checks its own plans instead.
     compares_program: bool = False
 
@@ -115,6 +117,13 @@ class Clients:
         if lease is not None:
             connector = lease.restrict(connector or connector_for(load_client_settings(PRODUCER_SETTINGS, settings), given.token))
         return Producer(None, settings, connector=connector, token=given.token, rng=given.new_rng(), time_ns=given.time_ns)
+
+    def plain_producer(self) -> Producer:
+        """Writes a single record outside the worker's transactions."""
+        given = self.environment
+        settings = {name: value for name, value in self.producer_settings.items() if not name.startswith("transaction")}
+        settings |= {"enable.idempotence": False, "linger.ms": 0}
+        return Producer(None, settings, connector=given.connector, token=given.token, rng=given.new_rng(), time_ns=given.time_ns)
 
     def admin(self) -> Admin:
         """The admin client."""

@@ -19,6 +19,7 @@ from odradek.streams.runtime.clients import Clients
 from odradek.streams.runtime.internal_topics import InternalTopics, report_incompatibility
 from odradek.streams.runtime.key_placement import has_misplaced_key
 from odradek.streams.runtime.offset_metadata import UNKNOWN_TIME, decode_offset_metadata, encode_offset_metadata
+from odradek.streams.runtime.position_reader import offsets_of_application, recreated_inputs
 from odradek.streams.runtime.topology_topics import subtopology_topics
 from odradek.streams.settings import GROUP_PROTOCOL
 from odradek.streams.stores.signatures import signature_name
@@ -127,14 +128,17 @@ class DeploymentCheck:
         group_id = self._settings.application_id
         topics = (await self._admin.describe_topics(None)).topics
         counts = {name: len(topic.partitions) for name, topic in topics.items() if topic.partitions and not topic.is_internal}
-        self.committed = (await self._admin.committed_offsets([group_id])).all()[group_id]
+        self.committed = await offsets_of_application(self._admin, group_id)
         internal = [TopicPartition(name, index) for name in sorted(unused_topics(group_id, (), counts)) for index in range(counts[name])]
+        # An offset that a user has set hides that the topic's own offsets had disappeared.
+        has_reset_offsets = not all(found.metadata for found in self.committed.values())
         return Deployed(
             application_id=group_id,
             partition_counts=counts,
             offsets={partition: found.offset for partition, found in self.committed.items()},
             values={partition: decode_offset_metadata(found.metadata or "")[1] for partition, found in self.committed.items()},
             ends=await self._admin.log_end_offsets(internal) if internal else {},
+            recreated=await recreated_inputs(self._admin, group_id) if has_reset_offsets else (),
         )
 
     async def _misplaced_input(self, comparison: Comparison, move: Move) -> str | None:

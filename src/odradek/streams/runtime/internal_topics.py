@@ -9,7 +9,9 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import Final, final
 
 from odradek.base.error_codes import ErrorCode
-from odradek.client import AdminClient, BrokerError, NewTopic, OperationTimedOut
+from odradek.client import AdminClient, BrokerError, NewTopic, OperationTimedOut, TopicPartition
+from odradek.client.admin.core.offset_calls import Committed
+from odradek.client.history.core.offset_values import is_position_topic
 from odradek.streams.assignment.partitions import (
     AssignmentError,
     InternalTopic,
@@ -27,6 +29,7 @@ from odradek.streams.assignment.topology_change import (
     unused_topics,
 )
 from odradek.streams.runtime.offset_metadata import decode_offset_metadata
+from odradek.streams.runtime.position_reader import offsets_of_application
 from odradek.streams.settings import REPLICATION_FACTOR, TOPOLOGY_CHANGE, StreamsSettings
 from odradek.streams.stores.signatures import SIGNATURE_PREFIX, signature_name
 
@@ -115,11 +118,17 @@ class InternalTopics:
         unprocessed: dict[str, int] = {}
         changelogs: frozenset[str] = frozenset()
         if unused := unused_topics(group_id, {*layout.internal_topics, *self._source_topics}, counts):
-            committed = (await self._admin.committed_offsets([group_id])).done.get(group_id, {})
+            committed = await self._offsets(group_id)
             for partition, end in (await self._admin.log_end_offsets([one for one in committed if one.topic in unused])).items():
                 unprocessed[partition.topic] = unprocessed.get(partition.topic, 0) + max(end - committed[partition].offset, 0)
             changelogs = await self._committed_changelogs(used, unused, [one.metadata for one in committed.values() if one.metadata])
         return ExistingTopics(frozenset(counts), policies, unprocessed, changelogs)
+
+    async def _offsets(self, group_id: str) -> Mapping[TopicPartition, Committed]:
+        try:
+            return await offsets_of_application(self._admin, group_id)
+        except BrokerError:
+            return {}
 
     async def _committed_changelogs(self, used: Collection[str], unused: Collection[str], metadata: Collection[str]) -> frozenset[str]:
         """A name is not enough: `shop-eu-counts-changelog` can belong to the application `shop` or to `shop-eu`."""
@@ -180,4 +189,4 @@ def _check_counts(topics: Mapping[str, InternalTopic], counts: Mapping[str, int]
 
 
 def _matches(subtopology: SubtopologyTopics, topics: Collection[str]) -> bool:
-    return any(pattern.fullmatch(topic) for pattern in subtopology.source_patterns for topic in topics)
+    return any(pattern.fullmatch(topic) for pattern in subtopology.source_patterns for topic in topics if not is_position_topic(topic))

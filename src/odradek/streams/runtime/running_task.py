@@ -56,6 +56,10 @@ class RunningTask:
         self.records_processed = 0
         # While this is set, the queued records wait for the `GrowthGuard`.
         self.is_held = False
+        # Whether the application's owner has paused the task at some time.
+        self.was_paused = False
+        # The first commit includes these offsets even if they have not changed, because the position topic may lack them.
+        self._unsaved = set(committed)
         # When the history of each changelog is next extended to its position.
         self.history_due_s: dict[TopicPartition, float] = {}
         # None unless something in or after this task waits for watermarks.
@@ -216,7 +220,7 @@ class RunningTask:
                     finished = finished_offsets(unfinished, position.offset, leader_epoch, self._inherited.get(partition))
                     metadata = with_finished_offsets(metadata, finished)
                     position = OffsetAndMetadata(finished.start, "", position.leader_epoch)
-                if before is None or (before.offset, before.metadata) != (position.offset, metadata):
+                if before is None or partition in self._unsaved or (before.offset, before.metadata) != (position.offset, metadata):
                     found[partition] = OffsetAndMetadata(position.offset, metadata, position.leader_epoch)
         return found
 
@@ -231,6 +235,7 @@ class RunningTask:
         """Kafka has committed everything that the task has processed, so the local state can follow."""
         own = {one: offsets[one] for one in self.partitions if one in offsets}
         self.committed |= own
+        self._unsaved.difference_update(own)
         self.committed_values = dict(self.core.context.offset_metadata)
         self._inherited = {
             partition: finished for partition, finished in self._inherited.items() if self.committed[partition].offset < finished.end

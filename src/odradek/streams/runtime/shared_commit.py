@@ -42,6 +42,7 @@ class Share:
     send_output: Callable[[], Awaitable[None]]
     # Waits until the output is written, and returns the offsets that have changed.
     flush_output: Callable[[], Awaitable[dict[TopicPartition, OffsetAndMetadata]]]
+    send_positions: Callable[[Mapping[TopicPartition, OffsetAndMetadata]], Awaitable[None]]
     # Sent if no offset has changed, because only offsets make the coordinator check the membership.
     committed: Mapping[TopicPartition, OffsetAndMetadata]
     offsets: dict[TopicPartition, OffsetAndMetadata] = field(default_factory=dict)
@@ -120,6 +121,9 @@ async def _commit(shares: list[Share]) -> None:
             await _run_concurrently([share.send_output() for share in shares])
             for share in shares:
                 share.offsets = await share.flush_output()
+            await _run_concurrently([share.send_positions(share.offsets) for share in shares])
+            for share in shares:
+                await share.writer.flush()
             await _run_concurrently([share.history.check() for share in shares if share.history.needs_check])
             await host.producer.send_groups_to_transaction([(share.offsets or share.committed, share.identity) for share in shares])
         await host.end_transaction()

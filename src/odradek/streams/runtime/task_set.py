@@ -35,7 +35,9 @@ from odradek.streams.runtime.internal_topics import report_incompatibility
 from odradek.streams.runtime.membership import Membership, TaskAssignment
 from odradek.streams.runtime.offset_metadata import FIRST_COUNT, GIVEN_START, SKIPPED, decode_offset_metadata
 from odradek.streams.runtime.partitioner_check import PartitionerCheck
+from odradek.streams.runtime.position_topic import PositionTopic
 from odradek.streams.runtime.running_task import RunningTask
+from odradek.streams.runtime.saved_positions import input_deleted
 from odradek.streams.runtime.state_directory import StateDirectory
 from odradek.streams.runtime.status import TaskStatus
 from odradek.streams.runtime.store_manifests import update_manifests
@@ -65,6 +67,7 @@ class TaskSet:
         membership: Membership,
         completeness: TableWatch,
         worker_input: WorkerInput,
+        positions: PositionTopic,
     ) -> None:
         self.input = worker_input
         self.assignment = TaskAssignment()
@@ -77,6 +80,7 @@ class TaskSet:
         self._directory = directory
         self._reader = reader
         self._membership = membership
+        self._positions = positions
         self._completeness, self._reads_tables = completeness, bool(factory.topology.table_topics())
         self._consumer = membership.consumer
         self._history = self._consumer.track_history()
@@ -207,16 +211,19 @@ class TaskSet:
         read_committed = (
             partial(self._membership.committed_offsets, sorted(partitions if plan else limited))
             if is_standby
-            else partial(self._find_offsets, task_id, partitions)
+            else partial(self._find_offsets, task_id, partitions, sorted(state.changelogs.keys() - limited))
         )
         replica = Replica(state=state, read_committed=read_committed, limited=limited, is_continuous=is_standby, watermarks=plan)
         self._reader.add(replica)
         return replica
 
-    async def _find_offsets(self, task_id: TaskId, partitions: frozenset[TopicPartition]) -> dict[TopicPartition, OffsetAndMetadata]:
+    async def _find_offsets(
+        self, task_id: TaskId, partitions: frozenset[TopicPartition], changelogs: Collection[TopicPartition]
+    ) -> dict[TopicPartition, OffsetAndMetadata]:
         """Return the committed offsets, and find where to start in partitions that have none."""
         await self._partitioner_check.watch(self._factory.parts[task_id.subtopology], partitions)
-        committed = await self._membership.committed_offsets(sorted(partitions))
+        rewound = partitions.intersection(self._commits_before_rewind)
+        committed = await self._positions.offsets_of_task(self._membership, partitions, changelogs, rewound)
         for topic in sorted({one.topic for one in partitions} - self._first_counts.keys()):
             if self._reset_policy(task_id, topic) == "latest":
                 self._first_counts[topic] = await self._first_count(topic)
@@ -231,7 +238,7 @@ class TaskSet:
 
     async def _first_count(self, topic: str) -> int:
         committed = await self._membership.committed_offsets([first := TopicPartition(topic, 0)])
-        values = decode_offset_metadata(committed[first].metadata)[1] if first in committed else {}
+        values = decode_offset_metadata(committed[first].metadata if first in committed else self._positions.saved_metadata(first))[1]
         return values.get(metadata_key(FIRST_COUNT, topic)) or await self._consumer.partition_count(topic)
 
     def _reset_policy(self, task_id: TaskId, topic: str) -> str:
@@ -347,6 +354,8 @@ class TaskSet:
     def add_records(self, records: list[ConsumerRecord]) -> None:
         """Queue the result of a poll. The consumer delivers only partitions of running tasks, because all others are paused."""
         for partition, run in by_partition(records):
+            if self._task_of[partition].was_paused and self._positions.needs_all_input:
+                self._count_skipped(partition)
             self._task_of[partition].add(partition, run, self.input.offsets_to_commit)
             self._completeness.on_records(partition, len(run))
             self.growth_guard.check(self._task_of[partition], partition, run)
@@ -361,13 +370,20 @@ class TaskSet:
 
     def count_skipped(self) -> None:
         """Call this before positions are committed, so that a loss of input is committed together with the position after it."""
-        for partition, task in self._task_of.items():
-            if count := self._history.take_skipped(partition):
-                values = task.core.context.offset_metadata
-                values[SKIPPED] = values.get(SKIPPED, 0) + count
-                self._completeness.note(partition, Cause.DELETED)
+        for partition in self._task_of:
+            self._count_skipped(partition)
             if count := self._history.take_truncated(partition):
                 self._report_lost_input(partition, f"{partition} has lost {count} offsets before the position of its task")
+
+    def _count_skipped(self, partition: TopicPartition) -> None:
+        """Raises PositionLost if the input was deleted during a pause. A task that is merely slower than retention continues."""
+        if count := self._history.take_skipped(partition):
+            task = self._task_of[partition]
+            if task.was_paused and self._positions.needs_all_input:
+                raise input_deleted(self._clients.settings.application_id, {partition: count})
+            values = task.core.context.offset_metadata
+            values[SKIPPED] = values.get(SKIPPED, 0) + count
+            self._completeness.note(partition, Cause.DELETED)
 
     def limit_input(self, task: RunningTask) -> None:
         """Pause the task's partitions that have more than `buffered.records.per.partition` waiting, and resume the others."""
@@ -415,6 +431,7 @@ class TaskSet:
         return {
             *self._warnings,
             *self._partitioner_check.warnings,
+            *self._positions.warnings(),
             *self._completeness.warnings(self._task_of),
             *(one for task in self.running.values() for one in task.core.context.warnings),
         }

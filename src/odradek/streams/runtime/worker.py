@@ -41,6 +41,7 @@ from odradek.streams.runtime.idle_mode import IdleMode
 from odradek.streams.runtime.internal_topics import InternalTopics
 from odradek.streams.runtime.membership import Membership, ShutdownRequested, TaskAssignment
 from odradek.streams.runtime.output_parts import output_parts, size_bytes_of
+from odradek.streams.runtime.position_topic import PositionTopic
 from odradek.streams.runtime.preloading import Preloading
 from odradek.streams.runtime.record_writer import RecordWriter
 from odradek.streams.runtime.running_task import RunningTask
@@ -167,6 +168,7 @@ class Worker:
         self._restorer: ChangelogReader
         self._restoring: asyncio.Task[None]
         self._membership: Membership
+        self._positions: PositionTopic
         self._history: HistoryGuard
         self._idle: IdleMode
 
@@ -227,7 +229,9 @@ class Worker:
         self._restorer = reader = await self._start_reader(stack, admin, "restore")
         self._restoring = self._background[-1]
         worker_input = WorkerInput(self._membership.consumer, self._on_shared_input)
-        self._tasks = TaskSet(self._factory, self._clients, self._directory, reader, self._membership, watch, worker_input)
+        has_state = any(part.stores for part in self._factory.parts.values() if not part.is_global)
+        self._positions = PositionTopic(self._clients, admin, self._subtopologies, has_state=has_state)
+        self._tasks = TaskSet(self._factory, self._clients, self._directory, reader, self._membership, watch, worker_input, self._positions)
         self._history = HistoryGuard(self._clients, admin, self._membership, self._tasks)
         self._idle = IdleMode(self._settings, self._membership.consumer, self._clock)
         if self.topology.bypassed_topics and self._settings.is_exactly_once:
@@ -236,7 +240,9 @@ class Worker:
         stack.push_async_callback(self._cancel_revocation)
         stack.push_async_callback(self._stop_restoring)
         if self._subtopologies:
+            await self._positions.check_start()
             await self._membership.start()
+            await self._positions.open()
             await self._check_sinks(admin)
             if self._clients.environment.uses_threads:
                 guard = StallGuard(self._clients, self._membership, self._interrupt)
@@ -404,6 +410,7 @@ class Worker:
 
     async def _poll(self) -> None:
         tasks, start_s = self._tasks, self._clock()
+        self._writer.on_poll()
         if any(task.async_calls.is_pending for task in tasks.running.values()) and not self._is_busy:
             await _first_finished(tasks.running.values())
             self._is_busy = True
@@ -454,6 +461,7 @@ class Worker:
         self._ahead = ahead = waiting if is_paused or self._watermarks is None else self._watermarks.prepare_turn()
         for task in list(self._tasks.running.values()):
             if is_paused:
+                task.was_paused |= self._clients.environment.is_paused()
                 self._tasks.limit_input(task)
                 continue
             self._current, self._processing, batch_start_s = task, task, self._working_clock()
@@ -617,6 +625,8 @@ class Worker:
         if offsets or self._writer.has_written:
             if not await self._with_coordinator(self._history.check(self._writer.history)):
                 return None
+            await self._send_positions(offsets)
+            await self._writer.flush()
             if self._settings.is_exactly_once:
                 # Without offsets, the coordinator would not fence the output of punctuators on a member that it has evicted.
                 await self._writer.commit_transaction(offsets or _committed_offsets(tasks), self._membership.identity)
@@ -647,6 +657,9 @@ class Worker:
         self._open_commit = self.counters.commits
         positions = self._tasks.input.offsets_to_commit() if tasks else {}
         return {partition: offset for task in tasks for partition, offset in task.changed_offsets(positions).items()}
+
+    async def _send_positions(self, offsets: Mapping[TopicPartition, OffsetAndMetadata]) -> None:
+        await self._writer.send_positions(self._positions.records(offsets))
 
     def _note_commit(self) -> None:
         self._writer.has_written, self._failing = False, None
@@ -749,6 +762,7 @@ class Worker:
                     identity=self._membership.identity,
                     send_output=partial(self._send_all_output, tasks),
                     flush_output=partial(self._flush_output, tasks),
+                    send_positions=self._send_positions,
                     committed=_committed_offsets(tasks),
                 )
                 if await cohort.commit(share):

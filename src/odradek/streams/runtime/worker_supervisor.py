@@ -10,6 +10,7 @@ from typing import Any, Final, final
 from odradek.base.errors import Misuse
 from odradek.client import ClientError
 from odradek.streams.assignment.partitions import AssignmentError
+from odradek.streams.errors import PositionLost
 from odradek.streams.runtime.clients import Clients
 from odradek.streams.runtime.deployment_check import DeploymentCheck
 from odradek.streams.runtime.membership import ShutdownRequested
@@ -22,6 +23,8 @@ from odradek.streams.topology.topology import Topology
 log = logging.getLogger("odradek.streams")
 
 _RESTART_S: Final = 1.0
+# A new worker would fail in the same way.
+_FINAL_ERRORS: Final = (ShutdownRequested, AssignmentError, PositionLost)
 
 
 @final
@@ -75,7 +78,7 @@ class WorkerSupervisor:
                 return await self._worker.run()
             except Exception as error:
                 if self._worker.has_started:
-                    if not self._is_replaceable or self._is_stopping or isinstance(error, ShutdownRequested | AssignmentError):
+                    if not self._is_replaceable or self._is_stopping or isinstance(error, _FINAL_ERRORS):
                         raise
                     log.exception("a worker has failed and is replaced")
                     deadline_s = clock() + settings[TASK_TIMEOUT_MS] / 1_000

@@ -138,7 +138,7 @@ def test_drop_removes_the_group_the_internal_topics_the_state_and_the_topic(brok
     def left():
         return [name for name in names_in_cluster(broker) if service["ksql.service.id"] in name and "BY_AMOUNT" in name]
 
-    assert len(left()) == 4
+    assert len(left()) == 5
     sql.execute("DROP TABLE by_amount DELETE TOPIC")
     eventually(left, [])
     assert list(tmp_path.iterdir()) == []

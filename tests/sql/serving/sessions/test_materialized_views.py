@@ -182,7 +182,7 @@ def test_query_stream_warns_only_where_it_omits_deletions(server, sql):
 
 
 @pytest.mark.parametrize("change", ["reset", "deleted"])
-def test_a_view_warns_when_only_its_source_offsets_were_changed(broker, service, topic, tmp_path, change):
+def test_a_view_warns_of_reset_source_offsets_and_recovers_deleted_ones(broker, service, topic, tmp_path, change):
     settings = FAST | service | {"state.dir": str(tmp_path)}
     produce(broker, topic, (None, {"n": 1}), (None, {"n": 2}))
     with connect(bootstrap=broker.bootstrap, settings=settings) as sql:
@@ -197,6 +197,9 @@ def test_a_view_warns_when_only_its_source_offsets_were_changed(broker, service,
         )
 
     with connect(bootstrap=broker.bootstrap, settings=settings) as sql:
+        if change == "deleted":
+            assert (refreshed(sql, "total"), warnings(sql, "total")) == ({(3,): 1}, "")
+            return
         assert refreshed(sql, "total") == {(6,): 1}
         eventually(lambda: re.findall(r"offsets were (\w+), so .*? counted twice: (\d+)", warnings(sql, "total")), [(change, "1")])
 

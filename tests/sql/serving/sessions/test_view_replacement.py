@@ -70,7 +70,7 @@ def test_only_the_difference_reaches_the_topic_and_dependents_continue_on_two_se
         assert (refreshed(sql, "grand"), warnings(sql, "grand")) == ({(12,): 1}, "")
         assert "unchanged" in sql.execute(LARGEST).message
         prefix = f"{service['ksql.service.id']}query_VIEW_TOTALS"
-        eventually(lambda: sum(prefix in row[0] for row in sql.execute("SHOW ALL TOPICS")), 3)
+        eventually(lambda: sum(prefix in row[0] for row in sql.execute("SHOW ALL TOPICS")), 4)
 
 
 @pytest.mark.parametrize("phase", ["CATCHING_UP", "WRITTEN"])

@@ -12,6 +12,7 @@ from odradek.sql.runtime.server.cluster import Cluster
 from odradek.sql.runtime.server.services import Services
 from odradek.sql.runtime.server.state import Deployment
 from odradek.streams import Streams
+from odradek.streams.runtime.position_reader import offsets_of_application
 from odradek.streams.runtime.topology_topics import subtopology_topics
 from odradek.streams.settings import REPLICATION_FACTOR, StreamsSettings
 from odradek.streams.topology.topology import Topology
@@ -39,7 +40,7 @@ async def carry_over_progress(cluster: Cluster, app: Streams, realignments: Mapp
     settings = StreamsSettings(app.application_id, app.settings)
     parts = subtopology_topics(app.topology(), settings)
     internal = {name: topic for part in parts for name, topic in part.repartition_sources.items()}
-    committed, offsets = (await cluster.admin.committed_offsets([app.application_id])).single(), {}
+    committed, offsets = await offsets_of_application(cluster.admin, app.application_id), {}
     for source, name in [
         (one, name) for part in parts for one in part.source_topics & realignments.keys() for name in part.repartition_sinks
     ]:

@@ -53,11 +53,12 @@ from odradek.sql.runtime.server.settings import (
 from odradek.sql.runtime.server.state import Deployment
 from odradek.streams.assignment.partitions import PartitionCountChanged
 from odradek.streams.assignment.task_id import HostInfo
-from odradek.streams.errors import ValueTooLarge
+from odradek.streams.errors import PositionLost, ValueTooLarge
 from odradek.streams.query.routing import Router
 from odradek.streams.query.scans import StoreCodec
 from odradek.streams.runtime.clients import Environment
 from odradek.streams.runtime.instance import Instance
+from odradek.streams.runtime.position_reader import offsets_of_application
 from odradek.streams.runtime.status import State as InstanceState
 from odradek.streams.runtime.status import distinct_warnings, dropped_by_reason
 from odradek.streams.runtime.time_sharing import TimeAccount
@@ -354,6 +355,7 @@ class QueryRunner(Runner):
                 environment,
                 cohorts=services.view_cohorts,
                 owner=deployment.record.owner,
+                reports_lost_input=True,
                 time_account=self.time_account,
                 placement=lambda: view_placement(services.state, self.deployment.query.sink),
             )
@@ -434,7 +436,7 @@ async def _prepare_staging_topic(cluster: Cluster, deployment: Deployment) -> No
     """It is created only before the first commit, because a new one would lack rows."""
     if deployment.phase == "LIVE":
         await cluster.delete_topics([deployment.staging_topic])
-    elif not await cluster.committed_offsets(deployment.application_id):
+    elif not await offsets_of_application(cluster.admin, deployment.application_id):
         await create_staging_topic(cluster, deployment)
 
 
@@ -452,6 +454,13 @@ def _explained(error: Exception, query_id: str, *, is_view: bool) -> str:
         return (
             f"A source topic has gained partitions, so its keys no longer reach their state: {str(error).partition('; ')[0]}. "
             f"To continue with that state, run: REPARTITION {query_id};"
+        )
+    if isinstance(error, PositionLost) and is_view:
+        return f"The view cannot continue exactly: {error.problem}. Drop the view and create it again."
+    if isinstance(error, PositionLost):
+        return (
+            f"The query cannot continue exactly: {error.problem}. To compute its result again, drop it with DELETE TOPIC, and create it "
+            f"with 'auto.offset.reset' = 'earliest'. To keep its state, although it may miss or repeat records, run `{error.command}`."
         )
     if isinstance(error, ValueTooLarge) and is_view:
         return (

@@ -424,7 +424,7 @@ async def perform(services: Services, before: State, outcome: Outcome, change: C
 async def _check_view_topic(cluster: Cluster, topic: str, deployment: Deployment) -> None:
     """An existing topic must hold exactly the view's rows. A headless server finds its own rows there after a restart."""
     partitions, hint = await cluster.partitions([topic]), "Delete that topic, choose another name, or set KAFKA_TOPIC."
-    has_run = any(name.startswith(f"{deployment.application_id}-") for name in await cluster.topic_names())
+    has_run = await _has_run(cluster, deployment)
     if not partitions:
         if has_run:
             raise SqlError(f"The view's topic {topic} was deleted, so it would lack the existing rows.", hint="Give the view a new name.")
@@ -433,6 +433,11 @@ async def _check_view_topic(cluster: Cluster, topic: str, deployment: Deployment
         raise SqlError(f"The topic {topic} already has records, which would mix with the view's rows.", hint=hint)
     if (policy := (await cluster.retention_settings(topic, ["cleanup.policy"])).get("cleanup.policy", "compact")) != "compact":
         raise SqlError(f"The topic {topic} has cleanup.policy={policy}, so it would lose the view's rows.", hint=hint)
+
+
+async def _has_run(cluster: Cluster, deployment: Deployment) -> bool:
+    """Unlike its offsets, a query's internal topics never expire."""
+    return any(name.startswith(f"{deployment.application_id}-") for name in await cluster.topic_names())
 
 
 def _format_warnings(sink: Source | None) -> list[str]:
@@ -450,7 +455,7 @@ async def _start_at_latest(services: Services, state: State, deployment: Deploym
     cluster, sources = services.cluster, [state.catalog.sources[name] for name in deployment.query.sources]
     topics = {one.topic for one in sources if one.kind == "STREAM"} - {one.topic for one in sources if one.kind == "TABLE"}
     # A headless server runs its statements again at each start.
-    if not topics or await cluster.committed_offsets(deployment.application_id):
+    if not topics or await cluster.committed_offsets(deployment.application_id) or await _has_run(cluster, deployment):
         return []
     partitions = await cluster.partitions(topics)
     starts, ends = await cluster.start_offsets(partitions), await cluster.end_offsets(partitions)
