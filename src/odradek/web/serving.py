@@ -21,6 +21,7 @@ import uvicorn
 from starlette.types import ASGIApp
 
 from odradek.base.errors import StartRefused
+from odradek.base.periodic_collection import periodic_collection
 from odradek.net.loopback import EVERY_ADDRESS
 from odradek.net.port_overlap import reject_overlap
 from odradek.net.renewing_tls import server_context
@@ -169,14 +170,18 @@ def bound_sockets(address: ServerAddress) -> list[socket.socket]:
 
 
 async def stopped_by_signal() -> None:
-    """Wait for SIGINT or SIGTERM. A second signal ends the process immediately."""
+    """Wait for SIGINT or SIGTERM. A second signal ends the process immediately.
+
+    A caller that handles the signals owns the process, so this also runs the periodic garbage collection.
+    """
     loop = asyncio.get_running_loop()
     stopped = asyncio.Event()
     signals = (signal.SIGINT, signal.SIGTERM)
     for one in signals:
         loop.add_signal_handler(one, stopped.set)
     try:
-        await stopped.wait()
+        with periodic_collection():
+            await stopped.wait()
     finally:
         for one in signals:
             with suppress(ValueError):

@@ -32,12 +32,16 @@ _KEY_PREFIX: Final = b"k"
 
 
 class Mark(NamedTuple):
-    """What was known before some end offsets were listed. The topics then had every commit up to `complete_ms` and `position`."""
+    """What was known before some end offsets were listed. The topics then had every commit up to `complete_ms` and `position`.
+
+    A record with a timestamp after `latest_ms` was written before the source's clock was set back, and so before `complete_ms`.
+    """
 
     round_number: int
     time_ms: int
     complete_ms: int | None
     position: Position
+    latest_ms: int | None = None
 
 
 class _MemorySection:
@@ -55,6 +59,19 @@ class _MemorySection:
 class _Memory:
     def section(self, step: int, purpose: int) -> _MemorySection:
         return _MemorySection()
+
+
+class _FenceRequest:
+    """The sequencer's unanswered fence. It is separate from the order, so that the sequencer and the order form no reference cycle."""
+
+    def __init__(self) -> None:
+        self.fence: Fence | None = None
+        self.listing_count = 0
+        # The number of the first listing after the request.
+        self.first_listing = 0
+
+    def on_fence(self, fence: Fence) -> None:
+        self.fence, self.first_listing = fence, self.listing_count
 
 
 @final
@@ -93,16 +110,13 @@ class CommitOrder:
         # The transactions and offsets of the END records that the sequencer may still have to apply.
         self._ends: deque[tuple[str, int]] = deque()
         self._arrival = -1
-        self._listing_count = 0
         # The listings that have yet to be read, and the marks of those that were, with their last arrival.
         self._unread: deque[tuple[int, Offsets, Mark]] = deque(maxlen=_LISTINGS_MAX)
         self._read: deque[tuple[int, Mark]] = deque(maxlen=_LISTINGS_MAX)
-        self._fence: Fence | None = None
-        # The number of the first listing after its request.
-        self._fence_from = 0
+        self._request = _FenceRequest()
         self._oldest: int | None = None
         log = LogStart(horizon_ms, is_original=True)
-        self._sequencer = Sequencer(_Memory(), self._topics, log, self._on_fence)
+        self._sequencer = Sequencer(_Memory(), self._topics, log, self._request.on_fence)
         for partition in self._released:
             self._sequencer.arrivals.add_skipped(
                 self._next_arrival(), self._steps[partition.topic], Skipped(partition.partition, 0, horizon_ms)
@@ -121,7 +135,7 @@ class CommitOrder:
     @property
     def needs_listing(self) -> bool:
         """Whether new end offsets can give a cut even if there is no new record."""
-        return self._fence is not None and self.gap_ms is None and not self.is_exact and not self._unread
+        return self._request.fence is not None and self.gap_ms is None and not self.is_exact and not self._unread
 
     @property
     def waiting_since(self) -> int | None:
@@ -133,7 +147,7 @@ class CommitOrder:
     @property
     def is_settled(self) -> bool:
         """Whether the cut has all that was listed. The next listing answers no fence then, so it may have outdated end offsets."""
-        return self.waiting_since is None and self._fence is None and not self._unread
+        return self.waiting_since is None and self._request.fence is None and not self._unread
 
     def obstacle(self) -> str:
         """What the next cut waits for."""
@@ -153,8 +167,8 @@ class CommitOrder:
         return offset - self._released.get(partition, offset) > WAITING_OFFSETS_MAX
 
     def expect(self, ends: Offsets, mark: Mark) -> None:
-        self._unread.append((self._listing_count, ends, mark))
-        self._listing_count += 1
+        self._unread.append((self._request.listing_count, ends, mark))
+        self._request.listing_count += 1
 
     def _has_read(self, ends: Offsets) -> bool:
         return all(offset >= ends.get(partition, 0) for partition, offset in self.offsets.items())
@@ -199,7 +213,7 @@ class CommitOrder:
 
     def doubt(self) -> None:
         """Withdraw the cut, because a table has got records that this order has not seen. The next one follows a new fence."""
-        self.cut = self._fence = None
+        self.cut = self._request.fence = None
         self._sequencer.doubt_rows()
         self._sequencer.request_fence()
 
@@ -248,9 +262,9 @@ class CommitOrder:
         while self._unread and self._has_read(self._unread[0][1]):
             number, _, mark = self._unread.popleft()
             self._read.append((self._arrival, mark._replace(position=self._position_at(mark))))
-            if self._fence is not None and number >= self._fence_from:
-                self._fence.ends = dict(self._numbers)
-                self._fence = None
+            if self._request.fence is not None and number >= self._request.first_listing:
+                self._request.fence.ends = dict(self._numbers)
+                self._request.fence = None
 
     def _note_covered_marks(self) -> None:
         if self.cut is None or self._sequencer.is_behind:
@@ -259,6 +273,3 @@ class CommitOrder:
         commits = self._sequencer.arrivals.commits
         while self._read and (commits.first is None or commits.arrival > self._read[0][0]):
             _, self.covered = self._read.popleft()
-
-    def _on_fence(self, fence: Fence) -> None:
-        self._fence, self._fence_from = fence, self._listing_count

@@ -48,6 +48,7 @@ def run(options: argparse.Namespace) -> int:
 
 async def _mirror(plan: MirrorPlan, address: MetricsAddress | None) -> None:
     """Raises Fenced if another mirror process takes over a flow."""
+    from odradek.base.periodic_collection import periodic_collection
     from odradek.base.prometheus import at_hand, exposition
     from odradek.broker.metrics.endpoint import MetricsEndpoint
     from odradek.mirror.metrics import families, problems
@@ -63,7 +64,8 @@ async def _mirror(plan: MirrorPlan, address: MetricsAddress | None) -> None:
     served = "" if endpoint is None else f"   metrics: {endpoint.url}"
     print_line(f"Odradek mirrors {', '.join(map(str, plan.flows))}{served}   stop: Ctrl-C")
     try:
-        await mirroring
+        with periodic_collection():
+            await mirroring
     except asyncio.CancelledError:
         if not is_stopped():
             raise

@@ -1,6 +1,8 @@
 import builtins
+import gc
 import itertools
 import random
+import weakref
 
 import duckdb
 import pytest
@@ -23,6 +25,19 @@ def test_a_failing_expression_gives_null_and_a_failing_filter_drops_the_row():
         ('Error processing INTEGER: For input string: "?"', (0, "?")),
         ("Error evaluating predicate ((6 / (X - 1)) <> 6): / by zero", (1, "3")),
     ]
+
+
+def test_a_generated_function_is_freed_without_the_garbage_collector():
+    """A server freezes the plans in its cache, so their cycles would stay long after their eviction."""
+    function = compile_row([parse_expression("10 / x")], scope_of(x="INT"), None)
+    reference = weakref.ref(function)
+    gc.collect()
+    gc.disable()
+    try:
+        del function
+        assert reference() is None
+    finally:
+        gc.enable()
 
 
 def test_no_text_of_the_statement_reaches_the_source(monkeypatch):

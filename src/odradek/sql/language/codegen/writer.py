@@ -139,8 +139,11 @@ class Writer:
         source = "\n".join(self._functions)
         if len(source) > SOURCE_LENGTH_MAX:
             raise LimitExceeded(f"The expressions are too large: their generated code exceeds {SOURCE_LENGTH_MAX:,} characters.")
-        exec(compile(source, "<sql>", "exec"), self._globals)
-        return self._globals[name]
+        namespace = dict(self._globals)
+        exec(compile(source, "<sql>", "exec"), namespace)
+        # A function in its own globals is a reference cycle, which would outlive the eviction of its plan.
+        is_called = len(re.findall(rf"\b{name}\b", source)) > 1
+        return namespace[name] if is_called else namespace.pop(name)
 
     def atom(self, value: Value) -> Value:
         """Store a value in a variable, unless it is already cheap to repeat."""

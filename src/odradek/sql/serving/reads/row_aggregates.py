@@ -54,6 +54,8 @@ class Aggregate:
     def _accumulating(self, call: tree.AggregateCall, accumulator: Accumulator) -> _Fold:
         add, accepts_null, finish = accumulator.add, accumulator.accepts_null, accumulator.result
         checks_overflow = call.is_postgres_overload and call.form.in_duckdb in _SUMMING and call.result.type == DOUBLE
+        # A closure over `self` would form a reference cycle.
+        label = self._label
 
         def fold(run: RowRun, rows: list[Row]) -> Any:
             try:
@@ -63,11 +65,11 @@ class Aggregate:
                         state = add(state, *values)
                 result = state if finish is None else finish(state)
             except Exception as error:
-                raise EvaluationError(f"Error computing aggregate {self._label}: {error}") from error
+                raise EvaluationError(f"Error computing aggregate {label}: {error}") from error
             if accumulator.caveat is not None and (caveat := accumulator.caveat(state)):
-                run.warnings.append(f"{self._label}: {caveat}.")
+                run.warnings.append(f"{label}: {caveat}.")
             if checks_overflow and result is not None and math.isinf(result) and all(math.isfinite(value or 0) for (value,) in rows):
-                raise EvaluationError(f"Error computing aggregate {self._label}: value out of range", sqlstate=OUT_OF_RANGE)
+                raise EvaluationError(f"Error computing aggregate {label}: value out of range", sqlstate=OUT_OF_RANGE)
             return result
 
         return fold
