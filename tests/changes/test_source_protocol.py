@@ -150,3 +150,14 @@ def test_table_is_ahead_until_a_mark_after_its_query_is_delivered():
     assert state.table_status(TableFacts(TableStatus.READY, is_ahead=True))[0] is TableStatus.CATCHING_UP
     state.on_delivered("0/2", NOW_MS + 1)
     assert state.tables_ahead == set()
+
+
+def test_reselected_table_does_not_wait_for_a_clock_that_was_set_back():
+    state, earlier_ms = SourceState(NOW_MS), NOW_MS - 7_200_000
+    state.on_reselected("public.t", NOW_MS)
+    state.on_polled(earlier_ms, is_snapshotting=False)
+    state.on_reselected("public.u", earlier_ms)
+    state.on_delivered("0/1", NOW_MS + 1)
+    assert state.tables_ahead == {"public.t", "public.u"}
+    state.on_delivered("0/2", earlier_ms + 1)
+    assert state.tables_ahead == set()

@@ -11,6 +11,7 @@ from typing import Final, NamedTuple, final
 
 from msgspec.structs import replace
 
+from odradek.base.clock_steps import CLOCK_DIFFERENCE_MS_MAX
 from odradek.changes.catalog import CatalogProgress, CatalogTable, SourcePhase, TableStatus
 
 # A source that is further behind keeps every second mark.
@@ -94,11 +95,20 @@ class SourceState:
         return passed[-1] if passed else None
 
     def on_delivered(self, position: str, time_ms: int, timeline: int = 0) -> None:
-        self._reselected_ms = {table: queried_ms for table, queried_ms in self._reselected_ms.items() if queried_ms >= time_ms}
+        self._forget_reselected_before(time_ms)
         known_ms = self.progress.complete_ms
         # A time in the future comes from a clock that was wrong, and would hide every delay until then.
         if known_ms is None or time_ms > known_ms or known_ms > self.progress.polled_ms + _SILENCE_MS_MAX:
             self.progress = replace(self.progress, position=position, complete_ms=time_ms, timeline=timeline)
+
+    def _forget_reselected_before(self, time_ms: int) -> None:
+        """A time in the future is from before the clock was set back. Such a mark proves nothing, and such a query is over by now."""
+        polled_ms = self.progress.polled_ms
+        latest_ms = polled_ms + CLOCK_DIFFERENCE_MS_MAX
+        if time_ms > latest_ms:
+            return
+        queried = {table: polled_ms if queried_ms > latest_ms else queried_ms for table, queried_ms in self._reselected_ms.items()}
+        self._reselected_ms = {table: queried_ms for table, queried_ms in queried.items() if queried_ms >= time_ms}
 
     def on_setback(self, setback: str) -> None:
         """An empty text ends it."""

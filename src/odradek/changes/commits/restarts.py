@@ -1,10 +1,13 @@
-"""Decides when a reader must replace its `CommitOrder` with one that starts at a later horizon. This module is pure."""
+"""Decides when a reader must replace its `CommitOrder` with one that starts at another horizon. This module is pure."""
 
 from __future__ import annotations
 
 from typing import Final, NamedTuple, final
 
+from odradek.base.clock_steps import CLOCK_DIFFERENCE_MS_MAX
 from odradek.changes.commits.commit_order import TRANSACTIONS_MAX, CommitOrder, Offsets
+from odradek.changes.commits.sequencer import CLOCK_SKEW_MS
+from odradek.changes.readability import SourceReport
 
 # With more unread records, a later horizon is considered.
 BACKLOG_OFFSETS: Final = 10_000
@@ -26,9 +29,15 @@ class Restarts:
 
     def __init__(self) -> None:
         self._stall: _Stall | None = None
+        self._highest_horizon_ms = 0
 
     def reset(self) -> None:
-        self._stall = None
+        self._stall, self._highest_horizon_ms = None, 0
+
+    def has_clock_stepped_back(self, order: CommitOrder, horizon_ms: int, latest_ms: int | None) -> bool:
+        """The order would take new events for old ones, and pass them on without their transactions. See `Mark` for `latest_ms`."""
+        self._highest_horizon_ms = max(self._highest_horizon_ms, order.horizon_ms, horizon_ms)
+        return horizon_ms < self._highest_horizon_ms - CLOCK_SKEW_MS or (latest_ms is not None and order.newest_ms > latest_ms)
 
     def note(self, order: CommitOrder, now_ms: int) -> None:
         if (waiting_since := order.waiting_since) is None:
@@ -52,6 +61,14 @@ class Restarts:
             return False
         # Kafka has all that the source will write of the transactions before the horizon.
         return horizon_ms > self._stall.newest_ms and self.is_stalled(now_ms)
+
+
+def latest_timestamp_ms(report: SourceReport | None, now_ms: int) -> int | None:
+    """The `latest_ms` of a `Mark`. It is None until the source has reported that it is complete on its present clock."""
+    if report is None or report.complete_ms is None:
+        return None
+    latest_ms = max(report.polled_ms, now_ms) + CLOCK_DIFFERENCE_MS_MAX
+    return latest_ms if report.complete_ms <= latest_ms else None
 
 
 def unread_count(offsets: Offsets, ends: Offsets) -> int:

@@ -83,8 +83,36 @@ class SourceTopics:
     async def starts(self, topics: Collection[str]) -> dict[TopicPartition, int]:
         return await self._offsets(topics, EARLIEST_TIMESTAMP)
 
-    async def offsets_after(self, topics: Collection[str], time_ms: int, listing: Listing) -> dict[TopicPartition, int]:
-        """The first offsets with a later timestamp, or else the listed ends."""
+    async def offsets_after(
+        self, topics: Collection[str], time_ms: int, listing: Listing, latest_ms: int | None = None
+    ) -> dict[TopicPartition, int]:
+        """The first offsets with a later timestamp, or else the listed ends.
+
+        Records with a timestamp after `latest_ms` were written before the clock was set back. They are skipped, with all before them.
+        """
+        offsets = await self._first_offsets_after(topics, time_ms, listing)
+        unread = {partition.topic for partition, offset in offsets.items() if offset < listing.ends.get(partition, 0)}
+        if latest_ms is None or not unread:
+            return offsets
+        future = await self._first_offsets_after(sorted(unread), latest_ms, listing)
+        searched = {partition: range(offset, listing.ends.get(partition, 0)) for partition, offset in future.items()}
+        searched = {partition: candidates for partition, candidates in searched.items() if candidates}
+        return offsets | await self._bisect(searched, range(time_ms + 1, latest_ms + 1))
+
+    async def _bisect(self, searched: Mapping[TopicPartition, range], wanted_ms: range) -> dict[TopicPartition, int]:
+        """Find the first batch with a wanted timestamp in each range. A broker cannot, because earlier batches have later timestamps."""
+        remaining = dict(searched)
+        while halves := {partition: offsets[len(offsets) // 2 :] for partition, offsets in remaining.items() if offsets}:
+            for read in await self.fetch(halves):
+                offsets, middle = remaining[read.partition], read.wanted.first
+                header = next((header for _, header in iterate_batches(read.fetched.batches)), None)
+                if header is None or header.base_offset >= offsets.stop or header.max_timestamp in wanted_ms:
+                    remaining[read.partition] = range(offsets.start, middle)
+                else:
+                    remaining[read.partition] = range(min(max(header.next_offset(), middle + 1), offsets.stop), offsets.stop)
+        return {partition: offsets.start for partition, offsets in remaining.items()}
+
+    async def _first_offsets_after(self, topics: Collection[str], time_ms: int, listing: Listing) -> dict[TopicPartition, int]:
         found = await self._offsets(topics, max(time_ms + 1, 0))
         offsets = {}
         for partition in (partition for topic in topics for partition in self.partitions(topic)):

@@ -10,6 +10,7 @@ import math
 from collections.abc import Collection
 from typing import Final, final
 
+from odradek.base.clock_steps import CLOCK_STEPS
 from odradek.changes.catalog import Catalog
 from odradek.changes.readability import Reader, SourceReport, TableReport, decide, report_for_events
 from odradek.changes.source_types import SourceTable
@@ -19,6 +20,8 @@ from odradek.client.history.source_groups.offsets import read_reasons, read_sour
 from odradek.client.history.source_groups.reader import GroupReader
 from odradek.client.history.table_record import TableRecord
 
+# A running source reports at least every three seconds.
+_SILENCE_MS: Final = 10_000
 _TIMEOUT_S: Final = 5.0
 # A query can name any topic. The oldest entry is read again when it is needed.
 _TOPICS_MAX: Final = 10_000
@@ -80,7 +83,7 @@ class SourceWatch:
         source = self._reports.source(self._topic)
         if source is not None and not (self._follows_progress or source.has_failed):
             source = None
-        return " ".join(verdict.text for verdict in decide(table, source, _READER, wall_clock_ms()))
+        return " ".join(verdict.text for verdict in decide(table, on_present_clock(source), _READER, wall_clock_ms()))
 
 
 async def describe_source_table(admin: AdminClient, topic: str) -> SourceTable | None:
@@ -96,3 +99,23 @@ async def has_unsettled_topic(admin: AdminClient, transaction_topic: str, topics
     """For a caller without the source's catalog: whether one of the topics gets a snapshot or a repair. Raises ClientError."""
     reasons = await read_reasons(admin, [transaction_topic])
     return is_unsettled(reasons.get(transaction_topic, ""), topics)
+
+
+def on_present_clock(report: SourceReport | None) -> SourceReport | None:
+    """Return the report with times whose age is right even if the wall clock has stepped since."""
+    if report is None:
+        return None
+    complete_ms = None if report.complete_ms is None else CLOCK_STEPS.translate(report.complete_ms)
+    return report._replace(polled_ms=CLOCK_STEPS.translate(report.polled_ms), complete_ms=complete_ms)
+
+
+def complete_ms_for_ordering(report: SourceReport | None) -> int | None:
+    """The time up to which the source's topics are complete, on the clock that stamps their newest records.
+
+    The source's clock may have been set back together with this one since the report. That matters only if it has written records since.
+    """
+    if report is None or report.complete_ms is None:
+        return None
+    translated_ms = CLOCK_STEPS.translate_back(report.complete_ms)
+    is_silent = wall_clock_ms() - CLOCK_STEPS.translate_back(report.polled_ms) > _SILENCE_MS
+    return report.complete_ms if is_silent else translated_ms

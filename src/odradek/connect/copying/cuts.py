@@ -59,7 +59,7 @@ class Cuts:
             self.reset()
             return None
         horizon_ms = mark.complete_ms - CLOCK_SKEW_MS
-        reader = await self._choose_reader(collections, TopicPartition(transaction_topic, 0), listing, horizon_ms)
+        reader = await self._choose_reader(collections, TopicPartition(transaction_topic, 0), listing, horizon_ms, mark.latest_ms)
         order = reader.order
         order.expect(listing.ends, mark)
         unread = order.unread(listing.ends)
@@ -70,16 +70,19 @@ class Cuts:
         return None if reader.unsettled_topics(horizon_ms) else order.cut
 
     async def _choose_reader(
-        self, collections: Mapping[str, str], boundaries: TopicPartition, listing: Listing, horizon_ms: int
+        self, collections: Mapping[str, str], boundaries: TopicPartition, listing: Listing, horizon_ms: int, latest_ms: int | None
     ) -> OrderedTopics:
         reader = self._reader if collections == self._collections else None
         if reader is not None and self._restarts.is_due(reader.order, listing.ends, horizon_ms, listing.time_ms, has_more=self.has_more):
             reader = None
+        if reader is not None and self._restarts.has_clock_stepped_back(reader.order, horizon_ms, latest_ms):
+            reader = None
         if reader is not None and unread_count(reader.order.offsets, listing.ends) <= BACKLOG_OFFSETS:
             return reader
-        starts = await self._topics.offsets_after(list(collections), horizon_ms, listing)
+        starts = await self._topics.offsets_after(list(collections), horizon_ms, listing, latest_ms)
         # An END record can be slightly older than its events.
-        starts[boundaries] = (await self._topics.offsets_after([boundaries.topic], horizon_ms - CLOCK_SKEW_MS, listing)).get(boundaries, 0)
+        boundary_starts = await self._topics.offsets_after([boundaries.topic], horizon_ms - CLOCK_SKEW_MS, listing, latest_ms)
+        starts[boundaries] = boundary_starts.get(boundaries, 0)
         if reader is None or skips_backlog(reader.order.offsets, starts, listing.ends):
             reader = OrderedTopics(collections, starts, boundaries, horizon_ms, self._decoder)
             self._reader, self._collections = reader, collections

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
+from odradek.base.clock_steps import CLOCK_STEPS
 from odradek.base.prometheus import Family, Metric, Value, escaped
 from odradek.changes.copy_config import COPY_ID
 from odradek.changes.copy_status import CopyPhase
@@ -38,7 +39,7 @@ def copy_families(worker: str, state: State, now_ms: int) -> Iterator[Family]:
         is_blocked = summary is not None and summary.phase == CopyPhase.BLOCKED
         blocked.append(([escaped(name)], int(has_failed or is_blocked)))
         if summary is not None and summary.complete_ms is not None:
-            staleness.append(([escaped(name)], max(now_ms - summary.complete_ms, 0) / 1_000))
+            staleness.append(([escaped(name)], max(now_ms - CLOCK_STEPS.translate(summary.complete_ms), 0) / 1_000))
     yield STALENESS, staleness
     yield BLOCKED, blocked
     yield DIFFERING, differing

@@ -13,14 +13,17 @@ from typing import Final, NamedTuple, final
 
 import msgspec
 
+from odradek.base.clock_steps import CLOCK_STEPS
 from odradek.base.identifiers import TopicPartition
 from odradek.changes.catalog import Catalog, CatalogTable, TableStatus, catalog_topic
+from odradek.changes.commits.restarts import latest_timestamp_ms
 from odradek.changes.readability import Reader, TableReport, decide, source_report
 from odradek.changes.rows import TableName
 from odradek.changes.view_description import ViewDescription
 from odradek.changes.view_status import ViewCondition, view_warning
 from odradek.client.admin.admin_client import wall_clock_ms
 from odradek.client.history.source_topics import SourceTopics, next_offset_of
+from odradek.client.history.source_watch import complete_ms_for_ordering, on_present_clock
 from odradek.client.history.view_descriptions import read_view_description
 from odradek.client.history.view_heartbeats import ViewHeartbeat, read_view_heartbeat
 from odradek.connect.copying.decoding import Decoder
@@ -73,6 +76,8 @@ class Relations(ABC):
 
     # The topics have every commit up to this time.
     complete_ms: int | None = None
+    # As in `Mark`.
+    latest_ms: int | None = None
     # Why the relations are unknown or stale.
     problem = ""
     # Only a source has these: its topic prefix, its transaction topic, and the identity of its database.
@@ -120,11 +125,11 @@ class SourceRelations(Relations):
             self.problem = f"No source has listed its tables in the topic {self._partition.topic}. Run SHOW SOURCES."
             return
         self.transaction_topic, self.identity = source.transaction_topic, source.identity
-        # The clock of the source's worker may be ahead.
-        self.complete_ms = None if report is None or report.complete_ms is None else min(report.complete_ms, now_ms)
+        self.complete_ms = complete_ms_for_ordering(report)
+        self.latest_ms = latest_timestamp_ms(report, now_ms)
         self.by_name = {table.collection: self._relation(table, source.kind) for table in self._chosen(owned)}
         ready = next((relation for relation in self.by_name.values() if relation.readiness is Readiness.READY), None)
-        verdicts = [] if ready is None else decide(TableReport(ready.topic), report, Reader(only_warns=True), now_ms)
+        verdicts = [] if ready is None else decide(TableReport(ready.topic), on_present_clock(report), Reader(only_warns=True), now_ms)
         self.problem = " ".join(verdict.text for verdict in verdicts)
         if self._settings.table and not self.by_name:
             self.problem = f"The source does not have the table {self._settings.table}. Run DESCRIBE SOURCE."
@@ -274,8 +279,8 @@ class ViewRelations(Relations):
             return relation._replace(is_backfilling=True)
         status, time_ms, now_ms = self._heartbeat.status, self._heartbeat.time_ms, wall_clock_ms()
         if status.complete_ms is not None:
-            self.complete_ms = min(status.complete_ms, now_ms)
+            self.complete_ms = CLOCK_STEPS.translate_back(status.complete_ms)
         elif status.condition == ViewCondition.CURRENT:
-            self.complete_ms = min(time_ms, now_ms)
-        warning = view_warning(relation.topic, status, time_ms, now_ms)
+            self.complete_ms = CLOCK_STEPS.translate_back(time_ms)
+        warning = view_warning(relation.topic, status, CLOCK_STEPS.translate(time_ms), now_ms)
         return relation._replace(problem=warning, is_backfilling=status.condition in _RECOVERING)

@@ -13,12 +13,14 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from itertools import islice
 from typing import Final, Protocol, final
 
+from odradek.base.clock_steps import CLOCK_STEPS
 from odradek.changes.commits.commit_order import Mark, Offsets
 from odradek.changes.copy_status import CopyPhase, JobKind, JobState, JobStatus, TableCopyStatus
 from odradek.client.admin.admin_client import AdminClient, wall_clock_ms
 from odradek.client.history.completeness import TableTopic
 from odradek.client.history.core.divergence import LogDiverged
 from odradek.client.history.source_topics import Listing, SourceTopics, has_gaps
+from odradek.client.runtime.loop_time import monotonic_ms
 from odradek.connect.copying.copies import Copies, NewSession, SinkMemory
 from odradek.connect.copying.cuts import Cuts
 from odradek.connect.copying.job import Job
@@ -96,7 +98,7 @@ class Session:
 
     async def run_round(self) -> bool:
         """Return whether the next round can make progress immediately."""
-        mark = Mark(0, wall_clock_ms(), self.relations.complete_ms, {})
+        mark = Mark(0, wall_clock_ms(), self.relations.complete_ms, {}, self.relations.latest_ms)
         listed, version = self._topic_names(), self.relations.version
         await self._list(listed, mark.time_ms)
         await self.relations.refresh(self._entries.owned, has_news=self.has_news)
@@ -246,7 +248,8 @@ class Session:
                 with self.copies.blaming(copy.relation.name):
                     await self.copies.migrate(copy)
             if any(end < copy.offset(partition) for partition, end in self._ends(copy).items()):
-                await self.copies.check_log(copy)
+                with self.copies.blaming(copy.relation.name):
+                    await self.copies.check_log(copy)
 
     async def _apply(self, copies: Sequence[TableCopy], ends: Offsets, deadline_s: float) -> bool:
         """Return whether compaction has left a gap. The copies with the shortest backlog come first, so a long one delays no other."""
@@ -277,7 +280,7 @@ class Session:
         if copy.is_emptied:
             # It has no row to delete. Otherwise the gap that has caused the resend would cause the next one.
             copy.state.caught_up_ms = wall_clock_ms()
-        topic, behind_ms = copy.relation.topic, wall_clock_ms() - copy.state.caught_up_ms
+        topic, behind_ms = copy.relation.topic, wall_clock_ms() - CLOCK_STEPS.translate_back(copy.state.caught_up_ms)
         if copy.state.needs_repair or behind_ms < _TOMBSTONE_MS_MIN:
             return
         if topic not in self._retentions or time.monotonic() - self._retentions[topic][1] > _RETENTION_AGE_S:
@@ -331,9 +334,9 @@ class Session:
     @property
     def problem(self) -> str:
         """What concerns all tables."""
-        now_ms, waiting_since_ms = wall_clock_ms(), self.copies.waiting_since_ms
-        obstacle = self._cuts.obstacle(now_ms, _REPORTED_STALL_MS)
-        if waiting_since_ms is not None and now_ms - waiting_since_ms >= _REPORTED_STALL_MS:
+        waiting_since_ms = self.copies.waiting_since_ms
+        obstacle = self._cuts.obstacle(wall_clock_ms(), _REPORTED_STALL_MS)
+        if waiting_since_ms is not None and monotonic_ms() - waiting_since_ms >= _REPORTED_STALL_MS:
             obstacle = f"its target, which has not responded for more than {_REPORTED_STALL_MS // 1_000} seconds"
         return self.relations.problem or (f"The sink waits for {obstacle}." if obstacle else "")
 
@@ -367,7 +370,7 @@ class Session:
                 copy = self.copies.by_relation.get(name)
                 if copy is None or copy.complete_ms is None:
                     return None
-                times.append(copy.complete_ms)
+                times.append(CLOCK_STEPS.translate_back(copy.complete_ms))
         return min(times, default=None)
 
 

@@ -5,10 +5,12 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Final, final
 
+from odradek.base.clock_steps import CLOCK_DIFFERENCE_MS_MAX
 from odradek.base.identifiers import ZERO_UUID, TopicPartition, Uuid
 from odradek.changes.commits.commit_order import Mark, Offsets
 from odradek.changes.copy_status import CopyPhase
 from odradek.changes.rows import Table
+from odradek.client.admin.admin_client import wall_clock_ms
 from odradek.client.history.core.position import LogPosition
 from odradek.client.history.source_topics import record_lists
 from odradek.connect.copying.decoding import Change, Decoder, batch_of, hashable_key
@@ -154,7 +156,9 @@ class TableCopy:
     def on_covered(self, mark: Mark) -> None:
         """The copy has applied all records that its topic had at this mark."""
         state, relation = self.state, self.relation
-        state.caught_up_ms = max(state.caught_up_ms, mark.time_ms)
+        # A time from before the clock was set back would hide how long the copy is behind later.
+        is_in_future = state.caught_up_ms > wall_clock_ms() + CLOCK_DIFFERENCE_MS_MAX
+        state.caught_up_ms = mark.time_ms if is_in_future else max(state.caught_up_ms, mark.time_ms)
         if relation.readiness is not Readiness.READY or not self.has_reached(ready_offsets(relation)):
             return
         if not state.is_complete:

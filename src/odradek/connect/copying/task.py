@@ -17,6 +17,7 @@ from typing import Final, final
 from msgspec.structs import replace
 
 from odradek.base.backoff import Backoff
+from odradek.base.clock_steps import CLOCK_STEPS
 from odradek.base.errors import CorruptRecords, SettingError
 from odradek.base.identifiers import TopicPartition
 from odradek.changes.copy_status import CopyPhase, CopyStatus, JobState, JobStatus, TableCopyStatus
@@ -188,7 +189,8 @@ class CopyTask:
         elif self._memory.blocks or self._failure:
             tables = self._entries.tables
         phase, problem = self._summarize(tables)
-        complete_ms = max(previous.complete_ms or 0, (session and session.complete_ms()) or 0) or None
+        previous_ms = CLOCK_STEPS.translate_back(previous.complete_ms or 0)
+        complete_ms = max(previous_ms, (session and session.complete_ms()) or 0) or None
         await self._entries.store_status(CopyStatus(phase, problem, complete_ms), tables)
         if job is not None:
             compared = tuple(replace(table, problem=self._shown(table.problem)) for table in job.tables)

@@ -15,6 +15,7 @@ import msgspec
 from msgspec.structs import replace
 from starlette.requests import Request
 
+from odradek.base.clock_steps import CLOCK_STEPS
 from odradek.base.errors import OdradekError
 from odradek.base.json_value import compact_json
 from odradek.changes.copy_config import COPY_ID
@@ -125,7 +126,7 @@ class CopyRoutes:
             status = replace(status, problem="The sink has a problem, which its owner can see.")
         if failure := self._failure(name):
             status = replace(status, phase=CopyPhase.BLOCKED, problem=failure)
-        staleness_s = None if status.complete_ms is None else max(wall_clock_ms() - status.complete_ms, 0) / 1_000
+        staleness_s = None if status.complete_ms is None else max(wall_clock_ms() - CLOCK_STEPS.translate(status.complete_ms), 0) / 1_000
         job = _job(entries.job, requests_of(store.state.offsets, name).get(REQUEST), caller)
         return Reply(msgspec.json.encode(replace(status, staleness_seconds=staleness_s, tables=visible, job=job)), 200)
 

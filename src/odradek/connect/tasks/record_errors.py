@@ -8,6 +8,7 @@ import random
 from collections.abc import Awaitable, Callable, Iterator
 from typing import Final, Protocol, TypeVar, final
 
+from odradek.base.clock_steps import CLOCK_STEPS
 from odradek.base.dependency_errors import dependency_failure
 from odradek.base.error_codes import ErrorCode
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
@@ -117,6 +118,9 @@ def _other_cause(failure: Failure) -> BaseException | None:
     if isinstance(failure.error, TimeoutError):
         return failure.error
     for error in _causes(failure.error):
+        if isinstance(error, BrokerError) and error.code == ErrorCode.INVALID_TIMESTAMP and CLOCK_STEPS.has_stepped_recently():
+            # The record got its timestamp before the step. A restart of the task sends it with a new one.
+            return error
         if isinstance(error, BrokerError) and error.code in _RECORD_ERRORS:
             return None
         if isinstance(error, ClientError | RetriableError | ImportError | ConnectionError):

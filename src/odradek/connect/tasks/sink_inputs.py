@@ -11,6 +11,7 @@ from collections.abc import AsyncIterator, Callable, Collection, Mapping
 from contextlib import asynccontextmanager
 from typing import Final, final
 
+from odradek.base.clock_steps import CLOCK_STEPS
 from odradek.changes.view_status import view_warning
 from odradek.client import Admin, ClientError, TopicPartition
 from odradek.client.admin.admin_client import AdminClient, wall_clock_ms
@@ -42,7 +43,8 @@ class _Input:
         if self._heartbeat is None:
             self.warning = await self._source.warning()
         else:
-            self.warning = view_warning(self._topic, self._heartbeat.status, self._heartbeat.time_ms, wall_clock_ms())
+            reported_ms = CLOCK_STEPS.translate(self._heartbeat.time_ms)
+            self.warning = view_warning(self._topic, self._heartbeat.status, reported_ms, wall_clock_ms())
 
     async def _read_heartbeat(self) -> None:
         """A heartbeat that has expired, or was deleted with its view, also stays."""

@@ -194,6 +194,14 @@ def test_the_clock_is_due_only_when_its_bound_passes_a_row(database):
     assert view.rows() == []
 
 
+def test_rows_return_when_the_clock_is_set_back(database):
+    view = database.put("A", [1], x=500_000).view("SELECT id, x FROM a WHERE x > UNIX_TIMESTAMP()", KSQLDB, now_ms=510_000)
+    assert view.rows() == []
+    assert [view.maintainer.is_due(now_ms) for now_ms in (499_000, 1_000)] == [False, True]
+    database.advance(view, 1_000)
+    assert view.rows() == [(1, 500_000)]
+
+
 def test_a_plan_with_nearly_the_most_steps_stays_within_the_recursion_limit(database):
     steps = ", ".join(f"t{number + 1} AS (SELECT k, max(x + 1) AS x FROM t{number} GROUP BY k)" for number in range(170))
     view = database.put("A", [1], k=1, x=0).view(f"WITH t0 AS (SELECT k, x FROM a), {steps} SELECT k, x FROM t170")

@@ -414,6 +414,21 @@ def test_embedded_engine_reads_a_view_with_an_owner_from_its_topic(books):
         assert list(embedded.execute(f"SELECT * FROM {books.name}_balance")) == [(2, 2)]
 
 
+def test_views_keep_publishing_after_the_clock_is_set_back(books, monkeypatch):
+    """The broker has the earlier time already, and rejects a timestamp that is an hour ahead."""
+    now_s = wall_clock_ms() // 1_000
+    books.commit()
+    books.run(f"CREATE MATERIALIZED VIEW @due AS SELECT count(*) FROM invoices WHERE to_timestamp({now_s} + 3600 + cents) > now()")
+    (count,) = books.refreshed("due")[-1]
+    assert count > 0
+    with monkeypatch.context() as patch:
+        patch.setattr(circuit, "wall_clock_ms", lambda: wall_clock_ms() + 7_200_000)
+        eventually(lambda: books.published("due")[-1], (0,))
+    books.commit()
+    assert books.refreshed("balance")[-1] == books.run(BALANCE)[0]
+    eventually(lambda: books.published("due")[-1], books.run("SELECT count(*) FROM invoices")[0])
+
+
 def test_view_of_the_clock_advances_without_a_commit(books):
     (now_s,) = books.run("SELECT extract(epoch FROM now())::bigint")[0]
     query = f"SELECT count(*) FROM invoices WHERE to_timestamp({now_s} + 2 * cents) > now()"

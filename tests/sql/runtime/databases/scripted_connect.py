@@ -8,11 +8,13 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from unittest import mock
 from urllib.parse import urlsplit
 
+from odradek.base.clock_steps import CLOCK_STEPS
 from odradek.changes.catalog import ROW_KEY, CatalogColumn, CatalogSource, CatalogTable, TableStatus, catalog_record
 from odradek.client import Admin, NewTopic, blocking
 from odradek.client.history.source_groups.offsets import Heartbeat, write_heartbeat
 from odradek.sql.serving.reads import planning
 
+# While a scripted worker runs, this stands for the present time, so that its sources stay fresh without reporting again.
 FAR_FUTURE_MS = 1 << 45
 
 
@@ -78,6 +80,15 @@ class ScriptedConnect:
         return 200, responses.get(path[2], {})
 
 
+def _far_future_as_present():
+    not_later = CLOCK_STEPS._not_later
+
+    def translate(timestamp_ms, now_ms, monotonic_ms):
+        return now_ms if timestamp_ms == FAR_FUTURE_MS else not_later(timestamp_ms, now_ms, monotonic_ms)
+
+    return mock.patch.object(CLOCK_STEPS, "_not_later", translate)
+
+
 @contextmanager
 def scripted_connect(bootstrap, worker_class=ScriptedConnect):
     """Scripted tables have few rows, but stand for large ones. So a scan of one uses DuckDB, and has all that the test has written."""
@@ -98,6 +109,7 @@ def scripted_connect(bootstrap, worker_class=ScriptedConnect):
 
     with (
         mock.patch.object(planning, "SMALL_TABLE_ROWS_MAX", -1),
+        _far_future_as_present(),
         blocking.Producer(bootstrap) as producer,
         ThreadingHTTPServer(("127.0.0.1", 0), Handler) as http,
     ):

@@ -1,9 +1,14 @@
 """The pure parts of a follower: the order of commits, and the limits on old versions."""
 
+import gc
+import weakref
+
 import pytest
 
 from odradek.changes.commits.commit_order import CommitOrder, Mark
 from odradek.changes.commits.items import Boundary
+from odradek.changes.commits.restarts import Restarts, latest_timestamp_ms
+from odradek.changes.readability import SourceReport
 from odradek.sql.runtime.followed.read_positions import START
 from odradek.sql.runtime.followed.versions import PIN_MS_MAX, PINNED_VERSIONS_MAX, Pins, Version
 from tests.sampling import random_seed
@@ -55,3 +60,31 @@ def test_progress_replaces_the_position_of_an_older_end_record(complete_ms, expe
         order.expect({BOUNDARIES: 1}, Mark(round_number, 30, complete_ms, {"wal": 500}))
         order.advance()
     assert order.covered.position == {"wal": expected}
+
+
+def test_replaced_order_is_freed_without_the_garbage_collector():
+    """It remembers up to 100,000 transactions."""
+    gc.disable()
+    try:
+        order = CommitOrder({BOUNDARIES: 0}, BOUNDARIES, horizon_ms=10)
+        order.add_boundaries([Boundary(0, 20, "7", 0, {}, False)], 1, {})
+        order.advance()
+        parts = [weakref.ref(order), weakref.ref(order._sequencer)]
+        del order
+        assert [part() for part in parts] == [None, None]
+    finally:
+        gc.enable()
+
+
+def test_order_is_replaced_when_the_clock_is_set_back():
+    hour_ms, restarts = 3_600_000, Restarts()
+    order = CommitOrder({BOUNDARIES: 0}, BOUNDARIES, horizon_ms=hour_ms)
+    horizons_ms = (hour_ms, 3 * hour_ms, 3 * hour_ms - 500, 2 * hour_ms)
+    assert [restarts.has_clock_stepped_back(order, horizon_ms, None) for horizon_ms in horizons_ms] == [False, False, False, True]
+
+    # An order that has started among the records from before the step is replaced once the source has reported again.
+    restarts.reset()
+    order.add_boundaries([Boundary(0, 3 * hour_ms, "7", 0, {}, False)], 1, {})
+    reports = [SourceReport("source", polled * hour_ms, complete * hour_ms) for polled, complete in ((3, 3), (1, 3), (1, 1))]
+    latest = [latest_timestamp_ms(report, hour_ms) for report in reports]
+    assert [restarts.has_clock_stepped_back(order, hour_ms, latest_ms) for latest_ms in latest] == [False, False, True]

@@ -1,13 +1,17 @@
-"""A fetch that starts with the last known batch replaces the check of a log's history."""
+"""A fetch that starts with the last known batch replaces the check of a log's history, and an order starts after a clock step."""
+
+import asyncio
 
 from odradek.base.identifiers import TopicPartition
+from odradek.client import Admin, Producer
 from odradek.client.consumer.core.fetch_calls import FetchedBatches, offset_behind
 from odradek.client.consumer.core.reading_plan import OffsetRange
 from odradek.client.consumer.partition_reader import ReadBatches
 from odradek.client.history.core.position import LogPosition
-from odradek.client.history.source_topics import after_last_batch
+from odradek.client.history.source_topics import Listing, SourceTopics, after_last_batch
 from odradek.records.batch import iterate_batches
 from odradek.records.visibility import AbortedProducer
+from odradek.testing import Kafka
 from tests.support.raw_produce import batch_of
 
 
@@ -41,3 +45,24 @@ def test_any_other_fetch_proves_nothing():
         "an aborted transaction": fetch(7, KNOWN, NEW, aborted=(AbortedProducer(0, 1),)),
     }
     assert [name for name, read in fetches.items() if after_last_batch(read, position_after(KNOWN))] == []
+
+
+def test_offsets_after_a_time_skip_the_records_from_before_the_clock_was_set_back():
+    # The clock is set back from 900 to 100, and has reached 140.
+    timestamps_by_topic = {"busy": [*range(110, 900, 60), 100, 110, 120, 130, 140], "idle": [500, 900], "steady": [100, 130]}
+
+    async def starts(kafka):
+        async with Producer(kafka.bootstrap) as producer, Admin(kafka.bootstrap) as admin:
+            for topic, timestamps in timestamps_by_topic.items():
+                for timestamp_ms in timestamps:
+                    await producer.send(topic, b"", timestamp_ms=timestamp_ms)
+            topics = SourceTopics(admin)
+            await topics.describe(timestamps_by_topic)
+            listing = Listing(await topics.ends(timestamps_by_topic), 140)
+            found = await topics.offsets_after(timestamps_by_topic, 115, listing, latest_ms=200)
+            return {partition.topic: timestamps_by_topic[partition.topic][offset:] for partition, offset in found.items()}
+
+    with Kafka() as kafka:
+        for topic in timestamps_by_topic:
+            kafka.create_topic(topic, settings={"retention.ms": -1})
+        assert asyncio.run(starts(kafka)) == {"busy": [120, 130, 140], "idle": [], "steady": [130]}

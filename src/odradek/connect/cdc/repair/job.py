@@ -25,6 +25,7 @@ from contextlib import asynccontextmanager, closing
 from functools import partial
 from typing import Any, Final, NamedTuple
 
+from odradek.base.clock_steps import CLOCK_STEPS
 from odradek.base.identifiers import TopicPartition
 from odradek.changes.channels import FILL_MARK, REPAIR_HEADER, SUBSTITUTES_HEADER
 from odradek.client.consumer.consumer import Consumer
@@ -199,7 +200,7 @@ class TableJob:
     def _check_repairable(self) -> None:
         # A consumer that has not found the new partitions would read the deletes of moved rows, but not the rows.
         delay_ms, grown_ms = self._capture.settings.topic_repair_partitions_delay_ms, self._watch.states[self._name].grown_ms
-        if time.time() * 1_000 - grown_ms < delay_ms:
+        if time.time() * 1_000 - CLOCK_STEPS.translate(grown_ms) < delay_ms:
             raise UnreadableTable(f"consumers get {delay_ms / 1_000:g} s to find its new partitions (topic.repair.partitions.delay.ms)")
 
     def _check_topic(self) -> None:

@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from typing import Final, final
 
+from odradek.base.clock_steps import CLOCK_DIFFERENCE_MS_MAX
 from odradek.sql.engines.adhoc.sources import ColumnBatch
 from odradek.sql.engines.maintenance.building import build_tree
 from odradek.sql.engines.maintenance.bulk.evaluation import Evaluation
@@ -118,7 +119,7 @@ class Maintainer:
         """Apply the changes, or recompute the result if that is cheaper."""
         relations = {name: inputs[name].after for name in self._plan.sources}
         work = self._work
-        if work is None or self._has_outgrown(relations):
+        if work is None or self._has_outgrown(relations) or self._is_ahead_of(now_ms):
             return self.recompute(relations, now_ms)
         work.relations, work.changes, work.now_ms = relations, inputs, max(now_ms, work.now_ms)
         try:
@@ -155,7 +156,11 @@ class Maintainer:
 
     def is_due(self, now_ms: int) -> bool:
         """Whether the clock alone may have changed the result."""
-        return self._plan.uses_clock and any(node.is_due(now_ms) for node in self._nodes)
+        return self._plan.uses_clock and (self._is_ahead_of(now_ms) or any(node.is_due(now_ms) for node in self._nodes))
+
+    def _is_ahead_of(self, now_ms: int) -> bool:
+        """Whether the clock was set back too far to wait for it. The steps can only move forward in time."""
+        return self._plan.uses_clock and self._work is not None and self._work.now_ms > now_ms + CLOCK_DIFFERENCE_MS_MAX
 
     def explain(self) -> str:
         """Return the steps as a tree, with what each stores and looks up."""

@@ -16,6 +16,7 @@ from functools import partial
 from typing import Final, TypeAlias, final
 
 from odradek.base.backoff import Backoff, RestartDelays
+from odradek.base.clock_steps import CLOCK_DIFFERENCE_MS_MAX
 from odradek.changes.readability import STALENESS_WARNING_MS
 from odradek.client.admin.admin_client import wall_clock_ms
 from odradek.sql.engines.columnar.block_files import DamagedCopy
@@ -308,8 +309,11 @@ class Circuit:
         current = (view for view in self.views if view.frame is front and view.job is None and not view.is_stopped)
         if not self._needs_frame() and not any(view.needs_upkeep for view in current):
             return False
-        # If the clock steps back, the views wait for it.
-        self._schedule.open(version, max(wall_clock_ms(), 0 if front is None else front.now_ms))
+        now_ms = wall_clock_ms()
+        # The views wait for a clock that was set back a little. After a larger step, those that read the clock are recomputed.
+        if front is not None and now_ms < front.now_ms <= now_ms + CLOCK_DIFFERENCE_MS_MAX:
+            now_ms = front.now_ms
+        self._schedule.open(version, now_ms)
         self._needs_tick, self._opened_s = False, now_s
         self._note_coverage()
         return True

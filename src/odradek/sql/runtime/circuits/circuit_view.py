@@ -86,6 +86,8 @@ class CircuitView(Member):
         # What its rows are known to include. See `Frame`.
         self.read_position: ReadPosition | None = None
         self.checked_ms = 0
+        # The number of the frame that gave `checked_ms`. A later one has a smaller time if the clock was set back.
+        self._checked_number = 0
         self.complete_ms: int | None = None
         self.released_offsets = 0
         self.cpu_s = 0.0
@@ -281,10 +283,11 @@ class CircuitView(Member):
     def note_coverage(self, front: Frame) -> None:
         """A view that has stopped does not become stale until its source has another transaction."""
         frame = self.frame
-        if frame is not None and frame.checked_ms >= self.checked_ms:
+        if frame is not None and (frame.checked_ms >= self.checked_ms or (frame.checked_ms and frame.number >= self._checked_number)):
+            self._checked_number = frame.number
             self.read_position, self.checked_ms, self.complete_ms = frame.read_position, frame.checked_ms, frame.complete_ms
         if self.read_position == front.read_position and self.state is not None and not self._uses_clock:
-            self.checked_ms, self.complete_ms = front.checked_ms, front.complete_ms
+            self._checked_number, self.checked_ms, self.complete_ms = front.number, front.checked_ms, front.complete_ms
 
     def note_topic(self, read_position: ReadPosition, complete_ms: int | None) -> None:
         """Until it has computed any rows, it can only have those of its topic."""

@@ -21,6 +21,7 @@ import msgspec
 
 from odradek.base.backoff import Backoff
 from odradek.client import BrokerError, ClientError, OffsetAndMetadata, Producer, TopicPartition
+from odradek.client.admin.admin_client import wall_clock_ms
 from odradek.client.producer.block_delivery import BlockDelivery
 from odradek.sql.engines.columnar.block_files import DamagedCopy
 from odradek.sql.runtime.circuits.circuit import RELEASE_MS, Circuit
@@ -417,7 +418,8 @@ def _attempt_small(output: ViewOutput, published: Published, result: Result) -> 
 
 
 async def _send(producer: Producer, topic: str, prepared: Prepared, delivery: BlockDelivery) -> None:
-    timestamp_ms = prepared.result.frame.now_ms
+    # The frame can be from before the clock was set back, and brokers reject a timestamp that is an hour ahead.
+    timestamp_ms = min(prepared.result.frame.now_ms, wall_clock_ms())
     for spool in prepared.records.spools:
         for number, page in enumerate(spool.pages()):
             if number:

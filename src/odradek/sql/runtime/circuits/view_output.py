@@ -10,6 +10,7 @@ from typing import NamedTuple, final
 
 import msgspec
 
+from odradek.base.clock_steps import CLOCK_STEPS
 from odradek.sql.engines.columnar.table_snapshot import TableSnapshot
 from odradek.sql.runtime.circuits.circuit_view import CircuitView
 from odradek.sql.runtime.circuits.positions import Position, Progress, TopicMark
@@ -137,7 +138,7 @@ class ViewOutput:
 
     def note_complete(self, complete_ms: int | None) -> None:
         if complete_ms is not None:
-            self.complete_ms = max(complete_ms, self.complete_ms or 0)
+            self.complete_ms = max(CLOCK_STEPS.translate_back(complete_ms), CLOCK_STEPS.translate_back(self.complete_ms or 0))
 
     def progress_of(self, result: Result) -> Progress:
         """All that a result is known to include."""

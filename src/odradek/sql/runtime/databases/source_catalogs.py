@@ -18,6 +18,7 @@ from typing import Final, final
 import msgspec
 
 from odradek.base.backoff import Backoff
+from odradek.base.clock_steps import CLOCK_STEPS
 from odradek.base.errors import OdradekError
 from odradek.changes.catalog import PROGRESS_KEY, Catalog, CatalogTable
 from odradek.changes.readability import SourceReport, source_report
@@ -50,7 +51,7 @@ _READING: Final[dict[str, object]] = {"isolation.level": "read_committed", "allo
 
 
 def staleness_s(complete_ms: int | None) -> float | None:
-    return None if complete_ms is None else round(max(wall_clock_ms() - complete_ms, 0) / 1_000, 1)
+    return None if complete_ms is None else round(max(wall_clock_ms() - CLOCK_STEPS.translate(complete_ms), 0) / 1_000, 1)
 
 
 @final
@@ -297,8 +298,8 @@ class SourceCatalogs:
         report = None if catalog is None else catalog.report
         if report is None or report.complete_ms is None:
             return None
-        # The worker's clock may be ahead.
-        return min(report.complete_ms, wall_clock_ms())
+        # The worker's clock may be ahead, or this one may have been set back.
+        return min(CLOCK_STEPS.translate_back(report.complete_ms), wall_clock_ms())
 
     def reconcile(self) -> None:
         """Call this after each command."""

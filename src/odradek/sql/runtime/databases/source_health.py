@@ -6,9 +6,10 @@ from collections.abc import Collection
 from functools import cached_property
 from typing import Final, NamedTuple, final
 
+from odradek.base.clock_steps import CLOCK_STEPS
 from odradek.changes.readability import Action, Reader, SourceReport, Subject, TableReport, Verdict, action_of, decide, table_condition
 from odradek.client.admin.admin_client import wall_clock_ms
-from odradek.client.history.source_watch import SourceReports
+from odradek.client.history.source_watch import SourceReports, on_present_clock
 from odradek.sql.faults import INCOMPLETE, Finding
 from odradek.sql.language.catalog.model import Source, Upstream
 from odradek.sql.runtime.databases.source_catalogs import DENIED_RETRY_S, LOOKUP_S_MAX, SourceCatalogs
@@ -72,7 +73,7 @@ class SourceHealth:
 
     def view_verdicts(self, origin: Origin, name: str, complete_ms: int) -> list[Verdict]:
         """What a view that has the commits up to this time adds to the findings of its table."""
-        reader = Reader(origin.staleness_limit_ms, name=name, complete_ms=complete_ms)
+        reader = Reader(origin.staleness_limit_ms, name=name, complete_ms=CLOCK_STEPS.translate(complete_ms))
         return [verdict for verdict in decide(*self._reports(origin), reader, wall_clock_ms()) if verdict.subject is Subject.READER]
 
     def verdicts(self, origin: Origin) -> list[Verdict]:
@@ -86,9 +87,9 @@ class SourceHealth:
         topic = origin.topic
         if origin.upstream is None:
             table = self._by_topic.table(topic) if origin.is_table else TableReport(topic)
-            return table, self._by_topic.source(topic)
+            return table, on_present_clock(self._by_topic.source(topic))
         catalog = self._catalogs.named(origin.upstream.database)
         if catalog is None:
             return TableReport(topic), None
         # The staleness counts as soon as any column can be read.
-        return TableReport(topic, table_condition(catalog.table(origin.upstream.collection), used=())), catalog.report
+        return TableReport(topic, table_condition(catalog.table(origin.upstream.collection), used=())), on_present_clock(catalog.report)

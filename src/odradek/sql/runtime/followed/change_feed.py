@@ -16,6 +16,7 @@ from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
 from dataclasses import replace
 from typing import Final, NamedTuple, final
 
+from odradek.base.clock_steps import CLOCK_STEPS
 from odradek.base.identifiers import TopicPartition
 from odradek.changes.commits.commit_order import Offsets
 from odradek.client import ClientError, ConsumerRecord
@@ -125,7 +126,7 @@ class ChangeFeed:
                     raise
                 await self._note_failure(error.__cause__)
             else:
-                if self.delay is not None and self.delay.since_ms <= self._now_ms() - found.age_ms:
+                if self.delay is not None and CLOCK_STEPS.translate(self.delay.since_ms) <= self._now_ms() - found.age_ms:
                     self.delay = None
                 if found.obstacle:
                     self._note_delay(found.obstacle)

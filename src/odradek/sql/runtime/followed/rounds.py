@@ -18,11 +18,12 @@ from odradek.base.identifiers import TopicPartition
 from odradek.changes.catalog import Catalog, CatalogTable
 from odradek.changes.commits.commit_order import CommitOrder, Mark
 from odradek.changes.commits.positions import Position, on_timeline, parse_position
-from odradek.changes.commits.restarts import BACKLOG_OFFSETS, Restarts, skips_backlog, unread_count
+from odradek.changes.commits.restarts import BACKLOG_OFFSETS, Restarts, latest_timestamp_ms, skips_backlog, unread_count
 from odradek.changes.commits.sequencer import CLOCK_SKEW_MS
 from odradek.changes.readability import SourceReport
 from odradek.client.consumer.partition_reader import ReadBatches
 from odradek.client.history.source_topics import Listing, SourceTopics
+from odradek.client.history.source_watch import complete_ms_for_ordering
 from odradek.sql.language.catalog.model import Source
 from odradek.sql.language.formats.codecs import Formats
 from odradek.sql.runtime.followed.ordered_reader import OrderedReader
@@ -204,10 +205,9 @@ class Rounds:
 
     def _mark(self, catalog: PublishedCatalog) -> Mark:
         now_ms, report, progress = self._now_ms(), catalog.report, catalog.published.progress
-        # The worker's clock may be ahead.
-        complete_ms = None if report is None or report.complete_ms is None else min(report.complete_ms, now_ms)
+        complete_ms = complete_ms_for_ordering(report)
         position: Position = {} if progress is None else on_timeline(parse_position(progress.position) or {}, progress.timeline)
-        return Mark(self._set.round_number, now_ms, complete_ms, position)
+        return Mark(self._set.round_number, now_ms, complete_ms, position, latest_timestamp_ms(report, now_ms))
 
     def _all_topics(self) -> list[str]:
         return [self._boundaries.topic, *(table.source.topic for table in self._set.tables.values())]
@@ -283,7 +283,8 @@ class Rounds:
         horizon_ms = _horizon_ms(mark)
         now_ms = self._now_ms()
         is_due = reader is not None and self._restarts.is_due(reader.order, listing.ends, horizon_ms, now_ms, has_more=self.has_more)
-        if reader is not None and (staying != members or is_due):
+        has_stepped = reader is not None and self._restarts.has_clock_stepped_back(reader.order, horizon_ms, mark.latest_ms)
+        if reader is not None and (staying != members or is_due or has_stepped):
             reader = self._reader = None
         if reader is not None and unread_count(reader.order.offsets, listing.ends) <= (
             BACKLOG_OFFSETS if is_active else UNREAD_OFFSETS_MAX
@@ -294,7 +295,7 @@ class Rounds:
             self._set.note_topics()
             self._reader, self.has_more = None, True
             return
-        starts = await self._starts(joining.values(), catalog, listing, horizon_ms)
+        starts = await self._starts(joining.values(), catalog, listing, mark)
         if not is_active and unread_count(starts, listing.ends) > UNREAD_OFFSETS_MAX:
             self._reader = None
         elif reader is None or not is_active or skips_backlog(reader.order.offsets, starts, listing.ends):
@@ -302,10 +303,11 @@ class Rounds:
             self._restarts.reset()
 
     async def _starts(
-        self, tables: Collection[Source], catalog: Mapping[str, CatalogTable], listing: Listing, horizon_ms: int
+        self, tables: Collection[Source], catalog: Mapping[str, CatalogTable], listing: Listing, mark: Mark
     ) -> dict[TopicPartition, int]:
         """The offsets at which a new order starts."""
-        starts = await self._topics.offsets_after([table.topic for table in tables], horizon_ms, listing)
+        horizon_ms = _horizon_ms(mark)
+        starts = await self._topics.offsets_after([table.topic for table in tables], horizon_ms, listing, mark.latest_ms)
         # An END record can be slightly older than its events.
         topic, earlier_ms = self._boundaries.topic, horizon_ms - CLOCK_SKEW_MS
         if unread_count(starts, listing.ends) > UNREAD_OFFSETS_MAX and not await self._topics.has_records_after(topic, earlier_ms):
@@ -316,7 +318,7 @@ class Rounds:
                     partition = TopicPartition(table.topic, number)
                     if partition in starts:
                         starts[partition] = max(starts[partition], min(ready_offset, listing.ends[partition]))
-        starts[self._boundaries] = (await self._topics.offsets_after([topic], earlier_ms, listing)).get(self._boundaries, 0)
+        starts[self._boundaries] = (await self._topics.offsets_after([topic], earlier_ms, listing, mark.latest_ms)).get(self._boundaries, 0)
         return starts
 
     async def _read(self, reader: OrderedReader, listing: Listing, mark: Mark) -> None:

@@ -15,12 +15,14 @@ from dataclasses import dataclass
 from typing import Final, NamedTuple, TypeAlias, final
 
 from odradek.base.backoff import Backoff
+from odradek.base.clock_steps import CLOCK_STEPS
 from odradek.base.errors import OdradekError
 from odradek.changes.commits.commit_order import Mark
 from odradek.changes.commits.positions import Position, identifies_server, includes
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.consumer.partition_reader import ReadBatches
 from odradek.client.history.source_topics import SourceTopics
+from odradek.client.runtime.loop_time import monotonic_ms
 from odradek.sql.errors import SqlError
 from odradek.sql.language.catalog.catalog import Catalog
 from odradek.sql.language.catalog.databases import DatabaseSource
@@ -173,7 +175,9 @@ class SourceFollower:
     def has_reached(self, position: Position) -> bool:
         """Whether the version, and so each later one, includes the commits up to this position."""
         covered = self._rounds.covered
-        if covered is None or covered.complete_ms is None or self._engine.now_ms() - covered.complete_ms > POSITION_LEASE_MS:
+        if covered is None or covered.complete_ms is None:
+            return False
+        if self._engine.now_ms() - CLOCK_STEPS.translate_back(covered.complete_ms) > POSITION_LEASE_MS:
             return False
         return identifies_server(position) and includes(covered.position, position)
 
@@ -211,7 +215,7 @@ class SourceFollower:
                 if version is not None and covered is not None and all(self._has(version, *table) for table in wanted.items()):
                     if self._is_latest(demand):
                         return Found(version)
-                    age_ms = self._engine.now_ms() - (covered.complete_ms or covered.time_ms)
+                    age_ms = self._engine.now_ms() - CLOCK_STEPS.translate(covered.complete_ms or covered.time_ms)
                     is_settled = rounds.is_stalled or (order is not None and order.is_exact and not rounds.has_more)
                     if is_settled and age_ms <= age_ms_max and rounds.read_position.includes(at_least):
                         return Found(version, age_ms, self.obstacle(wanted))
@@ -421,7 +425,7 @@ class SourceFollower:
         rounds, now_ms = self._rounds, self._engine.now_ms()
         if rounds.order is None and rounds.covered is not None and now_ms - rounds.covered.time_ms > self._database.staleness_limit_ms:
             rounds.version = rounds.covered = None
-        self.pins.expire(rounds.version, now_ms)
+        self.pins.expire(rounds.version, monotonic_ms())
 
     async def close(self, *, keeps_files: bool) -> None:
         self._is_closed = True

@@ -81,7 +81,7 @@ class StoredTable:
             self.discard(error.message, logging.WARNING)
         if self.log is not None and self.log.state.log_starts != facts.log_starts:
             self.discard("its topic was restored, replaced, extended or truncated")
-        if self._lost_deletes_ms is not None and self._now_ms() - self._lost_deletes_ms > _REBUILD_MS:
+        if self._lost_deletes_ms is not None and not 0 <= self._now_ms() - self._lost_deletes_ms <= _REBUILD_MS:
             self.discard("compaction may have removed a delete that it had yet to read")
         if self.log is None:
             self.log = self._new_log(source)

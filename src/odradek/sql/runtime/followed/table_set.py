@@ -143,7 +143,8 @@ class TableSet:
             if not lag:
                 table.due_ms = None
                 continue
-            if table.due_ms is None:
+            # A later time than any that is ever set shows that the clock was set back.
+            if table.due_ms is None or table.due_ms > self._now_ms() + max(LAG_MS_MAX, _RETRY_MS):
                 table.due_ms = listing.time_ms + LAG_MS_MAX
             if listing.time_ms >= table.due_ms or (lag >= LAG_OFFSETS_MAX and table.failure is None):
                 due.append(table)

@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Awaitable, Callable
 from typing import Final, final
 
+from odradek.base.clock_steps import CLOCK_STEPS
 from odradek.client import TopicPartition
 from odradek.client.admin.admin_client import wall_clock_ms
 from odradek.sql.engines.views.problems import FAILED, UNWRITABLE, error_counts, warnings_of
@@ -53,7 +54,7 @@ class CircuitProgress:
     @property
     def _checked_ms(self) -> int:
         published_ms = self._published_complete_ms() if self._view.has_rested else None
-        return max(self._view.checked_ms or self._started_ms, published_ms or 0)
+        return max(CLOCK_STEPS.translate(self._view.checked_ms or self._started_ms), CLOCK_STEPS.translate(published_ms or 0))
 
     def _published_complete_ms(self) -> int | None:
         """The publisher commits no position while the view's tables stay as they are."""

@@ -10,6 +10,7 @@ import asyncio
 from collections.abc import Iterator, Mapping
 from typing import Final, final
 
+from odradek.base.clock_steps import CLOCK_STEPS
 from odradek.base.prometheus import Family, Metric, Value, escaped
 from odradek.changes.catalog import TableStatus
 from odradek.changes.readability import STALENESS_WARNING_MS
@@ -34,7 +35,7 @@ _POLL_S: Final = 0.5
 
 def view_staleness_s(view: RunningView) -> float | None:
     """None if no database source feeds the view, and during its backfill."""
-    return staleness_s(min(view.complete_ms.values(), default=None))
+    return staleness_s(min(map(CLOCK_STEPS.translate_back, view.complete_ms.values()), default=None))
 
 
 @final
@@ -76,7 +77,7 @@ class Freshness:
         for name, time_ms in view.inputs_complete_ms().items():
             if name in databases:
                 step_ms = min(databases[name].staleness_limit_ms, STALENESS_WARNING_MS) / _CHECKS_PER_LIMIT
-                if time_ms - view.complete_ms.get(name, 0) >= step_ms:
+                if time_ms - CLOCK_STEPS.translate_back(view.complete_ms.get(name, 0)) >= step_ms:
                     return True
         return False
 

@@ -18,6 +18,7 @@ from odradek.base.backoff import Backoff
 from odradek.changes.catalog import ROW_KEY, CatalogTable, TableStatus
 from odradek.changes.readability import Action, Reader, Subject, TableReport, Verdict, action_of, decide, table_condition
 from odradek.client.admin.admin_client import wall_clock_ms
+from odradek.client.history.source_watch import on_present_clock
 from odradek.sql.errors import SqlError
 from odradek.sql.faults import INCOMPLETE, Finding, IncompleteResult
 from odradek.sql.language.binder.names import matching
@@ -310,7 +311,8 @@ class DatabaseReads:
     def verdicts(self, table: _Input) -> list[Verdict]:
         described = self.described(table)
         report = TableReport(table.table.topic, table_condition(described, table.used), _explanation(table, described))
-        return decide(report, self.catalog_of(table).report, Reader(table.database.staleness_limit_ms), wall_clock_ms())
+        source = on_present_clock(self.catalog_of(table).report)
+        return decide(report, source, Reader(table.database.staleness_limit_ms), wall_clock_ms())
 
     def readiness(self, inputs: Sequence[_Input]) -> _Readiness:
         found: _Readiness = {}

@@ -12,6 +12,7 @@ from collections.abc import AsyncIterator
 from contextlib import aclosing, asynccontextmanager
 from typing import Self, final
 
+from odradek.base.clock_steps import CLOCK_STEPS
 from odradek.changes.readability import STALENESS_WARNING_MS
 from odradek.changes.transactions import transaction_id
 from odradek.client import ConsumerRecord, TopicPartition
@@ -69,7 +70,7 @@ class TableCommits:
         database = None if upstream is None else self._services.state.catalog.databases.get(upstream.database)
         if delay is None or database is None:
             return []
-        delay_ms = wall_clock_ms() - delay.since_ms
+        delay_ms = wall_clock_ms() - CLOCK_STEPS.translate(delay.since_ms)
         text = f"The table {self._table.name} shows an earlier commit of its database. It waits for {delay.obstacle}."
         if delay_ms > database.staleness_limit_ms:
             return [Finding(text, INCOMPLETE)]
