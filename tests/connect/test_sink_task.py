@@ -3,6 +3,7 @@
 import asyncio
 from contextlib import asynccontextmanager
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -40,7 +41,7 @@ async def running(group, sink, signals, flush_ms=600_000, on_notice=None):
         worker=SimpleNamespace(offset_flush_interval_ms=flush_ms),
         client=SimpleNamespace(consumer=lambda needed: given, admin_of_consumer=lambda: {"bootstrap.servers": group.node.bootstrap}),
     )
-    settings = SimpleNamespace(topics_regex=None, topics=[group.name])
+    settings = SimpleNamespace(topics_regex=None, topics=[group.name], skip_deleted_records=False)
     intake = SimpleNamespace(plain=lambda records: [converted(record) for record in records])
     host = SimpleNamespace(
         on_positions=lambda positions: None,
@@ -50,6 +51,8 @@ async def running(group, sink, signals, flush_ms=600_000, on_notice=None):
         on_topic=lambda topic: None,
         on_records=lambda count: None,
         on_notice=on_notice,
+        owned_offsets=AsyncMock(return_value={}),
+        store_offsets=AsyncMock(),
     )
     sink.context = SinkTask(plan, settings, intake, None, host, signals)
     task = asyncio.create_task(sink.context.run(sink))

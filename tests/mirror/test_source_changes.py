@@ -108,8 +108,56 @@ def test_progress_past_the_end_of_the_source_is_reported(clusters, caplog):
     assert [(one.topic, one.offset) for one in caplog.records if "went back" in one.message] == [("restored", 0)]
 
 
+async def delete_below(kafka, name, offset):
+    async with Admin(kafka.bootstrap) as admin:
+        (await admin.delete_records({TopicPartition(name, 0): offset})).all()
+
+
+def test_a_gap_stops_only_its_partition_until_the_user_skips_it(clusters, caplog):
+    chosen, partition = flow_of(clusters, "gap-.*"), TopicPartition("gap-lost", 0)
+    lost, intact = fill(clusters[0], "gap-lost", OLD), fill(clusters[0], "gap-intact", OLD)
+
+    async def mirror(settings, name, count):
+        async with mirroring(settings) as run:
+            await copies(clusters, "gap-lost", 2)
+            copied = await copies(clusters, name, count)
+            return copied, list(run.metrics.blocked)
+
+    assert asyncio.run(mirror(chosen, "gap-intact", 2)) == (OLD, [])
+    for value in NEW:
+        lost.send(value)
+        intact.send(value)
+    asyncio.run(delete_below(clusters[0], "gap-lost", 4))
+
+    assert asyncio.run(mirror(chosen, "gap-intact", 5)) == (OLD + NEW, [partition])
+    assert asyncio.run(progress_of(chosen))[partition].offset == 2
+    assert [(record.first, record.last) for record in caplog.records if "partition is stopped" in record.message] == [(2, 3)]
+    problems = {lag.topic: " ".join(lag.problems) for lag in asyncio.run(topic_lags(chosen, 0))}
+    assert "offsets 2 to 3 were deleted" in problems["gap-lost"]
+    assert problems["gap-intact"] == ""
+    assert asyncio.run(mirror(replace(chosen, skips_deleted_records=True), "gap-lost", 3)) == ([*OLD, NEW[-1]], [])
+
+
+def test_a_deleted_transaction_marker_is_not_a_gap(clusters):
+    chosen, partition = flow_of(clusters, "marked", refresh_interval_ms=100), TopicPartition("marked", 0)
+    topic = clusters[0].create_topic("marked")
+
+    async def mirror():
+        async with Producer(clusters[0].bootstrap, {"transactional.id": "marked"}) as producer, producer.transaction():
+            producer.send("marked", OLD[0])
+        async with mirroring(chosen):
+            await copies(clusters, "marked", 1)
+            await until(lambda: progress_of(chosen), accept=lambda progress: progress[partition].offset == 2)
+        await delete_below(clusters[0], "marked", 2)
+        await asyncio.to_thread(topic.send, NEW[0])
+        async with mirroring(chosen):
+            return await copies(clusters, "marked", 2)
+
+    assert asyncio.run(mirror()) == [OLD[0], NEW[0]]
+
+
 def test_a_gap_is_reported_once(clusters, caplog):
-    chosen, topic = flow_of(clusters, "expired"), fill(clusters[0], "expired", OLD)
+    chosen, topic = flow_of(clusters, "expired", skips_deleted_records=True), fill(clusters[0], "expired", OLD)
 
     async def mirror(count):
         async with mirroring(chosen) as run:

@@ -4,8 +4,9 @@ Copies and progress are committed together (`transactions`), so a mirror that wa
 committed record. A second mirror of the same flow takes over, and the first gets `Fenced`.
 
 Progress belongs to one history of the source: a recreated topic is copied from its start, and a rewound partition from the offset where it
-diverges. Offsets that the source deleted before they were copied are reported. A record that the target rejects, or that cannot be read, is
-never skipped; it blocks its own partition, which is retried, and no other. So does a record that `screening` stops.
+diverges. A record that the target rejects, or that cannot be read, is never skipped; it blocks its own partition, which is retried, and no
+other. So does a record that `screening` stops. Offsets that the source deleted before they were copied block their partition for good,
+unless the flow is set to skip them.
 
 Progress also belongs to one copy, which `copy_audit` checks.
 """
@@ -14,6 +15,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
 from collections.abc import Collection, Mapping, Sequence
 from itertools import groupby
 from operator import attrgetter
@@ -165,6 +167,9 @@ class Copying:
             if start <= self._read_to[one] and one not in self._blocks:
                 self._read_to[one] = max(self._read_to[one], started[one] or 0)
         await self._report_gaps(starts)
+        # Markers and aborted records at the end of an idle partition must not count as a gap when retention deletes them.
+        passed = {partition: offset for partition, offset in self._read_to.items() if offset > self._target.progress[partition].offset}
+        await self._target.store({partition: self._progress_at(partition, offset) for partition, offset in passed.items()})
         # Progress from MirrorMaker 2 or an earlier release gets a history even if its partition is idle.
         progress, self._lags = self._target.progress, self.lag()
         bare = {partition: old.offset for partition, old in progress.items() if old.history is None and partition in self._read_to}
@@ -346,7 +351,14 @@ class Copying:
                 del fetched[one]
         firsts = {one: records[0].offset for one, records in fetched.items() if one.topic in ids}
         jumped = [one for one, first in firsts.items() if first > self._read_to.get(one, first)]
-        await self._report_gaps({one: min(start, firsts[one]) for one, start in (await self._log_starts(jumped)).items()})
+        starts = await self._log_starts(jumped)
+        await self._report_gaps({one: min(start, firsts[one]) for one, start in starts.items()})
+        for partition in jumped:
+            if self._is_stopped(partition):
+                del fetched[partition]
+            elif partition not in starts:
+                # The skipped offsets may have had records.
+                self._consumer.seek(partition, fetched.pop(partition)[0].offset)
 
     async def _log_starts(self, partitions: Collection[TopicPartition]) -> Mapping[TopicPartition, int]:
         """Omits partitions without a leader, which must not stop the others. They are checked again when they deliver records."""
@@ -359,19 +371,29 @@ class Copying:
             return {}
 
     async def _report_gaps(self, starts: Mapping[TopicPartition, int]) -> None:
-        """Also moves the progress past each gap, so that the gap is reported once."""
-        gaps = {one: start for one, start in starts.items() if start > self._read_to[one]}
-        for one, start in gaps.items():
+        """Stop each partition that has a gap, or else move its progress past the gap. Either way, the gap is reported once."""
+        gaps = {one: start for one, start in starts.items() if start > self._read_to[one] and not self._is_stopped(one)}
+        for one, start in list(gaps.items()):
             first = self.origins[one].next_new(self._read_to[one]) if one in self.origins else self._read_to[one]
             # Streams deletes the records of a repartition topic as soon as it has processed them.
             if first < start and not one.topic.endswith(REPARTITION_SUFFIX):
-                where = {"flow": str(self._flow), "topic": one.topic, "partition": one.partition}
-                log.warning("source offsets were deleted before they were copied", extra={**where, "first": first, "last": start - 1})
+                details = {"flow": str(self._flow), "topic": one.topic, "partition": one.partition, "first": first, "last": start - 1}
                 self._metrics.missed[one.topic] += start - first
+                if not self._flow.skips_deleted_records:
+                    log.error("source offsets were deleted before they were copied; their partition is stopped", extra=details)
+                    self._block(one, self._read_to[one])
+                    self._blocks[one] = self._blocks[one]._replace(retry_at_s=math.inf)
+                    del gaps[one]
+                    continue
+                log.warning("source offsets were deleted before they were copied", extra=details)
             self._read_to[one] = start
             if self._blocks.pop(one, None) is not None:
                 self._consumer.resume([one])
         await self._target.store({one: self._progress_at(one, start) for one, start in gaps.items()})
+
+    def _is_stopped(self, partition: TopicPartition) -> bool:
+        """Whether the partition is blocked at a gap, where a retry cannot help."""
+        return partition in self._blocks and self._blocks[partition].retry_at_s == math.inf
 
     # Rejected records
 

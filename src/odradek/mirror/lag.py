@@ -11,6 +11,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final, final
 
+from odradek.base.clock_steps import CLOCK_DIFFERENCE_MS_MAX
 from odradek.base.identifiers import EARLIEST_TIMESTAMP, TopicPartition
 from odradek.client.admin.admin import Admin
 from odradek.client.admin.admin_client import AdminClient
@@ -22,6 +23,7 @@ from odradek.mirror.copy_checks import Condition, CopyEnds, StoredCopies, first_
 from odradek.mirror.core.copy_state import CopyState
 from odradek.mirror.core.flow import Flow
 from odradek.mirror.core.origin import Origin
+from odradek.mirror.core.service_state import REPARTITION_SUFFIX
 from odradek.mirror.reading import topic_id_of
 from odradek.mirror.screening import Screening
 from odradek.mirror.topic_keeping import REPLACES_TIMESTAMPS, TIMESTAMP_TYPE
@@ -34,7 +36,7 @@ SOURCE_TIMEOUT_MS: Final = "10000"
 @final
 @dataclass(slots=True)
 class TopicLag:
-    """A topic's replication lag. `lag_ms` is the age of the oldest record that is not copied yet, or None if there is none."""
+    """A topic's replication lag. `lag_ms` is the age of the oldest record that is not copied yet, if there is one and its age is known."""
 
     topic: str
     copy: str
@@ -103,6 +105,8 @@ async def topic_lags(flow: Flow, now_ms: int) -> list[TopicLag]:
         for partition, end in ends.items():
             uncopied = range(max(next_offsets.get(partition, 0), starts[partition]), end)
             await _add_lag(lags[partition.topic], source, screening, partition, uncopied, now_ms)
+            if problem := _gap_problem(flow, partition, next_offsets.get(partition, 0), starts[partition], origins.get(partition)):
+                lags[partition.topic].problems.append(problem)
         for name, problems in (await _copy_problems(flow, target, copies, origins)).items():
             lags[name].problems += problems
     for name, lag in lags.items():
@@ -111,6 +115,19 @@ async def topic_lags(flow: Flow, now_ms: int) -> list[TopicLag]:
         elif name not in copies.ids and not lag.problems and copies.progress:
             lag.problems.append("it has no copy yet; if the target rejects the topic, the mirror logs the reason")
     return list(lags.values())
+
+
+def _gap_problem(flow: Flow, partition: TopicPartition, next_offset: int, log_start: int, origin: Origin | None) -> str:
+    """Why the partition is stopped, if the source has deleted its next records."""
+    if flow.skips_deleted_records or not next_offset or partition.topic.endswith(REPARTITION_SUFFIX):
+        return ""
+    first = next_offset if origin is None else origin.next_new(next_offset)
+    if first >= log_start:
+        return ""
+    return (
+        f"partition {partition.partition} is stopped, because offsets {first} to {log_start - 1} were deleted before they were copied; "
+        "set skip.deleted.records=true, or delete the copy"
+    )
 
 
 async def stored_lags(flow: Flow) -> list[StoredLag]:
@@ -157,7 +174,9 @@ async def _add_lag(
     if first is None:
         return
     lag.lag += sum(len(offsets) for offsets in ranges if offsets.stop > first.offset)
-    lag.lag_ms = max(lag.lag_ms or 0, now_ms - first.timestamp)
+    # A record from the future, as after the clock was set back, has an unknown age.
+    if first.timestamp <= now_ms + CLOCK_DIFFERENCE_MS_MAX:
+        lag.lag_ms = max(lag.lag_ms or 0, now_ms - first.timestamp)
     if conflict := await screening.first_conflict(partition, [first], asyncio.get_running_loop().time()):
         lag.problems.append(f"partition {partition.partition} is blocked at offset {first.offset}: {conflict.reason}")
 

@@ -9,6 +9,7 @@ from urllib.parse import urlsplit
 import psycopg
 import pytest
 
+from odradek.base.identifiers import TopicPartition
 from odradek.base.restored_history import EPOCH_JUMP_MIN
 from odradek.client.blocking import Admin
 from odradek.connect.copying.state import parse_state
@@ -285,6 +286,28 @@ def test_copy_of_a_view_follows_replacements_and_is_repaired(stack, kind):
             stack.sink(view, target)
         target.run(f"INSERT INTO {view} VALUES (9, NULL, 'stray')")
         stack.sink(view, target, "WITH (TAKE_OVER = TRUE)").await_equal(source, target, pair)
+
+
+def test_copy_stops_at_deleted_records_until_its_table_is_emptied(stack):
+    source, target = stack.database("postgresql"), stack.database("postgresql")
+    source.run("CREATE TABLE items (id int PRIMARY KEY)", "INSERT INTO items VALUES (1)")
+    partition, query = TopicPartition(f"{source.name}.public.items", 0), "SELECT * FROM items"
+    with stack.following(source), Admin(stack.bootstrap) as admin:
+        sink = stack.sink(f"{source.name}.items", target)
+        sink.await_equal(source, target, query)
+        stack.sql(f"PAUSE SINK {sink.name}")
+        sink.await_pause()
+        source.run("INSERT INTO items VALUES (2)")
+        eventually(lambda: len(stack.record_keys(partition.topic)), 2, timeout_s=WAIT_S)
+        admin.alter_topic_settings([partition.topic], {"cleanup.policy": "compact,delete"}).single()
+        admin.delete_records(admin.log_end_offsets([partition])).all()
+        source.run("INSERT INTO items VALUES (3)")
+        stack.sql(f"RESUME SINK {sink.name}")
+        sink.await_status("blocked", "the sink has stopped at offset")
+        assert target.rows(query) == [(1,)]
+
+        target.run("TRUNCATE items")
+        eventually(lambda: target.rows(query), [(3,)], timeout_s=WAIT_S)
 
 
 def test_copy_loses_its_deleted_rows_after_expired_tombstones_and_a_recreated_topic(stack):

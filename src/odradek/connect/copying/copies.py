@@ -17,6 +17,7 @@ from odradek.changes.rows import TableName
 from odradek.client.admin.admin_client import wall_clock_ms
 from odradek.client.history.core.divergence import LogDiverged
 from odradek.client.history.source_topics import SourceTopics
+from odradek.client.runtime.loop_time import monotonic_ms
 from odradek.connect.copying.relations import OwnedCopy, Readiness, Relation
 from odradek.connect.copying.shapes import plan_migration
 from odradek.connect.copying.state import CopyState, parse_state
@@ -73,12 +74,12 @@ class Copies:
         self._settings, self._target, self._topics, self._entries, self._memory = settings, target, topics, entries, memory
         self._inspections: deque[str] = deque()
         self._target_identity: str | None = None
-        # When the step that now uses the target has started.
+        # When the step that now uses the target has started, on the monotonic clock.
         self.waiting_since_ms: int | None = None
 
     @contextmanager
     def _waiting(self) -> Iterator[None]:
-        self.waiting_since_ms = wall_clock_ms()
+        self.waiting_since_ms = monotonic_ms()
         try:
             yield
         finally:
@@ -94,7 +95,7 @@ class Copies:
             if previous is None or previous.problem != str(error):
                 log.warning("a sink cannot write one of its tables", extra={"relation": relation, "reason": str(error)})
             delay_ms = BLOCKED_RETRY_MS.after(0 if previous is None else previous.delay_ms)
-            self._memory.blocks[relation] = Block(str(error), wall_clock_ms() + delay_ms, delay_ms)
+            self._memory.blocks[relation] = Block(str(error), monotonic_ms() + delay_ms, delay_ms)
             if not isinstance(error, _Conflict):
                 raise NewSession from error
 
@@ -110,7 +111,7 @@ class Copies:
 
     async def open_new(self, relations: Mapping[str, Relation], source_identity: str, *, retries_blocked: bool) -> None:
         """It commits, so no copy may be within a source transaction."""
-        now_ms = wall_clock_ms()
+        now_ms = monotonic_ms()
         for name, relation in relations.items():
             block = self._memory.blocks.get(name)
             if name in self.by_relation or relation.shape is None:
@@ -216,9 +217,15 @@ class Copies:
         await self._skip_deleted_records(copy)
 
     async def _skip_deleted_records(self, copy: TableCopy) -> None:
+        """A copy without rows starts wherever its topic starts, and differs. Any other cannot continue."""
         topic = copy.relation.topic
         for partition, start in (await self._topics.starts([topic])).items():
             if start > copy.offset(partition):
+                if copy.state.has_rows and partition.partition in copy.positions:
+                    raise ConnectError(
+                        f"the sink has stopped at offset {copy.offset(partition)} of {partition}, because the records before offset "
+                        f"{start} were deleted. Create the source or the view again, or empty the table to copy the remaining records"
+                    )
                 position, _ = copy.unread({partition: start}, self._topics.topic_id(topic))[partition]
                 copy.positions[partition.partition] = position._replace(offset=start, landmarks=())
                 copy.state.has_lost_records = copy.is_dirty = True
@@ -276,7 +283,8 @@ class Copies:
             raise NewSession
         copy.is_linked = stored.is_linked
         copy.state.has_rows |= stored.has_rows and self._target.is_readable
-        await self.check_log(copy)
+        with self.blaming(copy.relation.name):
+            await self.check_log(copy)
 
     async def commit(self) -> None:
         dirty = [copy for copy in self.by_relation.values() if copy.is_dirty]

@@ -127,6 +127,11 @@ class SinkSettings(ConnectorSettings):
         validator=_RegularExpression(),
         group=COMMON,
     )
+    skip_deleted_records: bool = setting(
+        "Whether to continue at the log start offset when records were deleted before the sink read them. Otherwise the task fails.",
+        default=False,
+        group=ERRORS,
+    )
     letters_topic: str = setting(
         "The dead letter queue (DLQ) topic for failed records; none if empty.", name=LETTERS_TOPIC, default="", group=ERRORS
     )

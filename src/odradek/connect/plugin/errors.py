@@ -18,7 +18,7 @@ class ConnectError(OdradekError):
 
 
 class PositionLost(ConnectError):
-    """The source cannot resume at its stored offset without a gap. The task fails, and is not restarted automatically."""
+    """The connector cannot resume at its stored offset without a gap. The task fails, and is not restarted automatically."""
 
 
 class PreviousTaskActive(ConnectError):

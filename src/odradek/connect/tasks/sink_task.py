@@ -4,6 +4,7 @@ Offsets are committed only after `flush`, so nothing is lost, and records writte
 connector is busy or backing off, the task polls with all partitions paused, so that it stays in the group.
 
 The metadata of each commit identifies the log's history. If a partition is rewound, the task resumes where the histories diverge.
+Offsets that have expired are taken from their copies (`position_backup`). If the records at an offset were deleted, the task fails.
 """
 
 from __future__ import annotations
@@ -37,10 +38,12 @@ from odradek.connect.data.losses import counted_on_success, counting_losses
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.data.target_differences import Difference, reporting_differences
 from odradek.connect.plugin.connector import SinkConnector
-from odradek.connect.plugin.errors import ConnectError, DependencyFailed, RetriableError, ToleranceExceeded
+from odradek.connect.plugin.errors import ConnectError, DependencyFailed, PositionLost, RetriableError, ToleranceExceeded
+from odradek.connect.store.errors import StoreFailed
 from odradek.connect.tasks.host import Host, Signals, TaskPlan
 from odradek.connect.tasks.kept_encodings import KeptEncodings
 from odradek.connect.tasks.missing_topics import MissingTopics
+from odradek.connect.tasks.position_backup import PositionBackup
 from odradek.connect.tasks.record_errors import RecordErrors
 from odradek.connect.tasks.sink_completeness import SinkCompleteness, watching, without_findings
 from odradek.connect.tasks.sink_differences import SinkDifferences
@@ -108,6 +111,8 @@ class SinkTask:
         # The commits at which partitions were assigned, until their leader epochs have been compared with the current ones.
         self._starts: dict[TopicPartition, OffsetAndMetadata] = {}
         self._rewound: dict[TopicPartition, int] = {}
+        # The partitions that had a committed offset when they were assigned.
+        self._resumed: set[TopicPartition] = set()
         # The current batch. The index by topic, partition and offset is built when the connector first reports a record.
         self._originals: Sequence[ConsumerRecord] = ()
         self._original_at: dict[tuple[str, int | None, int | None], ConsumerRecord] = {}
@@ -148,6 +153,7 @@ class SinkTask:
         try:
             await sink.open()
             settings = self._plan.client.consumer(needed) | {"allow.auto.create.topics": "false"}
+            self._backup = PositionBackup(self._plan, self._host, settings["group.id"])
             self._differences.keeps_rows = sink.copies_tables or sink.keeps_rows
             if sink.copies_tables:
                 settings.setdefault("metadata.max.age.ms", str(COPY_METADATA_AGE_MS))
@@ -214,15 +220,43 @@ class SinkTask:
                 continue
             await self._report_restores()
             self._check_flushed()
+            self._check_deleted_records()
             if records:
                 await self._write(records)
                 active_s = loop.time()
             else:
+                self._pass_markers()
                 await self._idle()
             self._report_notice()
             if loop.time() - flushed_s >= interval_s:
                 await self._commit()
                 flushed_s = loop.time()
+
+    def _started_partitions(self) -> set[TopicPartition]:
+        """The assigned partitions from which the target can have records."""
+        return (self._resumed | self._written.keys()) & self._consumer.assignment
+
+    def _check_deleted_records(self) -> None:
+        """Fail the task if its consumer has skipped records that retention or an operator has deleted."""
+        if self._settings.skip_deleted_records:
+            return
+        for partition in self._consumer.assignment:
+            is_started = partition in self._resumed or partition in self._written
+            if self._completeness is not None and not is_started:
+                # It reports what a new sink has missed.
+                continue
+            if (count := self._history.take_skipped(partition)) and is_started:
+                raise PositionLost(
+                    f"The sink cannot continue in {partition}: records were deleted before it read them (offsets lost: {count}). "
+                    "Raise the topic's retention. To continue without them, set skip.deleted.records=true, or stop the "
+                    "connector and change its offsets"
+                )
+
+    def _pass_markers(self) -> None:
+        """Commit past transaction markers and aborted records too, so that their deletion is not taken for a loss."""
+        positions = self._consumer.positions()
+        for partition in self._started_partitions() & positions.keys():
+            self._written[partition] = positions[partition]
 
     def _report_notice(self) -> None:
         notices = (self._sink.notice, self._completeness and self._completeness.notice, self._substitutes.notice, self._input_notice())
@@ -492,17 +526,18 @@ class SinkTask:
         new = {one: min(safe[one], offset) for one, offset in offsets.items() if one in safe and self._committed.get(one) != safe[one]}
         if self._completeness is not None:
             await self._completeness.check(positions, new)
+        commits = {
+            partition: OffsetAndMetadata(offset, self._metadata(partition, offset), self._history.leader_epoch(partition))
+            for partition, offset in new.items()
+        }
+        topic_ids = {partition: self.topic_id(partition).hex() for partition in new}
         try:
-            await self._consumer.commit(
-                {
-                    one: OffsetAndMetadata(offset, self._metadata(one, offset), self._history.leader_epoch(one))
-                    for one, offset in new.items()
-                }
-            )
+            await self._consumer.commit(commits)
         except ClientError as error:
             log.warning("offset commit failed; retrying with the next commit", extra={"task": str(self._plan.id), "reason": str(error)})
             return
         self._committed |= new
+        await self._backup.on_committed(commits, topic_ids)
         await self._differences.on_committed(new)
 
     def _metadata(self, partition: TopicPartition, offset: int) -> str:
@@ -514,7 +549,11 @@ class SinkTask:
     async def _assigned(self, partitions: Collection[TopicPartition]) -> None:
         if self._is_holding:
             self._consumer.pause(partitions)
-        offsets = await self._consumer.committed_offsets(partitions)
+        offsets = dict(await self._consumer.committed_offsets(partitions))
+        for partition, expired in (await self._expired_offsets(partitions, offsets)).items():
+            offsets[partition] = expired
+            self._consumer.seek(partition, expired.offset)
+        self._resumed.update(offsets)
         self._differences.on_assigned(partitions, offsets)
         if self._completeness is not None:
             await self._completeness.on_assigned(partitions, offsets)
@@ -528,6 +567,19 @@ class SinkTask:
         self._report_positions()
         await self._sink.on_assigned(partitions)
         self._apply_rewind(partitions)
+
+    async def _expired_offsets(
+        self, partitions: Collection[TopicPartition], committed: Mapping[TopicPartition, OffsetAndMetadata]
+    ) -> Mapping[TopicPartition, OffsetAndMetadata]:
+        """No record may be read before this is known, so it waits for the offset store."""
+        while not self._signals.stop.is_set():
+            try:
+                return await self._backup.on_assigned(partitions, committed)
+            except (RetriableError, StoreFailed) as error:
+                log.info("a sink waits for the copies of its offsets", extra={"task": str(self._plan.id), "reason": str(error)})
+                await self._signals.pause_s(RETRY_S)
+        self._consumer.pause(partitions)
+        return {}
 
     async def _revoked(self, partitions: Collection[TopicPartition]) -> None:
         await self._let_go(partitions, is_committed=True)
@@ -552,6 +604,8 @@ class SinkTask:
         for one in partitions:
             self._committed.pop(one, None)
             self._rewound.pop(one, None)
+        self._resumed.difference_update(partitions)
+        self._backup.on_revoked(partitions)
         if self._completeness is not None:
             self._completeness.on_revoked(partitions)
         await self._sink.on_revoked(partitions)

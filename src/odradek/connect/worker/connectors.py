@@ -31,6 +31,7 @@ from odradek.connect.core.configs import (
 )
 from odradek.connect.core.owners import OWNER, public
 from odradek.connect.core.reconciling import has_catalog
+from odradek.connect.core.sink_positions import position_key, stored_positions
 from odradek.connect.core.statuses import State, Status
 from odradek.connect.error_redaction import ReaderView
 from odradek.connect.plugin.catalog import Catalog, UnknownConnector
@@ -239,6 +240,10 @@ class Connectors:
                 await self.write([self.admission.reservation(name, config)], Kind.OFFSET)
             self._statuses.forget(name)
             await self.write([connector_record(name, None), target_record(name, None)])
+            # As in Kafka Connect, a later connector with this name starts wherever its group is, which its user may delete meanwhile.
+            offsets = self.store.state.offsets
+            if positions := stored_positions(offsets.of(name)):
+                await self.write([offsets.record(name, position_key(partition), None) for partition in positions], Kind.OFFSET)
 
     async def target(self, name: str, state: TargetState) -> None:
         """Set a connector's target state. Any worker can pause or resume, but only the leader can stop."""

@@ -18,6 +18,7 @@ from odradek.connect.client_settings import ClientSettings
 from odradek.connect.core.configs import TargetState
 from odradek.connect.core.offset_entries import REQUESTS_PREFIX
 from odradek.connect.core.sink_partitions import committed_partitions, partition_key
+from odradek.connect.core.sink_positions import SinkPosition, position_key, stored_positions
 from odradek.connect.core.source_offsets import Fields, SourceOffsets
 from odradek.connect.core.worker_settings import WorkerSettings
 from odradek.connect.plugin.catalog import UnknownConnector
@@ -74,6 +75,7 @@ class ConnectorOffsets:
         if self._connectors.kind(config) == "sink":
             places = {_place(partition): None if offset is None else _offset(offset) for partition, offset in offsets}
             await self._alter_group(name, places)
+            await self._copy_positions(name, {partition: offset for partition, offset in places.items() if offset is not None})
             await self._forget_commits(name, [partition for partition, offset in places.items() if offset is None])
         else:
             self._check(config, offsets)
@@ -130,14 +132,34 @@ class ConnectorOffsets:
             await self._replace(name, [(partition, None) for partition, _ in await self._positions(name)])
         return "The offsets for this connector have been reset successfully"
 
+    async def _copy_positions(self, name: str, offsets: Mapping[TopicPartition, int]) -> None:
+        """The offsets that the user has chosen must not expire while the sink stays stopped."""
+        if not offsets:
+            return
+        store, group = self._connectors.store, self._group(name)
+        try:
+            async with Admin(settings=self._client.of_connector(self._connectors.config(name)).admin()) as admin:
+                topics = (await admin.describe_topics(sorted({partition.topic for partition in offsets}))).topics
+            records = []
+            for partition, offset in offsets.items():
+                position = SinkPosition(group, topics[partition.topic].topic_id.hex(), offset)
+                records.append(store.state.offsets.record(name, position_key(partition), position._asdict()))
+            await store.write(Kind.OFFSET, records)
+        except ClientError as error:
+            raise _failed(name, error) from error
+        except StoreFailed as error:
+            raise HttpRefusal(500, str(error)) from error
+
     async def _forget_commits(self, name: str, partitions: Sequence[TopicPartition] | None) -> None:
-        """A sink must not report offsets as lost that its user has reset. None stands for all partitions."""
+        """A sink must not restore offsets, or report them as lost, that its user has reset. None stands for all partitions."""
         store = self._connectors.store
         try:
             await store.catch_up()
-            known = committed_partitions(store.state.offsets.of(name))
-            if reset := known if partitions is None else known.intersection(partitions):
-                await store.write(Kind.OFFSET, [store.state.offsets.record(name, partition_key(partition), None) for partition in reset])
+            entries = store.state.offsets.of(name)
+            keys = [partition_key(known) for known in committed_partitions(entries) if partitions is None or known in partitions]
+            keys += [position_key(known) for known in stored_positions(entries) if partitions is None or known in partitions]
+            if keys:
+                await store.write(Kind.OFFSET, [store.state.offsets.record(name, key, None) for key in keys])
         except StoreFailed as error:
             raise HttpRefusal(500, str(error)) from error
 

@@ -22,6 +22,7 @@ from odradek.connect.core.connector_settings import ConnectorSettings
 from odradek.connect.core.offset_entries import TableRequest, requests_of
 from odradek.connect.core.reconciling import Changes, changes
 from odradek.connect.core.restarts import Restarts
+from odradek.connect.core.sink_positions import is_position_key
 from odradek.connect.core.source_offsets import Fields
 from odradek.connect.core.statuses import State
 from odradek.connect.core.worker_settings import WorkerSettings
@@ -313,6 +314,9 @@ class Worker:
 
     async def store_offsets(self, connector: str, offsets: Offsets) -> None:
         """Raises StoreFailed."""
+        if connector not in self._store.state.configs.connectors and any(is_position_key(key) for key, _ in offsets):
+            # The last commit of a deleted sink must not bring its positions back.
+            return
         await self._store.write(Kind.OFFSET, [self._store.state.offsets.record(connector, *one) for one in offsets])
 
     async def fence(self, connector: str) -> None:

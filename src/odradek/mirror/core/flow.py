@@ -64,6 +64,8 @@ class Flow:
     heartbeat_interval_ms: int = 1_000
     emits_syncs: bool = True
     syncs_in_source: bool = True
+    # Whether a partition continues at the log start offset when records were deleted before they were copied.
+    skips_deleted_records: bool = False
     checks_schemas: bool = True
     source_schemas_topic: str = SCHEMAS_TOPIC
     target_schemas_topic: str = SCHEMAS_TOPIC
