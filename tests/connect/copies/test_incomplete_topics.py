@@ -11,10 +11,10 @@ from odradek.client import Admin, TopicPartition, blocking
 from odradek.client.consumer.partition_reader import PartitionReader
 from odradek.client.history.core.completeness import Cause
 from odradek.iceberg import topic_writer
-from odradek.streams import Streams
+from odradek.streams import PositionLost, Streams
 from odradek.streams.runtime.clients import Environment
 from odradek.streams.runtime.instance import Instance
-from odradek.streams.runtime.status import State, distinct_warnings
+from odradek.streams.runtime.status import distinct_warnings
 from odradek.streams.settings import StreamsSettings
 from odradek.tables.catalog import catalog_properties
 from odradek.tables.iceberg_table import IcebergTable
@@ -84,7 +84,7 @@ class Readers:
         add_table(app, topic.name, "rows")
         environment = Environment(time_ns=lambda: time.time_ns() + days * 86_400 * 10**9)
         async with Instance(app.topology(), StreamsSettings(name, app.settings), environment) as instance, Admin(self._bootstrap) as admin:
-            await until(lambda: instance.state is State.RUNNING)
+            await instance.wait_until_running()
             if add_table is Streams.table:
                 ends = await admin.log_end_offsets([TopicPartition(topic.name, 0)])
                 await until(
@@ -117,14 +117,18 @@ def test_new_reader_warns_of_deleted_rows_for_good_and_of_retention_until_it_is_
 
 
 @pytest.mark.parametrize("reader", ["table", "iceberg"])
-def test_reader_warns_only_of_deleted_records_that_it_had_not_read(kafka, admin, readers, reader):
+def test_reader_reports_only_deleted_records_that_it_had_not_read(kafka, admin, readers, reader):
     topic, read = two_rows(kafka, {"retention.ms": -1}), getattr(readers, reader)
     assert read(topic) == set()
     delete_below(admin, topic, 2)
     assert read(topic) == set()
     topic.send(ROW, key="c")
     delete_below(admin, topic, 3)
-    assert read(topic) == {Cause.DELETED}
+    if reader == "table":
+        with pytest.raises(PositionLost, match="before they were processed"):
+            read(topic)
+    else:
+        assert read(topic) == {Cause.DELETED}
 
 
 def test_readers_that_were_stopped_for_too_long_warn_or_reload(kafka, admin, tmp_path, monkeypatch):

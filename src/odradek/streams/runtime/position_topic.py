@@ -38,8 +38,13 @@ log = logging.getLogger("odradek.streams")
 
 Offsets = Mapping[TopicPartition, OffsetAndMetadata]
 
-# The active segment is never compacted, and has to be read after the offsets have expired.
-_SETTINGS: Final = {"cleanup.policy": "compact", "segment.bytes": str(8 << 20)}
+_SETTINGS: Final = {
+    "cleanup.policy": "compact",
+    # The active segment is never compacted, and has to be read after the offsets have expired.
+    "segment.bytes": str(8 << 20),
+    # Otherwise the broker would reject every commit of a machine whose clock is an hour ahead.
+    "message.timestamp.type": "LogAppendTime",
+}
 _RETRY_S: Final = 0.05
 _DENIED: Final = frozenset({ErrorCode.TOPIC_AUTHORIZATION_FAILED, ErrorCode.CLUSTER_AUTHORIZATION_FAILED})
 
