@@ -56,12 +56,11 @@ class PositionTopic:
     def __init__(self, clients: Clients, admin: AdminClient, parts: Sequence[SubtopologyTopics], *, has_state: bool) -> None:
         # False if the application may not create, read or write the topic. Earlier releases did not need those permissions.
         self.is_usable = True
-        # Whether the application stops instead of skipping input that no longer exists.
-        self.needs_all_input = has_state and not clients.environment.reports_lost_input
+        # An application with state stops instead of skipping input that no longer exists.
+        self.has_state = has_state
         self._clients = clients
         self._admin = admin
         self._parts = parts
-        self._has_state = has_state
         self._group_id = clients.settings.application_id
         self._reader = PositionReader(admin, self._group_id)
         self._repartition_topics = {topic for part in parts for topic in part.repartition_sources}
@@ -90,7 +89,7 @@ class PositionTopic:
         }
         self._is_first_start = not found
         try:
-            if self._has_state:
+            if self.has_state:
                 await self._check_state(committed, is_copy=newest.is_copy)
         except PositionLost:
             # Running members have passed this check, and their state can be ahead of their first commit.
@@ -134,10 +133,12 @@ class PositionTopic:
         return (await self._admin.offsets_at(list(partitions), timestamp, timeout_s=TIMEOUT_S)).all() if partitions else {}
 
     async def _check_input(self, offsets: Offsets, recreated: Collection[TopicPartition]) -> None:
-        if self.needs_all_input:
+        if not self.has_state:
+            return
+        if not self._clients.environment.reports_recreated_input:
             check_not_recreated(self._group_id, [partition for partition in recreated if partition.topic not in self._repartition_topics])
-            sources = [partition for partition in sorted(offsets) if partition.topic not in self._repartition_topics]
-            check_not_deleted(self._group_id, offsets, await self._offsets_at(sources, EARLIEST_TIMESTAMP))
+        sources = [partition for partition in sorted(offsets) if partition.topic not in self._repartition_topics]
+        check_not_deleted(self._group_id, offsets, await self._offsets_at(sources, EARLIEST_TIMESTAMP))
 
     async def open(self) -> None:
         """Create the topic, and find out whether the application may write to it."""

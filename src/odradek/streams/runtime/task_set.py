@@ -354,7 +354,7 @@ class TaskSet:
     def add_records(self, records: list[ConsumerRecord]) -> None:
         """Queue the result of a poll. The consumer delivers only partitions of running tasks, because all others are paused."""
         for partition, run in by_partition(records):
-            if self._task_of[partition].was_paused and self._positions.needs_all_input:
+            if self._task_of[partition].was_paused and self._positions.has_state:
                 self._count_skipped(partition)
             self._task_of[partition].add(partition, run, self.input.offsets_to_commit)
             self._completeness.on_records(partition, len(run))
@@ -379,7 +379,7 @@ class TaskSet:
         """Raises PositionLost if the input was deleted during a pause. A task that is merely slower than retention continues."""
         if count := self._history.take_skipped(partition):
             task = self._task_of[partition]
-            if task.was_paused and self._positions.needs_all_input:
+            if task.was_paused and self._positions.has_state:
                 raise input_deleted(self._clients.settings.application_id, {partition: count})
             values = task.core.context.offset_metadata
             values[SKIPPED] = values.get(SKIPPED, 0) + count

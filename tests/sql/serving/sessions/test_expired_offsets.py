@@ -54,10 +54,15 @@ def test_a_table_and_a_view_continue_exactly(broker, settings, sales):
         eventually(lambda: totals(sql), [[(11,)], [(11,)]])
 
 
-def test_a_table_stops_and_names_the_remedies_when_its_unread_input_was_deleted(broker, service, sales, tmp_path):
+def test_a_table_and_a_view_stop_and_name_the_remedies_when_their_unread_input_was_deleted(broker, service, sales, tmp_path):
     sell(sales, 2)
     with Admin(broker.bootstrap) as admin:
         admin.delete_records({TopicPartition(sales.name, 0): 11}).all()
     with sql_server(broker.bootstrap, tmp_path / "server", service) as server, connect(server.url) as sql:
-        (query_id,) = (row[0] for row in sql.execute("SHOW QUERIES").fetchall() if "TOTAL_TABLE" in row[0])
-        eventually(lambda: f"--topic {sales.name}:0 --to-earliest" in str(sql.execute(f"EXPLAIN {query_id}").entity), True)
+
+        def errors(name):
+            (query_id,) = (row[0] for row in sql.execute("SHOW QUERIES").fetchall() if name in row[0])
+            return str(sql.execute(f"EXPLAIN {query_id}").entity["queryDescription"]["queryErrors"])
+
+        eventually(lambda: f"--topic {sales.name}:0 --to-earliest" in errors("TOTAL_TABLE"), True)
+        eventually(lambda: "before they were processed. Drop the view and create it again" in errors("TOTAL_VIEW"), True)
